@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from ogive.errors import ParameterError
-from ogive.explore.application import UNFIT
+from ogive.explore.application import SETTINGS
 from support.gateway import stop_all
 from support.servers import free_ports
 
@@ -155,7 +155,7 @@ def voila(notebook: Path, *, timeout: float = 120.0) -> Iterator[str]:
     """A notebook as an application; yields its address."""
     (port,) = free_ports(1)
     command = ["voila", str(notebook), "--no-browser", f"--port={port}", "--Voila.ip=127.0.0.1"]
-    command += [f"--VoilaConfiguration.extension_denylist={name}" for name in UNFIT]
+    command += SETTINGS
     with _served(command, port, timeout):
         yield f"http://127.0.0.1:{port}/"
 

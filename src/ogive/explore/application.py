@@ -12,6 +12,8 @@ from .._packages import assert_installed
 
 UNFIT = ("@jupyter-notebook/lab-extension", "@jupyterhub/jupyter-server-proxy", "dask-labextension")
 """Extensions of JupyterLab that Voila would load, if they are installed, and cannot."""
+SETTINGS = (*(f"--VoilaConfiguration.extension_denylist={name}" for name in UNFIT), "--VoilaExecutor.iopub_timeout=300")
+"""Of Voila. By itself it waits 4 s for what a cell shows, and on a busy machine the page stays white."""
 
 
 @contextmanager
@@ -57,7 +59,7 @@ def application(
         notebook = Path(place) / "ogive.ipynb"
         notebook.write_text(v4.writes(document))  # type: ignore[no-untyped-call]
         command = [sys.executable, "-m", "voila", str(notebook), "--Voila.ip=127.0.0.1", "--Voila.auto_token=True"]
-        command += [f"--VoilaConfiguration.extension_denylist={name}" for name in UNFIT]
+        command += SETTINGS
         command += [] if browser else ["--no-browser"]
         command += [] if port is None else [f"--port={port}"]
         server = subprocess.Popen(command)
@@ -68,4 +70,4 @@ def application(
             server.wait()
 
 
-__all__ = ["UNFIT", "application"]
+__all__ = ["SETTINGS", "UNFIT", "application"]
