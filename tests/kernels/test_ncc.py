@@ -13,14 +13,14 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.kernels import NCC, _ncc_numba, _ncc_reference, _peaks, _search
+from ogive.kernels import NCC, _block_sums, _ncc_numba, _ncc_reference, _peaks, _search
 from ogive.kernels._geometry import Geometry, Scene
-from ogive.kernels._search import constants, pair_arguments
+from ogive.kernels._lanes import WIDTH, roomy
 from ogive.kernels.subpixel import quadric
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene
 from support.backends import GpuCodeOnCpu
-from support.matching import cached_pair, errors, score
+from support.matching import cached_pair, errors, match, score
 
 FIXTURES = Path("velocity", "autorift_jl_fixtures")
 
@@ -91,15 +91,27 @@ def test_a_long_row_is_cut_into_strips_without_a_seam(monkeypatch) -> None:
     assert compare(kernel, seed=1, holes=0.0, cells=(1, 50)) > 40
 
 
-def test_for_other_chips_and_steps_hardly_anything_is_compiled_anew() -> None:
-    """All but the sums of blocks is the same code for each width of a block: 8 px here, then 7, then 1."""
-    compare(NCC(16, 3, 8, "none", backend="numba"), seed=0, holes=0.01)
-    compiled = (_ncc_numba.surfaces, _peaks.peaks, _ncc_numba.block_rows)
-    before = [len(function.signatures) for function in compiled]
-    for chip, step in ((21, 7), (15, 5)):
+def test_for_other_chips_and_steps_nothing_is_compiled_anew() -> None:
+    """Blocks of 8 px, then of 7, then of 5."""
+    for chip, step in ((16, 8), (21, 7), (15, 5)):
         compare(NCC(chip, 2, step, "none", backend="numba"), seed=0, holes=0.01)
-    assert [len(function.signatures) for function in compiled[:2]] == before[:2]
-    assert len(_ncc_numba.block_rows.signatures) >= 3
+    assert len(_ncc_numba.match.signatures) == 1
+
+
+@pytest.mark.parametrize("geometry", [(16, 8, 3), (16, 12, 4), (6, 2, 2), (5, 3, 2)], ids=str)
+def test_blocks_in_on_and_beside_the_rim_of_clouds_have_the_sums_of_the_reference_in_any_company(geometry) -> None:
+    chip, step, search = geometry
+    kernel = NCC(chip, search, step, "none", "quadric", backend="numba")
+    shape = (2 * kernel.halo() + 4 * step, 2 * kernel.halo() + 40 * step)
+    one, two, *_ = made_up(3, shape, 0, 1)
+    y, x = np.indices(shape)
+    images = [one, two, (x + y) % (11 * step) > 3 * step, (x - 2 * y) % (17 * step) > 5 * step]
+    got, expected = match(kernel, *images), match(replace(kernel, backend="reference"), *images)
+    assert ((expected["valid_fraction"] < 1) & np.isfinite(expected["corr"])).sum() > 5
+    for name in ("corr", "snr", "dy", "dx"):
+        np.testing.assert_allclose(got[name], expected[name], atol=1e-4, err_msg=name)
+    for name, values in match(kernel, *(image[:, 3 * step :] for image in images)).items():
+        np.testing.assert_array_equal(values, got[name][:, 3:], err_msg=name)
 
 
 def test_stripes_of_landsat_7_leave_enough_to_match() -> None:
@@ -171,16 +183,12 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
     second[: search.shape[0], : search.shape[1]] = search - search.mean(dtype=float)
     every, kind = np.ones(first.shape, bool), np.zeros((1, 1, 1), np.uint8)
     one, two = (Scene(image, every, geometry) for image in (first, second))
-    *pair, kinds = pair_arguments(one, two, kind, slice(0, 1), slice(0, 1), (-radius, -radius), radius)
-    about, block, group = constants(geometry, radius, 1)
-    needs, ring, done, work = _ncc_numba.begin(kinds, about, geometry.counts)
-    c_all = np.empty((2 * radius + 1) ** 2, np.float32)
-    *images, points, tables, origins = pair
-    depth = int(geometry.counts[-1])
-    _ncc_numba.block_rows(*images, about, depth, False, 0, needs, ring, done, block, group, _ncc_numba.SINGLE)
-    _ncc_numba.surfaces(about, geometry.counts, points, tables, origins, kinds, np.array([16.0]), 0, ring, work, c_all)
+    sums, tile = _search.tile_of(one, two, kind, np.array([16.0]), slice(0, 1), slice(0, 1), (0, 0), radius)
+    surfaces = roomy(tile.size**2 * WIDTH)
+    _block_sums.sum_down(sums, 0, geometry.counts[0])
+    assert _ncc_numba.surfaces(sums, tile, 0, 0, 0, surfaces)
     size = search.shape[0] - c + 1
-    return c_all.reshape(2 * radius + 1, -1)[:size, :size]
+    return surfaces[::WIDTH].reshape(2 * radius + 1, -1)[:size, :size]
 
 
 def reference_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float64]:
@@ -240,12 +248,14 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
         meta = json.loads((folder / "meta.json").read_text())
         surface = np.fromfile(folder / "surface.bin", np.float32)
         size = meta["arrays"]["surface"]["shape"][0]
-        best, arg, total = np.full(1, -2, np.float32), np.zeros(1, np.int32), np.zeros(1, np.float32)
-        for d in range(surface.size):
-            _peaks.highest(surface, np.uint64(d), best, arg, total, 1, np.int32(d))
-        assert [int(arg[0]) // size, int(arg[0]) % size] == meta["params"]["row_col_0based"]
-        assert float(best[0]) == meta["params"]["maxval"]
-        assert float(total[0]) == pytest.approx(np.abs(surface).sum(), rel=1e-6)
+        # Each value among displacements that have none: the peak stays on its whole pixel.
+        apart = np.full((2 * size, 2 * size, WIDTH), _peaks.NOTHING)
+        apart[::2, ::2] = surface.reshape(size, size, 1)
+        out = np.empty((8, 2), np.float32)[:, :1]
+        _peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, size * size, (0, 0), out)
+        assert (out[:2, 0] / 2).tolist() == meta["params"]["row_col_0based"]
+        assert float(out[2, 0]) == meta["params"]["maxval"]
+        assert float(out[4, 0]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
 
 
 @given(

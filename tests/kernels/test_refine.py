@@ -13,6 +13,8 @@ from scipy import ndimage
 from ogive import filters
 from ogive.kernels import NCC, _icgn, _refine, _strain, enhance
 from ogive.kernels._affine import SMALLEST
+from ogive.kernels._icgn import planes
+from ogive.kernels._lanes import WIDTH
 from ogive.kernels._refine import PIXELS, reach, refine
 from ogive.kernels._refine_scene import Scene, gradients, prepare, spline
 from ogive.testing.pairs import TruthPair, uniform_field
@@ -21,13 +23,11 @@ from support.matching import cached_pair, nmad
 
 EVEREST = Path("imagery", "everest_landsat7_20001030", "LE71400412000304SGS00_B4.tif")
 STRAIN = ("dxdx", "dxdy", "dydx", "dydy")
-UNMASKED = (np.ones(0, bool),) * 2
 
 
-def planes(chip: int) -> NDArray[np.float32]:
-    work = np.zeros((_icgn.GXX + 1, (chip + _icgn.PAD) * (chip + 2 * _icgn.PAD)), np.float32)
-    _icgn.offsets(chip, work)
-    return work
+def images_of(one: NDArray[Any], two: NDArray[Any], masks: Any = ()) -> _icgn.Images:
+    images = _refine._images(prepare(one), prepare(two))[0]
+    return images._replace(valid1=masks[0], valid2=masks[1]) if masks else images
 
 
 def scene_pair(size: int, field: Any, noise: float = 0.0, seed: int = 3) -> tuple[NDArray[Any], NDArray[Any]]:
@@ -108,13 +108,12 @@ def test_one_chip_is_registered_as_by_the_slow_form(chip, holes) -> None:
     one, two = scene_pair(96, lambda y, x: (y - 2.3, x + 1.6), noise=0.1)
     rng = np.random.default_rng(chip)
     masks = [rng.random(one.shape) >= holes for _ in range(2)]
-    flat = tuple(m.ravel() for m in masks)
-    images = (one.ravel(), *(g.ravel() for g in gradients(one)))
+    images = images_of(one, two, masks)
     work, tried = planes(chip), 0
     for y0, x0 in rng.integers(12, 80 - chip, (20, 2)):
         start = (2.3 + rng.uniform(-0.4, 0.4), -1.6 + rng.uniform(-0.4, 0.4))
         expected = slow_icgn(one, two, y0, x0, chip, start, *(masks if holes else ()))
-        got = _icgn.icgn(images, spline(two).ravel(), flat, holes > 0, one.shape, y0, x0, chip, *start, work)
+        got = _icgn.icgn(images, holes > 0, (y0, x0, chip), *start, work)
         if got[3] == 0 and max(abs(expected[0] - start[0]), abs(expected[1] - start[1])) > 1:
             continue  # a small chip in noise may well walk away
         # The iteration ends where a tenth of the last step is nothing beside the least error of a vector.
@@ -128,8 +127,7 @@ def test_gain_and_offset_of_either_image_change_nothing() -> None:
     one, two = scene_pair(64, lambda y, x: (y - 0.3, x + 0.4), noise=0.05)
     answers = []
     for a, b in ((one, two), (300 * one + 9000, two), (one, 0.01 * two - 5), (one, -two)):
-        images = (a.ravel(), *(g.ravel() for g in gradients(a)))
-        found = _icgn.icgn(images, spline(b).ravel(), UNMASKED, False, a.shape, 16, 16, 32, 0.0, 0.0, planes(32))
+        found = _icgn.icgn(images_of(a, b), False, (16, 16, 32), 0.0, 0.0, planes(32))
         answers.append(found[:4])
     assert answers[0][:2] == pytest.approx((0.3, -0.4), abs=0.02)
     assert answers[1] == pytest.approx(answers[0], abs=1e-4)
@@ -160,29 +158,24 @@ def test_a_sheared_chip_samples_what_scipy_samples(e) -> None:
     image = np.random.default_rng(1).standard_normal((80, 80)).astype(np.float32)
     chip, y0, x0, dy, dx = 21, 28, 30, 1.37, -2.81
     work = planes(chip)
-    single = tuple(np.float32(v) for v in e)
-    assert _icgn.warp(image.ravel(), image.shape, y0, x0, chip, dy, dx, single, work)
+    _icgn.warp(images_of(image, image)._replace(second=image), (y0, x0, chip), dy, dx, e, _icgn.G, work)
     y, x = np.mgrid[:chip, :chip] - (chip - 1) / 2
     places = (y + y0 + 10 + dy + e[3] * y + e[2] * x, x + x0 + 10 + dx + e[1] * y + e[0] * x)
     expected = ndimage.map_coordinates(image.astype(float), places, order=3, prefilter=False)
-    got = work[_icgn.G, : chip * (chip + _icgn.PAD)].reshape(chip, -1)[:, :chip]
+    got = work[_icgn.G, :chip, :chip]
     level = image[y0 + 1 + chip // 2, x0 - 2 + chip // 2]
     np.testing.assert_allclose(got + level, expected, atol=2e-5)
 
 
 def test_the_offset_of_a_deformed_chip_is_what_its_translation_is_off() -> None:
     size, chip, found = 128, 48, []
-    y0, n, work = (size - chip) // 2, chip * (chip + _icgn.PAD), planes(chip)
+    y0, work = (size - chip) // 2, planes(chip)
     for e in ((0.0, 0.0, 0.0, 0.0), (0.004, -0.003, 0.002, 0.005), (-0.006, 0.004, 0.008, -0.002)):
         one, two = scene_pair(size, sheared(size, e, 0.2, -0.3))
-        images = (one.ravel(), *(g.ravel() for g in gradients(one)))
-        dy, dx, _, k, about, _ = _icgn.icgn(
-            images, spline(two).ravel(), UNMASKED, False, one.shape, y0, y0, chip, 0.2, -0.3, work
-        )
+        dy, dx, _, k, about, _ = _icgn.icgn(images_of(one, two), False, (y0, y0, chip), 0.2, -0.3, work)
         assert k > 0
-        single = tuple(np.float32(v) for v in e)
-        off = _icgn.offset(n, about, single, _icgn.STRAIGHT, work)
-        assert np.matmul(_icgn.leverage(n, about, work), e) == pytest.approx(off, abs=1e-5)
+        off = _icgn.offset(about, e, _icgn.STRAIGHT, work)
+        assert np.matmul(e, _icgn.leverage(about, work)) == pytest.approx(off, abs=1e-5)
         found.append((dy, dx, *off))
     still, *moved = np.array(found)
     assert (still[2:] == 0).all()
@@ -197,9 +190,14 @@ def test_the_offset_of_a_deformed_chip_is_what_its_translation_is_off() -> None:
 
 def surface(field: Any, known: Any, leverage: Any, i: int, j: int, space: int, step: int) -> tuple[Any, Any]:
     """Gradient and second derivatives at one cell."""
-    out = np.empty((10, field.shape[2]))
-    _strain.surfaces(field, known, leverage, i, space, step, out)
-    return tuple(out[:4, j]), tuple(out[4:, j])
+    out = _strain.surfaces(_strain.cells_of(field, known, leverage, space, step), np.ones_like(known))
+    return tuple(out[:4, i, j]), tuple(out[4:, i, j])
+
+
+def scatter(field: Any, leverage: Any, step: int, e: Any, bend: Any, half: int) -> NDArray[Any]:
+    """At the cell in the middle of 25."""
+    cells = _strain.cells_of(field, np.ones((5, 5), bool), leverage, 1, step)
+    return _strain.scatter(cells, np.multiply.outer([*e, *bend], np.ones((5, WIDTH))), half)[:, 2, 2]
 
 
 def quadratic(shape: tuple[int, int], step: int, i: int, j: int) -> tuple[NDArray[Any], tuple[float, ...], Any]:
@@ -246,7 +244,7 @@ def test_what_noise_of_overlapping_chips_looks_like_is_as_the_error_model_says()
     for _ in range(n):
         white = ndimage.uniform_filter(rng.standard_normal((2, 40, 40)), (0, 16, 16))[:, 12:29:4, 12:29:4] * 16
         e, bend = surface(white, known, lever, 2, 2, 1, step)
-        near, every = (_strain.scatter(white, lever, 2, 2, 1, step, e, bend, half)[0] for half in (1, 2))
+        near, every = (scatter(white, lever, step, e, bend, half)[0] for half in (1, 2))
         lap = bend[3] + bend[5]
         seen.append((near, every, e[3] ** 2, lap**2, (white[0, 2, 2] - (16**2 - 1) / 24 * lap) ** 2))
     near, every, slope, wavy, corrected = np.mean(seen, axis=0)
@@ -269,7 +267,7 @@ def test_scatter_is_what_neighbours_are_off_their_surface(half) -> None:
                          e[2] + bend[3] * m + bend[4] * k, e[3] + bend[4] * m + bend[5] * k])  # fmt: skip
     field = 3 + u[::-1] + (lever * gradient).sum(1) + off
     part = np.s_[2 - half : 3 + half, 2 - half : 3 + half]
-    got = _strain.scatter(field, lever, 2, 2, 1, step, tuple(e), tuple(bend), half)
+    got = scatter(field, lever, step, e, bend, half)
     free = {1: 8, 2: 19}[half]
     np.testing.assert_allclose(got, [o[part].var() * o[part].size / free for o in off], rtol=1e-6)
 

@@ -1,40 +1,14 @@
 """Registration of one chip with six parameters: displacement and velocity gradient (Baker & Matthews, 2004)."""
 
+import math
 from typing import Any
 
 import numpy as np
 
 from .._compiled import njit
-from ._icgn import (
-    CHIP,
-    GX,
-    GXX,
-    GXY,
-    GY,
-    GYX,
-    GYY,
-    MOVE,
-    PAD,
-    STILL,
-    STRAIGHT,
-    STRETCH,
-    TOLERANCE,
-    UNKNOWN,
-    A,
-    U,
-    W,
-    X,
-    Y,
-    dot,
-    fits,
-    products,
-    residual,
-    step,
-    stretch,
-    template,
-    warp,
-    weigh,
-)  # fmt: skip
+from . import _icgn
+from ._icgn import CHIP, GX, GXX, GXY, GY, GYX, GYY, STILL, STRETCH, TOLERANCE, G, W, X, Y, extent
+from ._lanes import WIDTH, load, single, store, total
 
 SMALLEST = 24
 """Least chip width that carries six parameters [px]; below, noise decides the strain."""
@@ -44,16 +18,24 @@ BASIS = (GY, GYX, GYY, GX, GXX, GXY)
 
 
 @njit(**CHIP)
-def times_offset(n: Any, work: Any, gradient: Any, mean: Any, offset: Any, out: Any, count: Any) -> Any:
-    """Plane `out` = gradient times offset from the centre, less its mean."""
-    s = np.float32(0)
-    for q in range(U(n)):
-        value = (work[gradient, q] + work[W, q] * mean) * work[offset, q]
-        work[out, q] = value
-        s += value
-    s /= count
-    for q in range(U(n)):
-        work[out, q] -= s * work[W, q]
+def dot(work: Any, k: Any, m: Any) -> Any:
+    """Sum of the products of two planes."""
+    (size, gap), summed = extent(work), single(0)
+    for q in range(0, size, WIDTH):
+        summed += load(work, k * gap + q) * load(work, m * gap + q)
+    return total(summed)
+
+
+@njit(**CHIP)
+def times_offsets(about: Any, work: Any) -> Any:
+    """The planes of gradients times offsets from the centre, less their means."""
+    size, gap = extent(work)
+    for out, gradient, offset in ((GYX, GY, X), (GYY, GY, Y), (GXX, GX, X), (GXY, GX, Y)):
+        level = about.mean_y if gradient == GY else about.mean_x
+        mean = (dot(work, gradient, offset) + level * dot(work, np.int64(W), offset)) / about.pixels
+        for q in range(0, size, WIDTH):
+            value = (load(work, gradient * gap + q) + level) * load(work, offset * gap + q) - mean
+            store(work, out * gap + q, value * load(work, W * gap + q))
 
 
 @njit(**CHIP)
@@ -80,77 +62,56 @@ def factorise(h: Any) -> Any:
             if i == j:
                 if not s > 1e-9 * h[i, i]:
                     return False
-                h[i, i] = np.sqrt(s)
+                h[i, i] = math.sqrt(s)
             else:
                 h[i, j] = s / h[j, j]
     return True
 
 
 @njit(**CHIP)
-def growth(about: Any, h: Any, r: Any) -> Any:
-    """Variances of dy and dx with six parameters (factor in `h`) per variance with two."""
-    r[:] = 0.0
-    r[0] = 1.0
+def variance(k: Any, h: Any, r: Any) -> Any:
+    """Of parameter k, from the factor in `h`."""
+    for i in range(6):
+        r[i] = i == k
     solve(h, r)
-    y = r[0]
-    r[:] = 0.0
-    r[3] = 1.0
-    solve(h, r)
-    det = about.yy * about.xx - about.yx * about.yx
-    return y * det / about.xx, r[3] * det / about.yy
+    return r[k]
 
 
 @njit(**CHIP)
-def icgn_affine(
-    first: Any, second: Any, valid: Any, masked: Any, shape: Any, y0: Any, x0: Any, chip: Any, dy: Any, dx: Any,
-    work: Any, h: Any, r: Any,
-) -> Any:  # fmt: skip
-    """Displacement and velocity gradient of one chip, from the translation: `(dy, dx, e, corr, about, growth)`.
+def icgn_affine(images: Any, about: Any, chip: Any, dy: Any, dx: Any, work: Any, h: Any) -> Any:
+    """Displacement and velocity gradient of one chip, from the translation: `(dy, dx, e, corr, growth)`.
 
-    Arguments as of `icgn`; `h` (6, 6) and `r` (6) float64 for passing use. `about` is what `template` returns, `growth`
+    After `template`, which returned `about`; leaves the residual. `h` is (7, 6) float64 for passing use. `growth` is
     by what the fitted strain multiplies the variances of dy and dx: much if the valid half of a chip is on one side of
     its centre; 0 if there is no solution.
     """
-    start_y, start_x = dy, dx
-    n = chip * (chip + PAD)
-    if not fits(shape, y0, x0, chip, dy, dx, STILL):
-        return dy, dx, STILL, 0.0, UNKNOWN, (0.0, 0.0)
-    if masked:
-        weigh(valid, shape[1], y0, x0, chip, dy, dx, STILL, work)
-    about = template(first, shape[1], y0, x0, chip, work)
-    times_offset(n, work, GY, about.mean_y, X, GYX, about.pixels)
-    times_offset(n, work, GY, about.mean_y, Y, GYY, about.pixels)
-    times_offset(n, work, GX, about.mean_x, X, GXX, about.pixels)
-    times_offset(n, work, GX, about.mean_x, Y, GXY, about.pixels)
+    start_y, start_x, e, r = dy, dx, STILL, h[6]
+    times_offsets(about, work)
     for i in range(6):
         for j in range(i + 1):
-            h[i, j] = dot(n, work, BASIS[i], BASIS[j])
-    if not factorise(h):
-        return dy, dx, STILL, 0.0, UNKNOWN, (0.0, 0.0)
-    e = STILL
-    for _ in range(ITERATIONS):
-        if not warp(second, shape, y0, x0, chip, dy, dx, e, work):
+            h[i, j] = dot(work, BASIS[i], BASIS[j])
+    for _ in range(ITERATIONS if factorise(h) else 0):
+        if not _icgn.fits(images.second.shape, chip, dy, dx, e):
             break
-        sums = products(n, work)
-        _, _, corr = step(about, sums)
-        if not corr >= -1.001:
-            break
-        residual(chip, about, sums, np.float32(0), np.float32(0), STILL, STRAIGHT, work)
+        _icgn.warp(images, chip, dy, dx, e, np.int64(G), work)
+        sums = _icgn.products(work)
+        corr = _icgn.step(about, sums)[2]
+        _icgn.residual(about, sums, 0.0, 0.0, work)
         for i in range(6):
-            r[i] = dot(n, work, BASIS[i], A)
+            r[i] = dot(work, BASIS[i], np.int64(G))
         solve(h, r)
         # W <- W P^-1, with W = 1 + e and P = 1 + the step.
         det = (1.0 + r[4]) * (1.0 + r[2]) - r[5] * r[1]
         ixx, ixy, iyx, iyy = (1.0 + r[2]) / det, -r[5] / det, -r[1] / det, (1.0 + r[4]) / det
         wxx, wxy, wyx, wyy = 1.0 + e[0], e[1], e[2], 1.0 + e[3]
-        e = (
-            np.float32(wxx * ixx + wxy * iyx - 1.0), np.float32(wxx * ixy + wxy * iyy),
-            np.float32(wyx * ixx + wyy * iyx), np.float32(wyx * ixy + wyy * iyy - 1.0),
-        )  # fmt: skip
+        e = wxx * ixx + wxy * iyx - 1.0, wxx * ixy + wxy * iyy, wyx * ixx + wyy * iyx, wyx * ixy + wyy * iyy - 1.0
         dy -= (1.0 + e[3]) * r[0] + e[2] * r[3]
         dx -= e[1] * r[0] + (1.0 + e[0]) * r[3]
-        if not (abs(dy - start_y) <= MOVE and abs(dx - start_x) <= MOVE and max(stretch(chip, e)) <= STRETCH):
+        ry, rx = _icgn.stretch(chip[2], e)
+        if not _icgn.holds(corr, dy - start_y, dx - start_x) & (ry <= STRETCH) & (rx <= STRETCH):
             break
         if r[0] * r[0] + r[3] * r[3] < TOLERANCE:
-            return dy, dx, e, float(corr), about, growth(about, h, r)
-    return start_y, start_x, STILL, 0.0, UNKNOWN, (0.0, 0.0)
+            det = about.yy * about.xx - about.yx * about.yx
+            growth = variance(np.int64(0), h, r) * det / about.xx, variance(np.int64(3), h, r) * det / about.yy
+            return dy, dx, e, corr, growth
+    return start_y, start_x, STILL, 0.0, (0.0, 0.0)

@@ -13,9 +13,10 @@ from numpy.typing import NDArray
 
 from ..errors import ParameterError
 from . import _tables
+from ._lanes import filled, roomy
 
 MAX_BLOCK = 8
-"""Widest block [px]: the sums of wider ones do not fit the registers. Narrow blocks cost more sums."""
+"""Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
 
 
 def check_centred(chips: tuple[int, ...], step: int) -> None:
@@ -106,6 +107,11 @@ class Geometry:
         """First pixel of a chip of cell (0, 0)."""
         return self.origin + (self.chips[-1] - chip) // 2
 
+    def table_cells(self, window: tuple[int, ...], around: int) -> tuple[int, int]:
+        """Rows and columns of cells in the tables of a window, which reach so many pixels beyond its chips."""
+        rows, columns = ((n - 2 * (self.origin - around) - self.chips[-1]) // self.step + 2 for n in window)
+        return rows, filled(columns)
+
 
 @dataclass(frozen=True)
 class Scene:
@@ -120,7 +126,7 @@ class Scene:
         """Integral image of the masked pixels, one row and column larger; None where nothing is masked."""
         if self.valid.all():
             return None
-        return np.asarray(_tables.integral(self.valid))
+        return _tables.integral(self.valid)
 
     def masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
         """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
@@ -130,51 +136,25 @@ class Scene:
         far_y, far_x = y + width, x + width
         return np.asarray(table[far_y, far_x] - table[y, far_x] - table[far_y, x] + table[y, x])
 
-    @property
-    def before(self) -> int:
-        """Pixels put to the left of the window so that blocks begin in the first column."""
-        return -self.geometry.origin % self.geometry.block
-
     @cached_property
-    def plain(self) -> NDArray[np.float32]:
-        """The image in polyphase order (1, block, h, columns)."""
-        return np.asarray(_tables.phases(self.image, self.geometry.block, self.before)[None])
-
-    def planes(self, y: int, x: int, height: int, width: int) -> NDArray[np.float32]:
-        """Image, mask and square of a part that begins at (y, x), in polyphase order (3, block, height, columns).
-
-        Made for each tile: masked pixels are few, and three planes of the whole window would not be.
-        """
-        part = np.s_[y : y + height, x : x + width]
-        image = _tables.phases(self.image[part], self.geometry.block, 0)
-        return np.stack([image, _tables.phases(self.valid[part], self.geometry.block, 0), image * image])
+    def phased(self) -> NDArray[np.float32]:
+        """The image in polyphase order (1, h, step, columns), NaN where masked."""
+        return _tables.phases(self.image[None], self.valid, self.geometry.step)
 
     @cached_property
     def tables(self) -> NDArray[np.float32]:
         """Means and inverse deviations of all chips (sizes, 2, step, step, J, I), from the first place searched on."""
-        g = self.geometry
-        start = g.origin - g.search
-        cells = [-(-(n - start - g.chips[0] + 1) // g.step) for n in self.image.shape]
-        out = np.zeros((len(g.chips), 2, g.step, g.step, *cells), np.float32)
-        _tables.tables_of(self.image, np.array(g.chips), start, out)
-        return out
+        return self._tables(self.geometry.search, self.geometry.step)
 
     @cached_property
-    def _points(self) -> list[NDArray[np.float32]]:
-        """The tables of each chip at all cells whose chips lie in the window, (2, ny, nx)."""
-        g = self.geometry
-        shape = [(n - g.origin - g.chips[-1]) // g.step + 1 for n in self.image.shape]
-        found = []
-        for m, chip in enumerate(g.chips):
-            if "tables" in self.__dict__:
-                j, p = divmod(g.first(chip) - (g.origin - g.search), g.step)
-                found.append(self.tables[m, :, p, p, j : j + shape[0], j : j + shape[1]])
-            else:
-                out = np.empty((2, 1, 1, *shape), np.float32)
-                _tables.point_tables(self.image, chip, g.first(chip), g.step, out)
-                found.append(out[:, 0, 0])
-        return found
+    def points(self) -> NDArray[np.float32]:
+        """The same at the cells alone, (sizes, 2, J, I): all that image 1 of a pair needs."""
+        return self._tables(0, 1)[:, :, 0, 0]
 
-    def points(self, m: int, shape: tuple[int, int]) -> NDArray[np.float32]:
-        """The tables of chip m at the cells themselves, (2, ny, nx)."""
-        return self._points[m][:, : shape[0], : shape[1]]
+    def _tables(self, around: int, places: int) -> NDArray[np.float32]:
+        g = self.geometry
+        rows, columns = g.table_cells(self.image.shape, around)
+        out = roomy((len(g.chips), 2, places, places, rows, columns))
+        for chip, table in zip(g.chips, out, strict=True):
+            _tables.tables(self.phased[0], chip, g.first(chip) - around, table)
+        return out

@@ -4,12 +4,14 @@ What is counted is what `_geometry`, `_search`, `_refine` and the engines alloca
 `benchmarks/memory.py` compares it with the memory of processes.
 """
 
+import math
 from dataclasses import dataclass
 
 from scipy import fft
 
-from . import _ncc_dense, _ncc_fft, _search
+from . import _block_sums, _ncc_dense, _ncc_fft, _search
 from ._geometry import Geometry
+from ._lanes import WIDTH, filled
 from ._simd import LANES
 
 PREPARE = 24
@@ -56,9 +58,9 @@ class Footprint:
         )  # fmt: skip
 
 
-def polyphase(shape: Shape, block: int) -> float:
+def polyphase(shape: Shape, step: int) -> float:
     """One plane in polyphase order, rows padded."""
-    return 4 * block * shape[0] * (-(-(shape[1] + block) // block) + 2 * LANES)
+    return 4 * shape[0] * (shape[1] + step)
 
 
 def searched(
@@ -66,12 +68,11 @@ def searched(
 ) -> Footprint:
     """The search of whole pixels: everywhere, or within `limit` of a prior; the mean of `pairs` surfaces.
 
-    Kept are image and mask, the mask's integral image, the image in polyphase order where blocks are summed, and the
-    tables of the chips. With a limit, tiles of at most `whole` points may still need the window of all displacements.
+    Kept are image and mask, the mask's integral image, the image in polyphase order, and the tables of the chips.
+    With a limit, tiles of at most `whole` points may still need the window of all displacements.
     """
     n, sizes = window[0] * window[1], len(geometry.chips)
-    start = geometry.origin - geometry.search
-    reach = [-(-(side - start - geometry.chips[0] + 1) // geometry.step) * geometry.step for side in window]
+    tabled = math.prod(geometry.table_cells(window, geometry.search)) * geometry.step**2
     engine = "blocks" if limit is not None or pairs > 1 else _search.engine_of(geometry)
     tile = _tile(geometry, cells, whole, geometry.search)
     if limit is not None:
@@ -82,32 +83,24 @@ def searched(
     else:
         work = max(tile, _dense(geometry, cells) if engine == "dense" else _transforms(geometry))
     return Footprint(
-        scene=9 * n + (polyphase(window, geometry.block) if engine == "blocks" else 0),
+        scene=9 * n + polyphase(window, geometry.step),
         first=8 * sizes * cells[0] * cells[1],
-        second=8 * sizes * reach[0] * reach[1],
+        second=8 * sizes * tabled,
         prepare=PREPARE * n,
-        match=work + FOUND * sizes * cells[0] * cells[1],
+        match=max(work, 4 * n) + FOUND * sizes * cells[0] * cells[1],
     )
 
 
 def ring(geometry: Geometry, radius: int, nx: int, products: int) -> float:
-    """Block sums in a ring, rows to work in, and surfaces of a row of points."""
-    columns = int(_search.constants(geometry, radius, nx)[0][3])
-    size, depth = 2 * radius + 1, int(geometry.counts[-1])
-    line = size * columns + LANES
-    return 4 * (products * (depth * size * line + 3 * line) + len(geometry.chips) * size * size * nx)
+    """Sums of blocks, of their columns, and of the chips of one vector of points."""
+    blocks, columns = _block_sums.shapes(geometry, radius, nx, products)
+    return 4 * (math.prod(blocks) + math.prod(columns) + (products + 2) * (2 * radius + geometry.block) ** 2 * WIDTH)
 
 
 def _tile(geometry: Geometry, cells: Shape, most: Shape, radius: int, pairs: int = 1) -> float:
-    """A tile of points some of which are masked: for each pair three planes of both images and a ring of six sums."""
-    ny, nx = min(cells[0], most[0]), min(cells[1], most[1])
-    chip, step = geometry.chips[-1], geometry.step
-    first, second = (
-        polyphase(((ny - 1) * step + chip + more, (nx - 1) * step + chip + more), geometry.block)
-        for more in (0, 2 * radius)
-    )
-    # Planes are stacked from single ones, for one pair at a time.
-    return 2 * second + pairs * (3 * first + 3 * second + ring(geometry, radius, nx, 6))
+    """A tile of points some of which are masked: six sums for each pair, and a row of surfaces of their stack."""
+    nx = min(cells[1], most[1])
+    return pairs * ring(geometry, radius, nx, 6) + 8 * filled(nx) * (2 * radius + 1) ** 2
 
 
 def _dense(geometry: Geometry, cells: Shape) -> float:

@@ -14,12 +14,15 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ._geometry import Scene
-from ._ncc_numba import CLEAN, U
+from ._lanes import WIDTH
+from ._ncc_numba import CLEAN
 from ._peaks import peaks
 from ._simd import LANES, TURN, column_sums, lead, row_correlations
-from ._tables import NONE
 from .subpixel import JIT
 
+U = np.uint64
+NONE = np.int64(0)
+"""As an argument: for a plain 0 a function would be compiled once more."""
 _TILE_BYTES = 8_000_000
 """All correlations of a tile: the cache is still faster than the memory, and of a lower tile more is overlap."""
 _TILE_POINTS = 176
@@ -37,11 +40,9 @@ def search_dense(first: Scene, second: Scene, kind: NDArray[np.uint8]) -> NDArra
         points = (-(-(before + min(_TILE_POINTS, nx)) // LANES) | 1) * LANES - before
         rows = int(np.clip(_TILE_BYTES // (4 * (2 * g.search + 1) ** 2 * points), 16, 64))
         rows += -(rows + chip - 1) % TURN
-        # Tables begin at the first place that any chip may be searched at.
-        tables = second.tables[m, :, 0, 0, g.first(chip) - g.origin :, g.first(chip) - g.origin :]
         _search(
-            first.image, second.image, (g.first(chip), g.search, before), (0,) * chip, first.points(m, (ny, nx)),
-            tables, kind[m] == CLEAN, (rows, points), out[m : m + 1],
+            first.image, second.image, (g.first(chip), g.search, before), (0,) * chip, first.points[m],
+            second.tables[m, :, 0, 0], kind[m] == CLEAN, (rows, points), out[m : m + 1],
         )  # fmt: skip
     return out
 
@@ -80,7 +81,6 @@ def _search(
     work = np.zeros(int(np.log2(len(chip))) * LANES * (deep + len(chip)), np.float32)
     sums = np.zeros((TURN + rows) * columns, np.float32)
     c = np.empty(size * size * rows * points, np.float32)
-    everywhere, origin = np.zeros((4, 0, 0), np.int32), (-float(radius), -float(radius))
     for y in range(0, ny, rows):
         for x in range(0, nx, points):
             here = wanted[y : y + rows, x : x + points]
@@ -98,9 +98,10 @@ def _search(
                     sums, chip, U(columns), level1, level2, U(dy * reach + dx), U(reach), U(rows), U(points), c,
                     U(d * points), U(size * size * points),
                 )  # fmt: skip
-            found = out[:, :, y : y + rows, x : x + points]
             for row in range(here.shape[0]):
-                peaks(c, U(row * size * size * points), size, points, False, everywhere, origin, found, 0, row)
+                for i in range(0, here.shape[1], WIDTH):
+                    place = (row * size * size * points + i, points)
+                    peaks(c, place, size, size * size, (-radius, -radius), out[0, :, y + row, x + i :])
 
 
 @njit(**JIT)

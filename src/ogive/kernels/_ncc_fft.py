@@ -6,19 +6,16 @@ displacements. Chip and window are taken less their means, so float32 is enough.
 looks at. Points go in batches of one size, padded with zeros, so that the transform takes the same steps for each.
 """
 
-from typing import Any
-
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 from scipy import fft
 
-from .._compiled import njit
 from ._geometry import Scene
-from ._ncc_numba import CLEAN, U
+from ._lanes import WIDTH
+from ._ncc_numba import CLEAN
 from ._peaks import peaks
 from ._tables import tables
-from .subpixel import JIT
 
 _BATCH = 32
 """Points of one batch: a multiple of any register's length, and their spectra stay within the cache."""
@@ -36,9 +33,8 @@ def search_fft(first: Scene, second: Scene, kind: NDArray[np.uint8]) -> NDArray[
             y, x = (g.first(chip) + g.step * index for index in (i, j))
             chips = _windows(first.image, y, x, chip)
             windows = _windows(second.image, y - g.search, x - g.search, window)
-            found = np.empty((1, 8, 1, _BATCH), np.float32)
-            _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip), found)
-            out[m][:, i, j] = found[0, :, 0, : i.size]
+            found = _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip))
+            out[m][:, i, j] = found[:, : i.size]
     return out
 
 
@@ -60,29 +56,21 @@ def _products(chips: NDArray[np.float32], windows: NDArray[np.float32]) -> NDArr
 
 
 def _levels(windows: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
-    """`tables` of each window: (_BATCH, 2, 1, 1, size, size)."""
+    """`tables` of each window: (2, size, size, _BATCH)."""
     size = windows.shape[1] - chip + 1
-    out = np.empty((len(windows), 2, 1, 1, size, size), np.float32)
-    _tables(windows, chip, out)
+    out = np.empty((2, size, size, 1, _BATCH), np.float32)
+    # Side by side the windows are the cells of an image in polyphase order.
+    tables(np.ascontiguousarray(windows.transpose(1, 2, 0)), chip, 0, out)
+    return out[:, :, :, 0]
+
+
+def _read(
+    products: NDArray[np.float32], first: NDArray[np.float32], second: NDArray[np.float32]
+) -> NDArray[np.float32]:
+    """The peaks (8, _BATCH) of a batch, from its products and the tables of both images."""
+    size = products.shape[1]
+    c = ((products.transpose(1, 2, 0) - first[0] * second[0]) * (first[1] * second[1])).ravel()
+    out = np.empty((8, _BATCH), np.float32)
+    for i in range(0, _BATCH, WIDTH):
+        peaks(c, (i, _BATCH), size, size * size, (-(size // 2), -(size // 2)), out[:, i : i + WIDTH])
     return out
-
-
-@njit(**JIT)
-def _tables(windows: Any, chip: Any, out: Any) -> Any:
-    for k in range(len(windows)):
-        tables(windows[k], chip, out[k])
-
-
-@njit(**JIT)
-def _read(products: Any, one: Any, two: Any, out: Any) -> Any:
-    """Correlations of all points of a batch, and their peaks into out (1, 8, 1, _BATCH)."""
-    points, size = products.shape[0], products.shape[1]
-    c = np.empty(size * size * points, np.float32)
-    for k in range(points):
-        mean, inverse = one[k, 0, 0, 0, 0, 0], one[k, 1, 0, 0, 0, 0]
-        for oy in range(size):
-            for ox in range(size):
-                r = (products[k, oy, ox] - mean * two[k, 0, 0, 0, oy, ox]) * (inverse * two[k, 1, 0, 0, oy, ox])
-                c[(oy * size + ox) * points + k] = r
-    origin = (-float(size // 2), -float(size // 2))
-    peaks(c, U(0), size, points, False, np.zeros((4, 0, 0), np.int32), origin, out, 0, 0)

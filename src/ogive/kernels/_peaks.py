@@ -1,95 +1,77 @@
-"""Reading correlation surfaces: peak, second peak, mean, rim, and the place below the pixel; a row of points at a time.
-
-Surfaces are flat, c[displacement, point], so that every loop runs along the points.
-"""
+"""Reading correlation surfaces: peak, second peak, mean, rim, and the place below the pixel; a vector at a time."""
 
 from typing import Any
 
 import numpy as np
 
 from .._compiled import njit
-from . import subpixel
-from .subpixel import JIT, quadric
+from ._lanes import LEAN, WIDTH, absolute, lane, larger, load, single, where
+from .subpixel import level, quadric
 
-U = np.uint64
-F = np.float32
-NOTHING = F(-2)
+NOTHING = np.float32(-2)
 """Correlation of a displacement that has too few common pixels, or that the point may not have."""
+SOMETHING = np.float32(-1.5)
+"""Every correlation is larger."""
 
 
-@njit(**JIT)
-def highest(c: Any, at: Any, best: Any, arg: Any, total: Any, n: Any, d: Any) -> Any:
-    """Follow the highest value, its displacement and the sum of |r|, one displacement."""
-    for i in range(U(n)):
-        r = c[at + i]
-        better = r > best[i]
-        best[i] = r if better else best[i]
-        arg[i] = d if better else arg[i]
-        total[i] += abs(r) if r > F(-1.5) else F(0)
+@njit(**LEAN)
+def peaks(c: Any, place: Any, size: Any, allowed: Any, corner: Any, out: Any) -> Any:
+    """Read the surfaces of up to `WIDTH` points.
 
-
-@njit(**JIT)
-def counted(c: Any, at: Any, count: Any, n: Any) -> Any:
-    """Count the displacements that have a value, one displacement."""
-    for i in range(U(n)):
-        count[i] += F(1) if c[at + i] > F(-1.5) else F(0)
-
-
-@njit(**JIT)
-def runner_up(c: Any, at: Any, second: Any, py: Any, px: Any, n: Any, oy: Any, ox: Any) -> Any:
-    """Follow the highest value outside of a 5 x 5 box round the peak, one displacement."""
-    for i in range(U(n)):
-        far = max(abs(py[i] - oy), abs(px[i] - ox)) > F(2)
-        r = c[at + i] if far else NOTHING
-        second[i] = max(second[i], r)
-
-
-@njit(**JIT)
-def peaks(
-    c: Any, at: Any, size: Any, columns: Any, gaps: Any, limits: Any, origin: Any, out: Any, chip: Any, row: Any
-) -> Any:  # fmt: skip
-    """Read the surfaces c[at + displacement * columns + point] of one row; fills out[chip, 0 ... 7, row].
-
-    `gaps`: some values may be NOTHING. `limits` and `origin` as in `match`.
+    Parameters
+    ----------
+    c : float32, flat
+        Correlations.
+    place : (int, int)
+        Position of the first point's first displacement, and distance between displacements.
+    size, allowed : int
+        Displacements along an axis; how many of all a point may have.
+    corner : (int, int)
+        The first displacement (y, x) [px].
+    out : (8, points) float32
+        dy, dx, corr, second peak, mean |r|, rim, refined, share searched.
     """
-    n = out.shape[3]
-    best, arg = np.full(n, NOTHING), np.zeros(n, np.int32)
-    total, second = np.zeros(n, np.float32), np.full(n, NOTHING)
-    count = np.full(n, F(0) if gaps else F(size * size))
-    for d in range(size * size):
-        highest(c, at + U(d * columns), best, arg, total, n, np.int32(d))
-        if gaps:
-            counted(c, at + U(d * columns), count, n)
-    py, px = np.empty(n, np.float32), np.empty(n, np.float32)
-    for i in range(n):
-        py[i], px[i] = F(arg[i] // size), F(arg[i] % size)
+    at, pitch = place
+    # 1. The highest value; of equal ones the first.
+    best = second = single(NOTHING)
+    peak_y = peak_x = magnitude = count = single(0)
     for oy in range(size):
+        before, x = best, single(0)
         for ox in range(size):
-            runner_up(c, at + U((oy * size + ox) * columns), second, py, px, n, F(oy), F(ox))
-    nine = np.empty(9)
-    for i in range(n):
-        oy, ox = arg[i] // size, arg[i] % size
-        rim = oy == 0 or ox == 0 or oy == size - 1 or ox == size - 1
-        dy, dx, refined = 0.0, 0.0, False
-        if not rim:
-            whole = True
-            for j in range(-1, 2):
-                for k in range(-1, 2):
-                    r = c[at + U((arg[i] + j * size + k) * columns + i)]
-                    nine[4 + 3 * j + k] = subpixel.level(r)
-                    whole = whole and r > F(-1.5)
-            if whole:
-                dy, dx, refined = quadric(nine, 4, 3)
-            else:  # beside displacements that the point may not have: the rim of what could be searched
-                rim = True
-        out[chip, 0, row, i] = origin[0] + oy + dy
-        out[chip, 1, row, i] = origin[1] + ox + dx
-        out[chip, 2, row, i] = best[i]
-        out[chip, 3, row, i] = second[i]
-        out[chip, 4, row, i] = total[i] / max(count[i], F(1))
-        out[chip, 5, row, i] = rim
-        out[chip, 6, row, i] = refined
-        window = size * size
-        if limits.size:
-            window = (limits[1, row, i] - limits[0, row, i] + 1) * (limits[3, row, i] - limits[2, row, i] + 1)
-        out[chip, 7, row, i] = count[i] / F(window)
+            r = load(c, at + (oy * size + ox) * pitch)
+            peak_x, best = where(r > best, x, peak_x), larger(r, best)
+            magnitude += where(r > SOMETHING, absolute(r), 0)
+            count += where(r > SOMETHING, 1, 0)
+            x += 1
+        peak_y = where(best > before, oy, peak_y)
+    # 2. The highest outside of the 5 x 5 round it.
+    for oy in range(size):
+        near, x = where(absolute(peak_y - oy) > 2, -1, 2), peak_x
+        for ox in range(size):
+            second = larger(where(absolute(x) > near, load(c, at + (oy * size + ox) * pitch), NOTHING), second)
+            x -= 1
+    # 3. The place below the pixel. Beside displacements without a value is a rim, too: of what could be searched.
+    for i in range(min(WIDTH, out.shape[1])):
+        oy, ox = int(lane(peak_y, i)), int(lane(peak_x, i))
+        rim, dy, dx, refined = True, 0.0, 0.0, False
+        if 0 < oy < size - 1 and 0 < ox < size - 1:
+            top = at + (oy * size + ox) * pitch + i
+            nine = (
+                _levels(c, top - size * pitch, pitch) + _levels(c, top, pitch) + _levels(c, top + size * pitch, pitch)
+            )
+            rim = False
+            for value in nine:
+                rim |= value != value
+            dy, dx, refined = quadric(nine, 4, 3)
+        out[0, i], out[1, i] = corner[0] + oy + dy, corner[1] + ox + dx
+        out[2, i], out[3, i], out[4, i] = lane(best, i), lane(second, i), lane(magnitude / larger(count, 1), i)
+        out[5, i], out[6, i], out[7, i] = rim, refined, lane(count / allowed, i)
+
+
+@njit(**LEAN)
+def _levels(c: Any, at: Any, pitch: Any) -> Any:
+    """`level` of a correlation and of those on both sides; NaN where one is NOTHING."""
+    left, middle, right = c[at - pitch], c[at], c[at + pitch]
+    if left > SOMETHING and middle > SOMETHING and right > SOMETHING:
+        return level(left), level(middle), level(right)
+    return np.nan, np.nan, np.nan

@@ -12,44 +12,18 @@ in image 2 and `PIXELS` around them, and on the cells within `reach`.
 """
 
 import math
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from . import _strain
+from . import _icgn, _strain
 from ._affine import SMALLEST, icgn_affine
-from ._icgn import (
-    CHIP,
-    GXX,
-    MOVE,
-    PAD,
-    STILL,
-    STRAIGHT,
-    STRETCH,
-    UNKNOWN,
-    A,
-    Template,
-    cut,
-    fits,
-    icgn,
-    icgn_fixed,
-    leverage,
-    offset,
-    offsets,
-    products,
-    residual,
-    sample,
-    stretch,
-    template,
-    weigh,
-    whole,
-)  # fmt: skip
+from ._icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
+from ._lanes import WIDTH, roomy
 from ._refine_scene import TAPS, Scene
-from ._sigma import LAGS, columns, correlated, masked_lags, strained, variances, whole_lags
-from ._simd import LANES
-from .subpixel import JIT
+from ._sigma import LAGS, SIDEWAYS, correlated, masked_lags, strained, variances, whole_lags
 
 Mode = Literal["translation", "fixed", "affine"]
 TRANSLATION, FIXED, AFFINE = range(3)
@@ -72,11 +46,37 @@ WAVY = 0.62
 FLOOR = 0.0027
 """Error of interpolation, the least error of a vector [px]: what truth case P1 has beyond its noise, at 32 and
 64 px alike. The bias between the pixels is 0.0035 px, root mean square."""
+ABOUT = len(UNKNOWN)
+
+
+class Grid(NamedTuple):
+    """What is known of the cells, each (ny, nx, ...) float64."""
+
+    found: NDArray[np.float64]
+    """dy, dx, correlation, iterations."""
+    lever: NDArray[np.float64]
+    """(4, 2): what a unit of each element of the gradient adds to dy and dx."""
+    sums: NDArray[np.float64]
+    """`ABOUT` over the template, then those over the residual; NaN where they must be made again."""
+    strain: NDArray[np.float64]
+    """The four elements of the gradient."""
+    variance: NDArray[np.float64]
+    """Of dy and dx."""
+
+
+class Room(NamedTuple):
+    """What chips of one width are worked on in."""
+
+    work: NDArray[np.float32]
+    columns: NDArray[np.float32]
+    spare: NDArray[np.float32]
+    lags: NDArray[np.float64]
+    matrix: NDArray[np.float64]
 
 
 def reach(chip: int, step: int) -> int:
     """Cells around a cell on which its refined displacement depends."""
-    return _strain.HALF * int(_strain.stride(chip, step))
+    return _strain.HALF * _strain.stride(chip, step)
 
 
 def refine(
@@ -113,278 +113,216 @@ def refine(
         sigma], `dxdx`, `dxdy`, `dydx`, `dydy` (velocity gradient [px/px]), float32, NaN where there is none;
         `iterations` uint8, 0 = failed.
     """
-    shape = first.image.shape
-    # A copy: what cannot be written is another type, and compiled for anew.
-    chips = np.array(np.broadcast_to(chip, dy.shape), np.int64, order="C")
-    images = (first.image.ravel(), *(g.ravel() for g in first.gradients))
-    coefficients = second.coefficients.ravel()
-    masked = first.usable is not None or second.usable is not None
-    # Where nothing is masked, nobody looks at them.
-    height, width = shape if masked else (0, 0)
-    masks = tuple((np.ones((height, width), bool) if s.usable is None else s.usable).ravel() for s in (first, second))
-    counts = tuple(
-        np.zeros((height + 1, width + 1), np.int32) if s.invalid is None else s.invalid for s in (first, second)
-    )
-    found = np.stack([dy, dx, np.full(dy.shape, np.nan)]).astype(np.float64)
-    iterations = np.zeros(dy.shape, np.uint8)
-    place = (round(2 * centre), step)
-    lever, about = np.zeros((2, 4, *dy.shape), np.float32), np.zeros((*dy.shape, len(UNKNOWN)), np.float32)
-    scene, seen = (images, coefficients, masks, counts, masked, shape), np.zeros((*dy.shape, 2 + len(LAGS)), np.float32)
-    _translate(scene, place, chips, found, lever, about, seen, iterations)
-    known = accepted & (iterations > 0)
-    strain, error = (np.full((n, *dy.shape), np.nan, np.float32) for n in (4, 2))
+    (ny, nx), (images, counts) = dy.shape, _images(first, second)
+    grid = Grid(*(np.full((ny, nx, *n), np.nan) for n in ((4,), (4, 2), (ABOUT + len(SIDEWAYS),), (4,), (2,))))
+    found = grid.found.transpose(2, 0, 1)
+    found[0], found[1], found[3] = dy, dx, 0
+    chips = np.where(np.isfinite(dy + dx), chip, 0)
+    widths = (np.flatnonzero(np.bincount(chips.ravel())[1:]) + 1).tolist()
+    places = {width: ((round(2 * centre) - width + 1) // 2, step, width) for width in widths}
+    rooms = {width: _room(width, first.image.shape[1]) for width in widths}
+    # 1. Every chip by itself.
+    for width in widths:
+        _register(images, counts, places[width], np.ascontiguousarray(chips == width), grid, rooms[width])
+    registered, field, lever = found[3] > 0, found[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
+    inner, error = np.zeros_like(registered), np.full((2, ny, nx), np.nan)
+    inner[edge : ny - edge, edge : nx - edge] = True
     kind = {"translation": TRANSLATION, "fixed": FIXED, "affine": AFFINE}[mode]
-    field = found[:2].copy()
-    _correct(scene, place, chips, kind, iterations, known, lever, about, seen, field, found, strain, error, edge)
-    names = ("dxdx", "dxdy", "dydx", "dydy")
-    return {
-        "dy": found[0].astype(np.float32),
-        "dx": found[1].astype(np.float32),
-        "corr": found[2].astype(np.float32),
-        "dy_error": error[0],
-        "dx_error": error[1],
-        **dict(zip(names, strain)),
-        "iterations": iterations,
-    }
+    for width in widths:
+        # 2. As its neighbours say that it is deformed.
+        wanted = np.ascontiguousarray(registered & inner & (chips == width))
+        cells = _strain.cells_of(field, accepted & registered, lever, _strain.stride(width, step), step)
+        surface = _strain.surfaces(cells, wanted)
+        _correct(images, counts, places[width], wanted, kind, surface, grid, rooms[width])
+        # 3. Its error.
+        variance = grid.variance.transpose(2, 0, 1)
+        np.sqrt(variance + _left(cells, surface, lever, variance, width) + FLOOR**2, out=error, where=wanted)
+    names = ("dy", "dx", "corr", "dy_error", "dx_error", "dxdx", "dxdy", "dydx", "dydy")
+    planes = (*found[:3], *error, *grid.strain.transpose(2, 0, 1))
+    refined = {name: plane.astype(np.float32) for name, plane in zip(names, planes, strict=True)}
+    return {**refined, "iterations": found[3].astype(np.uint8)}
 
 
-@njit(**JIT)
-def _planes(chips: Any) -> Any:
-    """The planes of one chip, for the widest."""
-    widest = 0
-    for i in range(chips.shape[0]):
-        for j in range(chips.shape[1]):
-            widest = max(widest, chips[i, j])
-    return np.zeros((GXX + 1, (widest + PAD) * (widest + 2 * PAD)), np.float32)
+def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
+    """What is read of a pair, and the integral images of what is masked, empty where nothing is."""
+    # Where nothing is masked, nobody looks at the masks.
+    every = roomy(first.image.shape if (first.usable is None) != (second.usable is None) else (0, 0), np.bool_)
+    every[:] = True
+    valid1, valid2 = (every if scene.usable is None else scene.usable for scene in (first, second))
+    counts = tuple(np.zeros((0, 0), np.int32) if scene.invalid is None else scene.invalid for scene in (first, second))
+    return Images(first.image, *first.gradients, second.coefficients, valid1, valid2), counts
 
 
-@njit(**JIT)
-def _clear(counts: Any, shape: Any, y0: Any, x0: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
-    """Whether no pixel that this chip may touch in image 1 or 2 is masked."""
-    count1, count2 = counts
-    if _total(count1, y0, y0 + chip, x0, x0 + chip) > 0:
-        return False
-    ry, rx = stretch(chip, e)
-    ry, rx = ry + MOVE, rx + MOVE
-    low_y, high_y = max(0, y0 + int(np.floor(dy - ry))), min(shape[0], y0 + int(np.floor(dy + ry)) + chip)
-    low_x, high_x = max(0, x0 + int(np.floor(dx - rx))), min(shape[1], x0 + int(np.floor(dx + rx)) + chip)
-    return low_y < high_y and low_x < high_x and _total(count2, low_y, high_y, low_x, high_x) == 0
+def _room(width: int, line: int) -> Room:
+    columns, spare = roomy((len(LAGS), 3, line + 2 * WIDTH)), roomy((len(SIDEWAYS), WIDTH))
+    return Room(_icgn.planes(width), columns, spare, np.zeros((len(LAGS), 4)), np.zeros((7, 6)))
 
 
-@njit(**JIT)
-def _total(count: Any, y0: Any, y1: Any, x0: Any, x1: Any) -> Any:
-    return count[y1, x1] - count[y0, x1] - count[y1, x0] + count[y0, x0]
-
-
-@njit(**JIT)
-def _within(shape: Any, y0: Any, x0: Any, chip: Any) -> Any:
-    return y0 >= 0 and x0 >= 0 and y0 + chip <= shape[0] and x0 + chip <= shape[1]
-
-
-@njit(**JIT)
-def _translate(
-    scene: Any, place: Any, chips: Any, found: Any, lever: Any, abouts: Any, seen: Any, iterations: Any
-) -> Any:  # fmt: skip
-    """Register every chip from its start; found = dy, dx, corr in place.
-
-    Leaves what a unit of strain adds (`lever`), and sums over the template (`abouts`) and the residual (`seen`).
-    """
-    images, coefficients, valid, counts, any_masked, shape = scene
-    work, last = _planes(chips), 0
-    for i in range(chips.shape[0]):
-        for j in range(chips.shape[1]):
-            chip, dy, dx = chips[i, j], found[0, i, j], found[1, i, j]
-            y0, x0 = (place[0] - chip + 1) // 2 + i * place[1], (place[0] - chip + 1) // 2 + j * place[1]
-            if chip == 0 or not np.isfinite(dy + dx) or not _within(shape, y0, x0, chip):
-                continue
-            if chip != last:
-                offsets(chip, work)
-                last = chip
-            masked = any_masked and not _clear(counts, shape, y0, x0, chip, dy, dx, STILL)
-            dy, dx, corr, count, about, (sums, py, px) = icgn(
-                images, coefficients, valid, masked, shape, y0, x0, chip, dy, dx, work
-            )  # fmt: skip
-            if masked:
-                last = 0  # its weights are no longer those of a whole chip
-            if count > 0:
-                found[0, i, j], found[1, i, j], found[2, i, j], iterations[i, j] = dy, dx, corr, count
-                of_dy, of_dx = leverage(chip * (chip + PAD), about, work)
-                for k in range(4):
-                    lever[0, k, i, j], lever[1, k, i, j] = of_dy[k], of_dx[k]
-                for k in range(len(about)):
-                    abouts[i, j, k] = about[k]
-                residual(chip, about, sums, py, px, STILL, STRAIGHT, work)
-                correlated(chip, work, seen[i, j])
-
-
-@njit(**CHIP)
-def _correct_chip(
-    scene: Any, masked: Any, y0: Any, x0: Any, chip: Any, found: Any, e: Any, bend: Any, kind: Any, about: Any,
-    lever: Any, lags: Any, seen: Any, work: Any, h: Any, r: Any,
-) -> Any:  # fmt: skip
-    """One chip after its neighbours are known: `((dy, dx), corr, e, (variance of dy, of dx), e is the chip's own)`."""
-    images, coefficients, valid, _, _, shape = scene
-    dy, dx, corr = found
-    n, pitch, ld = chip * (chip + PAD), chip + PAD, shape[1]
-    if kind == AFFINE and chip >= SMALLEST:
-        y, x, own, c, own_about, growth = icgn_affine(
-            images, coefficients, valid, masked, shape, y0, x0, chip, dy, dx, work, h, r
-        )
-        if growth[0] > 0:
-            qy, qx = offset(n, own_about, STILL, bend, work)
-            residual(chip, own_about, products(n, work), qy, qx, STILL, bend, work)
-            if masked:
-                masked_lags(chip, work, lags)
-            correlated(chip, work, seen)
-            vy, vx = variances(own_about, lags, seen)
-            return (y - qy, x - qx), c, own, (vy * growth[0], vx * growth[1]), True
-    if not fits(shape, y0, x0, chip, dy, dx, e):
-        return (dy, dx), corr, e, (np.nan, np.nan), False
-    sheared = kind == FIXED or max(stretch(chip, e)) > SHEAR
-    if not masked:
-        ky, kx = _shifted(e, lever)
-        if not sheared and bend == STRAIGHT:
-            strained(chip, about, lags, e, (ky, kx), seen)
-            return (dy - ky, dx - kx), corr, e, variances(about, lags, seen), False
-        whole(images, ld, y0, x0, chip, about, work)
-    else:
-        weigh(valid, ld, y0, x0, chip, dy, dx, e, work)
-        about = template(images, ld, y0, x0, chip, work)
-        masked_lags(chip, work, lags)
-        ky, kx = _shifted(e, leverage(n, about, work))
-    qy = qx = np.float32(0)
-    if bend != STRAIGHT:
-        qy, qx = offset(n, about, STILL, bend, work)
-    if sheared:
-        y, x, c, py, px, sums = icgn_fixed(
-            about, coefficients, shape, y0, x0, chip, dy - ky, dx - kx, e, 2 if kind == FIXED else 1, work
-        )
-        if c > -2.0:
-            residual(chip, about, sums, np.float32(py) + qy, np.float32(px) + qx, STILL, bend, work)
-            correlated(chip, work, seen)
-            return (y - qy, x - qx), c, e, variances(about, lags, seen), False
-    oy, ox = int(np.floor(dy)), int(np.floor(dx))
-    level = coefficients[(y0 + oy + chip // 2) * ld + x0 + ox + chip // 2]
-    cut(coefficients, ld, y0 + oy - 1, x0 + ox - 1, pitch, pitch, pitch, level, work[A])
-    residual(chip, about, sample(chip, dy - oy, dx - ox, work), ky + qy, kx + qx, e, bend, work)
-    correlated(chip, work, seen)
-    return (dy - ky - qy, dx - kx - qx), corr, e, variances(about, lags, seen), False
-
-
-@njit(**JIT)
-def _shifted(e: Any, lever: Any) -> Any:
-    """What the gradient `e` adds to the displacement of a chip: (dy, dx) [px]."""
-    ky = kx = np.float32(0)
-    for k in range(4):
-        ky += e[k] * lever[0][k]
-        kx += e[k] * lever[1][k]
-    return ky, kx
-
-
-@njit(**JIT)
 def _left(
-    field: Any, leverage: Any, i: Any, j: Any, chip: Any, step: Any, slope: Any, second: Any, variance: Any, curved: Any
-) -> Any:  # fmt: skip
-    """What the field around a chip adds to the variances of its dy and dx [px²].
+    cells: _strain.Cells, surface: NDArray[np.float64], lever: NDArray[np.float64], variance: NDArray[np.float64],
+    width: int,
+) -> NDArray[np.float64]:  # fmt: skip
+    """What the field around each chip adds to the variances of its dy and dx [px²].
 
     The error of its strain, by the lever of its texture. Of a chip that is not corrected for curvature all of its
     effect, less what noise alone would show. Of one that is, the noise that the correction brings, and by how much its
     nearest neighbours are off the quadratic surface: higher derivatives.
     """
-    space = _strain.stride(chip, step)
-    width = float(space * step)
-    off = _strain.scatter(field, leverage, i, j, space, step, slope, second, 1 if curved else _strain.HALF)
-    mean = (chip * chip - 1) / 24.0
-    noise = WAVY / width**4
-    lever_y = lever_x = 0.0
-    for k in range(4):
-        lever_y += leverage[0, k, i, j] ** 2
-        lever_x += leverage[1, k, i, j] ** 2
-    vy, vx = SLOPE / width**2 * lever_y * off[0], SLOPE / width**2 * lever_x * off[1]
-    if curved:
-        more = NOISIER - 1.0
-        vy += more * variance[0] + max(off[0] - SHARED * variance[0], 0.0)
-        vx += more * variance[1] + max(off[1] - SHARED * variance[1], 0.0)
-    else:
-        y, x = second[3] + second[5], second[0] + second[2]
-        vy += mean * mean * max(y * y - noise * off[0], 0.0)
-        vx += mean * mean * max(x * x - noise * off[1], 0.0)
-    return vy, vx
+    nx = variance.shape[2]
+    levered, e = SLOPE / cells.distance**2 * np.einsum("ckij,ckij->cij", lever, lever), surface[..., :nx]
+    off, laplacian = _strain.scatter(cells, surface, _strain.HALF)[..., :nx], np.stack([e[7] + e[9], e[4] + e[6]])
+    left = levered * off + ((width**2 - 1) / 24) ** 2 * np.maximum(laplacian**2 - WAVY / cells.distance**4 * off, 0)
+    if width >= CURVED:
+        curved = (width - 1) / 2 * np.maximum(abs(e[0]) + abs(e[1]), abs(e[2]) + abs(e[3])) <= STRETCH
+        off = _strain.scatter(cells, surface, 1)[..., :nx]
+        left = np.where(curved, levered * off + (NOISIER - 1) * variance + np.maximum(off - SHARED * variance, 0), left)
+    return np.where(np.isfinite(e[4]), left, 0)
 
 
-@njit(**JIT)
-def _correct(
-    scene: Any, place: Any, chips: Any, kind: Any, iterations: Any, known: Any, leverage: Any, abouts: Any, seen: Any,
-    field: Any, found: Any, strain: Any, error: Any, edge: Any,
-) -> Any:  # fmt: skip
-    """Take strain and curvature out of every registered chip (`field` to `found`), and give strain and errors."""
-    images, _, _, counts, any_masked, shape = scene
-    work, last = _planes(chips), 0
-    h, r, lags = np.empty((6, 6)), np.empty(6), np.empty((len(LAGS), 4), np.float32)
-    sums = np.empty((len(LAGS), 3, (shape[1] + LANES - 1) // LANES * LANES), np.float32)
-    around = np.empty((10, chips.shape[1]))
-    for i in range(edge, chips.shape[0] - edge):
-        summed = asked = 0
-        for j in range(edge, chips.shape[1] - edge):
-            if iterations[i, j] == 0:
+@njit(**CHIP)
+def _sees_mask(counts: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
+    """Whether a pixel that this chip may touch in image 1 or 2 is masked."""
+    y, x, width = chip
+    up, down, left, right = _icgn.passed(width, dy, dx, e, MOVE)
+    in_second = _any_masked(counts[1], y + up, y + down + width, x + left, x + right + width)
+    return in_second | _any_masked(counts[0], y, y + width, x, x + width)
+
+
+@njit(**CHIP)
+def _any_masked(count: Any, y0: Any, y1: Any, x0: Any, x1: Any) -> Any:
+    y0, y1, x0, x1 = max(y0, 0), min(y1, count.shape[0] - 1), max(x0, 0), min(x1, count.shape[1] - 1)
+    return (y0 < y1) & (x0 < x1) and count[y1, x1] - count[y0, x1] - count[y1, x0] + count[y0, x0] > 0
+
+
+@njit(**CHIP)
+def _register(images: Any, counts: Any, place: Any, wanted: Any, grid: Any, room: Any) -> Any:
+    """Register the wanted chips from their start; `place` is first pixel, step and width of the chips."""
+    (first, step, width), (height, line) = place, images.first.shape
+    for i in range(wanted.shape[0]):
+        for j in range(wanted.shape[1]):
+            y, x, _ = chip = first + i * step, first + j * step, width
+            if not wanted[i, j] & (y >= 0) & (x >= 0) & (y + width <= height) & (x + width <= line):
                 continue
-            chip, dy, dx, corr = chips[i, j], field[0, i, j], field[1, i, j], found[2, i, j]
-            y0, x0 = (place[0] - chip + 1) // 2 + i * place[1], (place[0] - chip + 1) // 2 + j * place[1]
-            space = _strain.stride(chip, place[1])
-            if space != asked:
-                _strain.surfaces(field, known, leverage, i, space, place[1], around)
-                asked = space
-            q = around[:, j]
-            slope, second = (q[0], q[1], q[2], q[3]), (q[4], q[5], q[6], q[7], q[8], q[9])
-            e = (np.float32(slope[0]), np.float32(slope[1]), np.float32(slope[2]), np.float32(slope[3]))
-            known_e, how = max(stretch(chip, e)) <= STRETCH, kind
-            if not known_e:  # alone, a chip must find its strain itself
-                e, how = STILL, AFFINE
-            curved = known_e and chip >= CURVED and np.isfinite(second[0])
-            bend = STRAIGHT
-            if curved:
-                bend = (np.float32(second[0]), np.float32(second[1]), np.float32(second[2]), np.float32(second[3]),
-                        np.float32(second[4]), np.float32(second[5]))  # fmt: skip
-            if chip != last:
-                offsets(chip, work)
-                last = chip
-            a = abouts[i, j]
-            about = Template(a[0], a[1], a[2], a[3], a[4], a[5], a[6], a[7], a[8], a[9])
-            lever = (
-                (leverage[0, 0, i, j], leverage[0, 1, i, j], leverage[0, 2, i, j], leverage[0, 3, i, j]),
-                (leverage[1, 0, i, j], leverage[1, 1, i, j], leverage[1, 2, i, j], leverage[1, 3, i, j]),
-            )
-            masked = any_masked and not _clear(counts, shape, y0, x0, chip, dy, dx, e)
-            if masked:
-                last = 0
-            else:
-                if chip != summed:
-                    columns(images, shape[1], y0, chip, sums)
-                    summed = chip
-                whole_lags(sums, x0, chip, about, lags)
-            position, found[2, i, j], own, variance, fitted = _correct_chip(
-                scene,
-                masked,
-                y0,
-                x0,
-                chip,
-                (dy, dx, corr),
-                e,
-                bend,
-                how,
-                about,
-                lever,
-                lags,
-                seen[i, j],
-                work,
-                h,
-                r,
-            )
+            found, kept = grid.found[i, j], grid.sums[i, j]
+            masked = _sees_mask(counts, chip, found[0], found[1], STILL)
+            dy, dx, corr, count, about, (sums, py, px) = _icgn.icgn(images, masked, chip, found[0], found[1], room.work)
+            if count == 0:
+                continue
+            found[0], found[1], found[2], found[3] = dy, dx, corr, count
+            lever = _icgn.leverage(about, room.work)
             for k in range(4):
-                strain[k, i, j] = own[k] if known_e or fitted else np.nan
-            left = (0.0, 0.0)
-            if np.isfinite(second[0]):
-                left = _left(field, leverage, i, j, chip, place[1], slope, second, variance, curved)
-            for k in range(2):
-                found[k, i, j] = position[k]
-                error[k, i, j] = np.sqrt(variance[k] + left[k] + FLOOR * FLOOR)
+                grid.lever[i, j, k, 0], grid.lever[i, j, k, 1] = lever[k]
+            # Other chips are looked at again in any case.
+            if not masked and width < CURVED:
+                for k in range(ABOUT):
+                    kept[k] = about[k]
+                _icgn.residual(about, sums, py, px, room.work)
+                correlated(width, room.work, room.spare, kept[ABOUT:])
+
+
+@njit(**CHIP)
+def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surface: Any, grid: Any, room: Any) -> Any:
+    """Take strain and curvature out of the wanted chips, and give their strain and variances."""
+    first, step, width = place
+    for i in range(wanted.shape[0]):
+        summed = np.int64(0)
+        for j in range(wanted.shape[1]):
+            if not wanted[i, j]:
+                continue
+            # 1. What the neighbours say. Alone, a chip must find its strain itself.
+            chip, found, kept = (first + i * step, first + j * step, width), grid.found[i, j], grid.sums[i, j]
+            e, bend, corners, known = _deformation(surface[:, i, j], width)
+            dy, dx, seen, growth = found[0], found[1], kept[ABOUT:], (0.0, 0.0)
+            masked, shift = _sees_mask(counts, chip, dy, dx, e), _shifted(e, grid.lever[i, j])
+            about = Template(kept[0], kept[1], kept[2], kept[3], kept[4], kept[5], kept[6], kept[7], kept[8])
+            rounds = 2 if known and kind == FIXED else int(corners > SHEAR)
+            again = masked | (rounds > 0) | math.isnan(about.pixels)
+            # 2. The chip again: with a strain of its own, or with theirs.
+            if (kind == AFFINE or not known) and width >= SMALLEST:
+                about, own, growth = _with_own_strain(images, masked, chip, bend, found, room)
+                if growth[0] > 0:
+                    e, known, again = own, True, True
+            for k in range(4 * known):
+                grid.strain[i, j, k] = e[k]
+            if not growth[0] > 0:
+                if not _icgn.fits(images.second.shape, chip, dy, dx, e):
+                    continue
+                growth = 1.0, 1.0
+                if again:
+                    about = _with_given_strain(images, masked, chip, (e, bend, shift), rounds, found, room.work)
+            # 3. The sums of its error.
+            if masked:
+                masked_lags(width, room.work, room.lags)
+            else:
+                summed = whole_lags(images, chip, about, room.columns, summed, room.lags)
+            if again:
+                correlated(width, room.work, room.spare, seen)
+            else:
+                found[0], found[1] = dy - shift[0], dx - shift[1]
+                strained(width, about, room.lags, e, shift, seen)
+            vy, vx = variances(about, room.lags, seen)
+            grid.variance[i, j, 0], grid.variance[i, j, 1] = vy * growth[0], vx * growth[1]
+
+
+@njit(**CHIP)
+def _deformation(q: Any, width: Any) -> Any:
+    """From the surface at a cell: e, bend, how far its corners move [px], and whether these are known."""
+    e = q[0], q[1], q[2], q[3]
+    ry, rx = _icgn.stretch(width, e)
+    if not (ry <= STRETCH) & (rx <= STRETCH):
+        return STILL, STRAIGHT, 0.0, False
+    curved = width >= CURVED and not math.isnan(q[4])
+    return e, (q[4], q[5], q[6], q[7], q[8], q[9]) if curved else STRAIGHT, max(ry, rx), True
+
+
+@njit(**CHIP)
+def _shifted(e: Any, lever: Any) -> Any:
+    """What the gradient `e` adds to the displacement of a chip: (dy, dx) [px]."""
+    ky = kx = 0.0
+    for k in range(4):
+        ky += e[k] * lever[k, 0]
+        kx += e[k] * lever[k, 1]
+    return ky, kx
+
+
+@njit(**CHIP)
+def _with_own_strain(images: Any, masked: Any, chip: Any, bend: Any, found: Any, room: Any) -> Any:
+    """Fit six parameters, into `found`, and leave the residual: `(about, e, growth)` as of `icgn_affine`."""
+    if not _icgn.fits(images.second.shape, chip, found[0], found[1], STILL):
+        return UNKNOWN, STILL, (0.0, 0.0)
+    about = _icgn.template(images, masked, chip, found[0], found[1], STILL, room.work)
+    dy, dx, e, corr, growth = icgn_affine(images, about, chip, found[0], found[1], room.work, room.matrix)
+    if growth[0] > 0:
+        qy, qx = _straighten(about, bend, room.work)
+        found[0], found[1], found[2] = dy - qy, dx - qx, corr
+    return about, e, growth
+
+
+@njit(**CHIP)
+def _with_given_strain(images: Any, masked: Any, chip: Any, given: Any, rounds: Any, found: Any, work: Any) -> Any:
+    """Register a chip sheared, in so many rounds, into `found`; leave the residual, and return its `Template`."""
+    (e, bend, shift), dy, dx = given, found[0], found[1]
+    about = _icgn.template(images, masked, chip, dy, dx, e, work)
+    if masked:
+        shift = _icgn.offset(about, e, STRAIGHT, work)
+    y, x, corr, (sums, py, px) = _icgn.icgn_fixed(images, about, chip, dy - shift[0], dx - shift[1], e, rounds, work)
+    if corr > -2.0:
+        found[2] = corr
+        _icgn.residual(about, sums, py, px, work)
+    else:
+        _icgn.sample(images.second, chip, dy, dx, work)
+        _icgn.residual(about, _icgn.products(work), 0.0, 0.0, work)
+        _icgn.deform(e, STRAIGHT, shift, work)
+    qy, qx = _straighten(about, bend, work)
+    found[0], found[1] = y - qy, x - qx
+    return about
+
+
+@njit(**CHIP)
+def _straighten(about: Any, bend: Any, work: Any) -> Any:
+    """Take curvature out of the residual, and return what it has added to (dy, dx)."""
+    if bend == STRAIGHT:
+        return 0.0, 0.0
+    shift = _icgn.offset(about, STILL, bend, work)
+    _icgn.deform(STILL, bend, shift, work)
+    return shift

@@ -1,18 +1,15 @@
 """What refinement makes of a scene window, once for all its pairs: gradients, spline coefficients, masks."""
 
-import math
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import DTypeLike, NDArray
 
 from .._compiled import njit
-from ._icgn import U
-from ._simd import LANES
+from ._lanes import LEAN, WIDTH, load, roomy, store
 from ._tables import eroded, integral
-from .subpixel import JIT
 
 STENCIL = 3
 """Reach of the gradients [px]."""
@@ -47,26 +44,26 @@ class Scene:
         """Valid pixels whose gradient and spline support is valid."""
         if self.valid is None or self.valid.all():
             return None
-        return np.asarray(eroded(self.valid, STENCIL))
+        return _with_room(eroded(self.valid, STENCIL), np.bool_)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:
         """Integral image of the pixels that are not usable."""
         if self.usable is None:
             return None
-        return np.asarray(integral(self.usable))
+        return integral(self.usable)
 
 
 def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
     """A scene window for `refine`: filtered image, 0 where masked, and its mask."""
-    room = _room(image.shape)
-    room[:] = image
-    return Scene(room, valid)
+    return Scene(_with_room(image, np.float32), valid)
 
 
-def _room(shape: tuple[int, ...]) -> NDArray[np.float32]:
-    """Zeros with some more behind them: chips are read in vectors, which may be longer than the last row."""
-    return np.zeros(math.prod(shape) + 4 * LANES, np.float32)[: -4 * LANES].reshape(shape)
+def _with_room(image: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
+    """A copy: chips are read in vectors, which may be longer than the last row."""
+    out = roomy(image.shape, dtype)
+    out[:] = image
+    return out
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
@@ -78,9 +75,11 @@ def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[
     >>> float(gy[4, 4]), float(gx[4, 4]), float(gx[4, 1])
     (2.0, 1.0, 0.0)
     """
-    gy, gx = _room(image.shape), _room(image.shape)
+    gy, gx = roomy(image.shape), roomy(image.shape)
     if min(image.shape) > 2 * STENCIL:
-        _gradients(image, gy, gx)
+        _derivative(image.ravel(), image.shape[1], gy.ravel())
+        _derivative(image.ravel(), 1, gx.ravel())
+        gx[:, :STENCIL] = gx[:, -STENCIL:] = 0
     return gy, gx
 
 
@@ -98,45 +97,40 @@ def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
     >>> bool(np.abs(back - image)[1:-1, 1:-1].max() < 1e-3)
     True
     """
-    padded = np.pad(image, TAPS, mode="reflect")
-    rows = np.empty((image.shape[0], padded.shape[1]), np.float32)
-    out = _room(image.shape)
-    _prefilter(padded, rows, out, _PREFILTER)
+    height, width = image.shape
+    if width < WIDTH:  # too narrow for a vector, and for any chip
+        return roomy(image.shape)
+    rows, columns = (np.pad(np.arange(n), TAPS, mode="reflect") for n in (height, width))
+    out = roomy(image.shape)
+    _prefilter(np.ascontiguousarray(image), rows * width, columns, roomy(columns.size), out)
     return out
 
 
-@njit(**JIT)
-def _gradients(image: Any, gy: Any, gx: Any) -> Any:
+@njit(**LEAN)
+def _derivative(image: Any, pitch: Any, out: Any) -> Any:
+    """Of a flat image along pixels that lie `pitch` apart."""
     a, b, c = np.float32(45 / 60), np.float32(9 / 60), np.float32(1 / 60)
-    h, w = image.shape
-    for y in range(h):
-        for x in range(U(w)):
-            if y >= STENCIL and y < h - STENCIL:
-                gy[y, x] = (
-                    a * (image[y + 1, x] - image[y - 1, x])
-                    - b * (image[y + 2, x] - image[y - 2, x])
-                    + c * (image[y + 3, x] - image[y - 3, x])
-                )
-        for x in range(U(3), U(w - 3)):
-            gx[y, x] = (
-                a * (image[y, x + U(1)] - image[y, x - U(1)])
-                - b * (image[y, x + U(2)] - image[y, x - U(2)])
-                + c * (image[y, x + U(3)] - image[y, x - U(3)])
-            )
+    one, two, three = np.uint64(pitch), np.uint64(2 * pitch), np.uint64(3 * pitch)
+    for k in range(three, np.uint64(image.size) - three):
+        near, middle = image[k + one] - image[k - one], image[k + two] - image[k - two]
+        out[k] = a * near - b * middle + c * (image[k + three] - image[k - three])
 
 
-@njit(**JIT)
-def _prefilter(padded: Any, rows: Any, out: Any, weights: Any) -> Any:
-    h, w = out.shape
-    for y in range(h):
-        for x in range(U(w + 2 * TAPS)):
-            s = np.float32(weights[0]) * padded[y + TAPS, x]
+@njit(**LEAN)
+def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
+    """`rows` and `columns` say where those of the mirrored image lie."""
+    height, width = out.shape
+    for y in range(height):
+        for start in range(0, width, WIDTH):
+            x = min(start, width - WIDTH)
+            summed = _PREFILTER[0] * load(image, y * width + x)
             for k in range(1, TAPS + 1):
-                s += np.float32(weights[k]) * (padded[y + TAPS - k, x] + padded[y + TAPS + k, x])
-            rows[y, x] = s
-        for x in range(U(w)):
-            m = x + U(TAPS)
-            s = np.float32(weights[0]) * rows[y, m]
-            for k in range(U(1), U(TAPS + 1)):
-                s += np.float32(weights[k]) * (rows[y, m - k] + rows[y, m + k])
-            out[y, x] = s
+                summed += _PREFILTER[k] * (load(image, rows[y + TAPS - k] + x) + load(image, rows[y + TAPS + k] + x))
+            store(line, TAPS + x, summed)
+        for k in range(TAPS):
+            line[k], line[-1 - k] = line[TAPS + columns[k]], line[TAPS + columns[-1 - k]]
+        for x in range(TAPS, TAPS + width, WIDTH):
+            summed = _PREFILTER[0] * load(line, x)
+            for k in range(1, TAPS + 1):
+                summed += _PREFILTER[k] * (load(line, x - k) + load(line, x + k))
+            store(out, y * width + x - TAPS, summed)

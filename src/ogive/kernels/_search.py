@@ -1,22 +1,22 @@
 """The whole-pixel search on the CPU: one window for all points, a window round a prior of each point, or a stack.
 
 Every function returns (sizes, 8, ny, nx) float32 for each chip size: dy, dx, corr, second peak, mean |r|, rim, refined,
-share searched (`_ncc_numba.match`), with the quadric's sub-pixel peak.
+share searched (`_peaks.peaks`), with the quadric's sub-pixel peak.
 """
 
 import logging
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from . import _ncc_numba
+from ._block_sums import Product, Sums, begin
 from ._geometry import Geometry, Scene
+from ._lanes import WIDTH, in_vectors, roomy
 from ._ncc_dense import search_dense
 from ._ncc_fft import search_fft
-from ._ncc_numba import EMPTY, MASKED
-from ._simd import LANES
+from ._ncc_numba import EMPTY, MASKED, POWERS, Tile
 
 log = logging.getLogger("ogive")
 _CACHE_BYTES = 8_000_000
@@ -24,80 +24,42 @@ _CACHE_BYTES = 8_000_000
 make the blocks at their edges twice."""
 _TILE = (32, 64)
 """Points of a tile with a common window, before it is cut because its points want different ones."""
-_SCATTERED = 0.15
-"""Share of masked points beyond which all are searched together: tiles overlap. The bits are the same either way."""
-EVERYWHERE = np.zeros((4, 0, 0), np.int32)
-"""No limits of single points."""
 Kinds = NDArray[np.uint8]
 
 
 def strips(geometry: Geometry, radius: int, nx: int) -> Iterator[slice]:
     """Columns of points that are searched together."""
     per_point = 4 * (2 * radius + 1) ** 2 * (int(geometry.counts[-1]) * (geometry.step // geometry.block) + 1)
-    wide = max(LANES, _CACHE_BYTES // per_point)
+    wide = max(16, _CACHE_BYTES // per_point // WIDTH * WIDTH)
     for x in range(0, nx, wide):
         yield slice(x, min(nx, x + wide))
 
 
-def pair_arguments(
-    first: Scene, second: Scene, kind: Kinds, rows: slice, columns: slice, corner: tuple[int, int], radius: int
-) -> Any:
-    """What the compiled search wants to know of one pair: images, places, layout, tables, classes of a tile of points.
-
-    `corner` is the first displacement (y, x) [px].
-    """
-    g = first.geometry
-    y, x = (g.origin + s.start * g.step for s in (rows, columns))
-    shape = (kind.shape[1], kind.shape[2])
-    if (kind[:, rows, columns] == MASKED).any():
-        height, width = ((s.stop - s.start - 1) * g.step + g.chips[-1] for s in (rows, columns))
-        a = first.planes(y, x, height, width)
-        b = second.planes(y + corner[0], x + corner[1], height + 2 * radius, width + 2 * radius)
-        place = (0, 0, 0)
-    else:
-        a, b, pitch = first.plain, second.plain, first.plain.shape[3]
-        place = (y * pitch + (x + first.before) // g.block, (y + corner[0]) * pitch, x + first.before + corner[1])
-    points = np.stack([first.points(m, shape)[:, rows, columns] for m in range(len(g.chips))])
-    # Tables begin at the first place that any point may search.
-    tables = [(g.first(c) - g.origin + g.search + np.array(corner)) for c in g.chips]
-    origins = np.array(tables) + g.step * np.array([rows.start, columns.start])
-    layout = (*_strides(a), *_strides(b), a[0].size, b[0].size)
-    return (
-        a.reshape(-1), b.reshape(-1), place, layout, points, second.tables, origins,
-        np.ascontiguousarray(kind[:, rows, columns]),
-    )  # fmt: skip
-
-
-def _strides(planes: NDArray[np.float32]) -> tuple[int, int]:
-    """Distances between phases and between rows."""
-    return planes.shape[2] * planes.shape[3], planes.shape[3]
-
-
-def constants(geometry: Geometry, radius: int, nx: int) -> Any:
-    """Geometry, block and displacements of one pass, as the compiled search wants them."""
-    w = geometry.block
-    stride = geometry.step // w
-    columns = -(-((nx - 1) * stride + int(geometry.counts[-1])) // LANES) * LANES
-    # A whole number of blocks near eight displacements: the sixteen then fit the registers.
-    group = (0,) * (w * max(1, 8 // w))
-    return (radius, geometry.step, stride, columns), (0,) * w, group
-
-
-def search_tile(
+def tile_of(
     first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64], rows: slice, columns: slice,
-    offset: tuple[int, int], radius: int, limits: NDArray[np.int32],
-) -> NDArray[np.float32]:  # fmt: skip
-    """Search a tile of points within `radius` of a common offset [px]."""
-    corner = (offset[0] - radius, offset[1] - radius)
-    a, b, place, layout, points, tables, origins, kinds = pair_arguments(
-        first, second, kind, rows, columns, corner, radius
-    )
-    about, block, group = constants(first.geometry, radius, kinds.shape[2])
-    out = np.empty((kinds.shape[0], 8, *kinds.shape[1:]), np.float32)
-    _ncc_numba.match(
-        a, b, place, layout, about, first.geometry.counts, points, tables, origins, kinds, least, limits,
-        (float(corner[0]), float(corner[1])), block, group, out,
+    offset: tuple[int, int], radius: int,
+) -> tuple[Sums, Tile]:  # fmt: skip
+    """What the compiled search wants to know of some points, searched within `radius` of a common offset [px]."""
+    g, kind = first.geometry, kind[:, rows, columns]
+    corner, size = (offset[0] - radius, offset[1] - radius), 2 * radius + 1
+    products, masked = [Product(0, *POWERS[0], (kind != EMPTY).any(0))], (kind == MASKED).any(0)
+    if masked.any():
+        products += [Product(0, *powers, masked) for powers in POWERS[1:]]
+    sums = begin((first.phased, second.phased), g, products, (rows.start, columns.start), corner, radius)
+    # Tables begin at the first place that any point may search.
+    m, oy, ox = np.ogrid[: len(g.chips), :size, :size]
+    (j, v), (i, u) = (np.divmod(g.search + start + o, g.step) for start, o in zip(corner, (oy, ox), strict=True))
+    places = np.ravel_multi_index((m, 0 * m, v, u, rows.start + j, columns.start + i), second.tables.shape)
+    return sums, Tile(
+        in_vectors(kind, EMPTY), g.counts, least, in_vectors(first.points[..., rows, columns]), second.tables,
+        places.reshape(len(g.chips), -1), corner, size, np.zeros((2, 0, 0), np.float32), radius,
     )  # fmt: skip
+
+
+def _searched(sums: Sums, tile: Tile, columns: slice) -> NDArray[np.float32]:
+    """The peaks of a tile."""
+    out = np.full((tile.kind.shape[0], 8, tile.kind.shape[1], columns.stop - columns.start), np.nan, np.float32)
+    _ncc_numba.match(sums, tile, roomy(tile.size**2 * WIDTH), out)
     return out
 
 
@@ -105,13 +67,9 @@ def search_window(first: Scene, second: Scene, kind: Kinds, least: NDArray[np.fl
     """Search all points within the geometry's search of no displacement, with the engine that suits the grid."""
     geometry = first.geometry
     engine, masked = engine_of(geometry), kind == MASKED
-    if engine == "blocks" and masked.any(0).mean() > _SCATTERED:
-        return _blocks(first, second, kind, least)
-    clean = np.where(masked, np.uint8(EMPTY), kind)
     if engine == "blocks":
-        peaks = _blocks(first, second, clean, least)
-    else:
-        peaks = (search_dense if engine == "dense" else search_fft)(first, second, clean)
+        return _blocks(first, second, kind, least)
+    peaks = (search_dense if engine == "dense" else search_fft)(first, second, np.where(masked, np.uint8(EMPTY), kind))
     if masked.any():
         # The six sums of masked points are left to the blocks, in tiles, so that the other points cost nothing more.
         none = np.zeros((2, *kind.shape[1:]), np.int64)
@@ -147,7 +105,7 @@ def _blocks(first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64]
     """Search all points by sums of blocks."""
     radius = first.geometry.search
     parts = [
-        search_tile(first, second, kind, least, slice(0, kind.shape[1]), columns, (0, 0), radius, EVERYWHERE)
+        _searched(*tile_of(first, second, kind, least, slice(0, kind.shape[1]), columns, (0, 0), radius), columns)
         for columns in strips(first.geometry, radius, kind.shape[2])
     ]
     return np.concatenate(parts, axis=3)
@@ -163,14 +121,11 @@ def search_stack(
     parts = []
     for columns in strips(geometry, radius, nx):
         arguments = [
-            pair_arguments(*pair, kind, slice(0, ny), columns, (-radius, -radius), radius)
+            tile_of(*pair, kind, least, slice(0, ny), columns, (0, 0), radius)
             for pair, kind in zip(pairs, kinds, strict=True)
         ]
         out = np.empty((sizes, 8, ny, columns.stop - columns.start), np.float32)
-        about, block, group = constants(geometry, radius, out.shape[3])
-        _ncc_numba.match_stack(
-            arguments, about, geometry.counts, least, (-float(radius), -float(radius)), block, group, out
-        )
+        _ncc_numba.match_stack(arguments, out)
         parts.append(out)
     return np.concatenate(parts, axis=3)
 
@@ -187,13 +142,9 @@ def search_centred(
     out = np.full((kind.shape[0], 8, *kind.shape[1:]), np.nan, np.float32)
     wanted = (kind != EMPTY).any(0)
     for rows, columns, offset, radius in _tiles(prior, wanted, limit, first.geometry.search):
-        limits = EVERYWHERE
-        if radius > limit:
-            part = prior[:, rows, columns] - np.array(offset)[:, None, None] + radius
-            # Points of no interest may lie far away: any window will do.
-            part = np.clip(part, limit, 2 * radius - limit)
-            limits = np.stack([part[0] - limit, part[0] + limit, part[1] - limit, part[1] + limit]).astype(np.int32)
-        out[:, :, rows, columns] = search_tile(first, second, kind, least, rows, columns, offset, radius, limits)
+        sums, tile = tile_of(first, second, kind, least, rows, columns, offset, radius)
+        centres = in_vectors(prior[:, rows, columns] - np.array(tile.corner)[:, None, None])
+        out[:, :, rows, columns] = _searched(sums, tile._replace(centres=centres, limit=limit), columns)
     return out
 
 

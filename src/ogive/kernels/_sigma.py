@@ -6,17 +6,19 @@ the chip itself, enters twice: in the variance of the gradient-weighted residual
 Zeger, 1986, doi:10.1093/biomet/73.1.13), and in the part of the gradients' squares that is noise.
 """
 
+import math
 from typing import Any
 
 import numpy as np
 
 from .._compiled import njit
-from ._icgn import CHIP, GX, GY, PAD, A, U, W
-from ._simd import LANES, lagged_sums
-from .subpixel import JIT
+from ._icgn import CHIP, GX, GY, G, W, extent
+from ._lanes import LEAN, WIDTH, load, numbers, single, store, total, where
 
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
 """Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""
+SIDEWAYS = (0, 0, *(kx for _, kx in LAGS))
+"""How far apart along x the pixels of each sum of `correlated` are."""
 STENCIL = np.array([-1.0, 9.0, -45.0, 0.0, 45.0, -9.0, 1.0]) / 60
 """The derivative that `gradients` takes."""
 NOISE = (float(STENCIL @ STENCIL), float(2 * STENCIL[1:] @ STENCIL[:-1]), float(2 * STENCIL[2:] @ STENCIL[:-2]))
@@ -29,87 +31,108 @@ SMALLEST = 0.1
 """Least share of its simple value to which a squared gradient, or the variance, is corrected."""
 
 
-@njit(**JIT)
-def columns(first: Any, ld: Any, y0: Any, chip: Any, out: Any) -> Any:
-    """Sums down the rows of whole chips from row y0 on, for `LAGS`: out[lag, yy yx xx, x].
+@njit(**LEAN)
+def _lagged(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
+    """Sums down a vector of columns of the gradients times those `lag` values on: yy, yx in both orders, xx."""
+    yy = yx = xx = single(0)
+    for j in range(rows):
+        q = at + j * pitch
+        y, x, next_y, next_x = load(gy, q), load(gx, q), load(gy, q + lag), load(gx, q + lag)
+        yy, yx, xx = yy + y * next_y, yx + (y * next_x + x * next_y), xx + x * next_x
+    return yy, yx, xx
 
-    Chips side by side share their columns.
+
+@njit(**LEAN)
+def _within(values: Any, first: Any, width: Any) -> Any:
+    """The lanes whose columns, from `first` on, lie in 0 ... width - 1; the others are 0."""
+    column = numbers() + first
+    return where((column >= 0) & (column < width), values, 0)
+
+
+@njit(**LEAN)
+def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags: Any) -> Any:
+    """As `masked_lags`, of a chip without masked pixels.
+
+    Chips side by side share the sums down their `columns` (lag, yy yx xx, x). Those before `done` are made; returns
+    how far they are now.
     """
-    _, gy, gx = first
-    wide, flat = out.shape[2], out.reshape(-1)
+    (y0, x0, width), line, gap = chip, images.gy.shape[1], columns.shape[2]
+    for x in range(max(done, x0), x0 + width, WIDTH):
+        for k in range(len(LAGS)):
+            ky, kx = LAGS[k]
+            sums = _lagged(images.gy, images.gx, y0 * line + x, ky * line + kx, line, width - ky)
+            for m in range(3):
+                store(columns, (3 * k + m) * gap + x, sums[m])
+        done = x + WIDTH
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
-        lagged_sums(gy, gx, U(y0 * ld), U(ky * ld + kx), U(ld), U(chip - ky), U(wide // LANES), flat,
-                    U(3 * k * wide), U(wide))  # fmt: skip
+        wide, at = width - abs(kx), 3 * k * gap + x0 + max(0, -kx)
+        yy = yx = xx = single(0)
+        for i in range(0, wide, WIDTH):
+            inside = numbers() < wide - i
+            yy += where(inside, load(columns, at + i), 0)
+            yx += where(inside, load(columns, at + gap + i), 0)
+            xx += where(inside, load(columns, at + 2 * gap + i), 0)
+        lags[k, 0] = pixels = (width - ky) * wide
+        lags[k, 1] = total(yy) - pixels * about.mean_y * about.mean_y
+        lags[k, 2] = total(yx) - 2 * pixels * about.mean_y * about.mean_x
+        lags[k, 3] = total(xx) - pixels * about.mean_x * about.mean_x
+    return done
 
 
 @njit(**CHIP)
-def along(sums: Any, first: Any, n: Any) -> Any:
-    """Sum of n values."""
-    s = np.float32(0)
-    for x in range(U(n)):
-        s += sums[U(first) + x]
-    return s
-
-
-@njit(**CHIP)
-def whole_lags(sums: Any, x: Any, chip: Any, about: Any, lags: Any) -> Any:
-    """As `masked_lags`, of a chip without masked pixels whose first column is x of those that `columns` made."""
-    for k in range(len(LAGS)):
-        ky, kx = LAGS[k]
-        wide, low = chip - abs(kx), x + max(0, -kx)
-        pixels = np.float32((chip - ky) * wide)
-        lags[k, 0] = pixels
-        lags[k, 1] = along(sums[k, 0], low, wide) - pixels * about.mean_y * about.mean_y
-        lags[k, 2] = along(sums[k, 1], low, wide) - 2 * pixels * about.mean_y * about.mean_x
-        lags[k, 3] = along(sums[k, 2], low, wide) - pixels * about.mean_x * about.mean_x
-
-
-@njit(**CHIP)
-def masked_lags(chip: Any, work: Any, lags: Any) -> Any:
+def masked_lags(width: Any, work: Any, lags: Any) -> Any:
     """Sums over pixels apart: their number, squared gradients yy, yx, xx (yx of both orders together); (12, 4)."""
+    pitch, (_, gap) = work.shape[2], extent(work)
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
-        lag = U(ky * (chip + PAD) + kx)
-        pixels = yy = yx = xx = np.float32(0)
-        for q in range(U(chip * (chip + PAD))):
-            p = q + lag
-            pixels += work[W, q] * work[W, p]
-            yy += work[GY, q] * work[GY, p]
-            yx += work[GY, q] * work[GX, p] + work[GX, q] * work[GY, p]
-            xx += work[GX, q] * work[GX, p]
-        lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3] = pixels, yy, yx, xx
+        lag = ky * pitch + kx
+        pixels = yy = yx = xx = single(0)
+        for i in range(0, width, WIDTH):
+            inside, count = _within(single(1), i + kx, width), single(0)
+            for j in range(width - ky):
+                count += load(work, W * gap + j * pitch + i) * load(work, W * gap + j * pitch + i + lag)
+            sums = _lagged(work[GY], work[GX], i, lag, pitch, width - ky)
+            pixels += inside * count
+            yy, yx, xx = yy + inside * sums[0], yx + inside * sums[1], xx + inside * sums[2]
+        lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3] = total(pixels), total(yy), total(yx), total(xx)
 
 
 @njit(**CHIP)
-def correlated(chip: Any, work: Any, out: Any) -> Any:
-    """Sums over the residual in plane A: squares, fourth powers, then products of pixels `LAGS` apart."""
-    e = work[A]
-    p1, p2 = U(chip + PAD), U(2 * (chip + PAD))
-    squares = quartic = np.float32(0)
-    a = b = c = d = f = g = h = i = j = k = m = n = np.float32(0)
-    for q in range(U(chip * (chip + PAD))):
-        own = e[q]
-        square = own * own
-        squares += square
-        quartic += square * square
-        a += own * e[q + U(1)]
-        b += own * e[q + U(2)]
-        c += own * e[q + p1 - U(2)]
-        d += own * e[q + p1 - U(1)]
-        f += own * e[q + p1]
-        g += own * e[q + p1 + U(1)]
-        h += own * e[q + p1 + U(2)]
-        i += own * e[q + p2 - U(2)]
-        j += own * e[q + p2 - U(1)]
-        k += own * e[q + p2]
-        m += own * e[q + p2 + U(1)]
-        n += own * e[q + p2 + U(2)]
-    out[0], out[1], out[2], out[3], out[4], out[5], out[6] = squares, quartic, a, b, c, d, f
-    out[7], out[8], out[9], out[10], out[11], out[12], out[13] = g, h, i, j, k, m, n
+def correlated(width: Any, work: Any, spare: Any, out: Any) -> Any:
+    """Sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
+
+    `spare` has room for a vector of each.
+    """
+    pitch, (_, gap), zero = work.shape[2], extent(work), single(0)
+    for i in range(0, width, WIDTH):
+        squares = quartic = one = two = zero
+        below = further = (zero, zero, zero, zero, zero)
+        for j in range(width):
+            q = G * gap + j * pitch + i
+            own = load(work, q)
+            square = own * own
+            squares, quartic = squares + square, quartic + square * square
+            one, two = one + own * load(work, q + 1), two + own * load(work, q + 2)
+            below, further = _five(own, work, q + pitch, below), _five(own, work, q + 2 * pitch, further)
+        sums = (squares, quartic, one, two, *below, *further)
+        for k in range(len(sums)):
+            # Beyond the end of a row begins the next one.
+            summed = _within(sums[k], i + SIDEWAYS[k], width)
+            store(spare, k * WIDTH, summed + load(spare, k * WIDTH) if i else summed)
+    for k in range(len(SIDEWAYS)):
+        out[k] = total(load(spare, k * WIDTH))
 
 
-@njit(**JIT)
+@njit(**CHIP)
+def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
+    return (
+        sums[0] + own * load(work, q - 2), sums[1] + own * load(work, q - 1), sums[2] + own * load(work, q),
+        sums[3] + own * load(work, q + 1), sums[4] + own * load(work, q + 2),
+    )  # fmt: skip
+
+
+@njit(**LEAN)
 def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) -> Any:
     """Take out of the sums of a residual (`correlated`) what a small gradient `e` of the displacement adds to them.
 
@@ -117,7 +140,7 @@ def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) ->
     """
     way = (chip * chip - 1) / 12.0
     yy, yx, xx = e[2] * e[2] + e[3] * e[3], e[0] * e[2] + e[1] * e[3], e[0] * e[0] + e[1] * e[1]
-    yy, yx, xx = way * yy - shift[0] ** 2, way * yx - shift[0] * shift[1], way * xx - shift[1] ** 2
+    yy, yx, xx = way * yy - shift[0] * shift[0], way * yx - shift[0] * shift[1], way * xx - shift[1] * shift[1]
     added = yy * about.yy + 2.0 * yx * about.yx + xx * about.xx
     # The gradient has an error, too.
     share = min(0.9, 0.5 * seen[0] / added) if added > 0.0 else 0.0
@@ -126,7 +149,7 @@ def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) ->
         seen[2 + k] -= share * (yy * lags[k, 1] + yx * lags[k, 2] + xx * lags[k, 3])
 
 
-@njit(**JIT)
+@njit(**LEAN)
 def variances(about: Any, lags: Any, seen: Any) -> Any:
     """Variances of dy and dx [px²] from sums over a chip's gradients (`about`, `lags`) and residual; NaN if none.
 
@@ -139,15 +162,15 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
     if not (count > FITTED and det > 0):
         return np.nan, np.nan
     s2 = energy / (count - FITTED)
-    jyy, jyx, jxx = float(hyy), float(hyx), float(hxx)
+    jyy, jyx, jxx = hyy, hyx, hxx
     fy = fx = NOISE[0]
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
         pixels, yy, yx, xx = lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3]
         if not (pixels > 0 and s2 > 0):
             continue
-        removed = pixels / count + (hxx * yy + hyy * xx - hyx * yx) / det
-        rho = (seen[2 + k] / s2 + removed) / pixels
+        removed = pixels * (1 / count) + (hxx * yy + hyy * xx - hyx * yx) * (1 / det)
+        rho = (seen[2 + k] * (1 / s2) + removed) / pixels
         jyy += 2.0 * rho * yy
         jyx += rho * yx
         jxx += 2.0 * rho * xx
@@ -162,7 +185,7 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
     harmless = 0.5 * noise * (quartic / energy * count / (3.0 * energy)) if s2 > 0 else 0.0
     jyy, jxx = jyy - min(harmless * fy, 0.5 * jyy), jxx - min(harmless * fx, 0.5 * jxx)
     hyy, hxx = max(hyy - noise * fy, SMALLEST * hyy), max(hxx - noise * fx, SMALLEST * hxx)
-    most = WHOLLY_ALIGNED * np.sqrt(hyy * hxx)
+    most = WHOLLY_ALIGNED * math.sqrt(hyy * hxx)
     hyx = min(max(hyx, -most), most)
     det = hyy * hxx - hyx * hyx
     iyy, ixx, iyx = hxx / det, hyy / det, -hyx / det

@@ -1,10 +1,8 @@
-"""The loops that the compiler does not find by itself: sums of products over chips, sixteen chips at a time.
+"""Sums of products over a chip at every pixel, as machine code for each width of a chip.
 
-Nine tenths of all multiplications of a matching run are here. Written as plain loops they need a run-time check of
-every pair of pointers, which the vectoriser refuses; written as vectors of LLVM `block_sums` runs near the processor's
-rate of fused multiply-adds. Sums over every place of a chip (`column_sums`, `row_correlations`) are streams: a value
-goes in, the sum over the last of them comes out, and the sums of half the width that it is made of wait in registers.
-Every sum is made by the same instructions in the same order, so there is no remainder loop with other rounding.
+They are streams (`column_sums`, `row_correlations`): a value goes in, the sum over the last of them comes out, and the
+sums of half the width that it is made of wait in registers. Every sum is made by the same instructions in the same
+order, so there is no remainder loop with other rounding.
 """
 
 from itertools import count as integers
@@ -16,7 +14,7 @@ from numba.core import cgutils
 from numba.extending import intrinsic
 
 LANES = 16
-"""Chips or blocks summed at a time: one register of AVX-512, two of AVX2, four of NEON."""
+"""Chips summed at a time: one register of AVX-512, two of AVX2, four of NEON."""
 TURN = 8
 """Rows that `column_sums` takes at a time. What is no more rows back stays in registers, and more have no room."""
 _INDEX = ir.IntType(64)
@@ -49,70 +47,6 @@ def _memory(context: Any, builder: Any, signature: Any, arguments: Any) -> tuple
         builder.store(value, pointer(k, index)).align = 4
 
     return load, store
-
-
-@intrinsic
-def _block_sums(
-    typing_context: Any,
-    a: Any,
-    at_a: Any,
-    plane_a: Any,
-    row_a: Any,
-    b: Any,
-    at_b: Any,
-    plane_b: Any,
-    row_b: Any,
-    phase: Any,
-    out: Any,
-    at_out: Any,
-    row_out: Any,
-    block: Any,
-    group: Any,
-) -> Any:
-    """`out[at_out + j row_out + lane] = sum of a * b` over one block, for the displacements j = 0, 1, ... along x.
-
-    `a` and `b` are flat images in polyphase order: pixel (y, w I + p) lies at `p plane + y row + I`, so neighbouring
-    blocks are neighbours in memory. `at_a` is the first row of the blocks; `at_b + (phase + j)` pixels is the first
-    pixel in image 2. The lengths of the tuples `block` and `group` are the block's width w and the number of
-    displacements, constants for the compiler. All other arguments are uint64.
-    """
-    width, count = len(block), len(group)
-    signature = types.void(
-        a, at_a, plane_a, row_a, b, at_b, plane_b, row_b, phase, out, at_out, row_out, block, group
-    )  # fmt: skip
-
-    def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        load, store = _memory(context, builder, signature, arguments)
-        _, at_a, plane_a, row_a, _, at_b, plane_b, row_b, phase, _, at_out, row_out = arguments[:12]
-        multiply_add = cgutils.get_or_insert_function(
-            builder.module, ir.FunctionType(_VECTOR, [_VECTOR] * 3), f"llvm.fmuladd.v{LANES}f32"
-        )
-
-        def place(shift: int) -> Any:
-            """Where pixel `phase + shift` of image 2 lies: its plane, and the block that it belongs to."""
-            x = builder.add(phase, _number(shift))
-            plane = builder.mul(builder.urem(x, _number(width)), plane_b)
-            return builder.add(at_b, builder.add(plane, builder.udiv(x, _number(width))))
-
-        places = [place(shift) for shift in range(width + count - 1)]
-        sums = [cgutils.alloca_once_value(builder, _ZERO) for _ in range(count)]
-        with cgutils.for_range(builder, _number(width)) as loop:
-            y_a, y_b = builder.mul(row_a, loop.index), builder.mul(row_b, loop.index)
-            total = [builder.load(s) for s in sums]
-            second: list[Any] = []
-            for k in range(width):
-                first = load(0, builder.add(builder.add(at_a, builder.mul(plane_a, _number(k))), y_a))
-                for j in range(count):
-                    if k + j == len(second):
-                        second.append(load(4, builder.add(places[k + j], y_b)))
-                    total[j] = builder.call(multiply_add, [first, second[k + j], total[j]])
-            for s, value in zip(sums, total, strict=True):
-                builder.store(value, s)
-        for j, s in enumerate(sums):
-            store(9, builder.add(at_out, builder.mul(row_out, _number(j))), builder.load(s))
-        return context.get_dummy_value()
-
-    return signature, generate
 
 
 class _Stream:
@@ -241,7 +175,7 @@ def _row_correlations(
 
     A chip's last column is `lead(chip)` columns after `at` and its point. `one` and `two` hold the means of images 1
     and 2 at the points, and a gap further on the inverses: c = (ab - a b) * (inverse a * inverse b), as in
-    `_ncc_numba.clean`. The length of the tuple `chip` is the chip's width, a constant for the compiler.
+    `_ncc_numba.surfaces`. The length of the tuple `chip` is the chip's width, a constant for the compiler.
     """
     width = len(chip)
     signature = types.void(sums, at, chip, one, at_one, gap_one, two, at_two, gap_two, out, at_out, vectors)
@@ -284,78 +218,11 @@ def _row_correlations(
     return signature, generate
 
 
-@intrinsic
-def _copy_rows(
-    typing_context: Any, image: Any, at: Any, row: Any, rows: Any, vectors: Any, less: Any, out: Any, row_out: Any
-) -> Any:
-    """`out[y row_out + x] = image[at + y row + x] - less`, sixteen times `vectors` values of each row.
-
-    Rows may be shorter in `out`: the next one covers what is too much. Both arrays need room behind the last.
-    """
-    signature = types.void(image, at, row, rows, vectors, types.float32, out, row_out)
-
-    def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        load, store = _memory(context, builder, signature, arguments)
-        _, at, row, rows, vectors, less, _, row_out = arguments
-        less = _everywhere(builder, less)
-        with cgutils.for_range(builder, rows) as y:
-            first = builder.add(at, builder.mul(y.index, row))
-            to = builder.mul(y.index, row_out)
-            with cgutils.for_range(builder, vectors) as x:
-                along = builder.mul(x.index, _number(LANES))
-                store(6, builder.add(to, along), builder.fsub(load(0, builder.add(first, along)), less))
-        return context.get_dummy_value()
-
-    return signature, generate
-
-
-def _everywhere(builder: Any, value: Any) -> Any:
-    """A vector of one value."""
-    first = builder.insert_element(_ZERO, value, ir.Constant(ir.IntType(32), 0))
-    return builder.shuffle_vector(first, _ZERO, ir.Constant(ir.VectorType(ir.IntType(32), LANES), [0] * LANES))
-
-
-@intrinsic
-def _lagged_sums(
-    typing_context: Any, gy: Any, gx: Any, at: Any, lag: Any, row: Any, rows: Any, vectors: Any, out: Any,
-    at_out: Any, row_out: Any,
-) -> Any:  # fmt: skip
-    """Sums down `rows` rows of products of the gradients with those `lag` values on, sixteen columns at a time.
-
-    From `at_out` on those of gy gy, a `row_out` further on of gy gx in both orders, and one more of gx gx.
-    """
-    signature = types.void(gy, gx, at, lag, row, rows, vectors, out, at_out, row_out)
-
-    def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        load, store = _memory(context, builder, signature, arguments)
-        _, _, at, lag, row, rows, vectors, _, at_out, row_out = arguments
-        sums = [cgutils.alloca_once_value(builder, _ZERO) for _ in range(3)]
-        with cgutils.for_range(builder, vectors) as x:
-            along = builder.mul(x.index, _number(LANES))
-            for total in sums:
-                builder.store(_ZERO, total)
-            with cgutils.for_range(builder, rows) as y:
-                here = builder.add(builder.add(at, along), builder.mul(y.index, row))
-                y1, x1, y2, x2 = (load(k, place) for place in (here, builder.add(here, lag)) for k in (0, 1))
-                crossed = builder.fadd(builder.fmul(y1, x2), builder.fmul(x1, y2))
-                for total, value in zip(sums, (builder.fmul(y1, y2), crossed, builder.fmul(x1, x2)), strict=True):
-                    builder.store(builder.fadd(builder.load(total), value), total)
-            for k, total in enumerate(sums):
-                to = builder.add(builder.add(at_out, along), builder.mul(row_out, _number(k)))
-                store(7, to, builder.load(total))
-        return context.get_dummy_value()
-
-    return signature, generate
-
-
 def lead(chip: int) -> int:
     """Columns that `row_correlations` reads before the first point's chip ends: whole vectors."""
     return -(-(chip - 1) // LANES) * LANES
 
 
-block_sums: Any = _block_sums
 column_sums: Any = _column_sums
 row_correlations: Any = _row_correlations
-copy_rows: Any = _copy_rows
-lagged_sums: Any = _lagged_sums
 """As compiled code calls them: without the first argument, which numba adds."""

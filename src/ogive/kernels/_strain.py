@@ -1,13 +1,13 @@
 """How the displacement varies around a cell: velocity gradient and curvature from its neighbours."""
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from .._compiled import njit
-from .subpixel import JIT
+from ._lanes import LEAN, WIDTH, double, filled, fused, in_vectors, load, some, store, where
 
-U = np.uint64
 HALF = 2
 """Neighbours on each side: 5 x 5."""
 MIN_NEIGHBOURS = 8
@@ -15,171 +15,148 @@ MIN_NEIGHBOURS = 8
 MIN_SPREAD = 4.0
 """Least spread of those neighbours across their narrower direction [cells² of the pattern]: two adjacent rows of five
 have 2.5, three rows of three 6."""
-PLACES = ((0, 0), (1, 0), (0, 1), (2, 0), (1, 1), (0, 2))
-"""Powers of k and m that are summed."""
 SWEEPS = 4
 """Times the neighbours are corrected for their own strain; each leaves about a fifth of the error."""
+KNOWN, FIELD, LEVER = 0, 1, 3
+"""Planes of `Cells`: 1 where a cell counts; its dy and dx; what each element of the gradient adds to dy, then to dx."""
 
 
-@njit(**JIT)
-def stride(chip: Any, step: Any) -> Any:
+class Cells(NamedTuple):
+    """Registered cells as their neighbours see them."""
+
+    planes: NDArray[np.float64]
+    """With a margin of `HALF` neighbours; all 0 where a cell does not count."""
+    space: int
+    distance: float
+    """Between neighbours: in cells, and in pixels."""
+
+
+def stride(chip: int, step: int) -> int:
     """Spacing of the neighbours [cells]: the five span one chip."""
     return max(1, (chip + 2 * step) // (4 * step))
 
 
-@njit(**JIT)
-def add(out: Any, factor: Any, row: Any) -> Any:
-    """out += factor * row."""
-    for x in range(U(out.size)):
-        out[x] += factor * row[x]
+def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[Any], space: int, step: int) -> Cells:
+    """From dy, dx (2, ny, nx) [px], the cells that count, and their leverage (2, 4, ny, nx) [px per px/px]."""
+    (ny, nx), margin = known.shape, HALF * space
+    planes = np.zeros((LEVER + 8, ny + 2 * margin, filled(nx) + 2 * margin))
+    inner = planes[:, margin:-margin, margin : margin + nx]
+    inner[KNOWN] = known
+    np.copyto(inner[FIELD:LEVER], field, where=known)
+    np.copyto(inner[LEVER:], leverage.reshape(8, ny, nx), where=known)
+    return Cells(planes, space, float(space * step))
 
 
-@njit(**JIT)
-def put(out: Any, row: Any) -> Any:
-    """out = row; the compiler takes a second over how `out[:] = row` may fail."""
-    for x in range(U(out.size)):
-        out[x] = row[x]
-
-
-@njit(**JIT)
-def take(out: Any, one: Any, two: Any) -> Any:
-    """out -= one * two."""
-    for x in range(U(out.size)):
-        out[x] -= one[x] * two[x]
-
-
-@njit(**JIT)
-def pick(out: Any, row: Any, known: Any) -> Any:
-    """out = row, 0 where it is not known."""
-    for x in range(U(out.size)):
-        out[x] = row[x] if known[x] else 0.0
-
-
-@njit(**JIT)
-def gather(
-    field: Any, known: Any, lever: Any, i: Any, space: Any, width: Any, sweep: Any, found: Any, sums: Any
-) -> Any:  # fmt: skip
-    """For a row of cells: displacements of their neighbours, less the strain `found` so far, times their places.
-
-    Sums of 1, k, m, k², k m, m² for dx, then for dy, then for the number of neighbours; k rows down, m to the right.
-    The last stay as they are after the first sweep, which finds no strain to take off.
-    """
-    ny, nx = known.shape
-    moved, row, e = np.empty((3, nx)), np.empty((3, 3, nx)), np.empty((4, nx))
-    parts = 2 if sweep else 3
-    sums[:parts] = 0.0
-    for k in range(-HALF, HALF + 1):
-        y = i + space * k
-        if y < 0 or y >= ny:
-            continue
-        row[:] = 0.0
-        for m in range(-HALF, HALF + 1):
-            low, high = max(0, -space * m), min(nx, nx - space * m)
-            if low >= high:
-                continue
-            here, there = slice(low, high), slice(low + space * m, high + space * m)
-            for element in range(4 if sweep else 0):
-                # Elements are d/dx and d/dy of dx, then of dy; second derivatives dxx, dxy, dyy.
-                second = 4 + element // 2 * 3 + element % 2
-                put(e[element, here], found[element, here])
-                add(e[element, here], m * width, found[second, here])
-                add(e[element, here], k * width, found[second + 1, here])
-            for c in range(parts):
-                out = moved[c, here]
-                if c == 2:
-                    out[:] = 1.0
-                else:
-                    put(out, field[1 - c, y, there])
-                    for element in range(4 if sweep else 0):
-                        take(out, e[element, here], lever[1 - c, element, y, there])
-                pick(out, out, known[y, there])
-                for power in range(3):
-                    add(row[c, power, here], float(m**power), out)
-        for c in range(parts):
-            for n, (down, power) in enumerate(PLACES):
-                add(sums[c, n], float(k**down), row[c, power])
-
-
-@njit(**JIT)
-def surfaces(field: Any, known: Any, leverage: Any, i: Any, space: Any, step: Any, out: Any) -> Any:
-    """Velocity gradient and second derivatives of the displacement at the cells of row i.
+def surfaces(cells: Cells, wanted: NDArray[np.bool_]) -> NDArray[np.float64]:
+    """Velocity gradient and second derivatives of the displacement, at least at the cells wanted.
 
     A neighbour's displacement is that of its centre plus what its own strain adds; that is taken off with the gradient
     found so far, and the surface fitted again. So no neighbour's neighbours are needed.
 
-    Parameters
-    ----------
-    field : (2, ny, nx) float64
-        Registered dy, dx [px].
-    known : (ny, nx) bool
-        Cells that count.
-    leverage : (2, 4, ny, nx) float32
-        What each element of the gradient adds to dy, dx [px per px/px].
-    i, space, step : int
-        Row, spacing of the neighbours [cells], grid step [px].
-    out : (10, nx) float64
+    Returns
+    -------
+    (10, ny, whole vectors) float64
         ddx/dx, ddx/dy, ddy/dx, ddy/dy [px/px]; NaN where too few neighbours say it. Then ddx/dxx, dxy, dyy, ddy/dxx,
         dxy, dyy [1/px]; NaN where one of the 25 neighbours is missing.
     """
-    nx, width = known.shape[1], float(space * step)
-    sums = np.empty((3, len(PLACES), nx))
-    out[:] = 0.0
-    for sweep in range(SWEEPS):
-        gather(field, known, leverage, i, space, width, sweep, out, sums)
-        for j in range(nx):
-            fit(sums[:, :, j], width, sweep == SWEEPS - 1, out[:, j])
+    asked = in_vectors(wanted)
+    out = np.full((10, *asked.shape), np.nan)
+    _surfaces(cells, asked, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
+    return out
 
 
-@njit(**JIT)
-def fit(sums: Any, width: Any, last: Any, out: Any) -> Any:
-    """Gradient and second derivatives of one cell from its sums; what is not known is 0, and at last NaN."""
-    n, sk, sm, skk, skm, smm = sums[2, 0], sums[2, 1], sums[2, 2], sums[2, 3], sums[2, 4], sums[2, 5]
-    unknown = np.nan if last else 0.0
-    kk, km, mm = skk - sk * sk / n, skm - sk * sm / n, smm - sm * sm / n
+def scatter(cells: Cells, surface: NDArray[np.float64], half: int) -> NDArray[np.float64]:
+    """Mean squares by which the neighbours up to `half` away are off the `surfaces`: of dy and dx [px²], or NaN."""
+    out = np.full((2, *surface.shape[1:]), np.nan)
+    _scatter(cells, surface, half, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
+    return out
+
+
+@njit(**LEAN)
+def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
+    """Of the neighbours of a vector of cells: whether they count, dy and dx less what their own strain adds."""
+    planes, space, distance = cells
+    gap, side = planes.shape[1] * planes.shape[2], 2 * HALF + 1
+    for k in range(side):
+        for m in range(side):
+            at, to = (i + k * space) * planes.shape[2] + j + m * space, (k * side + m) * WIDTH
+            dy, dx = double(0), double(0)
+            for element in range(4):
+                second = (4 + element // 2 * 3 + element % 2) * WIDTH
+                e = fused(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
+                e = fused(load(surface, second), (m - HALF) * distance, e)
+                dy = fused(e, load(planes, (LEVER + element) * gap + at), dy)
+                dx = fused(e, load(planes, (LEVER + 4 + element) * gap + at), dx)
+            store(out, to, load(planes, KNOWN * gap + at))
+            store(out, to + side * side * WIDTH, load(planes, FIELD * gap + at) - dy)
+            store(out, to + 2 * side * side * WIDTH, load(planes, (FIELD + 1) * gap + at) - dx)
+
+
+@njit(**LEAN)
+def _moments(neighbours: Any, plane: Any) -> Any:
+    """Sums of what `_gather` gave times 1, k, m, k², k m, m²; k rows down, m to the right."""
+    s = sk = sm = skk = skm = smm = double(0)
+    for k in range(-HALF, HALF + 1):
+        at = (plane * 25 + 12 + 5 * k) * WIDTH
+        left, right = load(neighbours, at - WIDTH), load(neighbours, at + WIDTH)
+        first, last = load(neighbours, at - 2 * WIDTH), load(neighbours, at + 2 * WIDTH)
+        row, along = load(neighbours, at) + (left + right) + (first + last), right - left + 2 * (last - first)
+        s, sk, skk = s + row, sk + k * row, skk + k * k * row
+        sm, skm, smm = sm + along, skm + k * along, smm + (left + right + 4 * (first + last))
+    return s, sk, sm, skk, skm, smm
+
+
+@njit(**LEAN)
+def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) -> Any:
+    for here in range(0, wanted.size, WIDTH):
+        if some(load(wanted, here) > 0):
+            for k in range(10):
+                store(surface, k * WIDTH, 0)
+            for sweep in range(SWEEPS):
+                _gather(cells, here // wanted.shape[1], here % wanted.shape[1], surface, neighbours)
+                _fit(neighbours, cells.distance, np.nan if sweep == SWEEPS - 1 else 0.0, surface)
+            for k in range(10):
+                store(out, k * wanted.size + here, load(surface, k * WIDTH))
+
+
+@njit(**LEAN)
+def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
+    """Gradient and second derivatives of a vector of cells."""
+    n, sk, sm, skk, skm, smm = _moments(neighbours, np.int64(0))
+    kk, km, mm = n * skk - sk * sk, n * skm - sk * sm, n * smm - sm * sm
     det = kk * mm - km * km
-    if n < MIN_NEIGHBOURS or det < MIN_SPREAD * (kk + mm):
-        out[:] = unknown
-        return
-    every = n == (2 * HALF + 1) ** 2
+    enough, every = (n >= MIN_NEIGHBOURS) & (det >= MIN_SPREAD * n * (kk + mm)), n == 25
+    slope, curve = 1 / (det * distance), 1 / (distance * distance)
     for c in range(2):
-        u = sums[c]
-        uk, um = u[1] - u[0] * sk / n, u[2] - u[0] * sm / n
-        out[2 * c], out[2 * c + 1] = (kk * um - km * uk) / (det * width), (mm * uk - km * um) / (det * width)
+        u = _moments(neighbours, 2 - c)
+        uk, um = n * u[1] - u[0] * sk, n * u[2] - u[0] * sm
+        store(surface, 2 * c * WIDTH, where(enough, (kk * um - km * uk) * slope, unknown))
+        store(surface, (2 * c + 1) * WIDTH, where(enough, (mm * uk - km * um) * slope, unknown))
         # Over all 25, k² - 2, m² - 2 and k m are orthogonal to planes and to each other.
-        out[4 + 3 * c] = (u[5] - 2 * u[0]) / (35 * width * width) if every else unknown
-        out[5 + 3 * c] = u[4] / (100 * width * width) if every else unknown
-        out[6 + 3 * c] = (u[3] - 2 * u[0]) / (35 * width * width) if every else unknown
+        store(surface, (4 + 3 * c) * WIDTH, where(every, (u[5] - 2 * u[0]) * (curve / 35), unknown))
+        store(surface, (5 + 3 * c) * WIDTH, where(every, u[4] * (curve / 100), unknown))
+        store(surface, (6 + 3 * c) * WIDTH, where(every, (u[3] - 2 * u[0]) * (curve / 35), unknown))
 
 
-@njit(**JIT)
-def strained(leverage: Any, y: Any, x: Any, a: Any, b: Any, c: Any, d: Any) -> Any:
-    """What the gradient (ddx/dx, ddx/dy, ddy/dx, ddy/dy) adds to one component of a cell's displacement [px]."""
-    return a * leverage[0, y, x] + b * leverage[1, y, x] + c * leverage[2, y, x] + d * leverage[3, y, x]
-
-
-@njit(**JIT)
-def scatter(field: Any, leverage: Any, i: Any, j: Any, space: Any, step: Any, e: Any, bend: Any, half: Any) -> Any:
-    """Mean squares by which the neighbours up to `half` away are off the surface `(e, bend)`: (dy, dx) [px²].
-
-    Arguments as of `surfaces`, which found all 25 of them and gave the surface.
-    """
-    width = float(space * step)
-    cells = (2 * half + 1) ** 2
+@njit(**LEAN)
+def _scatter(cells: Any, surfaces: Any, half: Any, surface: Any, neighbours: Any, out: Any) -> Any:
+    gap, count = out.size // 2, (2 * half + 1) * (2 * half + 1)
     # All 25 have six numbers fitted to them; the nine in the middle little more than their mean.
-    free = cells - (6 if half == HALF else 1)
-    sy = sx = syy = sxx = 0.0
-    for k in range(-half, half + 1):
-        for m in range(-half, half + 1):
-            y, x, v, u = i + space * k, j + space * m, k * width, m * width
-            a, b = e[0] + bend[0] * u + bend[1] * v, e[1] + bend[1] * u + bend[2] * v
-            c, d = e[2] + bend[3] * u + bend[4] * v, e[3] + bend[4] * u + bend[5] * v
-            dy = field[0, y, x] - strained(leverage[0], y, x, a, b, c, d)
-            dx = field[1, y, x] - strained(leverage[1], y, x, a, b, c, d)
-            # Half of the gradient here and half of that in the middle: the surface less its value in the middle.
-            dy -= 0.5 * ((c + e[2]) * u + (d + e[3]) * v)
-            dx -= 0.5 * ((a + e[0]) * u + (b + e[1]) * v)
-            sy += dy
-            sx += dx
-            syy += dy * dy
-            sxx += dx * dx
-    return (syy - sy * sy / cells) / free, (sxx - sx * sx / cells) / free
+    free = count - (6 if half == HALF else 1)
+    for here in range(0, gap, WIDTH):
+        if not some(load(surfaces, 4 * gap + here) < np.inf):
+            continue
+        for k in range(10):
+            store(surface, k * WIDTH, load(surfaces, k * gap + here))
+        _gather(cells, here // out.shape[2], here % out.shape[2], surface, neighbours)
+        for c in range(2):
+            summed = squares = double(0)
+            e, bend = 2 * c * WIDTH, (4 + 3 * c) * WIDTH
+            for k in range(-half, half + 1):
+                for m in range(-half, half + 1):
+                    v, u = k * cells.distance, m * cells.distance
+                    off = load(neighbours, ((2 - c) * 25 + 12 + 5 * k + m) * WIDTH)
+                    off -= u * (load(surface, e) + 0.5 * u * load(surface, bend) + v * load(surface, bend + WIDTH))
+                    off -= v * (load(surface, e + WIDTH) + 0.5 * v * load(surface, bend + 2 * WIDTH))
+                    summed, squares = summed + off, squares + off * off
+            store(out, (1 - c) * gap + here, (squares - summed * summed / count) / free)

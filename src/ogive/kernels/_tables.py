@@ -7,258 +7,146 @@ one displacement side by side in memory.
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._simd import LANES
+from ._lanes import LEAN, WIDTH, double, fused, load, roomy, root, single, store, where
 from .subpixel import JIT
 
-U = np.uint64
-F = np.float32
-WIDE = 512
-"""Columns of a strip [px], about."""
-NONE, ONE = np.int64(0), np.int64(1)
-"""For arguments of compiled functions, which would be compiled once more for a plain 0 or 1."""
 
-
-@njit(**JIT)
-def join(sums: Any, squares: Any, one: Any, two: Any, three: Any, odd: Any, to: Any, n: Any) -> Any:
-    """Row `to` = row `one` + row `two`, and + row `three` if odd, of both arrays."""
-    if odd:
-        for x in range(U(n)):
-            sums[to + x] = (sums[one + x] + sums[two + x]) + sums[three + x]
-            squares[to + x] = (squares[one + x] + squares[two + x]) + squares[three + x]
-    else:
-        for x in range(U(n)):
-            sums[to + x] = sums[one + x] + sums[two + x]
-            squares[to + x] = squares[one + x] + squares[two + x]
-
-
-@njit(**JIT)
-def pixels(image: Any, at: Any, sums: Any, squares: Any, to: Any, n: Any) -> Any:
-    """One row of the image and of its squares."""
-    for x in range(U(n)):
-        value = float(image[at + x])
-        sums[to + x] = value
-        squares[to + x] = value * value
-
-
-@njit(**JIT)
-def normalise(sums: Any, squares: Any, at: Any, count: Any, mean: Any, inverse: Any) -> Any:
-    """Sums over `count` pixels to what `tables` returns, one row."""
-    root, part = 1.0 / np.sqrt(count), 1.0 / count
-    for x in range(U(mean.size)):
-        s, q = sums[at + x], squares[at + x]
-        variance = q - s * s * part
-        mean[x] = s * root
-        # A variance at the level of rounding is none.
-        inverse[x] = F(1) / np.sqrt(F(variance)) if variance > 1e-12 * q else F(0)
-
-
-@njit(**JIT)
-def spread(row: Any, table: Any, y: Any, x: Any, step: Any) -> Any:
-    """Part of a row of a table, from column x, a multiple of `step`, into polyphase order."""
-    for p in range(min(step, row.size)):
-        to = table[y % step, p, y // step, x // step :]
-        for i in range(U((row.size - p + step - 1) // step)):
-            to[i] = row[U(p) + i * U(step)]
-
-
-@njit(**JIT)
-def tables(image: Any, chip: Any, out: Any) -> Any:
-    """`(mean * sqrt(n), 1 / sqrt(sum of squared deviations))` of the chip that starts at each pixel; 0 where flat.
-
-    `image` is (h, w) float32, contiguous. `out` is (2, step, step, J, I): pixel (y, x) goes to [:, y % step, x % step,
-    y // step, x // step], so that the values of a row of points are neighbours whatever the displacement. Sums are
-    float64, from halves: first of rows, then along the rows, each in an order that no tile changes.
-    """
-    tables_of(image, np.array([chip]), NONE, out.reshape((1, *out.shape)))
-
-
-@njit(**JIT)
-def tables_of(image: Any, chips: Any, first: Any, out: Any) -> Any:
-    """`tables` of several chips, rising, in one go: they share their sums of rows.
-
-    They begin at pixel (`first`, `first`); `out` is (sizes, 2, step, step, J, I).
-    """
-    h, w = image.shape
-    step = out.shape[2]
-    wide = max(1, WIDE // step) * step
-    for x in range(first, w - chips[0] + 1, wide):
-        columns, counts = np.minimum(wide, w - chips + 1 - x), h - chips + 1 - first
-        strip(image.reshape(-1), h, w, x, columns, chips, (first, ONE), counts, ONE, step, x - first, out)
-
-
-@njit(**JIT)
-def point_tables(image: Any, chip: Any, first: Any, step: Any, out: Any) -> Any:
-    """What `tables` gives, to the bit, for a grid of points alone; `out` is (2, 1, 1, ny, nx).
-
-    `first` is where the chip of point (0, 0) starts, in y and x. Only the rows of sums that some point needs are made:
-    a scene that is only ever image 1 of its pairs needs no more.
-    """
-    h, w = image.shape
-    ny, nx = out.shape[3:]
-    wide = max(1, WIDE // step)
-    for i in range(0, nx, wide):
-        columns = np.array([(min(wide, nx - i) - 1) * step + 1])
-        strip(
-            image.reshape(-1), h, w, first + i * step, columns, np.array([chip]), (first, step), np.array([ny]), step,
-            ONE, i, out.reshape((1, *out.shape)),
-        )  # fmt: skip
-
-
-@njit(**JIT)
-def widths_of(chips: Any) -> Any:
-    """Widths of the sums that the chips need, rising.
-
-    Every sum is two of half its width, and one pixel more where that is odd: 1, 3, 7, 15, 31 or 1, 2, 4, ..., 32.
-    """
-    needed = np.zeros(chips.max() + 1, np.bool_)
-    for chip in chips:
-        while chip:
-            needed[chip] = True
-            chip //= 2
-    return np.nonzero(needed)[0]
-
-
-@njit(**JIT)
-def rows_needed(widths: Any, chips: Any, h: Any, rows: Any, counts: Any) -> Any:
-    """Which rows of sums (width, first row of the image) the rows of the tables are made of."""
-    need = np.zeros((widths.size, h), np.bool_)
-    for chip, count in zip(chips, counts):
-        for g in range(count):
-            need[np.searchsorted(widths, chip), rows[0] + g * rows[1]] = True
-    for level in range(widths.size - 1, 0, -1):
-        half = widths[level] // 2
-        below = np.searchsorted(widths, half)
-        for y in range(h):
-            if need[level, y]:
-                need[below, y] = True
-                need[below, y + half] = True
-    return need
-
-
-@njit(**JIT)
-def strip(
-    image: Any, h: Any, w: Any, x: Any, columns: Any, chips: Any, rows: Any, counts: Any, pick: Any, step: Any, to: Any,
-    out: Any,
-) -> Any:  # fmt: skip
-    """Some columns of the tables, from x on: narrow enough that all rows in use stay in the cache.
-
-    `columns` and `counts` are the columns and rows of each chip's table, `rows` the first row and the distance of rows;
-    of each every `pick`-th value goes to the tables in polyphase order of `step`, from their column `to` on.
-    """
-    widths = widths_of(chips)
-    need = rows_needed(widths, chips, h, rows, counts)
-    # One ring of rows for each width, as deep as the next one looks back, and two rows to work in.
-    halves = np.searchsorted(widths, widths // 2)
-    depth = np.ones(widths.size, np.int64)
-    for level in range(1, widths.size):
-        depth[halves[level]] = widths[halves[level]] + 2
-    start = np.zeros(widths.size + 1, np.int64)
-    for level in range(widths.size):
-        start[level + 1] = start[level] + depth[level]
-    n = (columns + chips).max() - 1
-    sums, squares = np.empty((start[-1] + 2) * n), np.empty((start[-1] + 2) * n)
-    mean, inverse = np.empty(columns.max(), np.float32), np.empty(columns.max(), np.float32)
-    for y in range(rows[0], ((counts - 1) * rows[1] + chips).max() + rows[0]):
-        newest = U((start[0] + y % depth[0]) * n)
-        pixels(image, U(y * w + x), sums, squares, newest, n)
-        for level in range(1, widths.size):
-            row, below, half = y - widths[level] + 1, halves[level], widths[level] // 2
-            if row < rows[0] or not need[level, row]:
-                continue
-            upper = U((start[below] + row % depth[below]) * n)
-            lower = U((start[below] + (row + half) % depth[below]) * n)
-            join(sums, squares, upper, lower, newest, widths[level] % 2, U((start[level] + row % depth[level]) * n), n)
-        for m in range(chips.size):
-            chip, row = chips[m], y - chips[m] + 1
-            g = (row - rows[0]) // rows[1]
-            if columns[m] < 1 or row < rows[0] or (row - rows[0]) % rows[1] or g >= counts[m]:
-                continue
-            level = np.searchsorted(widths, chip)
-            from_row = U((start[level] + row % depth[level]) * n)
-            here = along(sums, squares, from_row, U(start[-1] * n), U((start[-1] + 1) * n), chip, columns[m])
-            normalise(sums, squares, here, float(chip * chip), mean[: columns[m]], inverse[: columns[m]])
-            count = (columns[m] - 1) // pick + 1
-            if pick > 1:
-                for i in range(count):
-                    mean[i], inverse[i] = mean[i * pick], inverse[i * pick]
-            spread(mean[:count], out[m, 0], g, to, step)
-            spread(inverse[:count], out[m, 1], g, to, step)
-
-
-@njit(**JIT)
-def along(sums: Any, squares: Any, at: Any, there: Any, other: Any, chip: Any, n: Any) -> Any:
-    """Sums of `chip` neighbours in a row of both arrays, n of them; returns where they are.
-
-    To and fro between two rows, `there` and `other`: in place the compiler could not tell what is read from what is
-    written.
-    """
-    here, width, level = at, 1, 0
-    while chip >> (level + 1):
-        level += 1
-    while level:
-        level -= 1
-        half, width = width, chip >> level
-        join(sums, squares, here, here + U(half), at + U(2 * half), width % 2, there, n + chip - width)
-        here, there, other = there, other, there
-    return here
-
-
-@njit(**JIT)
-def phases(image: Any, width: Any, before: Any) -> Any:
-    """The image in polyphase order (width, h, columns): pixel (y, x - before) at [x % width, y, x // width].
-
-    Rows are padded with zeros, `before` pixels on the left, and on the right so that sixteen blocks can be read
-    anywhere.
-    """
-    h, w = image.shape
-    columns = (w + before + width - 1) // width + 2 * LANES
-    out = np.zeros((width, h, columns), np.float32)
-    for y in range(h):
-        for p in range(width):
-            skip = (before - p + width - 1) // width if before > p else 0
-            row, to = image[y, p + skip * width - before :], out[p, y, skip:]
-            for i in range(U((row.size + width - 1) // width)):
-                to[i] = row[i * U(width)]
+def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
+    """A copy with 0 where the image is not valid; as masks come in runs, this is faster than `np.where`."""
+    out = np.array(image, np.float32, order="C")
+    if not valid.all():
+        np.copyto(out, 0, where=np.logical_not(valid))
     return out
 
 
-@njit(**JIT)
-def eroded(valid: Any, reach: Any) -> Any:
+def phases(planes: NDArray[np.float32], valid: NDArray[np.bool_], step: int) -> NDArray[np.float32]:
+    """Planes (n, h, w) in polyphase order: pixel (y, x) at [:, y, x % step, x // step], NaN where it is not valid.
+
+    Examples
+    --------
+    >>> phases(np.arange(5, dtype="f4")[None, None], np.arange(5)[None] != 2, 2)[0, 0].tolist()
+    [[0.0, nan, 4.0], [1.0, 3.0, 0.0]]
+    """
+    out = roomy((*planes.shape[:2], step, planes.shape[2] // step + 1))
+    for plane, phased in zip(planes, out, strict=True):
+        _phases(plane, valid, np.zeros(phased[0].size, np.float32), phased)
+    return out
+
+
+@njit(**LEAN)
+def _phases(image: Any, valid: Any, row: Any, out: Any) -> Any:
+    height, step, cells = out.shape
+    for y in range(height):
+        for x in range(image.shape[1]):
+            value = image[y, x]
+            row[x] = value if valid[y, x] else np.float32(np.nan)
+        for phase in range(step):
+            for cell in range(cells):
+                out[y, phase, cell] = row[np.uint64(cell * step + phase)]
+
+
+def columns_of(phased: NDArray[np.float32], first: int, count: int) -> NDArray[np.int64]:
+    """Where in a row of polyphase order so many neighbouring pixels lie."""
+    cell, phase = np.divmod(np.arange(first, first + count), phased.shape[-2])
+    return np.asarray(phase * phased.shape[-1] + cell)
+
+
+def tables(phased: NDArray[np.float32], chip: int, first: int, out: NDArray[np.float32]) -> None:
+    """`(mean * sqrt(n), 1 / sqrt(sum of squared deviations))` of chips; 0 where flat.
+
+    Parameters
+    ----------
+    phased : (h, step, columns) float32
+        An image in polyphase order. Chips that leave it, or see a masked pixel, get values of no meaning.
+    chip, first : int
+        Width of the chips, and where the first one starts in y and x [px].
+    out : (2, places, places, J, I) float32
+        The chip that starts at first + (step j + v, step i + u) goes to [:, v, u, j, i]. Rows are whole vectors.
+    """
+    places, line = out.shape[1], phased[0].size
+    rows, columns = line * np.arange(chip + places), columns_of(phased, first, chip + places)
+    down = roomy((2, places, line + WIDTH - line % WIDTH), np.float64, behind=first + chip + out.shape[4])
+    _tables(phased, chip, first, rows, columns, down, roomy((2, places, WIDTH), np.float64), out)
+
+
+@njit(**LEAN)
+def _tables(phased: Any, chip: Any, first: Any, rows: Any, columns: Any, down: Any, across: Any, out: Any) -> Any:
+    height, step, _ = phased.shape
+    _, places, _, cells_y, cells_x = out.shape
+    for j in range(cells_y):
+        y = first + j * step
+        fitting = min(places, height - chip - y + 1)
+        for x in range(0, rows[1], WIDTH):
+            _boxes(phased, y * rows[1] + x, 0, rows, chip, fitting, down, x)
+        for v in range(fitting):
+            for i in range(0, cells_x, WIDTH):
+                _boxes(down, v * down.shape[2] + i, down.size // 2, columns, chip, places, across, 0)
+                for u in range(places):
+                    mean, squares = load(across, u * WIDTH) * (1.0 / chip), load(across, (places + u) * WIDTH)
+                    spread = single(squares - mean * mean)
+                    to = ((v * places + u) * cells_y + j) * cells_x + i
+                    store(out, to, mean)
+                    # A variance at the level of rounding is none.
+                    store(out, to + out.size // 2, where(spread > 1e-12 * single(squares), 1 / root(spread), 0))
+
+
+@njit(**LEAN)
+def _boxes(values: Any, at: Any, gap: Any, offsets: Any, chip: Any, count: Any, out: Any, to: Any) -> Any:
+    """out[:, k, to] = sums of `chip` values from offset k on, and of their squares, for `count` of k.
+
+    Squares stand a `gap` behind their values; without one they are made here. A sum is the end of the first box and
+    what follows it: nothing is taken off, so a bright neighbour leaves no rounding behind.
+    """
+    pitch, half = out.shape[2], out.size // 2
+    for start in range(0, count, chip):
+        sums = squares = double(0)
+        for k in range(start + chip - 1, start - 1, -1):
+            value = double(load(values, at + offsets[np.uint64(k)]))
+            sums += value
+            squares = squares + load(values, at + gap + offsets[np.uint64(k)]) if gap else fused(value, value, squares)
+            if k < count:
+                store(out, to + k * pitch, sums)
+                store(out, to + k * pitch + half, squares)
+        sums = squares = double(0)
+        for k in range(start + 1, min(count, start + chip)):
+            last = at + offsets[np.uint64(k + chip - 1)]
+            value = double(load(values, last))
+            sums += value
+            squares = squares + load(values, last + gap) if gap else fused(value, value, squares)
+            store(out, to + k * pitch, load(out, to + k * pitch) + sums)
+            store(out, to + k * pitch + half, load(out, to + k * pitch + half) + squares)
+
+
+def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
     """The pixels without a masked one in the square of that reach around them; beyond the image nothing is masked."""
-    h, w = valid.shape
-    mask, out = valid.view(np.uint8), np.empty((h, w), np.uint8)
-    columns = np.ones(w + 2 * reach, np.uint8)
-    for y in range(h):
-        middle = columns[reach : reach + w]
-        middle[:] = 1
-        for row in mask[max(0, y - reach) : y + reach + 1]:
-            both(middle, row)
-        out[y] = 1
-        for k in range(2 * reach + 1):
-            both(out[y], columns[k : k + w])
-    return out.view(np.bool_)
-
-
-@njit(**JIT)
-def both(out: Any, row: Any) -> Any:
-    """out = out and row."""
-    for x in range(U(out.size)):
-        out[x] &= row[x]
-
-
-@njit(**JIT)
-def integral(valid: Any) -> Any:
-    """Integral image of the pixels that are not valid: one row and column larger, int32."""
-    h, w = valid.shape
-    out = np.zeros((h + 1, w + 1), np.int32)
-    for y in range(h):
-        count = np.int32(0)
-        for x in range(w):
-            count += np.int32(not valid[y, x])
-            out[y + 1, x + 1] = out[y, x + 1] + count
+    down = valid.copy()
+    for k in range(1, reach + 1):
+        down[k:] &= valid[:-k]
+        down[:-k] &= valid[k:]
+    out = down.copy()
+    for k in range(1, reach + 1):
+        out[:, k:] &= down[:, :-k]
+        out[:, :-k] &= down[:, k:]
     return out
+
+
+def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:
+    """Integral image of the pixels that are not valid: one row and column larger."""
+    out = np.zeros((valid.shape[0] + 1, valid.shape[1] + 1), np.int32)
+    _integrate(valid, out)
+    return out
+
+
+@njit(**LEAN)
+def _integrate(valid: Any, out: Any) -> Any:
+    for y in range(valid.shape[0]):
+        count = 0
+        for x in range(valid.shape[1]):
+            count += not valid[y, x]
+            out[y + 1, x + 1] = out[y, x + 1] + count
 
 
 @njit(**JIT)

@@ -26,6 +26,7 @@ from scipy.special import ndtri
 
 from .._compiled import njit
 from ..errors import ParameterError
+from ._high_pass import less_mean
 
 Image: TypeAlias = NDArray[np.float32]
 Mask: TypeAlias = NDArray[np.bool_]
@@ -43,8 +44,8 @@ ORIENTATION_SIGMA = 0.7
 
 ALONG_X, ALONG_Y, SUM, MAGNITUDE, ORIENTATION = range(5)
 """What a 3x3 stencil makes of its nine pixels."""
-U = np.uint64
 _NO_SMOOTHING = np.ones(1, np.float32)
+U = np.uint64
 """Unsigned indices: signed ones would be checked for wrap-around, and the rows would not vectorise."""
 JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
 """Strict arithmetic: the vectorised body and the remainder of a row then round alike, wherever the row starts."""
@@ -84,7 +85,7 @@ def high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
     >>> bool(np.abs(filtered[10:-10, 10:-10]).max() < 1e-4)
     True
     """
-    return _run(_less_mean, image, valid, _gaussian(SIGMA), _NO_SMOOTHING)
+    return _run(less_mean, image, valid, _gaussian(SIGMA), _NO_SMOOTHING)
 
 
 def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
@@ -101,12 +102,12 @@ def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
     >>> bool(np.abs(filtered[10:-10, 10:-10]).max() < 1e-4)
     True
     """
-    return _run(_less_mean, image, valid, _gaussian(SIGMA), _gaussian(NARROW_SIGMA))
+    return _run(less_mean, image, valid, _gaussian(SIGMA), _gaussian(NARROW_SIGMA))
 
 
 def box_high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
     """Image minus its mean in a 9 px box."""
-    return _run(_less_mean, image, valid, _box(BOX_WIDTH), _NO_SMOOTHING)
+    return _run(less_mean, image, valid, _box(BOX_WIDTH), _NO_SMOOTHING)
 
 
 def wallis(image: Image, valid: Mask) -> tuple[Image, Mask]:
@@ -293,63 +294,6 @@ def _enter(image: Any, valid: Any, y: Any, row: Any, keep: Any) -> Any:
         weights[x] = ok
         count += ok
     return count == w
-
-
-@njit(**JIT)
-def _divided(total: Any, weight: Any, keep: Any) -> Any:
-    """total / weight, in place, where the pixel is valid."""
-    for x in range(U(total.size)):
-        total[x] = total[x] / weight[x] if keep[x] > 0 else np.float32(0)
-
-
-@njit(**JIT)
-def _difference(centre: Any, keep: Any, total: Any, weight: Any, out: Any) -> Any:
-    """Pixel - mean, exactly 0 where that is only rounding: a constant area then has no texture at all."""
-    for x in range(U(out.size)):
-        mean = total[x] / weight[x]
-        difference = centre[x] - mean
-        significant = abs(difference) > np.float32(2e-6) * abs(mean)
-        out[x] = difference if significant and keep[x] > 0 else np.float32(0)
-
-
-@njit(**JIT)
-def _less_mean(image: Any, valid: Any, taps: Any, fine: Any) -> Any:
-    """Image, or its narrow weighted mean with the taps `fine`, minus its mean over the valid pixels of the window."""
-    h, w = image.shape
-    reach = taps.size - 1
-    depth = 2 * reach + 1
-    ring = np.zeros((2, depth, w + 2 * reach), np.float32)
-    columns = np.empty(w + 2 * reach, np.float32)
-    total, weight, full = np.empty(w, np.float32), np.empty(w, np.float32), np.empty(w, np.float32)
-    smooth, near = np.empty(w, np.float32), np.empty(w, np.float32)
-    ring[1, :, reach : reach + w] = 1.0
-    _convolved(ring[1], 0, taps, columns, full)
-    ring[1] = 0.0
-    out = np.empty((h, w), np.float32)
-    gap = -1  # the last row with a masked pixel; what is outside the window is masked
-    for new in range(h + reach):
-        slot, y = new % depth, new - reach
-        if new >= h:
-            ring[:, slot] = 0.0
-            gap = new
-        elif not _enter(image, valid, new, ring[0, slot], ring[1, slot]):
-            gap = new
-        if y < 0:
-            continue
-        slot = y % depth
-        centre, keep = ring[0, slot, reach : reach + w], ring[1, slot, reach : reach + w]
-        _convolved(ring[0], y, taps, columns, total)
-        if gap >= y - reach:
-            _convolved(ring[1], y, taps, columns, weight)
-        else:
-            _scaled(weight, np.float32(1), full)
-        if fine.size > 1:
-            _convolved(ring[0], y, fine, columns, smooth)
-            _convolved(ring[1], y, fine, columns, near)
-            _divided(smooth, near, keep)
-            centre = smooth
-        _difference(centre, keep, total, weight, out[y])
-    return out, valid
 
 
 @njit(**JIT)

@@ -24,7 +24,7 @@ from ._judge import MIN_VALID, choose, judged, median_of_nine
 from ._ncc_numba import CLEAN, EMPTY, MASKED
 from ._neighbours import REJECTED, agreement
 from ._refine_scene import prepare
-from ._tables import reduced
+from ._tables import reduced, zeroed
 
 log = logging.getLogger("ogive")
 REFINE = ("quadric", "translation", "fixed", "affine")
@@ -92,7 +92,7 @@ class NCC(KernelBase):
 
     Notes
     -----
-    Masked form: Padfield (2012), doi:10.1109/TIP.2011.2181402; the order of the loops is described in `_ncc_numba`.
+    Masked form: Padfield (2012), doi:10.1109/TIP.2011.2181402; the order of the loops is described in `_block_sums`.
     Refinement: Baker & Matthews (2004), doi:10.1023/B:VISI.0000011205.11775.fd. A chip needs half of its pixels valid
     in image 1, a displacement needs 35 % of them valid in both, and half of all displacements must have that:
     else the true one may lie under a cloud, and the best of the rest would be returned.
@@ -189,7 +189,7 @@ class NCC(KernelBase):
         about = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
         check_window(image, self.halo(), self.step, about)
         valid = valid & np.isfinite(image)
-        clean = np.where(valid, image, np.float32(0)).astype(np.float32, copy=False)
+        clean = zeroed(image, valid)
         filtered = self._filtered(self.enhance, clean, valid)
         searched = filtered
         if self.search_enhance is not None and self.search_enhance != self.enhance:
@@ -334,7 +334,7 @@ class NCC(KernelBase):
         )  # fmt: skip
 
     def _filtered(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
-        filtered, usable = enhance.get(name).apply(image, valid)
+        filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)
         return np.ascontiguousarray(filtered), np.ascontiguousarray(usable)
 
     # --- search ---

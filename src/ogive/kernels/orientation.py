@@ -5,7 +5,7 @@ compared by r(d) = Re sum z_1 conj(z_2) / n: 1 for equal directions, 0 for unrel
 is no mean and no variance: gain, offset and haze drop out, and bright edges weigh no more than faint ones.
 
 The real part is two plain products, so the sums are those of NCC: displacement-major, block sums in a ring
-(`_ncc_numba`), the same bits for any tiling. Counts of pixels are exact, so it does not matter which rows need them.
+(`_block_sums`), the same bits for any tiling. Counts of pixels are exact, so it does not matter which rows need them.
 """
 
 from dataclasses import dataclass
@@ -18,16 +18,15 @@ from .. import flags
 from .._compiled import njit
 from ..errors import ParameterError
 from . import enhance
+from ._block_sums import Product, begin, sum_across, sum_down
 from ._contract import Displacements, KernelBase
 from ._geometry import Geometry, Scene, check_centred, check_limits, check_window
 from ._judge import MIN_SEARCHED, MIN_VALID
+from ._lanes import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
 from ._memory import CHOSEN, JUDGED, Footprint, polyphase, ring
-from ._ncc_numba import CLEAN, MASKED, SINGLE, F, U, across, add, block_row, grow, thin, wanted
 from ._peaks import NOTHING, peaks
-from ._search import EVERYWHERE, constants, strips
-from ._simd import LANES
+from ._search import strips
 from ._tables import phases
-from .subpixel import JIT
 
 _ROUNDING = np.float32(1e-6)
 """A gradient this small beside the grey value is rounding, and has no direction."""
@@ -35,8 +34,8 @@ _ROUNDING = np.float32(1e-6)
 
 @dataclass(frozen=True)
 class Directions:
-    """One scene window, prepared: which pixels are valid, which have a direction, and z_y, z_x and the weight (0 or 1)
-    of all in polyphase order (3, block, h, columns)."""
+    """One scene window, prepared: which pixels are valid, which have a direction, and z_y and z_x in polyphase
+    order (2, h, step, columns)."""
 
     valid: Scene
     aimed: Scene
@@ -114,7 +113,7 @@ class OrientationCorrelation(KernelBase):
         height, width = (n * self.step + 2 * self.halo() for n in cells)
         g, n = self._geometry, height * width
         widest = max(columns.stop - columns.start for columns in strips(g, g.search, cells[1]))
-        phased = 3 * polyphase((height, width), g.block)
+        phased = 2 * polyphase((height, width), g.step)
         match = ring(g, g.search, widest, 3) + (JUDGED + CHOSEN) * cells[0] * cells[1]
         return Footprint(scene=26 * n + phased, prepare=46 * n + phased, match=match)
 
@@ -126,8 +125,7 @@ class OrientationCorrelation(KernelBase):
         filtered, valid = enhance.get(self.enhance).apply(np.where(valid, image, 0).astype(np.float32), valid)
         planes = directions(filtered, valid)
         whole, aimed = Scene(filtered, valid, self._geometry), Scene(planes[2], planes[2] > 0, self._geometry)
-        block = self._geometry.block
-        return Directions(whole, aimed, np.stack([phases(plane, block, whole.before) for plane in planes]))
+        return Directions(whole, aimed, phases(planes[:2], aimed.valid, self.step))
 
     def match(self, first: Directions, second: Directions) -> Displacements:
         """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors."""
@@ -169,22 +167,16 @@ class OrientationCorrelation(KernelBase):
         """Strips of points that fit the cache, each through `_match`."""
         g = self._geometry
         aimless = self._masked(first.aimed, 0) + self._masked(second.aimed, self.search) > 0
-        kind = np.where(aimless, np.uint8(MASKED), np.uint8(CLEAN))[None]
         # A chip half masked by a straight edge loses one more row to the difference.
         least = np.float32(MIN_VALID * self.chip * self.chip - self.chip)
-        pitch = first.planes.shape[3]
-        plane, before = first.planes.shape[2] * pitch, first.valid.before
         parts = []
-        for columns in strips(g, g.search, kind.shape[2]):
-            about, block, group = constants(g, g.search, columns.stop - columns.start)
-            x = g.origin + columns.start * g.step + before
-            place = (g.origin * pitch + x // g.block, (g.origin - g.search) * pitch, x - g.search)
-            part = np.empty((1, 8, kind.shape[1], columns.stop - columns.start), np.float32)
-            _match(
-                first.planes.reshape(-1), second.planes.reshape(-1), place, (plane, pitch, plane, pitch), about,
-                g.counts, np.ascontiguousarray(kind[:, :, columns]), least, block, group, part,
-            )  # fmt: skip
-            parts.append(part[0])
+        for columns in strips(g, g.search, aimless.shape[1]):
+            counted = aimless[:, columns]
+            every = np.ones_like(counted)
+            products = [Product(0, 1, 1, every), Product(1, 1, 1, every), Product(0, 0, 0, counted)]
+            sums = begin((first.planes, second.planes), g, products, (0, columns.start), (-g.search,) * 2, g.search)
+            parts.append(np.empty((8, *counted.shape), np.float32))
+            _match(sums, in_vectors(counted), self.chip**2, least, g.search, roomy(sums.chips[0].size), parts[-1])
         return np.concatenate(parts, axis=2)
 
 
@@ -222,82 +214,18 @@ def directions(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[
     return out
 
 
-@njit(**JIT)
-def _cosines(
-    x: Any, at: Any, counts: Any, kind: Any, at_kind: Any, least: Any, whole: Any, c: Any, to: Any, n: Any
-) -> Any:  # fmt: skip
-    """Sums of products / numbers of common pixels: `whole`, or those at x[counts] for MASKED points."""
-    for i in range(U(n)):
-        count = x[counts + i] if kind[at_kind + i] == MASKED else whole
-        c[to + i] = x[at + i] / count if count >= least else NOTHING
-
-
-@njit(**JIT)
-def _block_rows(
-    a: Any, b: Any, place: Any, layout: Any, geometry: Any, depth: Any, masked: Any, g: Any, needs: Any, ring: Any,
-    done: Any, block: Any, group: Any, single: Any,
-) -> Any:  # fmt: skip
-    """Into the ring, the products and counts for row g of points that no earlier row made; as in `_ncc_numba`."""
-    radius, _, stride, columns = geometry
-    size, first, w = 2 * radius + 1, g * stride, len(block)
-    slot = size * size * columns
-    for k in range(2 if masked else 1):
-        for row in range(max(done[k], first), first + depth):
-            to = U((k * depth + row % depth) * slot)
-            for part in range(1 if k else 2):
-                plane = (2 if k else part) * w
-                block_row(
-                    a, b, U(plane * layout[0] + place[0] + row * w * layout[1]),
-                    U(plane * layout[2] + place[1] + row * w * layout[3]), layout, needs[k, row], size, place[2], ring,
-                    to if k else U((2 * depth + part) * slot), columns, block, group, single,
-                )  # fmt: skip
-            if k == 0:
-                add(ring, U(2 * depth * slot), U((2 * depth + 1) * slot), to, slot)
-        done[k] = first + depth
-
-
-@njit(**JIT)
-def _surface(
-    geometry: Any, depth: Any, whole: Any, kind: Any, least: Any, masked: Any, g: Any, ring: Any, work: Any, c: Any
-) -> Any:  # fmt: skip
-    """The surfaces of row g of points into c[displacement, point], flat; `whole` is the number of pixels of a chip."""
-    radius, _, stride, columns = geometry
-    nx, size, first = kind.shape[2], 2 * radius + 1, g * stride
-    slot, line, flat_kind = size * size * columns, size * columns, kind.reshape(-1)
-    spare = U(line + LANES)
-    for oy in range(size):
-        here = there = U(0)
-        for k in range(2 if masked else 1):
-            v = U(3 * k) * spare
-            grow(work, v, ring, U(k * depth * slot + oy * line), slot, first, depth, 0, depth, line)
-            there = across(work, v, v + spare, spare, depth, line)
-            here = here if k else there
-        for ox in range(size):
-            column, column_known = here + U(ox * columns), there + U(ox * columns)
-            if stride > 1:
-                thin(work, column, stride, nx)
-                if masked:
-                    thin(work, column_known, stride, nx)
-            _cosines(work, column, column_known, flat_kind, U(g * nx), least, whole, c, U((oy * size + ox) * nx), nx)
-
-
-def _match(
-    a: Any, b: Any, place: Any, layout: Any, geometry: Any, counts: Any, kind: Any, least: Any, block: Any, group: Any,
-    out: Any,
-) -> None:  # fmt: skip
-    """Match a strip of points; arguments as in `_ncc_numba.match`, the planes are z_y, z_x and the weight."""
-    radius, _, stride, columns = geometry
-    _, ny, nx = kind.shape
-    size, depth = 2 * radius + 1, int(counts[0])
-    rows, chunks = (ny - 1) * stride + depth, columns // LANES
-    some = wanted(kind, MASKED, counts, stride, rows, chunks)
-    needs = np.stack([wanted(kind, CLEAN, counts, stride, rows, chunks) | some, some])
-    # Products, then counts; a slot for each component on its own.
-    ring = np.zeros((2 * depth + 2) * size * size * columns, np.float32)
-    work = np.zeros(6 * (size * columns + LANES), np.float32)
-    c, done = np.empty(size * size * nx, np.float32), np.zeros(2, np.int64)
-    whole, origin = F((depth * len(block)) ** 2), (-float(radius), -float(radius))
-    for g, masked in enumerate((kind == MASKED).any((0, 2)).tolist()):
-        _block_rows(a, b, place, layout, geometry, depth, masked, g, needs, ring, done, block, group, SINGLE)
-        _surface(geometry, depth, whole, kind, least, masked, g, ring, work, c)
-        peaks(c, U(0), size, nx, masked, EVERYWHERE, origin, out, 0, g)
+@njit(**LEAN)
+def _match(sums: Any, counted: Any, whole: Any, least: Any, radius: Any, c: Any, out: Any) -> Any:
+    """Search a strip of points: products per common pixel, of which a chip has `whole` unless they are `counted`."""
+    ny, nx = counted.shape
+    size, blocks = 2 * radius + 1, sums.ring.shape[3]
+    for row in range(ny):
+        sum_down(sums, row, blocks)
+        for point in range(0, nx, WIDTH):
+            gaps = load(counted, row * nx + point) > 0
+            sum_across(sums, point, blocks, 3 if some(gaps) else 2)
+            for at in range(0, c.size, WIDTH):
+                pixels = where(gaps, load(sums.chips, at + 2 * c.size), single(whole))
+                cosine = (load(sums.chips, at) + load(sums.chips, at + c.size)) / pixels
+                store(c, at, where(pixels >= least, cosine, NOTHING))
+            peaks(c, (0, WIDTH), size, size * size, (-radius, -radius), out[:, row, point:])

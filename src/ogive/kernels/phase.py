@@ -23,7 +23,6 @@ from ..errors import ParameterError
 from ._contract import Displacements, KernelBase
 from ._geometry import Scene
 from ._memory import Footprint
-from ._ncc_numba import U
 from .ncc import NCC, Prepared
 from .subpixel import JIT
 
@@ -219,7 +218,7 @@ def _core(masks: Any, y1: Any, x1: Any, y2: Any, x2: Any, core: Any) -> Any:
 def _weighted(weight: Any, row: Any) -> Any:
     """Sum of the weights, and of weight x pixel, along a row."""
     total, s = np.float32(0), np.float32(0)
-    for i in range(U(row.size)):
+    for i in range(np.uint64(row.size)):
         total += weight[i]
         s += weight[i] * row[i]
     return total, s
@@ -227,7 +226,7 @@ def _weighted(weight: Any, row: Any) -> Any:
 
 @njit(**_CHIP)
 def _deviations(weight: Any, row: Any, mean: Any, out: Any) -> None:
-    for i in range(U(row.size)):
+    for i in range(np.uint64(row.size)):
         out[i] = weight[i] * (row[i] - mean)
 
 
@@ -262,7 +261,7 @@ def _windows(images: Any, masks: Any, corner: Any, whole: Any, fraction: Any, ou
             _taper(dy, wy)
             _taper(dx, wx)
             for j in range(c):
-                for i in range(U(c)):
+                for i in range(np.uint64(c)):
                     weight[j, i] = wy[j] * wx[i]
             if masked:
                 _feather(core, dy, dx, weight)
@@ -274,7 +273,7 @@ def _windows(images: Any, masks: Any, corner: Any, whole: Any, fraction: Any, ou
 @njit(**_CHIP)
 def _cross(a: Any, b: Any, re: Any, im: Any) -> None:
     """Cross-power spectrum A* B of one row."""
-    for i in range(U(re.size)):
+    for i in range(np.uint64(re.size)):
         re[i] = a[i].real * b[i].real + a[i].imag * b[i].imag
         im[i] = a[i].real * b[i].imag - a[i].imag * b[i].real
 
@@ -283,7 +282,7 @@ def _cross(a: Any, b: Any, re: Any, im: Any) -> None:
 def _row_sums(re: Any, im: Any, co: Any, si: Any, cy: Any, sy: Any, last: Any) -> Any:
     """Along one row of frequencies: sums of odd, kx odd, even, kx even, kx kx even for 0 < kx <= last."""
     s0 = s1 = h0 = h1 = h2 = np.float32(0)
-    for i in range(U(1), U(last + 1)):
+    for i in range(np.uint64(1), np.uint64(last + 1)):
         c, s = co[i] * cy - si[i] * sy, si[i] * cy + co[i] * sy
         even, odd = re[i] * c - im[i] * s, re[i] * s + im[i] * c
         kx = np.float32(i)

@@ -1,0 +1,305 @@
+"""Sums of products of two images over every chip of a row of points, at every displacement.
+
+Neighbouring chips share most of their pixels. So for each displacement the images are multiplied once and summed over
+small blocks, and the sum of a chip, of whatever size, is one of blocks. Only the last rows of blocks are kept, in a
+ring. The lanes of a vector are neighbouring points, and a product is made only for the vectors that need it.
+
+Where one factor is a mask, most blocks lie wholly in or out of it, and their sums are plain ones of the other factor.
+The few on its rim wait in a queue until they fill a vector.
+
+Every sum has a fixed order that depends on its own block alone: any tiling gives the same bits.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .._compiled import njit
+from ._geometry import Geometry
+from ._lanes import LEAN, WIDTH, filled, fused, lane, load, roomy, single, some, store, where
+from ._tables import columns_of
+
+
+class Product(NamedTuple):
+    """A plane of both images, each raised to a power of 0, 1 or 2; masked pixels count as 0."""
+
+    plane: int
+    first: int
+    second: int
+    points: NDArray[np.bool_]
+    """Those that need it, (ny, nx)."""
+
+
+class Factor(NamedTuple):
+    """What a tile of points reads of one image."""
+
+    pixels: NDArray[np.float32]
+    """(planes, h, step, columns), from `_tables.phases`."""
+    columns: NDArray[np.int64]
+    """Where in it the pixels of the first row lie that the first point reads."""
+    square: NDArray[np.float32]
+    """Room for those that a vector of blocks reads, (side, side, WIDTH)."""
+
+
+class Queue(NamedTuple):
+    """Blocks on the rim of a mask, a lane for each."""
+
+    first: NDArray[np.float32]
+    second: NDArray[np.float32]
+    """Their squares."""
+    places: NDArray[np.int64]
+    """Where in the ring their sums belong."""
+    spare: NDArray[np.float32]
+    """Room to work in, as large as the second square."""
+
+
+class Sums(NamedTuple):
+    """The sums of a tile of points, kept from row to row."""
+
+    first: Factor
+    second: Factor
+    products: NDArray[np.int64]
+    """(products, 3): plane and powers."""
+    needs: NDArray[np.bool_]
+    """(products, ny, vectors): cells whose blocks are needed."""
+    done: NDArray[np.int64]
+    """(products, vectors): the first row of blocks that is not made yet."""
+    ring: NDArray[np.float32]
+    """(products, vectors, blocks along a cell, rows of blocks, displacements, WIDTH)."""
+    down: NDArray[np.float32]
+    """(products, blocks along a cell, displacements, cells): sums down the chips of one row and size."""
+    queue: Queue
+    terms: NDArray[np.int64]
+    """Room for the positions of what is added up."""
+    chips: NDArray[np.float32]
+    """(products, displacements, WIDTH): the result, for one vector of points."""
+
+
+def shapes(geometry: Geometry, radius: int, nx: int, products: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Of `Sums.ring` and `Sums.down`."""
+    depth, stride = int(geometry.counts[-1]), geometry.step // geometry.block
+    vectors, along, size = filled(nx + (depth - 1) // stride) // WIDTH, min(stride, depth), 2 * radius + 1
+    # An odd number of vectors: rows a power of two apart would compete for the same lines of the cache.
+    return (products, vectors, along, depth, size**2, WIDTH), (products, along, size**2, (vectors | 1) * WIDTH)
+
+
+def begin(
+    images: tuple[NDArray[np.float32], NDArray[np.float32]], geometry: Geometry, products: Sequence[Product],
+    cell: tuple[int, int], corner: tuple[int, int], radius: int,
+) -> Sums:  # fmt: skip
+    """No sums yet, of the points from a cell on; `corner` is the first displacement (y, x) [px]."""
+    ny, nx = products[0].points.shape
+    ring, down = shapes(geometry, radius, nx, len(products))
+    needs, points = np.zeros((len(products), ny, ring[1] * WIDTH), np.bool_), np.stack([p.points for p in products])
+    for beyond in range((geometry.chips[-1] - 1) // geometry.step + 1):
+        needs[..., beyond : beyond + nx] |= points
+
+    def factor(pixels: NDArray[np.float32], shift: tuple[int, int], more: int) -> Factor:
+        y, x = (geometry.origin + geometry.step * k + d for k, d in zip(cell, shift, strict=True))
+        columns = y * pixels[0, 0].size + columns_of(pixels, x, geometry.step + more)
+        return Factor(pixels, columns, roomy((geometry.block + more, geometry.block + more, WIDTH)))
+
+    first, second = factor(images[0], (0, 0), 0), factor(images[1], corner, 2 * radius)
+    small, large = first.square.shape, second.square.shape
+    return Sums(
+        first, second, np.array([p[:3] for p in products]), needs.reshape(len(products), ny, -1, WIDTH).any(3),
+        np.zeros(ring[:2], np.int64), roomy(ring), roomy(down),
+        Queue(roomy(small), roomy(large), np.zeros(WIDTH, np.int64), roomy(large)), roomy(ring[3], np.int64),
+        roomy((len(products), *ring[4:])),
+    )  # fmt: skip
+
+
+@njit(**LEAN)
+def sum_down(sums: Any, row: Any, count: Any) -> Any:
+    """Sum down the chips of a row of points that are `count` blocks wide; blocks that are missing are made."""
+    products, vectors, along, depth, displacements, _ = sums.ring.shape
+    cells, slab = sums.down.shape[3], displacements * WIDTH
+    top = row * sums.first.pixels.shape[2] // sums.first.square.shape[0]
+    for k in range(count):
+        sums.terms[k] = (top + (depth - count) // 2 + k) % depth * slab
+    waiting = np.int64(0)
+    for vector in range(vectors):
+        for y in range(top, top + depth):
+            for column in range(along):
+                waiting = _make_blocks(sums, row, (vector, y, column), waiting)
+    _serve(sums.queue, waiting, sums.ring)
+    for p in range(products):
+        for column in range(along):
+            for vector in range(vectors):
+                if sums.needs[p, row, vector]:
+                    sums.done[p, vector] = top + depth
+                    at = ((p * vectors + vector) * along + column) * depth * slab
+                    to = (p * along + column) * displacements * cells + vector * WIDTH
+                    _add_up(sums.ring, (at, WIDTH), sums.terms, count, sums.down, (to, cells), displacements)
+
+
+@njit(**LEAN)
+def _make_blocks(sums: Any, row: Any, place: Any, waiting: Any) -> Any:
+    """The products of one vector of blocks that a row of points lacks; returns how many blocks wait in the queue."""
+    first, second, ring, queue = sums.first, sums.second, sums.ring, sums.queue
+    products, vectors, along, depth, displacements, _ = ring.shape
+    (vector, y, column), block, side = place, first.square.shape[0], second.square.shape[0]
+    at_hand, valid_2 = (-1, -1), single(0)
+    for p in range(products):
+        if not sums.needs[p, row, vector] or y < sums.done[p, vector]:
+            continue
+        plane, power_1, power_2 = sums.products[p, 0], sums.products[p, 1], sums.products[p, 2]
+        valid_1 = _cut(first, plane, power_1, y * block, column * block, vector)
+        if at_hand != (plane, power_2):
+            at_hand, valid_2 = (plane, power_2), _cut(second, plane, power_2, y * block, column * block, vector)
+        to = (((p * vectors + vector) * along + column) * depth + y % depth) * displacements * WIDTH
+        on_rim = valid_1 * valid_2 * (side * side - valid_2 if power_1 else block * block - valid_1)
+        if power_1 * power_2 or not some(on_rim == 0):
+            _multiply(first.square, second.square, ring, to)
+            continue
+        if power_1:
+            _sum_first(first.square, load(second.square, 0), ring, to)
+        else:
+            _sum_second(load(first.square, 0), second.square, block, queue.spare, ring, to)
+        for k in range(WIDTH):
+            if lane(on_rim, k):
+                _copy_lane(first.square, k, queue.first, waiting, block * block)
+                _copy_lane(second.square, k, queue.second, waiting, side * side)
+                queue.places[waiting] = to + k
+                waiting += 1
+                if waiting == WIDTH:
+                    _serve(queue, waiting, ring)
+                    waiting = 0
+    return waiting
+
+
+@njit(**LEAN)
+def _serve(queue: Any, waiting: Any, ring: Any) -> Any:
+    """Multiply the blocks that wait, and put their sums into the ring."""
+    if waiting:
+        _multiply(queue.first, queue.second, queue.spare, np.int64(0))
+    for k in range(waiting):
+        _copy_lane(queue.spare, k, ring, queue.places[k], ring.shape[4])
+
+
+@njit(**LEAN)
+def _copy_lane(source: Any, at: Any, target: Any, to: Any, vectors: Any) -> Any:
+    for k in range(vectors):
+        target.flat[to + k * WIDTH] = source.flat[at + k * WIDTH]
+
+
+@njit(**LEAN)
+def _sum_first(square: Any, mask: Any, ring: Any, to: Any) -> Any:
+    """`_multiply` where the second square is all 0 or all 1."""
+    summed = single(0)
+    for at in range(0, square.size, WIDTH):
+        summed += load(square, at)
+    for d in range(ring.shape[4]):
+        store(ring, to + d * WIDTH, mask * summed)
+
+
+@njit(**LEAN)
+def _sum_second(mask: Any, square: Any, block: Any, spare: Any, ring: Any, to: Any) -> Any:
+    """`_multiply` where the first square is all 0 or all 1: down the columns, then along the rows."""
+    side = square.shape[0]
+    size = side - block + 1
+    for y in range(0, size, 3):
+        oy = min(y, size - 3)
+        for x in range(side):
+            boxes = _three_boxes(square, (oy * side + x) * WIDTH, side * WIDTH, block)
+            for k in range(3):
+                store(spare, (k * side + x) * WIDTH, boxes[k])
+        for v in range(3):
+            for x in range(0, size, 3):
+                ox = min(x, size - 3)
+                boxes = _three_boxes(spare, (v * side + ox) * WIDTH, np.int64(WIDTH), block)
+                for k in range(3):
+                    store(ring, to + ((oy + v) * size + ox + k) * WIDTH, mask * boxes[k])
+
+
+@njit(**LEAN, forceinline=True)
+def _three_boxes(values: Any, at: Any, pitch: Any, width: Any) -> Any:
+    """Sums of `width` values from the first, second and third on."""
+    if width == 1:
+        return load(values, at), load(values, at + pitch), load(values, at + 2 * pitch)
+    shared = single(0)
+    for k in range(2, width):
+        shared += load(values, at + k * pitch)
+    before, after = load(values, at + pitch), load(values, at + width * pitch)
+    last = load(values, at + (width + 1) * pitch)
+    return shared + (load(values, at) + before), shared + (before + after), shared + (after + last)
+
+
+@njit(**LEAN)
+def sum_across(sums: Any, point: Any, count: Any, products: Any) -> Any:
+    """After `sum_down`: the first so many products of the vector from that point on, into `sums.chips`."""
+    _, along, displacements, cells = sums.down.shape
+    for k in range(count):
+        block = (sums.ring.shape[3] - count) // 2 + k
+        sums.terms[k] = block % along * displacements * cells + block // along
+    for p in range(products):
+        source, target = (p * along * displacements * cells + point, cells), (p * displacements * WIDTH, WIDTH)
+        _add_up(sums.down, source, sums.terms, count, sums.chips, target, displacements)
+
+
+@njit(**LEAN)
+def _cut(factor: Any, plane: Any, power: Any, y: Any, x: Any, vector: Any) -> Any:
+    """Fill the square of a factor, from pixel (y, x) of a vector of cells on; returns how many pixels are valid."""
+    pixels, columns, square = factor
+    side, pitch, valid = square.shape[0], pixels.shape[2] * pixels.shape[3], single(0)
+    for u in range(side):
+        at, in_column = (plane * pixels.shape[1] + y) * pitch + columns[x + u] + vector * WIDTH, single(0)
+        for v in range(side):
+            value = load(pixels, at + v * pitch)
+            raised = value if power == 1 else value * value if power == 2 else single(1)
+            store(square, (v * side + u) * WIDTH, where(value == value, raised, 0))
+            in_column += where(value == value, 1, 0)
+        valid += in_column
+    return valid
+
+
+@njit(**LEAN)
+def _multiply(first: Any, second: Any, out: Any, to: Any) -> Any:
+    """The sum of the first square times the second, at each place in it.
+
+    Three by three places at a time: so many sums keep the processor busy, and fit its registers.
+    """
+    line, pitch = first.shape[0] * WIDTH, second.shape[0] * WIDTH
+    size = second.shape[0] - first.shape[0] + 1
+    for y in range(0, size, 3):
+        for x in range(0, size, 3):
+            oy, ox = min(y, size - 3), min(x, size - 3)
+            upper = middle = lower = (single(0), single(0), single(0))
+            for v in range(first.shape[0]):
+                for u in range(first.shape[0]):
+                    value, at = load(first, v * line + u * WIDTH), (oy + v) * pitch + (ox + u) * WIDTH
+                    upper = _three(value, second, at, upper)
+                    middle = _three(value, second, at + pitch, middle)
+                    lower = _three(value, second, at + 2 * pitch, lower)
+            for k in range(3):
+                at = to + (oy * size + ox + k) * WIDTH
+                store(out, at, upper[k])
+                store(out, at + size * WIDTH, middle[k])
+                store(out, at + 2 * size * WIDTH, lower[k])
+
+
+@njit(**LEAN)
+def _three(value: Any, row: Any, at: Any, sums: Any) -> Any:
+    return (
+        fused(value, load(row, at), sums[0]),
+        fused(value, load(row, at + WIDTH), sums[1]),
+        fused(value, load(row, at + 2 * WIDTH), sums[2]),
+    )
+
+
+@njit(**LEAN)
+def _add_up(values: Any, source: Any, terms: Any, count: Any, out: Any, target: Any, displacements: Any) -> Any:
+    """For each displacement the sum of so many terms; `source` and `target` are first position and distance."""
+    for k in range(0, count, 4):
+        left = count - k
+        a, b, c, e = terms[k], terms[k + 1], terms[k + 2], terms[k + 3]
+        for d in range(displacements):
+            at, to = source[0] + d * source[1], target[0] + d * target[1]
+            summed = load(values, at + a)
+            if left > 3:
+                summed = (summed + load(values, at + b)) + (load(values, at + c) + load(values, at + e))
+            elif left > 1:
+                summed += load(values, at + b) + load(values, at + c) if left == 3 else load(values, at + b)
+            store(out, to, load(out, to) + summed if k else summed)

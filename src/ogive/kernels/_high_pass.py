@@ -1,0 +1,74 @@
+"""An image less its weighted mean over the valid pixels around: the usual pre-filter, by the rules of `enhance`."""
+
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .._compiled import njit
+from ._lanes import LEAN, WIDTH, absolute, filled, load, roomy, store, where
+
+Image = NDArray[np.float32]
+TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
+"""Rows to work in."""
+
+
+def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> tuple[Image, NDArray[np.bool_]]:
+    """The image, or its narrow mean with the taps `fine`, minus its mean with `taps`; taps go from the centre out."""
+    reach = taps.size - 1
+    line = filled(filled(image.shape[1]) + 2 * reach)
+    ring, out = roomy((2, 2 * reach + 1, line)), roomy(image.shape)
+    _less_mean(image, valid, taps, fine, ring, np.zeros(ring.shape[1], np.int64), roomy((COLUMNS + 1, line)), out)
+    return out, valid
+
+
+@njit(**LEAN)
+def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: Any, rows: Any, out: Any) -> Any:
+    """`ring` holds the rows in reach, and their weights; `slots` says where, from the upmost on."""
+    (height, width), (_, depth, line), reach = image.shape, ring.shape, taps.size - 1
+    gap = -1  # the last row with a masked pixel; what is outside the window is masked
+    for new in range(height + reach):
+        # 1. A row comes in.
+        pixels, weights, count = ring[0, new % depth, reach:], ring[1, new % depth, reach:], np.int32(0)
+        source, usable = image[min(new, height - 1)], valid[min(new, height - 1)]
+        for x in range(width):
+            ok = usable[x] & (new < height)
+            pixels[x], weights[x], count = source[x], ok, np.int32(count + ok)
+        if count < width:
+            gap = new
+            for x in range(0, width, WIDTH):
+                store(pixels, x, where(load(weights, x) > 0, load(pixels, x), 0))
+        if new < reach:
+            continue
+        # 2. The means of the row in the middle. Weights stay as they are while no masked pixel comes or goes.
+        for k in range(depth):
+            slots[k] = (new + 1 + k) % depth * line
+        for row in range(4 if fine.size > 1 else 2):
+            if row % 2 == 0 or gap >= new - depth:
+                _convolve(ring[row % 2], slots, taps if row < FINE_TOTAL else fine, width, rows, row)
+        # 3. The difference, exactly 0 where it is only rounding: a constant area then has no texture at all.
+        for x in range(0, width, WIDTH):
+            at = slots[reach] + reach + x
+            centre, mean = load(ring, at), load(rows, TOTAL * line + x) / load(rows, WEIGHT * line + x)
+            if fine.size > 1:
+                centre = load(rows, FINE_TOTAL * line + x) / load(rows, FINE_WEIGHT * line + x)
+            kept = (absolute(centre - mean) > 2e-6 * absolute(mean)) & (load(ring, depth * line + at) > 0)
+            store(out, (new - reach) * width + x, where(kept, centre - mean, 0))
+
+
+@njit(**LEAN)
+def _convolve(ring: Any, slots: Any, taps: Any, width: Any, rows: Any, row: Any) -> Any:
+    """One row of the convolution with taps x taps: down the columns, then along the row; two vectors at a time."""
+    line, reach = rows.shape[1], slots.size // 2
+    for along in range(2):
+        source, to = (rows, row * line) if along else (ring, COLUMNS * line)
+        middle = COLUMNS * line + reach if along else slots[reach]
+        for x in range(0, width if along else line, 2 * WIDTH):
+            left, right = taps[0] * load(source, middle + x), taps[0] * load(source, middle + x + WIDTH)
+            for k in range(1, taps.size):
+                before = x + (middle - k if along else slots[np.uint64(reach - k)])
+                after = x + (middle + k if along else slots[np.uint64(reach + k)])
+                left += taps[np.uint64(k)] * (load(source, before) + load(source, after))
+                right += taps[np.uint64(k)] * (load(source, before + WIDTH) + load(source, after + WIDTH))
+            store(rows, to + x, left)
+            store(rows, to + x + WIDTH, right)

@@ -1,0 +1,269 @@
+"""Vectors for compiled code: as many numbers as a register of the processor holds, with the arithmetic of single ones.
+
+A plain loop is vectorised only after checks of all its pointers, gets a remainder that may round otherwise, and keeps
+nothing in registers from one row to the next. A loop over `Lanes` is the machine code that it looks like, and compiles
+sooner. `+ - * /`, `&` and comparisons work lane by lane; a single number stands for all lanes.
+
+`load` and `store` take any contiguous array as flat and check no bounds: make arrays with `roomy`.
+"""
+
+# mypy: disable-error-code="no-untyped-call"
+
+import math
+import operator
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+from llvmlite import ir
+from numba import config, types
+from numba.core import cgutils, codegen
+from numba.extending import lower_builtin, models, register_model, type_callable
+from numpy.typing import DTypeLike, NDArray
+
+from .subpixel import JIT
+
+_FEATURES = codegen.get_host_cpu_features() if config.CPU_FEATURES is None else config.CPU_FEATURES  # type: ignore[attr-defined]
+WIDTH = 16 if "+avx512f" in _FEATURES else 8
+"""Lanes of a vector: one register of AVX-512 or AVX2, two of NEON."""
+LEAN: dict[str, Any] = {**JIT, "_nrt": False, "fastmath": False}
+"""Options of functions that make no array: they count no references, which costs more than a short loop. Their
+arithmetic is strict whoever calls them first: numba would hand on the caller's."""
+_LINE = 64
+"""Bytes of a line of the cache."""
+
+
+def roomy(shape: int | tuple[int, ...], dtype: DTypeLike = np.float32, behind: int = 0) -> NDArray[Any]:
+    """Zeros that begin on a line of the cache; four vectors, and `behind` values more, may be read beyond the last.
+
+    Examples
+    --------
+    >>> roomy((3, 5)).shape, roomy(7, float).ctypes.data % 64
+    ((3, 5), 0)
+    """
+    count = math.prod(shape) if isinstance(shape, tuple) else shape
+    memory = np.zeros(count + behind + 4 * WIDTH + _LINE, dtype)
+    skip = -memory.ctypes.data % _LINE // memory.itemsize
+    return memory[skip : skip + count].reshape(shape)
+
+
+def in_vectors(values: NDArray[Any], fill: float = 0.0) -> NDArray[np.float32]:
+    """A copy whose rows are filled up to whole vectors."""
+    out = np.full((*values.shape[:-1], filled(values.shape[-1])), fill, np.float32)
+    out[..., : values.shape[-1]] = values
+    return out
+
+
+def filled(count: int) -> int:
+    """So many values, and those that fill their last vector."""
+    return -(-count // WIDTH) * WIDTH
+
+
+class Lanes(types.Type):
+    """`WIDTH` values of float32, float64 or bool."""
+
+    def __init__(self, dtype: Any) -> None:
+        self.dtype = dtype
+        super().__init__(f"Lanes({dtype})")
+
+
+@register_model(Lanes)
+class _Model(models.PrimitiveModel):
+    def __init__(self, manager: Any, kind: Lanes) -> None:
+        super().__init__(manager, kind, ir.VectorType(manager.lookup(kind.dtype).get_value_type(), WIDTH))
+
+
+_SINGLE, _DOUBLE, _TRUTH = Lanes(types.float32), Lanes(types.float64), Lanes(types.boolean)
+_INT = ir.IntType(32)
+
+
+class _Call:
+    """The arguments of an operation, while its machine code is written."""
+
+    def __init__(self, context: Any, builder: Any, signature: Any, values: Any) -> None:
+        self.context, self.builder, self.values = context, builder, values
+        self.kinds, self.result = signature.args, signature.return_type
+
+    def vector(self, k: int, kind: Lanes | None = None) -> Any:
+        """Argument k as lanes of that kind; by default as those of the result."""
+        kind, value, given = kind or self.result, self.values[k], self.kinds[k]
+        vector = self.context.get_value_type(kind)
+        if given == kind:
+            return value
+        if isinstance(given, Lanes):
+            return (self.builder.fpext if kind == _DOUBLE else self.builder.fptrunc)(value, vector)
+        single = self.context.cast(self.builder, value, given, kind.dtype)
+        return self.picked(self.builder.insert_element(vector(None), single, _INT(0)), [0] * WIDTH)
+
+    def picked(self, vector: Any, lanes: Any) -> Any:
+        """A vector of some lanes of another."""
+        return self.builder.shuffle_vector(vector, vector, ir.VectorType(_INT, len(lanes))(list(lanes)))
+
+    def address(self) -> Any:
+        """Of the vector in the first argument that begins where the second says."""
+        data = self.context.make_array(self.kinds[0])(self.context, self.builder, self.values[0]).data
+        vector = ir.VectorType(self.context.get_data_type(self.kinds[0].dtype), WIDTH)
+        return self.builder.bitcast(self.builder.gep(data, [self.values[1]]), vector.as_pointer())
+
+    def intrinsic(self, name: str) -> Any:
+        """A function of LLVM, of all arguments."""
+        vectors = [self.vector(k) for k in range(len(self.values))]
+        kind = ir.FunctionType(vectors[0].type, [vector.type for vector in vectors])
+        name = f"llvm.{name}.v{WIDTH}f{self.result.dtype.bitwidth}"
+        return self.builder.call(cgutils.get_or_insert_function(self.builder.module, kind, name), vectors)
+
+    def compared(self, relation: str) -> Any:
+        """The first two arguments; False where one is NaN."""
+        kind = _widest(*self.kinds)
+        return self.builder.fcmp_ordered(relation, self.vector(0, kind), self.vector(1, kind))
+
+
+def _widest(*kinds: Any) -> Lanes | None:
+    """What a result of these is; None, so that numba looks elsewhere, where none has lanes of numbers."""
+    return _DOUBLE if _DOUBLE in kinds else _SINGLE if _SINGLE in kinds else None
+
+
+def _define(name: Any, result: Callable[..., Any], code: Callable[[_Call], Any], *forms: tuple[Any, ...]) -> None:
+    """Teach numba an operation: the type of its result, and its code for these forms of arguments."""
+    type_callable(name)(lambda _: result)
+    for form in forms:
+        lower_builtin(name, *form)(lambda *arguments: code(_Call(*arguments)))
+
+
+def _operation(result: Callable[..., Any]) -> Callable[[Callable[[_Call], Any]], Any]:
+    """Make a function that writes machine code one that compiled code calls, with the arguments of `result`."""
+
+    def define(code: Callable[[_Call], Any]) -> Any:
+        _define(code, result, code, (types.VarArg(types.Any),))
+        return code
+
+    return define
+
+
+def _binary(name: Any, code: Callable[[_Call], Any], result: Lanes | None = None) -> None:
+    forms = (Lanes, Lanes), (Lanes, types.Number), (types.Number, Lanes)
+    _define(name, lambda a, b: _widest(a, b) and (result or _widest(a, b)), code, *forms)
+
+
+def _arithmetic(instruction: str, *names: Any) -> None:
+    for name in names:
+        _binary(name, lambda call: getattr(call.builder, instruction)(call.vector(0), call.vector(1)))
+
+
+def _comparison(relation: str, name: Any) -> None:
+    _binary(name, lambda call: call.compared(relation), _TRUTH)
+
+
+_arithmetic("fadd", operator.add, operator.iadd)
+_arithmetic("fsub", operator.sub, operator.isub)
+_arithmetic("fmul", operator.mul, operator.imul)
+_arithmetic("fdiv", operator.truediv)
+_comparison("<", operator.lt)
+_comparison(">", operator.gt)
+_comparison(">=", operator.ge)
+_comparison("==", operator.eq)
+_define(
+    operator.and_, lambda a, b: _TRUTH if a == b == _TRUTH else None, lambda call: call.builder.and_(*call.values),
+    (Lanes, Lanes),
+)  # fmt: skip
+
+
+@_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
+def load(call: _Call) -> Any:
+    """`load(array, at)`: the values from that position on."""
+    return call.builder.load(call.address(), align=4)
+
+
+@_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype == types.boolean else None)
+def weights(call: _Call) -> Any:
+    """`weights(mask, at)`: as `load`, 1 for True and 0 for False."""
+    return call.builder.uitofp(call.builder.load(call.address(), align=1), call.context.get_value_type(_SINGLE))
+
+
+@_operation(lambda array, at, values: types.none if array.layout == "C" else None)
+def store(call: _Call) -> Any:
+    """`store(array, at, values)`, in the precision of the array."""
+    call.builder.store(call.vector(2, Lanes(call.kinds[0].dtype)), call.address(), align=4)
+    return call.context.get_dummy_value()
+
+
+@_operation(lambda values: _SINGLE)
+def single(call: _Call) -> Any:
+    """`single(values)`: lanes, or one number, as lanes of float32."""
+    return call.vector(0)
+
+
+@_operation(lambda values: _DOUBLE)
+def double(call: _Call) -> Any:
+    """`double(values)`: the same of float64."""
+    return call.vector(0)
+
+
+@_operation(lambda a, b, c: _widest(a, b, c))
+def fused(call: _Call) -> Any:
+    """`fused(a, b, c)`: a b + c, rounded once where the processor can."""
+    return call.intrinsic("fmuladd")
+
+
+@_operation(lambda values: values)
+def root(call: _Call) -> Any:
+    """`root(values)`: square roots."""
+    return call.intrinsic("sqrt")
+
+
+@_operation(lambda values: values)
+def floor(call: _Call) -> Any:
+    """`floor(values)`: rounded down."""
+    return call.intrinsic("floor")
+
+
+@_operation(lambda values: values)
+def absolute(call: _Call) -> Any:
+    """`absolute(values)`: without their signs."""
+    return call.intrinsic("fabs")
+
+
+@_operation(lambda a, b: _widest(a, b))
+def larger(call: _Call) -> Any:
+    """`larger(a, b)`; b where one is NaN."""
+    return call.builder.select(call.compared(">"), call.vector(0), call.vector(1))
+
+
+@_operation(lambda a, b: _widest(a, b))
+def smaller(call: _Call) -> Any:
+    """`smaller(a, b)`; b where one is NaN."""
+    return call.builder.select(call.compared("<"), call.vector(0), call.vector(1))
+
+
+@_operation(lambda condition, a, b: _widest(a, b) or _SINGLE)
+def where(call: _Call) -> Any:
+    """`where(condition, a, b)`, as NumPy's."""
+    return call.builder.select(call.values[0], call.vector(1), call.vector(2))
+
+
+@_operation(lambda condition: types.boolean)
+def some(call: _Call) -> Any:
+    """`some(condition)`: whether it holds in any lane."""
+    bits = ir.IntType(WIDTH)
+    return call.builder.icmp_unsigned("!=", call.builder.bitcast(call.values[0], bits), bits(0))
+
+
+@_operation(lambda values, k: values.dtype)
+def lane(call: _Call) -> Any:
+    """`lane(values, k)`: one of them."""
+    return call.builder.extract_element(*call.values)
+
+
+@_operation(lambda values: types.float64)
+def total(call: _Call) -> Any:
+    """`total(values)`: the sum of all lanes, half upon half."""
+    values = call.values[0]
+    while half := values.type.count // 2:
+        values = call.builder.fadd(call.picked(values, range(half)), call.picked(values, range(half, 2 * half)))
+    return call.builder.fpext(call.builder.extract_element(values, _INT(0)), ir.DoubleType())
+
+
+@_operation(lambda: _SINGLE)
+def numbers(call: _Call) -> Any:
+    """`numbers()`: 0, 1, 2, ..."""
+    return call.context.get_value_type(_SINGLE)([float(k) for k in range(WIDTH)])
