@@ -1,6 +1,6 @@
 # One image for notebook server, Dask scheduler and Dask workers: their versions then agree, which ogive checks.
 #   docker build -f deploy/Dockerfile -t ogive:0.1.0 .
-#   docker build -f deploy/Dockerfile -t ogive:0.1.0 --build-arg EXTRAS=,cuda12 .     # with CuPy, for GPUs
+#   docker build -f deploy/Dockerfile -t ogive:0.1.0-gpu --build-arg EXTRAS=,cuda12 . # with CuPy, for GPUs
 #   docker build -f deploy/Dockerfile -t ogive:0.1.0 --build-arg CPU=generic .        # for ARM
 FROM python:3.11-slim
 ARG EXTRAS=""
@@ -23,6 +23,10 @@ COPY deploy/jupyter /usr/local/etc/jupyter
 ENV NUMBA_CPU_NAME=${CPU} \
     NUMBA_CPU_FEATURES=""
 RUN python -m ogive.precompile
+
+# For the image with CuPy: Google's device plugin mounts the driver here, and NVIDIA's runtime only when it is asked to.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64 \
+    NVIDIA_DRIVER_CAPABILITIES=compute,utility
 
 # The user and group that JupyterHub's chart expects.
 RUN useradd --create-home --uid 1000 --gid 100 jovyan

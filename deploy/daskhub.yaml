@@ -116,6 +116,7 @@ jupyterhub:
         description: For matching with NCC(backend="cupy").
         profile_options: *options
         kubespawner_override:
+          image: REGISTRY/ogive:0.1.0-gpu
           cpu_guarantee: 2
           cpu_limit: 4
           mem_guarantee: 8G
@@ -154,6 +155,8 @@ dask-gateway:
         # The folder that notebooks and workers share, and where each user has room for what may be deleted.
         SHARED = "/home/jovyan/shared"
         SCRATCH = "s3://BUCKET/scratch"
+        # The usual image; with "-gpu" behind it, the one with CuPy.
+        IMAGE = "REGISTRY/ogive:0.1.0"
 
         # The scripts that the Gateway starts by default are gone since distributed 2026.6.
         c.KubeClusterConfig.scheduler_cmd = ["dask", "scheduler"]
@@ -204,6 +207,8 @@ dask-gateway:
             mounted = {"volumeMounts": [{"name": "shared", "mountPath": SHARED}]}
             tolerations = []
             if options.gpus:
+                if options.image in ("", IMAGE):
+                    told["image"] = f"{IMAGE}-gpu"
                 gpus = {"nvidia.com/gpu": str(options.gpus)}
                 tolerations = [{"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}]
                 # Blocks that want a GPU go to workers that say that they have one.
