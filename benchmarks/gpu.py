@@ -1,16 +1,13 @@
-"""How fast is NCC on a GPU, and what stops it? `python benchmarks/gpu.py` prints one table; `--json FILE` keeps it.
+"""NCC on a GPU, beside the CPU of the same machine: `make gpu` runs it; `--json FILE` keeps the figures.
 
-Truth case P1 (1024 x 1024 px, a winding stream of up to 6 px), repeated `--tiles` times along both axes so that there
-is enough to do, high-passed beforehand. Every row is one match of two scenes:
+Truth case P1 (1024 x 1024 px, a winding stream of up to 6 px), repeated `--tiles` times along both axes. Times are
+those of the clock, the least of the repeats.
 
-points/s        the whole call, images in host memory to answers in host memory, wall-clock, the least of the repeats
-in kernels      the same, from the time that the device spends in kernels (CUDA events)
-GB/s            effective bandwidth: what the kernels cannot help moving, by their time. Images are read once, block
-                sums and tables are written once and read once; what caches fail to save shows in the figure
-of copy         that, as a share of the bandwidth of a copy on the same device, measured in the same run
-of roof         the time that the roofline allows (the larger of: those bytes by the copy's bandwidth, the arithmetic by
-                the device's single-precision peak) by the time in kernels
-<= .01 px       share of the points of a single P1 whose vector is within 0.01 px of numba's
+points/s        a match of two scenes that are on the card already, to answers in the memory of the host
+new scenes      the same where both go up first
+in kernels      from the time that the card spends in kernels; below each row, the share of each
+x CPU           points/s as a multiple of one thread of numba, its scenes prepared as well
+within 1e-3 px  share of numba's vectors that the card finds so closely
 
 `--dry-run` does all this with the CUDA source on the CPU and a small image, to see that the program works.
 """
@@ -18,206 +15,202 @@ of roof         the time that the roofline allows (the larger of: those bytes by
 import argparse
 import json
 import sys
+import tempfile
 import time
-from collections import defaultdict
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
+import cases
+import from_files
 import numpy as np
 from numpy.typing import NDArray
-from scipy import ndimage
 
-from ogive.kernels import NCC, _ncc_cupy, enhance
+import ogive as og
+from ogive.kernels import NCC, _gpu_source, _ncc_cupy
+from ogive.kernels._gpu_device import GpuError
+from ogive.kernels._gpu_scenes import SHELF
 from ogive.testing.pairs import truth_pair
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
-from support.cuda import Cpu
+from support.cuda import Cpu, kernels_in
 
-CASES = ((32, 8, 8, 0.0), (64, 8, 8, 0.0), (32, 16, 8, 0.0), (32, 25, 8, 0.0), (32, 8, 8, 0.15))
-"""Chip, search, step [px], share of the image under cloud."""
-CORES = {(7, 5): 64, (8, 0): 64}
-"""Single-precision units of a multiprocessor, by compute capability; 128 on the others."""
-GIB = 1 << 30
+USUAL = NCC(chip=32, search=8, step=8, backend="cupy")
+MATCHES = {
+    "chip 32, search 8, refined (goal: 30,000,000)": (USUAL, 0.0),
+    "15 % under clouds": (USUAL, 0.15),
+    "quadric": (replace(USUAL, refine="quadric"), 0.0),
+    "affine": (replace(USUAL, refine="affine"), 0.0),
+    "chips 16, 32, 64": (replace(USUAL, chip=(16, 32, 64)), 0.0),
+    "search 25": (replace(USUAL, search=25), 0.0),
+    "search 25, coarse to fine": (replace(USUAL, search=25, coarse=4), 0.0),
+}
+Images = list[NDArray[Any]]
+Figures = dict[str, Any]
 
 
-class TimedGpu(_ncc_cupy.Gpu):
-    """The GPU, with events around every kernel."""
+def about(device: Any) -> Figures:
+    """The card, its software, the bandwidth of a copy, and what the compiler has made of each kernel."""
+    if isinstance(device, Cpu):
+        return {"name": "none (CUDA source on the CPU)", "no GPU": "the figures mean nothing"}
+    import cupy
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.events: list[tuple[str, Any, Any]] = []
+    source, target = (cupy.zeros(2**28, np.float32) for _ in range(2))  # more than any cache holds
+    seconds, _ = least(lambda: (cupy.copyto(target, source), cupy.cuda.Device().synchronize()), 10)
+    kernels = {name: device.kernel(name).attributes for name in kernels_in(_gpu_source.source())}
+    return {
+        "name": cupy.cuda.runtime.getDeviceProperties(0)["name"].decode(),
+        "capability": cupy.cuda.Device().compute_capability,
+        "GB": device.memory / 1e9,
+        "driver": cupy.cuda.runtime.driverGetVersion(),
+        "CuPy": cupy.__version__,
+        "NVRTC": cupy.cuda.nvrtc.getVersion(),
+        "copy GB/s": 2 * source.nbytes / seconds / 1e9,
+        "registers, local bytes": {name: (a["num_regs"], a["local_size_bytes"]) for name, a in kernels.items()},
+    }
 
-    def launch(self, name: str, *args: Any, **options: Any) -> None:
-        """Run a kernel between two events."""
-        start, end = self._cupy.cuda.Event(), self._cupy.cuda.Event()
+
+def least(call: Callable[[], Any], repeats: int) -> tuple[float, Any]:
+    """The shortest time of a call [s], and what it returns."""
+    seconds = []
+    for _ in range(repeats):
+        start = time.perf_counter()
+        result = call()
+        seconds.append(time.perf_counter() - start)
+    return min(seconds), result
+
+
+def kernel_seconds(device: Any, call: Callable[[], Any]) -> dict[str, float]:
+    """Time in each kernel during a call, the longest first."""
+    spent, launch = Counter[str](), device.launch
+
+    def timed(_: Any, name: str, *args: Any, **options: Any) -> None:
+        run = partial(launch, name, *args, **options)
+        if isinstance(device, Cpu):
+            spent[name] += least(run, 1)[0]
+            return
+        from cupy import cuda
+
+        start, end = cuda.Event(), cuda.Event()
         start.record()
-        super().launch(name, *args, **options)
+        run()
         end.record()
-        self.events.append((name, start, end))
+        end.synchronize()
+        spent[name] += cuda.get_elapsed_time(start, end) / 1000
 
-    def seconds(self) -> dict[str, float]:
-        """Time in each kernel."""
-        spent: dict[str, float] = defaultdict(float)
-        for name, start, end in self.events:
-            end.synchronize()
-            spent[name] += self._cupy.cuda.get_elapsed_time(start, end) / 1000
-        return dict(spent)
-
-    def about(self) -> dict[str, Any]:
-        """Name, bandwidth of a copy [B/s] and single-precision peak [flop/s] of the device."""
-        cuda, device = self._cupy.cuda, self._cupy.cuda.Device()
-        properties = cuda.runtime.getDeviceProperties(device.id)
-        one, two = (self._cupy.zeros(GIB // 8, np.uint8) for _ in range(2))
-        least = np.inf
-        for _ in range(10):
-            start, end = cuda.Event(), cuda.Event()
-            start.record()
-            one[...] = two
-            end.record()
-            end.synchronize()
-            least = min(least, cuda.get_elapsed_time(start, end) / 1000)
-        capability = (int(properties["major"]), int(properties["minor"]))
-        units = int(properties["multiProcessorCount"]) * CORES.get(capability, 128)
-        return {
-            "name": properties["name"].decode(), "capability": capability, "cupy": self._cupy.__version__,
-            "driver": cuda.runtime.driverGetVersion(), "copy_bytes_per_second": 2 * one.nbytes / least,
-            "flop_per_second": 2e3 * units * device.attributes["ClockRate"],
-        }  # fmt: skip
+    with mock.patch.object(type(device), "launch", timed):
+        call()
+    return dict(spent.most_common())
 
 
-@dataclass(frozen=True)
-class TimedCpu(Cpu):
-    """The CUDA source on the CPU, with a clock around every kernel."""
-
-    spent: dict[str, float] = field(default_factory=lambda: defaultdict(float))
-
-    def launch(self, name: str, *args: Any, **options: Any) -> None:
-        """Run a kernel by the clock."""
-        start = time.perf_counter()
-        super().launch(name, *args, **options)
-        self.spent[name] += time.perf_counter() - start
-
-    def seconds(self) -> dict[str, float]:
-        """Time in each kernel."""
-        return dict(self.spent)
-
-    def about(self) -> dict[str, Any]:
-        """Made-up limits."""
-        name = "none (CUDA source on the CPU)"
-        return {"name": name, "copy_bytes_per_second": 1e10, "flop_per_second": 1e11}
+def prepared(kernel: NCC, images: Images, cloud: float) -> list[Any]:
+    """Both scenes with their halo, each under clouds of its own."""
+    windows = [np.pad(image.astype(np.float32), kernel.halo(), "wrap") for image in images]
+    return [
+        kernel.prepare(window, ~cases.clouds(window.shape, cloud, k) if cloud else np.ones(window.shape, bool))
+        for k, window in enumerate(windows)
+    ]
 
 
-@dataclass(frozen=True)
-class Case:
-    """One row of the table: parameters and prepared images."""
-
-    kernel: NCC
-    cloud: float
-    images: tuple[NDArray[Any], ...]
-
-    def match(self, device: _ncc_cupy.Device | None) -> NDArray[np.float32]:
-        """The matches of the whole image; on the CPU with numba where there is no device."""
-        k = self.kernel
-        one, valid1, two, valid2 = self.images
-        if device is None:
-            found = k.match(k.prepare(one, valid1), k.prepare(two, valid2))
-            return np.stack([found["dy"], found["dx"]])
-        first = k.halo() + (k.step - k.chip) // 2
-        shape = tuple((n - 2 * k.halo()) // k.step for n in one.shape)
-        geometry = (first, k.search, k.chip, k.step, int(np.gcd(k.chip, k.step)))
-        return _ncc_cupy.match(one, valid1, two, valid2, shape, geometry, int(k._least[0]), device)
-
-    def work(self, points: int) -> tuple[float, float]:
-        """Bytes that the kernels cannot help moving, and floating-point operations."""
-        k, pixels, d = self.kernel, self.images[0].size, (2 * self.kernel.search + 1) ** 2
-        block = int(np.gcd(k.chip, k.step))
-        roles = 6 if self.cloud else 1
-        sums = pixels / block**2 * d * roles
-        # Both images and masks; block sums; per image four passes of double sums and the table.
-        moved = 10 * pixels + 8 * sums + 2 * pixels * (7 * 16 + 2 * 8) + 32 * points
-        flop = 2 * pixels * d * roles + points * d * (roles * (k.chip // block) ** 2 + 6)
-        return moved, flop
+def close(got: Any, expected: Any) -> float:
+    """Share of the expected displacements (2, ...) that are found within 1e-3 px."""
+    return float(np.mean(np.hypot(*np.subtract(got, expected))[np.isfinite(expected[0])] <= 1e-3))
 
 
-def clouds(shape: tuple[int, ...], share: float) -> NDArray[np.bool_]:
-    """Blobs of about 50 px over that share of the image; True where clear."""
-    if not share:
-        return np.ones(shape, bool)
-    field = ndimage.gaussian_filter(np.random.default_rng(3).standard_normal(shape), 25)
-    return np.asarray(field <= np.quantile(field, 1 - share))
+def one_match(device: Any, name: str, images: Images, repeats: int) -> Figures:
+    """One of `MATCHES`."""
+    kernel, cloud = MATCHES[name]
+    scenes = prepared(kernel, images, cloud)
+    match = partial(kernel.match, *scenes)
+    anew, _ = least(lambda: (SHELF.shrink(0), match()), repeats)
+    (card, got), stages = least(match, repeats), kernel_seconds(device, match)
+    cpu, expected = least(partial(replace(kernel, backend="numba").match, *scenes), min(repeats, 2))
+    points = got["dy"].size
+    return {
+        "match": name, "points/s": points / card, "new scenes": points / anew,
+        "in kernels": points / sum(stages.values()), "x CPU": cpu / card,
+        "within 1e-3 px": close(cases.vectors(got), cases.vectors(expected)), "kernel seconds": stages,
+    }  # fmt: skip
 
 
-def images_of(size: int, tiles: int, cloud: float) -> tuple[NDArray[Any], ...]:
-    """Image 1, its mask, image 2, its mask: P1 repeated."""
-    pair = truth_pair("P1", size)
-    out: list[NDArray[Any]] = []
-    for image in (pair.image1, pair.image2):
-        whole = np.tile(image.astype(np.float32), (tiles, tiles))
-        out += enhance.high_pass(whole, clouds(whole.shape, cloud))
-    return tuple(np.ascontiguousarray(a) for a in out)
+def threads(device: Any, images: Images, count: int) -> Figures:
+    """The same pair in eight threads, as a worker has them: one answer, and bounded memory."""
+    scenes = prepared(USUAL, images, 0.01)
+    pool = None if isinstance(device, Cpu) else sys.modules["cupy"].get_default_memory_pool()
+    if pool is not None:
+        pool.free_all_blocks()
+    with ThreadPoolExecutor(8) as workers:
+        seconds, answers = least(lambda: list(workers.map(lambda _: USUAL.match(*scenes), range(count))), 1)
+    distinct = {b"".join(values.tobytes() for values in answer.values()) for answer in answers}
+    return {
+        "eight threads, points/s": count * answers[0]["dy"].size / seconds, "distinct answers": len(distinct),
+        "GB on the card": 0.0 if pool is None else pool.total_bytes() / 1e9,
+    }  # fmt: skip
 
 
-def agreement(case: Case, device: _ncc_cupy.Device) -> float:
-    """Share of the points that numba finds, and the device finds within 0.01 px."""
-    dy, dx = case.match(None)
-    got = case.match(device)
-    good = np.isfinite(dy)
-    return float(np.mean(np.hypot(got[0] - dy, got[1] - dx)[good] <= 0.01))
+def to_a_store(images: Images, scenes: int) -> Figures:
+    """All pairs of some scenes from their files to a store, with all cores: with the card, and without."""
+    seconds, pixels = {}, {}
+    with tempfile.TemporaryDirectory(prefix="ogive-bench-") as folder:
+        cube = og.open_cube(from_files.archive(Path(folder), [images[k % 2] for k in range(scenes)]))
+        for backend in ("cupy", "numba"):
+            lazy = og.track(cube, og.make_pairs(cube, days=(5, 400)), replace(USUAL, backend=backend))
+            path = Path(folder, f"{backend}.zarr")
+            seconds[backend], _ = least(partial(og.write, lazy, path, progress=False), 1)
+            velocity = og.open_velocity(path)
+            pixels[backend] = (velocity[["vy", "vx"]].to_dataarray() * velocity["date_dt"] / (365 * 10)).values
+    return {
+        "files to a store, points/s": lazy["vx"].size / seconds["cupy"],
+        "x all cores (goal: 10)": seconds["numba"] / seconds["cupy"], "within 1e-3 px": close(*pixels.values()),
+    }  # fmt: skip
 
 
-def measure(case: Case, timed: type[TimedGpu] | type[TimedCpu], repeats: int) -> tuple[int, float, dict[str, float]]:
-    """Points, least wall-clock time of a match [s], least time in each kernel [s]."""
-    wall, spent = np.inf, dict[str, float]()
-    for _ in range(repeats + 1):  # the first compiles
-        device = timed()
-        start = time.perf_counter()
-        found = case.match(device)
-        wall = min(wall, time.perf_counter() - start)
-        spent = {k: min(v, spent.get(k, np.inf)) for k, v in device.seconds().items()}
-    return found[0].size, wall, spent
+def shown(figures: Figures) -> Figures:
+    """Print a line of figures."""
+    stages = figures.get("kernel seconds", {})
+    print("; ".join(
+        f"{name}: {format(value, ',.0f' if value > 100 else '.4g') if isinstance(value, float) else value}"
+        for name, value in figures.items() if value is not stages
+    ), flush=True)  # fmt: skip
+    if stages:
+        print("    " + ", ".join(f"{name} {seconds / sum(stages.values()):.0%}" for name, seconds in stages.items()))
+    return figures
 
 
 def main() -> None:
-    """Run everything, print the table."""
+    """Measure everything; fail where the card's answers are not those of the CPU."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--tiles", type=int, default=4, help="copies of P1 along each axis")
+    parser.add_argument("--tiles", type=int, default=3, help="copies of P1 along each axis")
     parser.add_argument("--repeats", type=int, default=5, help="the least of so many times counts")
     parser.add_argument("--json", type=Path, help="write the figures to this file as well")
     parser.add_argument("--dry-run", action="store_true", help="the CUDA source on the CPU, a small image")
     given = parser.parse_args()
-    if not given.dry_run and not _ncc_cupy.available():
-        parser.exit(1, "No GPU or no CuPy; --dry-run shows whether the program works.\n")
-    timed = TimedCpu if given.dry_run else TimedGpu
-    size, tiles, repeats = (128, 1, 1) if given.dry_run else (1024, given.tiles, given.repeats)
-    about, rows = timed().about(), []
-    print(about["name"] + (" - no GPU: the figures mean nothing" if given.dry_run else ""))
-    line = "{:<38} {:>8} {:>12} {:>12} {:>7} {:>8} {:>8} {:>9}"
-    print(line.format("case", "points", "points/s", "in kernels", "GB/s", "of copy", "of roof", "<= .01 px"))
-    for chip, search, step, cloud in (CASES[0], CASES[-1]) if given.dry_run else CASES:
-        kernel = NCC(chip, search, step, "none", "quadric", backend="numba")
-        small = Case(kernel, cloud, images_of(size, 1, cloud))
-        case = small if tiles == 1 else Case(kernel, cloud, images_of(size, tiles, cloud))
-        points, wall, spent = measure(case, timed, repeats)
-        busy = sum(spent.values())
-        moved, flop = case.work(points)
-        roof = max(moved / about["copy_bytes_per_second"], flop / about["flop_per_second"])
-        row = {
-            "chip": chip, "search": search, "step": step, "cloud": cloud, "points": points,
-            "points_per_second": points / wall, "points_per_kernel_second": points / busy,
-            "bytes_per_second": moved / busy, "of_copy": moved / busy / about["copy_bytes_per_second"],
-            "of_roof": roof / busy, "within_0.01_px": agreement(small, timed()), "kernel_seconds": spent,
-        }  # fmt: skip
-        rows.append(row)
-        name = f"chip {chip}, search {search}, step {step}" + (f", {cloud:.0%} cloud" if cloud else "")
-        print(line.format(
-            name, points, f"{row['points_per_second']:,.0f}", f"{row['points_per_kernel_second']:,.0f}",
-            f"{row['bytes_per_second'] / 1e9:.0f}", f"{row['of_copy']:.0%}", f"{row['of_roof']:.0%}",
-            f"{row['within_0.01_px']:.2%}",
-        ))  # fmt: skip
-        print("    " + ", ".join(f"{k} {v / busy:.0%}" for k, v in sorted(spent.items(), key=lambda kv: -kv[1])))
+    try:
+        device = Cpu() if (dry := given.dry_run) else _ncc_cupy.card()
+    except GpuError as error:
+        parser.exit(1, f"{error}\n--dry-run shows whether this program works.\n")
+    pair = cases.cut(truth_pair("P1", 256), 48) if dry else truth_pair("P1")
+    block, tiles, repeats = [pair.image1, pair.image2], *((1, 1) if dry else (given.tiles, given.repeats))
+    images = [np.tile(image, (tiles, tiles)) for image in block]
+    with mock.patch.object(_ncc_cupy, "card", return_value=device):
+        result: Figures = {
+            "device": shown(about(device)),
+            "matches": [
+                shown(one_match(device, name, images, repeats)) for name in list(MATCHES)[: 2 if dry else None]
+            ],
+            "threads": shown(threads(device, block, 2 if dry else 32)),
+            "store": shown(to_a_store(images, 2 if dry else 12)),
+        }
     if given.json:
-        given.json.write_text(json.dumps({"device": about, "rows": rows}, indent=1))
+        given.json.write_text(json.dumps(result, indent=1))
+    agreeing = min(row["within 1e-3 px"] for row in (*result["matches"], result["store"]))
+    if not agreeing >= 0.995 or result["threads"]["distinct answers"] > 1:
+        parser.exit(1, "The answers of the card differ from those of the CPU, or from thread to thread.\n")
 
 
 if __name__ == "__main__":

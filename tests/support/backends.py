@@ -1,8 +1,9 @@
 """The code of the GPU backend on the CPU: the same CUDA kernels and the same launches, on a machine without a GPU."""
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
 from ogive.kernels import NCC
+from ogive.kernels._gpu_device import Device
 from support.cuda import Cpu
 
 
@@ -14,3 +15,13 @@ class GpuCodeOnCpu(NCC):
 
     def _device(self) -> Cpu:
         return Cpu()
+
+
+def on(device: Device, kernel: NCC) -> NCC:
+    """The same kernel on that device."""
+
+    class There(NCC):
+        def _device(self) -> Device:
+            return device
+
+    return There(**{**asdict(kernel), "backend": "cupy"})

@@ -13,6 +13,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
@@ -22,7 +23,8 @@ import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
 from ogive.errors import OgiveError
-from ogive.kernels import _ncc_cupy
+from ogive.kernels import _gpu_source
+from ogive.kernels._gpu_device import typed
 
 GUARD = 256
 """Bytes before and after every array that nobody may write."""
@@ -30,12 +32,13 @@ SHARED = 48 << 10
 """Dynamic shared memory of a thread block [bytes]."""
 FLAGS = (
     "-std=c++17",
-    "-O2",
+    "-O1",
     "-ffp-contract=off",
     "-fPIC",
     "-shared",
     "-Wall",
     "-Werror",
+    "-Wno-unknown-pragmas",
     "-Wno-deprecated-declarations",
     "-U_FORTIFY_SOURCE",  # takes a jump to another stack for a mistake
 )
@@ -51,19 +54,17 @@ class Cpu:
         Run the threads of a block in the opposite order.
     code : str, optional
         CUDA source; by default that of NCC.
-
-    Examples
-    --------
-    >>> device = Cpu()
-    >>> kind = device.empty((1, 2), np.uint8)
-    >>> mask = device.put(np.ones((10, 14), np.uint8))
-    >>> device.launch("classify", (1, 1, 1), 64, (mask, mask, 14, 3, 3, 4, 4, 3, 16, 2, kind))
-    >>> device.get(kind).tolist()
-    [[0, 0]]
+    memory : int
+        What it says that it has [bytes].
     """
 
     backwards: bool = False
     code: str = ""
+    memory: int = 16 << 30
+
+    def turn(self) -> AbstractContextManager[None]:
+        """Nobody need wait."""
+        return nullcontext()
 
     def put(self, array: NDArray[Any]) -> NDArray[Any]:
         """A copy of an array, on the device."""
@@ -91,8 +92,9 @@ class Cpu:
         OgiveError
             The launch could not work on a device, or the kernel broke a rule.
         """
-        library = compiled(self.code or _ncc_cupy.source())
-        given = "".join("i" if isinstance(a, int) else f"{a.dtype.char}*" for a in args)
+        library = compiled(self.code or _gpu_source.source())
+        args = tuple(map(typed, args))
+        given = "".join(a.dtype.char + "*" * isinstance(a, np.ndarray) for a in args)
         takes = library[f"signature_{name}"]
         takes.restype = ctypes.c_char_p
         expected = takes().decode()
@@ -103,8 +105,8 @@ class Cpu:
                 f"launch of kernel {name}", rule=f"a device takes {SHARED} bytes, 1024 threads, 65535 blocks in z, y",
                 value=f"{shared} bytes, {threads} threads, grid {grid}",
             )  # fmt: skip
-        values = [ctypes.c_int(a) if isinstance(a, int) else ctypes.c_void_p(a.ctypes.data) for a in args]
-        pointers = (ctypes.c_void_p * len(args))(*(ctypes.addressof(v) for v in values))
+        values = [np.array(np.uintp(a.ctypes.data) if isinstance(a, np.ndarray) else a) for a in args]
+        pointers = (ctypes.c_void_p * len(args))(*(value.ctypes.data for value in values))
         outcome = library[f"launch_{name}"](
             (ctypes.c_uint * 3)(*grid), threads, ctypes.c_size_t(-(-shared // 4)), pointers, int(self.backwards)
         )
@@ -112,8 +114,13 @@ class Cpu:
             rule = ("", "all threads of a block must reach the same barrier", "shared memory is smaller than its use")
             raise OgiveError(f"kernel {name}", rule=rule[outcome])
         for k, array in enumerate(args):
-            if not isinstance(array, int) and (array.base[:GUARD].min() < 255 or array.base[-GUARD:].min() < 255):
+            if array.ndim and (array.base[:GUARD].min() < 255 or array.base[-GUARD:].min() < 255):
                 raise OgiveError(f"kernel {name}", rule=f"writes beside its argument {k}")
+
+
+def kernels_in(source: str) -> list[str]:
+    """Their names."""
+    return re.findall(r"(?:KERNEL|__global__ void) (\w+)\(", source)
 
 
 @functools.cache
@@ -130,7 +137,7 @@ def compiled(source: str) -> ctypes.CDLL:
         raise OgiveError(
             "CUDA on the CPU", rule="needs a C++ compiler", fix="install g++ or clang++, or set CXX to its path"
         )
-    kernels = re.findall(r"__global__\s+void\s+(\w+)", source)
+    kernels = kernels_in(source)
     with tempfile.TemporaryDirectory() as folder:
         code, library = Path(folder, "kernels.cpp"), Path(folder, "kernels.so")
         Path(folder, "cuda_shim.h").write_text(resources.files(__package__).joinpath("cuda_shim.h").read_text())

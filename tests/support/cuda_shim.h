@@ -1,6 +1,6 @@
 // Enough of CUDA to run a plain kernel on the CPU: thread blocks one after another, the threads of a block as fibres of
-// one OS thread that change places at __syncthreads alone. So a run is deterministic, and a kernel that lacks a barrier
-// gives another answer when the threads go in the opposite order.
+// one OS thread that change places at barriers and shuffles alone. So a run is deterministic, and a kernel that lacks a
+// barrier gives another answer when the threads go in the opposite order.
 #pragma once
 
 #ifdef __APPLE__
@@ -10,6 +10,7 @@
 #include <math.h>
 #include <setjmp.h>
 #include <stddef.h>
+#include <string.h>
 #include <ucontext.h>
 
 #include <algorithm>
@@ -21,18 +22,26 @@
 #include <vector>
 
 #define __global__
-#define __device__ static
+#define __device__
+#define __forceinline__ inline
 #define __constant__ static const
 // One copy per OS thread serves all threads of a block, because only one block runs at a time.
 #define __shared__ thread_local
-#define __syncthreads() shim::leave(shim::WAITING)
+#define __syncthreads() shim::wait_at(__LINE__)
 
 struct float2 { float x, y; };
 struct alignas(16) float4 { float x, y, z, w; };
-struct alignas(16) double2 { double x, y; };
 static inline float2 make_float2(float x, float y) { return {x, y}; }
 static inline float4 make_float4(float x, float y, float z, float w) { return {x, y, z, w}; }
-static inline double2 make_double2(double x, double y) { return {x, y}; }
+static inline int min(int a, int b) { return a < b ? a : b; }
+static inline int max(int a, int b) { return a > b ? a : b; }
+
+static inline float __int_as_float(int bits)
+{
+    float value;
+    memcpy(&value, &bits, 4);
+    return value;
+}
 
 namespace shim {
 
@@ -50,6 +59,7 @@ struct Fibre {
     jmp_buf place;
     bool begun = false;
     State state;
+    int line;  // of the barrier that it waits at; for a shuffle, less than 0
     std::unique_ptr<char[]> stack{new char[STACK]};
 };
 
@@ -63,6 +73,16 @@ inline void leave(State state)
     running->state = state;
     if (!_setjmp(running->place)) _longjmp(scheduler, 1);
 }
+
+inline void wait_at(int line)
+{
+    running->line = line;
+    leave(WAITING);
+}
+
+// What the lanes hand each other, in this round and in the one before.
+thread_local float handed[2][1024];
+thread_local unsigned round;
 
 // One fibre runs thread after thread, of block after block.
 inline void enter()
@@ -92,19 +112,28 @@ __attribute__((noinline)) inline void resume(Fibre& fibre)
 alignas(16) thread_local float memory[shim::SHARED];
 thread_local shim::Index threadIdx, blockIdx, blockDim, gridDim;
 
+__attribute__((noinline)) inline float __shfl_xor_sync(unsigned, float value, int lanes)
+{
+    float* handed = shim::handed[shim::round % 2];
+    handed[threadIdx.x] = value;
+    shim::wait_at(-lanes);
+    return handed[threadIdx.x ^ lanes];
+}
+
 namespace shim {
 
 // Every thread runs to its next barrier, in order or backwards; then every thread again, until all have returned.
 inline Outcome run_block(size_t n, bool backwards)
 {
-    for (size_t done = 0; done < n;) {
+    for (size_t done = 0; done < n; ++round) {
         done = 0;
         for (size_t k = 0; k < n; ++k) {
             threadIdx.x = (unsigned)(backwards ? n - 1 - k : k);
             resume(fibres[threadIdx.x]);
             done += running->state == DONE;
         }
-        if (done > 0 && done < n) {
+        const auto elsewhere = [](const Fibre& fibre) { return fibre.line != running->line; };
+        if (done < n && (done > 0 || std::any_of(fibres.begin(), fibres.begin() + n, elsewhere))) {
             fibres.clear();  // some are in the middle of a kernel
             return DIVERGED;
         }
@@ -148,7 +177,8 @@ template <> constexpr char CODE<int> = 'i';
 template <> constexpr char CODE<unsigned char> = 'B';
 template <> constexpr char CODE<float> = 'f';
 template <> constexpr char CODE<float2> = 'f';
-template <> constexpr char CODE<double2> = 'd';
+template <> constexpr char CODE<float4> = 'f';
+template <> constexpr char CODE<double> = 'd';
 
 // What a kernel takes: for each argument its type as a letter of NumPy's, with * where it is a pointer.
 template <class... Args> std::string signature(void (*)(Args...))

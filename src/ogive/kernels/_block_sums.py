@@ -11,6 +11,7 @@ Every sum has a fixed order that depends on its own block alone: any tiling give
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -18,7 +19,7 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ._geometry import Geometry
-from ._lanes import LEAN, WIDTH, filled, fused, lane, load, roomy, single, some, store, where
+from ._lanes import LEAN, WIDTH, filled, fused, lane, like, load, roomy, single, some, store, where
 from ._tables import columns_of
 
 
@@ -56,7 +57,7 @@ class Queue(NamedTuple):
 
 
 class Sums(NamedTuple):
-    """The sums of a tile of points, kept from row to row."""
+    """The sums of a tile of points, kept from row to row; float64 where they are to be precise."""
 
     first: Factor
     second: Factor
@@ -87,10 +88,11 @@ def shapes(geometry: Geometry, radius: int, nx: int, products: int) -> tuple[tup
 
 def begin(
     images: tuple[NDArray[np.float32], NDArray[np.float32]], geometry: Geometry, products: Sequence[Product],
-    cell: tuple[int, int], corner: tuple[int, int], radius: int,
+    cell: tuple[int, int], corner: tuple[int, int], radius: int, precise: bool = False,
 ) -> Sums:  # fmt: skip
     """No sums yet, of the points from a cell on; `corner` is the first displacement (y, x) [px]."""
     ny, nx = products[0].points.shape
+    room = partial(roomy, dtype=np.float64 if precise else np.float32)
     ring, down = shapes(geometry, radius, nx, len(products))
     needs, points = np.zeros((len(products), ny, ring[1] * WIDTH), np.bool_), np.stack([p.points for p in products])
     for beyond in range((geometry.chips[-1] - 1) // geometry.step + 1):
@@ -99,15 +101,15 @@ def begin(
     def factor(pixels: NDArray[np.float32], shift: tuple[int, int], more: int) -> Factor:
         y, x = (geometry.origin + geometry.step * k + d for k, d in zip(cell, shift, strict=True))
         columns = y * pixels[0, 0].size + columns_of(pixels, x, geometry.step + more)
-        return Factor(pixels, columns, roomy((geometry.block + more, geometry.block + more, WIDTH)))
+        return Factor(pixels, columns, room((geometry.block + more, geometry.block + more, WIDTH)))
 
     first, second = factor(images[0], (0, 0), 0), factor(images[1], corner, 2 * radius)
     small, large = first.square.shape, second.square.shape
     return Sums(
-        first, second, np.array([p[:3] for p in products]), needs.reshape(len(products), ny, -1, WIDTH).any(3),
-        np.zeros(ring[:2], np.int64), roomy(ring), roomy(down),
-        Queue(roomy(small), roomy(large), np.zeros(WIDTH, np.int64), roomy(large)), roomy(ring[3], np.int64),
-        roomy((len(products), *ring[4:])),
+        first, second, np.array([p[:3] for p in products]), needs.reshape(len(products), ny, -1, WIDTH).max(3),
+        np.zeros(ring[:2], np.int64), room(ring), room(down),
+        Queue(room(small), room(large), np.zeros(WIDTH, np.int64), room(large)), roomy(ring[3], np.int64),
+        room((len(products), *ring[4:])),
     )  # fmt: skip
 
 
@@ -188,7 +190,7 @@ def _copy_lane(source: Any, at: Any, target: Any, to: Any, vectors: Any) -> Any:
 @njit(**LEAN)
 def _sum_first(square: Any, mask: Any, ring: Any, to: Any) -> Any:
     """`_multiply` where the second square is all 0 or all 1."""
-    summed = single(0)
+    summed = like(square, 0)
     for at in range(0, square.size, WIDTH):
         summed += load(square, at)
     for d in range(ring.shape[4]):
@@ -219,7 +221,7 @@ def _three_boxes(values: Any, at: Any, pitch: Any, width: Any) -> Any:
     """Sums of `width` values from the first, second and third on."""
     if width == 1:
         return load(values, at), load(values, at + pitch), load(values, at + 2 * pitch)
-    shared = single(0)
+    shared = like(values, 0)
     for k in range(2, width):
         shared += load(values, at + k * pitch)
     before, after = load(values, at + pitch), load(values, at + width * pitch)
@@ -247,8 +249,8 @@ def _cut(factor: Any, plane: Any, power: Any, y: Any, x: Any, vector: Any) -> An
     for u in range(side):
         at, in_column = (plane * pixels.shape[1] + y) * pitch + columns[x + u] + vector * WIDTH, single(0)
         for v in range(side):
-            value = load(pixels, at + v * pitch)
-            raised = value if power == 1 else value * value if power == 2 else single(1)
+            value = like(square, load(pixels, at + v * pitch))
+            raised = value if power == 1 else value * value if power == 2 else like(square, 1)
             store(square, (v * side + u) * WIDTH, where(value == value, raised, 0))
             in_column += where(value == value, 1, 0)
         valid += in_column
@@ -266,7 +268,7 @@ def _multiply(first: Any, second: Any, out: Any, to: Any) -> Any:
     for y in range(0, size, 3):
         for x in range(0, size, 3):
             oy, ox = min(y, size - 3), min(x, size - 3)
-            upper = middle = lower = (single(0), single(0), single(0))
+            upper = middle = lower = (like(out, 0), like(out, 0), like(out, 0))
             for v in range(first.shape[0]):
                 for u in range(first.shape[0]):
                     value, at = load(first, v * line + u * WIDTH), (oy + v) * pitch + (ox + u) * WIDTH

@@ -6,7 +6,8 @@ cube's grid. One geometry serves all chip sizes: the origin is that of the large
 
 import math
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, reduce
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,6 +18,21 @@ from ._lanes import filled, roomy
 
 MAX_BLOCK = 8
 """Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
+FAINT = 0.25
+"""Range of a chip per its brightness below which products in float32 put a peak a thousandth of a pixel off."""
+
+
+class Pass(NamedTuple):
+    """Chips that are searched alike."""
+
+    limit: int
+    """Half the width of their windows [px]."""
+    wanted: NDArray[np.bool_]
+    """(sizes, ny, nx)."""
+    centre: NDArray[np.int64] | None = None
+    """(2, ny, nx): the displacement that each is searched round [px]; by default none."""
+    precise: bool = False
+    """With the six sums of masked chips, in float64."""
 
 
 def check_centred(chips: tuple[int, ...], step: int) -> None:
@@ -135,6 +151,20 @@ class Scene:
         table = self.invalid
         far_y, far_x = y + width, x + width
         return np.asarray(table[far_y, far_x] - table[y, far_x] - table[far_y, x] + table[y, x])
+
+    def faint(self, chip: int, shape: tuple[int, ...]) -> NDArray[np.bool_]:
+        """Cells of little contrast on a high level, such as bright snow unfiltered; by 25 pixels of their chips."""
+        g, (ny, nx) = self.geometry, shape
+        offsets = g.first(chip) + np.linspace(0, chip - 1, 5).astype(int)
+        columns = (offsets[:, None] + g.step * np.arange(nx)).ravel()
+        samples = []
+        for y in offsets:
+            pixels, valid = (plane[y :: g.step][:ny].take(columns, 1) for plane in (self.image, self.valid))
+            samples.append(np.where(valid, pixels, np.float32(np.nan)).reshape(ny, 5, nx))
+        low, high = (extreme.reduce(reduce(extreme, samples), 1) for extreme in (np.fmin, np.fmax))
+        # Two or three pixels of a chip that is mostly masked may be alike by chance.
+        enough = np.isfinite(samples).view(np.uint8).sum((0, 2), np.uint8) >= 6
+        return np.asarray(enough & (high - low < FAINT * abs(high)))
 
     @cached_property
     def phased(self) -> NDArray[np.float32]:

@@ -1,7 +1,7 @@
 """From correlation peaks to flags, and from chip sizes to one vector: pure functions on arrays."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,10 +11,26 @@ from ._ncc_numba import EMPTY
 from ._neighbours import REJECTED, agreement
 
 MIN_VALID = 0.5
-"""Least share of a chip's pixels that must be valid, in image 1 and, at each displacement, in both images."""
+"""Least share of a chip's pixels that must be valid in image 1."""
 MIN_SEARCHED = 0.5
-"""Least share of the displacements that must have so many pixels. On the synthetic glacier, 43 % of the matches whose
+"""Least share of the displacements that must have enough pixels. On the synthetic glacier, 43 % of the matches whose
 place in image 2 is mostly masked are gross errors, 0.7 % of the others."""
+GRADIENT = ("dxdx", "dxdy", "dydx", "dydy")
+"""The gradient of (dx, dy) along (x, y) [px/px]."""
+
+
+class Rules(NamedTuple):
+    """How the peaks of a match are judged and refined; for the names see `NCC`."""
+
+    least: NDArray[np.float64]
+    """Least number of common pixels of each chip."""
+    min_correlation: float
+    max_peak_ratio: float
+    strides: Sequence[int]
+    tolerance: float
+    """As in `choose`."""
+    refine: str
+    margin: int
 
 
 def judged(

@@ -199,6 +199,12 @@ def double(call: _Call) -> Any:
     return call.vector(0)
 
 
+@_operation(lambda array, values: Lanes(array.dtype))
+def like(call: _Call) -> Any:
+    """`like(array, values)`: the same in the precision of an array."""
+    return call.vector(1)
+
+
 @_operation(lambda a, b, c: _widest(a, b, c))
 def fused(call: _Call) -> Any:
     """`fused(a, b, c)`: a b + c, rounded once where the processor can."""

@@ -20,6 +20,8 @@ FOUND, JUDGED = 64, 100
 """Bytes a cell and chip size: two copies of what a search returns; what it returned, and what is judged of it."""
 CHOSEN = 240
 """Bytes a cell: what is refined, and the answers."""
+REFINED = 900
+"""Bytes a cell: the sums of its chip, and what its neighbours say of it."""
 Shape = tuple[int, int]
 
 
@@ -91,6 +93,14 @@ def searched(
     )
 
 
+def precise(geometry: Geometry, cells: Shape, pairs: int, limit: int | None) -> Footprint:
+    """The search of faint chips in float64: tiles of a pair, within `limit` of a prior, or strips of a stack."""
+    most = _search._TILE if pairs == 1 else (cells[0], next(_search.strips(geometry, geometry.search, cells[1])).stop)
+    radius = geometry.search if limit is None else min(2 * limit, geometry.search)
+    work = max(_tile(geometry, cells, most, radius, pairs), _tile(geometry, cells, (4, 4), geometry.search))
+    return Footprint(match=2 * work + FOUND * len(geometry.chips) * cells[0] * cells[1])
+
+
 def ring(geometry: Geometry, radius: int, nx: int, products: int) -> float:
     """Sums of blocks, of their columns, and of the chips of one vector of points."""
     blocks, columns = _block_sums.shapes(geometry, radius, nx, products)
@@ -126,4 +136,4 @@ def filtered(window: Shape) -> Footprint:
 def refined(window: Shape, cells: Shape) -> Footprint:
     """The refinement: usable pixels and their integral image; gradients of image 1; spline of image 2."""
     n = window[0] * window[1]
-    return Footprint(scene=5 * n, first=8 * n, second=4 * n, match=8 * n + (JUDGED + CHOSEN) * cells[0] * cells[1])
+    return Footprint(scene=5 * n, first=8 * n, second=4 * n, match=2 * n + (JUDGED + REFINED) * cells[0] * cells[1])

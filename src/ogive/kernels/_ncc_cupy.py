@@ -1,299 +1,271 @@
-"""NCC on a GPU: launches the kernels of `ncc.cu`, which CuPy compiles when they are first needed.
+"""The steps of a match on a GPU, as `_ncc_cpu` has them: between the scenes and the answers nothing leaves the card.
 
-The scheme is that of the CPU, displacement-major: one sum per block and displacement serves every chip, of every size,
-that the block belongs to. Chips without a masked pixel take the plain formula, the others six sums. The window is
-worked through in tiles of points, which bounds the memory taken beside images and answers; as every sum belongs to its
-own chip, any tiling gives the same bits. Agrees with the other backends to rounding, not to the bit.
-
-The host code asks five things of a device (`Device`), so that `tests/support/cuda.py` can run these on the CPU;
-that is how they are tested where there is no GPU. No GPU speed has been measured yet.
+The window is searched in tiles of points, which bounds the memory; as every sum belongs to its own chip, any tiling
+gives the same bits. The answers agree with those of the CPU to rounding, not to the bit.
 """
 
-import functools
 import logging
-from collections.abc import Iterator
-from dataclasses import dataclass
-from importlib import resources
-from typing import Any, Protocol
+import math
+import threading
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import DTypeLike, NDArray
 
-from ..errors import ParameterError
-from ._ncc_numba import CLEAN, MASKED
+from ..errors import quoted
+from . import _refine, _refine_scene, _search
+from ._contract import Displacements
+from ._geometry import Geometry, Pass, Scene
+from ._gpu_device import BrokenError, Device, Gpu, GpuError, end_worker, for_each, this_worker
+from ._gpu_scenes import SHELF, Scenes
+from ._gpu_source import ANSWERS, CELL_FLOATS, JUDGED, WARP
+from ._judge import Rules
+from ._ncc_cpu import Fine, Pairs
+from ._ncc_numba import CLEAN, EMPTY, MASKED, POWERS
 
 log = logging.getLogger("ogive")
-THREADS = 64
-"""Threads that share one chip; THREADS in `ncc.cu`."""
-PRODUCT_THREADS = 128
-"""About so many threads of one thread block make block sums."""
-TILE_FLOATS = 4096
-"""About so many pixels of both images are kept in shared memory for them."""
-SURFACE_FLOATS = 10240
-"""Larger surfaces than 101 x 101 are kept in global memory."""
-TILE_BYTES = 512 << 20
-"""About so much memory on the device for the block sums and tables of one tile."""
-TABLE_BYTES = 48
-"""Memory for the tables of one pixel, while they are made."""
-TILE_COLUMNS = 256
-"""Points of a tile along x; along y as many rows as the memory allows."""
+TILE_BYTES, LEAST_BYTES = 512 << 20, 1 << 16
+"""Most memory for the sums and surfaces of one tile; how far that is halved where a card has no room."""
+SHARED_FLOATS = 12288
+"""What every card has of shared memory: enough for a chip of 107 px."""
+APART = 1024
+"""Larger chips that are refined at a time."""
+MOST_BLOCKS = 16
+"""Along a chip. A card adds up the blocks of each chip anew, which a CPU does not: with more it gains little."""
+_TRYING = threading.Lock()
 
 
-class Device(Protocol):
-    """What the host code needs of a device."""
-
-    def put(self, array: NDArray[Any]) -> Any:
-        """A copy of an array, on the device."""
-
-    def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
-        """An array on the device."""
-
-    def get(self, array: Any) -> NDArray[Any]:
-        """A copy of an array of the device."""
-
-    def launch(
-        self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
-    ) -> None:
-        """Run a kernel of `ncc.cu`: arrays of the device and whole numbers; `shared` bytes of shared memory."""
+def suits(geometry: Geometry) -> bool:
+    """Whether a GPU is worth it for these chips and this step."""
+    return bool(geometry.counts[-1] <= MOST_BLOCKS)
 
 
-class Gpu:
-    """The current device of CuPy."""
-
-    def __init__(self) -> None:
-        import cupy
-
-        self._cupy = cupy
-
-    def put(self, array: NDArray[Any]) -> Any:
-        """A copy of an array, on the device."""
-        return self._cupy.asarray(array)
-
-    def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
-        """An array on the device."""
-        return self._cupy.empty(shape, dtype)
-
-    def get(self, array: Any) -> NDArray[Any]:
-        """A copy of an array of the device."""
-        found: NDArray[Any] = self._cupy.asnumpy(array)
-        return found
-
-    def launch(
-        self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
-    ) -> None:
-        """Run a kernel of `ncc.cu`."""
-        # CuPy would pass a Python int as 64 bits.
-        typed = tuple(np.int32(a) if isinstance(a, int) else a for a in args)
-        _kernel(name)(grid, (threads,), typed, shared_mem=shared)
-
-
-@functools.cache
-def _kernel(name: str) -> Any:
-    """A kernel, compiled by CuPy when it is first launched on a device."""
-    import cupy
-
-    return cupy.RawModule(code=source()).get_function(name)
-
-
-def source() -> str:
-    """The CUDA source of the kernels."""
-    return resources.files(__package__).joinpath("ncc.cu").read_text(encoding="utf-8")
-
-
-@functools.cache
 def available() -> bool:
-    """True where CuPy is installed and sees a usable GPU; logs the reason once."""
-    try:
-        import cupy
-
-        found = int(cupy.cuda.runtime.getDeviceCount()) > 0
-    except ImportError:
-        log.debug("NCC backend: numba (cupy is not installed)")
-        return False
-    except Exception as error:  # cupy raises its own class, which only exists where it is installed
-        log.debug("NCC backend: numba (no usable GPU: %s)", error)
-        return False
-    log.debug("NCC backend: %s", "cupy" if found else "numba (no GPU)")
-    return found
+    """Whether this process has a GPU that has matched a small pair rightly."""
+    with _TRYING:
+        return isinstance(_tried(), Gpu)
 
 
-@dataclass(frozen=True)
-class Tile:
-    """Points i0 ... i0 + ny - 1, j0 ... j0 + nx - 1 of a window."""
-
-    i0: int
-    j0: int
-    ny: int
-    nx: int
-
-
-@dataclass(frozen=True)
-class Pair:
-    """Two images on a device, and the geometry of their largest chips [px]; smaller ones have the same centres."""
-
-    device: Device
-    a: Any
-    a_valid: Any
-    b: Any
-    b_valid: Any
-    origin: int
-    radius: int
-    chip: int
-    step: int
-    block: int
-
-    @property
-    def size(self) -> int:
-        """Displacements along one axis."""
-        return 2 * self.radius + 1
-
-    @property
-    def pitch(self) -> int:
-        """Displacements of a row of block sums, padded to a multiple of four."""
-        return -(-self.size // 4) * 4
-
-    def blocks(self, points: int) -> int:
-        """Blocks along an axis for so many points."""
-        return ((points - 1) * self.step + self.chip) // self.block
-
-    def corner(self, point: int) -> int:
-        """First pixel of a point's largest chip."""
-        return self.origin + point * self.step
-
-    def tiles(self, shape: tuple[int, int], roles: int) -> Iterator[Tile]:
-        """The window in tiles whose block sums fit the memory."""
-        ny, nx = shape
-        width = min(nx, TILE_COLUMNS)
-        blocks = self.blocks(width)
-        pixels = self.block * (blocks * self.block + 2 * self.radius)
-        row = 4 * roles * blocks * self.size * self.pitch + TABLE_BYTES * pixels
-        rows = TILE_BYTES // row * self.block - self.chip
-        height = min(ny, max(1, rows // self.step + 1))
-        for i in range(0, ny, height):
-            for j in range(0, nx, width):
-                yield Tile(i, j, min(height, ny - i), min(width, nx - j))
-
-    def kinds(self, chip: int, min_pixels: int, shape: tuple[int, int]) -> Any:
-        """Class of every chip of one size."""
-        ny, nx = shape
-        first = self.origin + (self.chip - chip) // 2
-        kind = self.device.empty(shape, np.uint8)
-        self.device.launch(
-            "classify", (-(-nx // THREADS), ny, 1), THREADS,
-            (self.a_valid, self.b_valid, self.a.shape[1], first, first, self.step, chip, self.radius, min_pixels, nx,
-             kind),
-        )  # fmt: skip
-        return kind
-
-    def block_sums(self, tile: Tile, roles: int) -> Any:
-        """Sums over blocks of the products of both images (1 role), or of all six of the masked formula."""
-        rows, columns = self.blocks(tile.ny), self.blocks(tile.nx)
-        sums = self.device.empty((roles, rows, columns, self.size, self.pitch), np.float32)
-        groups = self.pitch // 4
-        across = min(columns, max(1, min(PRODUCT_THREADS // groups, TILE_FLOATS // (4 * self.block))))
-        span = 2 * across * self.block + self.pitch
-        at_once = max(1, min(self.block, TILE_FLOATS // span))
-        self.device.launch(
-            "block_sums", (-(-columns // across), rows, roles * self.size), across * groups,
-            (self.a, self.a_valid, self.b, self.b_valid, self.a.shape[1], self.corner(tile.i0), self.corner(tile.j0),
-             self.radius, self.pitch, self.block, across, at_once, columns, sums),
-            shared=4 * at_once * span,
-        )  # fmt: skip
-        return sums
-
-    def table(self, image: Any, tile: Tile, chip: int, margin: int) -> Any:
-        """Mean and spread of the chip at every pixel from `margin` before the tile's first chip to as far behind."""
-        inset = (self.chip - chip) // 2 - margin
-        h, w = ((n - 1) * self.step + chip + 2 * margin for n in (tile.ny, tile.nx))
-        sums, other = (self.device.empty((h, w, 2), np.float64) for _ in range(2))
-        grid, pixels = (-(-h * w // 256), 1, 1), h * w
-        y, x = self.corner(tile.i0) + inset, self.corner(tile.j0) + inset
-        self.device.launch("moments", grid, 256, (image, self.a.shape[1], y, x, w, pixels, self.block, sums))
-        # Sums of a block, then of blocks: block + blocks additions for chip = block * blocks, along x and along y.
-        blocks = chip // self.block
-        for n, spacing in ((blocks, self.block), (self.block, w), (blocks, self.block * w)):
-            self.device.launch("box_sums", grid, 256, (sums, pixels, n, spacing, other))
-            sums, other = other, sums
-        table = self.device.empty((h, w, 2), np.float32)
-        self.device.launch("normalise", grid, 256, (sums, pixels, chip * chip, table))
-        return table
-
-    def peaks(self, sums: Any, tile: Tile, chip: int, kind: Any, min_pixels: int, out: Any) -> None:
-        """Match the chips of one size; fills out[:, tile] of (8, ny, nx)."""
-        a, b = self.table(self.a, tile, chip, 0), self.table(self.b, tile, chip, self.radius)
-        surface = self.size * self.size
-        fits = surface <= SURFACE_FLOATS
-        apart = self.device.empty((1,) if fits else (tile.ny, tile.nx, surface), np.float32)
-        self.device.launch(
-            "peaks", (tile.nx, tile.ny, 1), THREADS,
-            (sums, sums.shape[1], sums.shape[2], (self.chip - chip) // (2 * self.block), chip // self.block,
-             self.step // self.block, self.radius, self.pitch, a, a.shape[1], b, b.shape[1], self.step, kind,
-             min_pixels, apart, int(fits), tile.i0, tile.j0, out.shape[1], out.shape[2], out),
-            shared=4 * surface * fits,
-        )  # fmt: skip
-
-
-def match(
-    first: NDArray[np.float32],
-    first_valid: NDArray[np.bool_],
-    second: NDArray[np.float32],
-    second_valid: NDArray[np.bool_],
-    shape: tuple[int, ...],
-    geometry: tuple[int, int, int | tuple[int, ...], int, int],
-    min_pixels: int | tuple[int, ...],
-    device: Device | None = None,
-) -> NDArray[np.float32]:
-    """Match all cells of a window, with chips of one or several sizes.
-
-    Parameters
-    ----------
-    first, second : (h, w) float32
-        Filtered images, 0 where masked.
-    first_valid, second_valid : (h, w) bool
-    shape : (ny, nx)
-        Output cells.
-    geometry : tuple of int
-        First pixel of the first (largest) chip, search radius, chip or chips, step, block width [px]. Chips of several
-        sizes have the same centres; the block width divides the step, all chips, and half of the differences of chips.
-    min_pixels : int, or one for each chip
-        Least number of common pixels.
-    device : Device, optional
-        Where to compute; the current device of CuPy by default.
-
-    Returns
-    -------
-    (8, ny, nx) float32, or (n, 8, ny, nx) for a tuple of n chips
-        dy, dx, corr, second peak, mean |r|, rim, refined, share searched; as `_ncc_numba.match`. Where nothing could be
-        searched, corr is -2.
+def card() -> Gpu:
+    """The GPU of this process.
 
     Raises
     ------
-    ParameterError
-        Step, chips and block width do not fit each other.
+    GpuError
+        None works.
     """
-    origin, radius, chips, step, block = geometry
-    sizes = [int(c) for c in np.atleast_1d(chips)]
-    least = [int(n) for n in np.broadcast_to(min_pixels, len(sizes))]
-    if step % block or any(c % block or (max(sizes) - c) % (2 * block) for c in sizes):
-        raise ParameterError(
-            "block", rule="must divide the step, every chip, and half of the differences of the chips", value=block
+    with _TRYING:
+        gpu = _tried()
+    if isinstance(gpu, Gpu):
+        return gpu
+    raise GpuError(
+        'backend "cupy"', rule="needs CuPy with its compiler, and an NVIDIA GPU that works", value=gpu,
+        fix='install ogive with its extra cuda12 or cuda13 where nvidia-smi shows a card, or say backend="numba"',
+    )  # fmt: skip
+
+
+@cache
+def _tried() -> Gpu | str:
+    """The GPU, or what is wrong with it. To count cards is not enough: CuPy may lack a compiler that knows them."""
+    try:
+        gpu = Gpu()
+        if (off := trial(gpu)) < 0.01:
+            return gpu
+        reason = f"a trial match that is {off:.2f} px off"
+    except Exception as error:  # CuPy has classes of its own, which only exist where it is installed
+        reason = f"{type(error).__name__}: {quoted(str(error))}"
+    worker = this_worker()
+    promised = worker is not None and worker.state.total_resources.get("GPU")
+    log.log(logging.WARNING if promised else logging.DEBUG, "no GPU works in this process: %s", reason)
+    return reason
+
+
+def trial(device: Device) -> float:
+    """How far a device is off on a small pair of known displacement [px]."""
+    geometry, truth, (y, x) = Geometry((16,), 8, 3, 20), (1.3, -0.6), np.indices((96, 96))
+    waves = np.random.default_rng(0).uniform(-1, 1, (30, 3))
+    images = [
+        np.sum([np.cos(v * (y - dy) + u * (x - dx) + 3 * p) for v, u, p in waves], 0) for dy, dx in ((0, 0), truth)
+    ]
+    first, second = (_refine_scene.prepare(image) for image in images)
+    pair = Scene(first.image, y >= 0, geometry), Scene(second.image, y >= 0, geometry)
+    rules = Rules(np.array([16.0]), 0.2, 1.0, [1], 1.0, "translation", 2)
+    answers = _matched([pair], [Pass(3, np.ones((1, 5, 5), bool))], rules, (first, second), device, TILE_BYTES)
+    return math.hypot(answers["dy"][2, 2] - truth[0], answers["dx"][2, 2] - truth[1])
+
+
+def match(
+    pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device | None
+) -> Displacements:
+    """As `_ncc_cpu.match`, on a device; by default on the GPU of this process.
+
+    Raises
+    ------
+    GpuError
+        There is none, it has failed, or it has no room for the scenes and a few points.
+    """
+    device, budget = device or card(), TILE_BYTES
+    while True:
+        try:
+            return _matched(pairs, passes, rules, fine, device, budget)
+        except BrokenError as error:
+            end_worker(error)
+            raise
+        except MemoryError as error:
+            SHELF.shrink(SHELF.bytes / 2)
+            if (budget := budget // 2) < LEAST_BYTES:
+                raise GpuError(
+                    "GPU", rule="must have room for the scenes of a match", value=str(error),
+                    fix="end other programs on the card, or make blocks smaller: track(tile=64)",
+                ) from None  # fmt: skip
+
+
+def _matched(
+    pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device, budget: int
+) -> Displacements:
+    g, (sizes, ny, nx), scenes = pairs[0][0].geometry, passes[0].wanted.shape, Scenes(device)
+    with device.turn():
+        judged, fraction, out = (
+            device.empty((planes, ny, nx), np.float32) for planes in (sizes * len(JUDGED), sizes, len(ANSWERS))
         )
-    device = device or Gpu()
-    a, b = (device.put(np.ascontiguousarray(image, np.float32)) for image in (first, second))
-    a_valid, b_valid = (device.put(valid.astype(np.uint8)) for valid in (first_valid, second_valid))
-    pair = Pair(device, a, a_valid, b, b_valid, int(origin), int(radius), max(sizes), int(step), int(block))
-    ny, nx = shape
-    if first_valid.all() and second_valid.all():
-        masked = np.zeros((len(sizes), ny, nx), bool)
-        kinds = [device.put(np.full((ny, nx), CLEAN, np.uint8))] * len(sizes)
-    else:
-        kinds = [pair.kinds(c, n, (ny, nx)) for c, n in zip(sizes, least, strict=True)]
-        masked = np.stack([device.get(kind) == MASKED for kind in kinds])
-    outs = [device.empty((8, ny, nx), np.float32) for _ in sizes]
-    for tile in pair.tiles((ny, nx), 6 if masked.any() else 1):
-        some = masked[:, tile.i0 : tile.i0 + tile.ny, tile.j0 : tile.j0 + tile.nx].any()
-        sums = pair.block_sums(tile, 6 if some else 1)
-        for chip, n, kind, out in zip(sizes, least, kinds, outs, strict=True):
-            pair.peaks(sums, tile, chip, kind, n, out)
-    found = np.stack([device.get(out) for out in outs])
-    return found if isinstance(chips, tuple) else found[0]
+        for search in passes:
+            asked, kinds = _classify(scenes, pairs, search, fraction)
+            for tile in tiles(pairs, search, budget):
+                _search_tile(scenes, pairs, tile, search.precise, (asked, kinds), rules, judged)
+        chips = device.put(np.column_stack([g.chips, rules.strides]).astype(np.int32))
+        for_each(device, "choose", ny * nx, judged, fraction, chips, sizes, ny, nx, float(rules.tolerance), out)
+        if fine is not None:
+            _refine_cells(scenes, fine, g, rules, out)
+        answers = dict(zip(ANSWERS, device.get(out), strict=True))
+    scenes.shelve()
+    return answers | {name: answers[name].astype(np.uint16) for name in ("flag", "chip")}
+
+
+def _classify(scenes: Scenes, pairs: Pairs, search: Pass, fraction: Any) -> tuple[Any, list[Any]]:
+    """What is asked of each cell, and its classes in each pair."""
+    g, (sizes, ny, nx), device = pairs[0][0].geometry, search.wanted.shape, scenes.device
+    wishes = np.zeros((2 + sizes, ny, nx), np.int32)
+    wishes[2:] = np.where(search.wanted, MASKED if search.precise else CLEAN, EMPTY)
+    if search.centre is not None:
+        wishes[:2] = search.centre
+    asked, kinds = device.put(wishes), [device.empty(fraction.shape, np.uint8) for _ in pairs]
+    for k, (first, second) in enumerate(pairs):
+        for m, chip in enumerate(g.chips):
+            for_each(
+                device, "classify", ny * nx, scenes.masked(first), scenes.masked(second), first.image.shape[1], asked,
+                ny, nx, search.limit, g.first(chip), g.step, chip, m, k, kinds[k], fraction,
+            )  # fmt: skip
+    return asked, kinds
+
+
+class Tile(NamedTuple):
+    """Cells that are searched with a common window; the fields are those of `Tile` in cuda/search.cu."""
+
+    top: int
+    left: int
+    rows: int
+    columns: int
+    ny: int
+    nx: int
+    corner_y: int
+    corner_x: int
+    size: int
+    limit: int
+    origin: int
+    step: int
+    chip: int
+    block: int
+    line: int
+
+    @property
+    def sums(self) -> tuple[int, int, int]:
+        """The shape of one product: blocks, rows of displacements, their padded length."""
+        down, across = (((cells - 1) * self.step + self.chip) // self.block for cells in (self.rows, self.columns))
+        return down * across, self.size, -(-self.size // 4) * 4
+
+    @property
+    def correlations(self) -> int:
+        """Of one chip size."""
+        return self.rows * self.columns * (2 * self.limit + 1) ** 2
+
+    def halves(self) -> tuple["Tile", "Tile"]:
+        """Cut across the longer side."""
+        if self.rows >= self.columns:
+            half = self.rows // 2
+            return self._replace(rows=half), self._replace(top=self.top + half, rows=self.rows - half)
+        half = self.columns // 2
+        return self._replace(columns=half), self._replace(left=self.left + half, columns=self.columns - half)
+
+
+def _products(pairs: Pairs, precise: bool) -> int:
+    return len(POWERS) if precise or any(scene.invalid is not None for pair in pairs for scene in pair) else 1
+
+
+def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
+    """Tiles that cover the wanted cells, each within so many bytes or of a single cell."""
+    g, (_, ny, nx), line = pairs[0][0].geometry, search.wanted.shape, pairs[0][0].image.shape[1]
+    windows = [(slice(0, ny), slice(0, nx), (0, 0), search.limit)]
+    if search.centre is not None:
+        windows = list(_search.tiles(search.centre, np.max(search.wanted, 0), search.limit, g.search, (ny, nx)))
+    todo = [
+        Tile(
+            rows.start, columns.start, rows.stop - rows.start, columns.stop - columns.start, ny, nx, y - radius,
+            x - radius, 2 * radius + 1, search.limit, g.origin, g.step, g.chips[-1], g.block, line,
+        )
+        for rows, columns, (y, x), radius in windows
+    ]  # fmt: skip
+    per_sum = (8 if search.precise else 4) * _products(pairs, search.precise)
+    while todo:
+        tile = todo.pop()
+        needed = per_sum * math.prod(tile.sums) + 8 * len(g.chips) * tile.correlations
+        if needed > budget and tile.rows * tile.columns > 1:
+            todo += tile.halves()
+        else:
+            yield tile
+
+
+def _search_tile(
+    scenes: Scenes, pairs: Pairs, tile: Tile, precise: bool, classes: tuple[Any, list[Any]], rules: Rules, judged: Any
+) -> None:
+    """The peaks of all chip sizes, of the mean surface of the pairs, into `judged`."""
+    device, chips, (asked, kinds), (blocks, _, pitch) = scenes.device, pairs[0][0].geometry.chips, classes, tile.sums
+    products, form = _products(pairs, precise), "_precise" if precise else ""
+    sums = device.empty((products, *tile.sums), np.float64 if precise else np.float32)
+    needed, surfaces = (
+        device.empty((blocks,), np.uint8),
+        [device.empty((tile.correlations, 2), np.float32) for _ in chips],
+    )
+    for k, pair in enumerate(pairs):
+        images = [scenes.image(scene) for scene in pair]
+        for_each(device, "needed_sums", blocks, *tile, kinds[k], len(chips), needed)
+        for_each(device, f"block_sums{form}", blocks * pitch // 4, *tile, *images, needed, sums, layers=products)
+        for m, chip in enumerate(chips):
+            for_each(
+                device, f"correlate{form}", tile.correlations, *tile, sums, *(scenes.table(s, chip) for s in pair),
+                kinds[k], asked, m, chip, int(rules.least[m]), k, surfaces[m],
+            )  # fmt: skip
+    limits = float(rules.min_correlation), float(rules.max_peak_ratio)
+    for m, surface in enumerate(surfaces):
+        device.launch("peaks", (tile.rows * tile.columns, 1, 1), WARP, (*tile, surface, asked, m, *limits, judged))
+
+
+def _refine_cells(scenes: Scenes, fine: Fine, g: Geometry, rules: Rules, out: Any) -> None:
+    """Refine the answers in place."""
+    device, (_, ny, nx), widest = scenes.device, out.shape, g.chips[-1]
+    plane, kept = (widest + 2) * (widest + 4), device.empty((ny, nx, CELL_FLOATS), np.float32)
+    warps, room = (ny * nx, 0) if plane <= SHARED_FLOATS else (min(ny * nx, APART), plane)
+    arguments = (
+        scenes.gradients(fine[0]), scenes.coefficients(fine[1]), *map(scenes.masked, fine), *fine[0].image.shape,
+        g.origin, g.step, widest, ny, nx, device.empty((max(1, warps * room),), np.float32), room,
+        _refine.MODES[rules.refine], out, kept,
+    )  # fmt: skip
+
+    def each_chip(kernel: str, margin: int) -> None:
+        device.launch(kernel, (warps, 1, 1), WARP, (*arguments, margin), shared=4 * (plane - room))
+
+    for_each(device, "accept_cells", ny * nx, len(g.chips), ny, nx, out, kept)
+    each_chip("register_chips", rules.margin - _refine.reach(widest, g.step))
+    for_each(device, "strain", ny * nx, out, ny, nx, rules.margin, g.step, kept)
+    each_chip("own_strain", rules.margin)
+    each_chip("given_strain", rules.margin)

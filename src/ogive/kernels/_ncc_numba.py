@@ -91,13 +91,13 @@ def surfaces(sums: Any, tile: Any, m: Any, row: Any, point: Any, c: Any) -> Any:
 @njit(**LEAN)
 def _masked(six: Any, kind: Any, least: Any, c: Any) -> Any:
     """Correlations over the pixels that are valid in both images; NOTHING where these are too few."""
-    gap = six.shape[1] * WIDTH
+    gap, rounding = six.shape[1] * WIDTH, 1e-6 if six.itemsize == 4 else 1e-12
     for at in range(0, gap, WIDTH):
         ab, b, bb = load(six, at), load(six, at + gap), load(six, at + 2 * gap)
         n, a, aa = load(six, at + 3 * gap), load(six, at + 4 * gap), load(six, at + 5 * gap)
         spread_a, spread_b = _centred(n, aa, a, a), _centred(n, bb, b, b)
         r = _centred(n, ab, a, b) / (root(spread_a) * root(spread_b))
-        textured = (spread_a > 1e-6 * n * aa) & (spread_b > 1e-6 * n * bb)
+        textured = (spread_a > rounding * n * aa) & (spread_b > rounding * n * bb)
         store(c, at, where(kind == MASKED, where(n >= least, where(textured, r, 0), NOTHING), load(c, at)))
 
 

@@ -27,6 +27,7 @@ from ._sigma import LAGS, SIDEWAYS, correlated, masked_lags, strained, variances
 
 Mode = Literal["translation", "fixed", "affine"]
 TRANSLATION, FIXED, AFFINE = range(3)
+MODES = {"translation": TRANSLATION, "fixed": FIXED, "affine": AFFINE}
 PIXELS = math.ceil(MOVE + STRETCH) + 2 + TAPS
 """Pixels beyond chip and start displacement that an answer may depend on: move, shear, spline taps and prefilter."""
 SHEAR = 0.25
@@ -127,13 +128,12 @@ def refine(
     registered, field, lever = found[3] > 0, found[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
     inner, error = np.zeros_like(registered), np.full((2, ny, nx), np.nan)
     inner[edge : ny - edge, edge : nx - edge] = True
-    kind = {"translation": TRANSLATION, "fixed": FIXED, "affine": AFFINE}[mode]
     for width in widths:
         # 2. As its neighbours say that it is deformed.
         wanted = np.ascontiguousarray(registered & inner & (chips == width))
         cells = _strain.cells_of(field, accepted & registered, lever, _strain.stride(width, step), step)
         surface = _strain.surfaces(cells, wanted)
-        _correct(images, counts, places[width], wanted, kind, surface, grid, rooms[width])
+        _correct(images, counts, places[width], wanted, MODES[mode], surface, grid, rooms[width])
         # 3. Its error.
         variance = grid.variance.transpose(2, 0, 1)
         np.sqrt(variance + _left(cells, surface, lever, variance, width) + FLOOR**2, out=error, where=wanted)

@@ -16,7 +16,7 @@ STENCIL = 3
 TAPS = 8
 """Reach of the spline's prefilter [px]; what is cut off is 3e-5 of the value."""
 _POLE = 3**0.5 - 2
-_PREFILTER = tuple(float(w) for w in _POLE ** np.arange(TAPS + 1) / (2 * (_POLE ** np.arange(TAPS + 1)).sum() - 1))
+PREFILTER = tuple(float(w) for w in _POLE ** np.arange(TAPS + 1) / (2 * (_POLE ** np.arange(TAPS + 1)).sum() - 1))
 
 
 @dataclass(frozen=True)
@@ -123,14 +123,14 @@ def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
     for y in range(height):
         for start in range(0, width, WIDTH):
             x = min(start, width - WIDTH)
-            summed = _PREFILTER[0] * load(image, y * width + x)
+            summed = PREFILTER[0] * load(image, y * width + x)
             for k in range(1, TAPS + 1):
-                summed += _PREFILTER[k] * (load(image, rows[y + TAPS - k] + x) + load(image, rows[y + TAPS + k] + x))
+                summed += PREFILTER[k] * (load(image, rows[y + TAPS - k] + x) + load(image, rows[y + TAPS + k] + x))
             store(line, TAPS + x, summed)
         for k in range(TAPS):
             line[k], line[-1 - k] = line[TAPS + columns[k]], line[TAPS + columns[-1 - k]]
         for x in range(TAPS, TAPS + width, WIDTH):
-            summed = _PREFILTER[0] * load(line, x)
+            summed = PREFILTER[0] * load(line, x)
             for k in range(1, TAPS + 1):
-                summed += _PREFILTER[k] * (load(line, x - k) + load(line, x + k))
+                summed += PREFILTER[k] * (load(line, x - k) + load(line, x + k))
             store(out, y * width + x - TAPS, summed)

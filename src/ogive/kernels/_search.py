@@ -37,7 +37,7 @@ def strips(geometry: Geometry, radius: int, nx: int) -> Iterator[slice]:
 
 def tile_of(
     first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64], rows: slice, columns: slice,
-    offset: tuple[int, int], radius: int,
+    offset: tuple[int, int], radius: int, precise: bool = False,
 ) -> tuple[Sums, Tile]:  # fmt: skip
     """What the compiled search wants to know of some points, searched within `radius` of a common offset [px]."""
     g, kind = first.geometry, kind[:, rows, columns]
@@ -45,7 +45,7 @@ def tile_of(
     products, masked = [Product(0, *POWERS[0], (kind != EMPTY).any(0))], (kind == MASKED).any(0)
     if masked.any():
         products += [Product(0, *powers, masked) for powers in POWERS[1:]]
-    sums = begin((first.phased, second.phased), g, products, (rows.start, columns.start), corner, radius)
+    sums = begin((first.phased, second.phased), g, products, (rows.start, columns.start), corner, radius, precise)
     # Tables begin at the first place that any point may search.
     m, oy, ox = np.ogrid[: len(g.chips), :size, :size]
     (j, v), (i, u) = (np.divmod(g.search + start + o, g.step) for start, o in zip(corner, (oy, ox), strict=True))
@@ -112,7 +112,7 @@ def _blocks(first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64]
 
 
 def search_stack(
-    pairs: Sequence[tuple[Scene, Scene]], kinds: Sequence[Kinds], least: NDArray[np.float64]
+    pairs: Sequence[tuple[Scene, Scene]], kinds: Sequence[Kinds], least: NDArray[np.float64], precise: bool
 ) -> NDArray[np.float32]:
     """Search the mean surface of several pairs."""
     geometry = pairs[0][0].geometry
@@ -121,7 +121,7 @@ def search_stack(
     parts = []
     for columns in strips(geometry, radius, nx):
         arguments = [
-            tile_of(*pair, kind, least, slice(0, ny), columns, (0, 0), radius)
+            tile_of(*pair, kind, least, slice(0, ny), columns, (0, 0), radius, precise)
             for pair, kind in zip(pairs, kinds, strict=True)
         ]
         out = np.empty((sizes, 8, ny, columns.stop - columns.start), np.float32)
@@ -131,8 +131,9 @@ def search_stack(
 
 
 def search_centred(
-    first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64], prior: NDArray[np.int64], limit: int
-) -> NDArray[np.float32]:
+    first: Scene, second: Scene, kind: Kinds, least: NDArray[np.float64], prior: NDArray[np.int64], limit: int,
+    precise: bool = False,
+) -> NDArray[np.float32]:  # fmt: skip
     """Search each point within `limit` of its own prior (2, ny, nx) [whole px].
 
     Points are searched in tiles with a common window, which holds the windows of all of them; a tile whose points
@@ -141,22 +142,22 @@ def search_centred(
     """
     out = np.full((kind.shape[0], 8, *kind.shape[1:]), np.nan, np.float32)
     wanted = (kind != EMPTY).any(0)
-    for rows, columns, offset, radius in _tiles(prior, wanted, limit, first.geometry.search):
-        sums, tile = tile_of(first, second, kind, least, rows, columns, offset, radius)
+    for rows, columns, offset, radius in tiles(prior, wanted, limit, first.geometry.search):
+        sums, tile = tile_of(first, second, kind, least, rows, columns, offset, radius, precise)
         centres = in_vectors(prior[:, rows, columns] - np.array(tile.corner)[:, None, None])
         out[:, :, rows, columns] = _searched(sums, tile._replace(centres=centres, limit=limit), columns)
     return out
 
 
-def _tiles(
-    prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int, most: int
+def tiles(
+    prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int, most: int, largest: tuple[int, int] = _TILE
 ) -> Iterator[tuple[slice, slice, tuple[int, int], int]]:
     """Rows, columns, common offset and radius of tiles that cover all wanted points, none beyond `most` px."""
     ny, nx = wanted.shape
     todo = [
-        (slice(y, min(ny, y + _TILE[0])), slice(x, min(nx, x + _TILE[1])))
-        for y in range(0, ny, _TILE[0])
-        for x in range(0, nx, _TILE[1])
+        (slice(y, min(ny, y + largest[0])), slice(x, min(nx, x + largest[1])))
+        for y in range(0, ny, largest[0])
+        for x in range(0, nx, largest[1])
     ]
     while todo:
         rows, columns = todo.pop()

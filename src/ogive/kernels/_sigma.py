@@ -27,7 +27,7 @@ FITTED = 4
 """Numbers fitted to a chip: two of displacement, gain and offset."""
 WHOLLY_ALIGNED = 0.95
 """Largest correlation of the two gradients that is believed once their noise is taken off."""
-SMALLEST = 0.1
+LEAST_SHARE = 0.1
 """Least share of its simple value to which a squared gradient, or the variance, is corrected."""
 
 
@@ -184,11 +184,11 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
     # That is the kurtosis, 1 for a normal distribution.
     harmless = 0.5 * noise * (quartic / energy * count / (3.0 * energy)) if s2 > 0 else 0.0
     jyy, jxx = jyy - min(harmless * fy, 0.5 * jyy), jxx - min(harmless * fx, 0.5 * jxx)
-    hyy, hxx = max(hyy - noise * fy, SMALLEST * hyy), max(hxx - noise * fx, SMALLEST * hxx)
+    hyy, hxx = max(hyy - noise * fy, LEAST_SHARE * hyy), max(hxx - noise * fx, LEAST_SHARE * hxx)
     most = WHOLLY_ALIGNED * math.sqrt(hyy * hxx)
     hyx = min(max(hyx, -most), most)
     det = hyy * hxx - hyx * hyx
     iyy, ixx, iyx = hxx / det, hyy / det, -hyx / det
     vy = iyy * (jyy * iyy + jyx * iyx) + iyx * (jyx * iyy + jxx * iyx)
     vx = iyx * (jyy * iyx + jyx * ixx) + ixx * (jyx * iyx + jxx * ixx)
-    return s2 * max(vy, SMALLEST * iyy), s2 * max(vx, SMALLEST * ixx)
+    return s2 * max(vy, LEAST_SHARE * iyy), s2 * max(vx, LEAST_SHARE * ixx)

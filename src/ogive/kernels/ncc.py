@@ -1,41 +1,39 @@
 """Normalised cross-correlation: the parameters, and the steps of a match.
 
 `prepare` filters a window and makes what all pairs of the scene share. `match` searches whole pixels with all chip
-sizes at once (`_search` on the CPU, `_ncc_cupy` on a GPU, or the slow `_ncc_reference`), chooses for each cell the
-smallest chip that passes, refines on the images themselves (`_refine`), and says why where there is no answer.
+sizes at once, chooses for each cell the smallest chip that passes, refines on the images themselves, and says why where
+there is no answer: `_ncc_cpu` does all that on the CPU, `_ncc_cupy` on a GPU.
 """
 
 import logging
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
 from ..errors import ParameterError
-from . import _memory, _ncc_cupy, _ncc_reference, _refine, _search, enhance
+from . import _memory, _ncc_cpu, _ncc_cupy, _refine, enhance
 from ._affine import SMALLEST
 from ._contract import Displacements, KernelBase
-from ._geometry import Geometry, Scene, check_centred, check_limits, check_window
-from ._judge import MIN_VALID, choose, judged, median_of_nine
-from ._ncc_numba import CLEAN, EMPTY, MASKED
-from ._neighbours import REJECTED, agreement
+from ._geometry import Geometry, Pass, Scene, check_centred, check_limits, check_window
+from ._gpu_device import Device
+from ._judge import GRADIENT, Rules, median_of_nine
 from ._refine_scene import prepare
 from ._tables import reduced, zeroed
 
 log = logging.getLogger("ogive")
 REFINE = ("quadric", "translation", "fixed", "affine")
-GRADIENT = ("dxdx", "dxdy", "dydx", "dydy")
-"""The gradient of (dx, dy) along (x, y), with refine="affine" [px/px]."""
 MIN_COMMON = 0.35
-"""Least share of a chip's pixels that must be valid in both images: half of the half that image 1 must have. Stripes of
-Landsat 7 that take 30 % of each image leave 0.49."""
+"""Least share of a chip's pixels that must be valid in both images. Stripes of Landsat 7 that take 30 % of each image
+leave 0.49."""
 COARSE_CHIP = 16
 """Chip of the coarse pass [coarse px]."""
 
+__all__ = ["GRADIENT", "NCC", "Prepared"]
 Planes = NDArray[np.float32]
 
 
@@ -83,7 +81,7 @@ class NCC(KernelBase):
     max_peak_ratio : float
         Second peak / first peak above which a match is AMBIGUOUS [1].
     backend : {"auto", "numba", "cupy", "reference"}
-        "auto" takes the GPU when there is one. All give the same answer to rounding.
+        "auto" takes the GPU where one works and suits chip and step. All give the same answer to rounding.
 
     Raises
     ------
@@ -191,10 +189,10 @@ class NCC(KernelBase):
         valid = valid & np.isfinite(image)
         clean = zeroed(image, valid)
         filtered = self._filtered(self.enhance, clean, valid)
-        searched = filtered
+        fine = prepare(*filtered) if self.refine != "quadric" else None
+        searched = filtered if fine is None else (fine.image, filtered[1])
         if self.search_enhance is not None and self.search_enhance != self.enhance:
             searched = self._filtered(self.search_enhance, clean, valid)
-        fine = prepare(*filtered) if self.refine != "quadric" else None
         coarse = None
         if self._factor > 1:
             coarse = self._coarse.prepare(*reduced(clean, valid, self._factor))
@@ -224,7 +222,7 @@ class NCC(KernelBase):
         ParameterError
             The prior has another shape, or goes beyond `NCC.prior`.
         """
-        shape, scenes = self._cells(first.search), (first.search, second.search)
+        shape = self._cells(first.search)
         missing = np.zeros(shape, np.bool_)
         if prior is not None:
             missing = ~np.isfinite(prior[0] + prior[1])
@@ -234,13 +232,12 @@ class NCC(KernelBase):
                     "prior", rule=f"must have shape {(2, *shape)} and stay within {self.prior} px: no more was read",
                     value=f"shape {prior.shape}, {np.abs(centre).max()} px", fix="NCC(prior=largest displacement)",
                 )  # fmt: skip
-            kind, peaks = self._near(scenes, centre, self.search, np.True_)
+            passes = [Pass(self.search, np.ones_like(missing), centre)]
         elif self._factor > 1:
-            kind, peaks, missing = self._coarse_to_fine(first, second)
+            passes, missing = self._coarse_to_fine(first, second)
         else:
-            kind = self._classes(*scenes, np.zeros((2, *shape), np.int64), self.search)
-            peaks = self._everywhere(*scenes, kind)
-        return self._finish(peaks, kind, missing, [(first, second)])
+            passes = [Pass(self.search, ~missing)]
+        return self._matched([(first, second)], passes, missing)
 
     def match_stack(self, pairs: Sequence[tuple[Prepared, Prepared]]) -> Displacements:
         """Displacements common to several pairs of like time spans, from the mean of their correlation surfaces.
@@ -259,12 +256,8 @@ class NCC(KernelBase):
         dict of (ny, nx) arrays
             As `match`.
         """
-        scenes = [(first.search, second.search) for first, second in pairs]
-        none = np.zeros((2, *self._cells(scenes[0][0])), np.int64)
-        kinds = [self._classes(*pair, none, self.search) for pair in scenes]
-        peaks = _search.search_stack(scenes, kinds, self._least)
-        # CLEAN < MASKED < EMPTY: a cell is empty where all pairs are.
-        return self._finish(peaks, np.min(kinds, axis=0), np.zeros(none.shape[1:], np.bool_), pairs)
+        every = np.ones(self._cells(pairs[0][0].search), np.bool_)
+        return self._matched(pairs, [Pass(self.search, every)], ~every)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
@@ -276,6 +269,8 @@ class NCC(KernelBase):
         else:
             limit = self._factor // 2 + 2 if pairs == 1 and self._factor > 1 else None
             taken += _memory.searched(self._geometry, window, (ny, nx), pairs, limit)
+        if self._unfiltered:
+            taken += _memory.precise(self._geometry, (ny, nx), pairs, self.search if self.prior else None)
         if self.search_enhance is not None and self.search_enhance != self.enhance:
             taken += _memory.filtered(window)
         if self.refine != "quadric":
@@ -296,6 +291,10 @@ class NCC(KernelBase):
     @property
     def _filters(self) -> int:
         return max(enhance.get(name).halo for name in (self.enhance, self.search_enhance or self.enhance))
+
+    @property
+    def _unfiltered(self) -> bool:
+        return (self.search_enhance or self.enhance) == "none"
 
     @property
     def margin(self) -> int:
@@ -342,72 +341,49 @@ class NCC(KernelBase):
     def _backend(self) -> str:
         if self.backend != "auto":
             return self.backend
-        return "cupy" if _ncc_cupy.available() else "numba"
+        return "cupy" if _ncc_cupy.suits(self._geometry) and _ncc_cupy.available() else "numba"
 
-    def _classes(
-        self, first: Scene, second: Scene, centre: NDArray[np.int64], reach: int
-    ) -> NDArray[np.uint8]:  # fmt: skip
-        """CLEAN, MASKED or EMPTY for each chip and cell, from its own chip and search window only."""
-        shape = (centre.shape[1], centre.shape[2])
-        kind = np.full((len(self.chips), *shape), CLEAN, np.uint8)
-        for m, chip in enumerate(self.chips):
-            y, x = first.geometry.corners(chip, shape)
-            in_chip = first.masked(y, x, chip)
-            in_window = second.masked(y + centre[0] - reach, x + centre[1] - reach, chip + 2 * reach)
-            kind[m, (in_chip > 0) | (in_window > 0)] = MASKED
-            kind[m, in_chip > (1 - MIN_VALID) * chip * chip] = EMPTY
-        return kind
-
-    def _everywhere(self, first: Scene, second: Scene, kind: NDArray[np.uint8]) -> Planes:
-        backend = self._backend()
-        if backend == "numba":
-            return _search.search_window(first, second, kind, self._least)
-        if backend == "reference":
-            return self._slow(first, second, kind, np.zeros((2, *kind.shape[1:]), np.int64), self.search)
-        geometry = (first.geometry.origin, self.search, self.chips, self.step, first.geometry.block)
-        scenes = (first.image, first.valid, second.image, second.valid)
-        least = tuple(int(n) for n in self._least)
-        return _ncc_cupy.match(*scenes, self._cells(first), geometry, least, self._device())
-
-    def _device(self) -> _ncc_cupy.Device | None:
+    def _device(self) -> Device | None:
         """Where the code for GPUs runs; None: the current device of CuPy."""
         return None
 
-    def _near(
-        self, scenes: tuple[Scene, Scene], centre: NDArray[np.int64], limit: int, wanted: NDArray[np.bool_] | np.bool_
-    ) -> tuple[NDArray[np.uint8], Planes]:
-        """Classes of all cells, and the peaks of those wanted within `limit` of their centre."""
-        kind = self._classes(*scenes, centre, limit)
-        asked = np.where(wanted, kind, np.uint8(EMPTY))
-        if self._backend() == "reference":
-            return kind, self._slow(*scenes, asked, centre, limit)
-        return kind, _search.search_centred(*scenes, asked, self._least, centre, limit)
+    def _matched(
+        self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
+    ) -> Displacements:
+        """Search, judge and refine a pair or a stack; every cell belongs to one of the passes."""
+        scenes = [(first.search, second.search) for first, second in pairs]
+        faint = np.zeros((len(self.chips), *missing.shape), np.bool_)
+        for m, chip in enumerate(self.chips if self._unfiltered else ()):
+            faint[m] = np.any([scene.faint(chip, missing.shape) for pair in scenes for scene in pair], axis=0)
+        passes = [p._replace(wanted=p.wanted & (faint == on), precise=on) for p in passes for on in (False, True)]
+        passes = [p for p in passes if p.wanted.any()]
+        rules, backend = self._rules(len(pairs)), self._backend()
+        fine = (pairs[0][0].fine, pairs[0][1].fine) if self.refine != "quadric" and len(pairs) == 1 else None
+        if backend == "cupy":
+            chosen = _ncc_cupy.match(scenes, passes, rules, fine, self._device())
+        else:
+            chosen = _ncc_cpu.match(scenes, passes, rules, fine, slow=backend == "reference")
+        chosen["flag"] = chosen["flag"] | missing * np.uint16(flags.PRIOR_MISSING)
+        inside, unasked = slice(self.margin, -self.margin or None), set(GRADIENT) - set(self.extras)
+        return {name: np.ascontiguousarray(v[inside, inside]) for name, v in chosen.items() if name not in unasked}
 
-    def _slow(
-        self, first: Scene, second: Scene, kind: NDArray[np.uint8], centre: NDArray[np.int64], limit: int
-    ) -> Planes:
-        out = np.full((len(self.chips), 8, *kind.shape[1:]), np.nan, np.float32)
-        for (m, i, j), value in np.ndenumerate(kind):
-            if value == EMPTY:
-                continue
-            chip, least = self.chips[m], int(self._least[m])
-            y, x = (first.geometry.first(chip) + self.step * k for k in (i, j))
-            v, u = y + int(centre[0, i, j]) - limit, x + int(centre[1, i, j]) - limit
-            cut, window = np.s_[y : y + chip, x : x + chip], chip + 2 * limit
-            moved = np.s_[v : v + window, u : u + window]
-            surface = _ncc_reference.surface(
-                first.image[cut], first.valid[cut], second.image[moved], second.valid[moved], least
-            )
-            out[m, :, i, j] = _ncc_reference.peak(surface) if np.isfinite(surface).any() else -2
-            out[m, :2, i, j] += centre[:, i, j]
-        return out
+    def _rules(self, pairs: int) -> Rules:
+        return Rules(
+            least=self._least,
+            # Chance correlations of a mean surface are smaller by the root of the number of pairs.
+            min_correlation=self.min_correlation / math.sqrt(pairs),
+            max_peak_ratio=self.max_peak_ratio,
+            strides=[self._stride(chip) for chip in self.chips],
+            # 0.2 of the search, as usual, but not less than errors of a pixel do.
+            tolerance=max(1.0, 0.2 * self.search),
+            refine=self.refine,
+            margin=self.margin,
+        )
 
-    def _coarse_to_fine(
-        self, first: Prepared, second: Prepared
-    ) -> tuple[NDArray[np.uint8], Planes, NDArray[np.bool_]]:  # fmt: skip
-        """Search coarse images, then near what was found; the whole window where nothing was."""
+    def _coarse_to_fine(self, first: Prepared, second: Prepared) -> tuple[list[Pass], NDArray[np.bool_]]:
+        """Search coarse images; returns where to search the fine ones, and the cells where nothing was found."""
         # 1. The coarse displacements, smoothed, at the fine cells.
-        factor, shape, scenes = self._factor, self._cells(first.search), (first.search, second.search)
+        factor, shape = self._factor, self._cells(first.search)
         coarse = self._coarse.match(first.coarse, second.coarse)
         ny, nx = coarse["dy"].shape
         dy, dx = (median_of_nine(coarse[name] * factor) for name in ("dy", "dx"))
@@ -415,81 +391,8 @@ class NCC(KernelBase):
         cut = np.s_[(ny - shape[0]) // 2 :, (nx - shape[1]) // 2 :]
         prior = np.stack([dy[cut][: shape[0], : shape[1]], dx[cut][: shape[0], : shape[1]]])
         missing = ~np.isfinite(prior[0] + prior[1])
-        # 2. A small window round them.
+        # 2. A small window round them; the whole one where there are none.
         limit = factor // 2 + 2
         # A window must not reach beyond the search that was asked for.
         centre = np.rint(np.where(missing, 0, prior)).astype(np.int64).clip(limit - self.search, self.search - limit)
-        kind, peaks = self._near(scenes, centre, limit, ~missing)
-        # 3. The whole window where there are none.
-        if missing.any():
-            wide, far = self._near(scenes, np.zeros_like(centre), self.search, missing)
-            kind, peaks = np.where(missing, wide, kind), np.where(missing, far, peaks)
-        return kind, peaks, missing
-
-    # --- judgement ---
-
-    def _finish(
-        self, peaks: Planes, kind: NDArray[np.uint8], missing: NDArray[np.bool_],
-        pairs: Sequence[tuple[Prepared, Prepared]],
-    ) -> Displacements:  # fmt: skip
-        """Flags, choice of the chip, refinement, and the margin off."""
-        # 1. Quality and flags of every chip size.
-        # Chance correlations of a mean surface are smaller by the root of the number of pairs.
-        table = judged(peaks, kind, self.min_correlation / math.sqrt(len(pairs)), self.max_peak_ratio)
-        table["valid_fraction"] = np.max(
-            [self._valid_fraction(pair[0].search, kind.shape[1:]) for pair in pairs], axis=0
-        )
-        table["chip"] = np.broadcast_to(np.array(self.chips, np.uint16)[:, None, None], kind.shape)
-        # 2. One size for each cell.
-        if len(self.chips) > 1:
-            # 0.2 of the search, as usual, but not less than errors of a pixel do.
-            index = choose(table, [self._stride(chip) for chip in self.chips], max(1.0, 0.2 * self.search))
-            chosen = {name: np.take_along_axis(values, index[None], 0)[0] for name, values in table.items()}
-        else:
-            chosen = {name: values[0] for name, values in table.items()}
-        chosen["flag"] = chosen["flag"] | np.where(missing, flags.PRIOR_MISSING, 0).astype(np.uint16)
-        none = chosen["flag"] & (flags.NO_DATA | flags.FLAT) != 0
-        chosen["chip"] = np.where(none, np.uint16(0), chosen["chip"])
-        nan = np.float32(np.nan)
-        bad = flags.invalid(chosen["flag"])
-        chosen["dy"], chosen["dx"] = np.where(bad, nan, chosen["dy"]), np.where(bad, nan, chosen["dx"])
-        # 3. Refinement, which gives errors and strain.
-        chosen |= {name: np.full(bad.shape, nan) for name in ("dy_error", "dx_error", *self.extras)}
-        if self.refine != "quadric" and len(pairs) == 1:
-            self._refined(chosen, pairs[0])
-        inside = slice(self.margin, -self.margin or None)
-        return {name: np.ascontiguousarray(values[inside, inside]) for name, values in chosen.items()}
-
-    def _valid_fraction(self, scene: Scene, shape: tuple[int, ...]) -> Planes:
-        fractions = [
-            1 - scene.masked(*scene.geometry.corners(chip, (shape[0], shape[1])), chip) / chip**2 for chip in self.chips
-        ]
-        return np.asarray(fractions, np.float32)
-
-    def _refined(self, chosen: dict[str, NDArray[Any]], pair: tuple[Prepared, Prepared]) -> None:
-        """Replace displacements and correlation by the refined ones, where the refinement converged."""
-        geometry = pair[0].search.geometry
-        centre = geometry.origin + (geometry.chips[-1] - 1) / 2
-        dy, dx = chosen["dy"], chosen["dx"]
-        accepted = np.isfinite(dy)
-        if len(self.chips) == 1:
-            # A gross error must not tell its neighbours how they are sheared. Several chips have been judged before.
-            accepted &= agreement(dy, dx, 1, tolerance=1.0) != REJECTED
-        mode = cast(_refine.Mode, self.refine)
-        # The outermost cells have judged their neighbours, and no vector needs them any more.
-        edge = _refine.reach(self.chips[-1], self.step)
-        spare = self.margin - edge
-        dy, dx, accepted, chip = (part[spare:-spare, spare:-spare] for part in (dy, dx, accepted, chosen["chip"]))
-        better = _refine.refine(
-            pair[0].fine, pair[1].fine, dy, dx, accepted, chip.astype(np.int64), centre=centre + spare * self.step,
-            step=self.step, mode=mode, edge=edge,
-        )  # fmt: skip
-        done = better.pop("iterations") > 0
-        better["corr"] = np.minimum(better["corr"], np.float32(1))  # rounding
-        for name in set(better) & set(chosen):
-            part = chosen[name][spare:-spare, spare:-spare]
-            np.copyto(part, better[name], where=done)
-        done = np.pad(done, spare)
-        valid = ~flags.invalid(chosen["flag"])
-        flag = chosen["flag"] & ~np.uint16(flags.NOT_REFINED)
-        chosen["flag"] = flag | np.where(valid & ~done, flags.NOT_REFINED, 0).astype(np.uint16)
+        return [Pass(limit, ~missing, centre), Pass(self.search, missing, np.zeros_like(centre))], missing

@@ -1,280 +1,250 @@
-// NCC on a GPU, displacement-major: the same sums as in _ncc_numba.py, one source for every device.
-//
-//   classify     may a chip take the plain formula, must it take the masked one, or has it too few pixels?
-//   block_sums   image 1 times displaced image 2, summed over blocks: every chip of every size is made of these
-//   moments, box_sums, normalise
-//                mean and spread of the chip at every pixel, for the plain formula
-//   peaks        one chip: its surface, the peak, the second peak, the statistics, the quadric
+// The search of whole pixels, with the sums of _block_sums.py and the formulas of _ncc_numba.py and _peaks.py.
 //
 // Displacements are the last index of the block sums, so that neighbouring threads read neighbouring numbers. A row of
-// displacements is padded to `pitch`, a multiple of four: one thread makes four of them from one load of image 1.
-//
-// Every sum has an order that is fixed by the chip alone, so any tiling gives the same bits on one device. Host code:
-// _ncc_cupy.py. The file is plain enough to be compiled as C++ and run by tests/support/cuda.py as well.
+// them is padded to a multiple of four: one thread makes four from one load of image 1.
 
-// The classes of _ncc_numba.py.
-#define CLEAN 0
-#define MASKED 1
-#define EMPTY 2
-// Threads that share one chip in `peaks`; the host code launches as many.
-#define THREADS 64
+// Cells that are searched with a common window.
+struct Tile {
+    int top, left, rows, columns;  // its cells,
+    int ny, nx;                    // and those of the whole window
+    int corner_y, corner_x, size;  // first displacement, and how many along an axis
+    int limit;                     // half the width of a cell's own window
+    int origin, step, chip;        // first pixel, distance and width of the largest chips
+    int block, line;               // width of a block, and of the images
 
-// Which image of each role makes which sum: a b, n, a, b, a a, b b. 0: image, 1: mask, 2: image squared.
-__constant__ int ROLE_A[6] = {0, 1, 0, 1, 2, 1};
-__constant__ int ROLE_B[6] = {0, 1, 1, 0, 1, 2};
+    FUNCTION int pitch() const { return (size + 3) / 4 * 4; }
+    FUNCTION int blocks(int cells) const { return ((cells - 1) * step + chip) / block; }
+    FUNCTION int cell(int point) const { return (top + point / columns) * nx + left + point % columns; }
+};
+#define TILE_ARGUMENTS                                                                                               \
+    int top, int left, int rows, int columns, int ny, int nx, int corner_y, int corner_x, int size, int limit,       \
+        int origin, int step, int chip, int block, int line
+#define TILE Tile{top, left, rows, columns, ny, nx, corner_y, corner_x, size, limit, origin, step, chip, block, line}
 
-extern __shared__ float memory[];
-
-// Class of every chip, from its own pixels and its own search window. (y, x): first pixel of the first chip.
-extern "C" __global__ void classify(
-    const unsigned char* a_valid, const unsigned char* b_valid, int ld, int y, int x, int step, int chip, int radius,
-    int min_pixels, int nx, unsigned char* kind)
+// The class of chip m of every cell. `asked` has a cell's centre, then the simplest class that each size may have.
+// `fraction` keeps the largest share of valid pixels of the pairs of a stack.
+KERNEL classify(
+    const int* masked_1, const int* masked_2, int line, const int* asked, int ny, int nx, int limit, int first,
+    int step, int width, int m, int pair, unsigned char* kind, float* fraction)
 {
-    const int i = blockIdx.y, j = blockIdx.x * blockDim.x + threadIdx.x;
-    if (j >= nx) return;
-    const unsigned char* a = a_valid + (size_t)(y + i * step) * ld + x + j * step;
-    int pixels = 0;
-    for (int v = 0; v < chip; ++v)
-        for (int u = 0; u < chip; ++u) pixels += a[(size_t)v * ld + u] != 0;
-    bool whole = pixels == chip * chip;
-    const unsigned char* b = b_valid + (size_t)(y + i * step - radius) * ld + x + j * step - radius;
-    for (int v = 0; whole && v < chip + 2 * radius; ++v)
-        for (int u = 0; u < chip + 2 * radius; ++u) whole = whole && b[(size_t)v * ld + u] != 0;
-    kind[i * nx + j] = whole ? CLEAN : pixels < min_pixels ? EMPTY : MASKED;
+    const int cell = own_item(), cells = ny * nx;
+    if (cell >= cells) return;
+    const int y = first + cell / nx * step, x = first + cell % nx * step, side = width + 2 * limit;
+    const int v = y + asked[cell] - limit, u = x + asked[cells + cell] - limit;
+    const int in_chip = masked_in(masked_1, line, y, y + width, x, x + width);
+    const bool masked = in_chip > 0 || masked_in(masked_2, line, v, v + side, u, u + side) > 0;
+    const float share = (float)(width * width - in_chip) / (width * width);
+    kind[m * cells + cell] = max(asked[(2 + m) * cells + cell], share < MIN_VALID ? EMPTY : masked ? MASKED : CLEAN);
+    fraction[m * cells + cell] = pair ? fmaxf(share, fraction[m * cells + cell]) : share;
 }
 
-__device__ float role_value(const float* image, const unsigned char* valid, int role, size_t p)
+// How many of the six sums each block must have, by the chips that it lies in.
+KERNEL needed_sums(TILE_ARGUMENTS, const unsigned char* kind, int sizes, unsigned char* needed)
 {
-    if (role == 1) return valid[p] ? 1.0f : 0.0f;
-    return role == 2 ? image[p] * image[p] : image[p];
-}
-
-// Sums over blocks of `width` x `width` pixels, sums[role][block row][block][displacement].
-//
-// A thread block: `across` blocks of one row, one role, one row of displacements (oy); a thread: one block, four
-// displacements. `rows` rows of pixels of both images lie in shared memory at a time. (y, x): first pixel of block 0.
-extern "C" __global__ void block_sums(
-    const float* a, const unsigned char* a_valid, const float* b, const unsigned char* b_valid, int ld, int y, int x,
-    int radius, int pitch, int width, int across, int rows, int columns, float* sums)
-{
-    const int size = 2 * radius + 1, groups = pitch / 4;
-    const int oy = (int)blockIdx.z % size, role = (int)blockIdx.z / size;
-    const int t = (int)threadIdx.x / groups, g = (int)threadIdx.x % groups;
-    const int span_a = across * width, span_b = span_a + pitch;
-    float* tile_a = memory;
-    float* tile_b = memory + rows * span_a;
-    x += (int)blockIdx.x * span_a;
-    y += (int)blockIdx.y * width;
-    float4 sum = make_float4(0.0f, 0.0f, 0.0f, 0.0f);
-    for (int start = 0; start < width; start += rows) {
-        const int n = width - start < rows ? width - start : rows;
-        __syncthreads();
-        for (int k = threadIdx.x; k < n * span_a; k += blockDim.x) {
-            const int v = start + k / span_a, column = x + k % span_a;
-            // Columns beyond the image belong to padding alone, to blocks or displacements that nobody reads.
-            tile_a[k] = column < ld ? role_value(a, a_valid, ROLE_A[role], (size_t)(y + v) * ld + column) : 0.0f;
-        }
-        for (int k = threadIdx.x; k < n * span_b; k += blockDim.x) {
-            const int v = start + k / span_b + oy - radius, column = x + k % span_b - radius;
-            tile_b[k] = column < ld ? role_value(b, b_valid, ROLE_B[role], (size_t)(y + v) * ld + column) : 0.0f;
-        }
-        __syncthreads();
-        for (int v = 0; v < n; ++v) {
-            const float* pa = tile_a + v * span_a + t * width;
-            const float* pb = tile_b + v * span_b + t * width + 4 * g;
-            float4 row = make_float4(0.0f, 0.0f, 0.0f, 0.0f);
-            float b0 = pb[0], b1 = pb[1], b2 = pb[2];
-            for (int u = 0; u < width; ++u) {
-                const float value = pa[u], b3 = pb[u + 3];
-                row.x += value * b0;
-                row.y += value * b1;
-                row.z += value * b2;
-                row.w += value * b3;
-                b0 = b1;
-                b1 = b2;
-                b2 = b3;
+    const Tile t = TILE;
+    const int k = own_item(), y = k / t.blocks(columns) * block, x = k % t.blocks(columns) * block;
+    if (k >= t.blocks(rows) * t.blocks(columns)) return;
+    int most = 0;
+    for (int i = min(y / step, rows - 1); i >= 0 && i * step + chip > y; --i)
+        for (int j = min(x / step, columns - 1); j >= 0 && j * step + chip > x; --j)
+            for (int m = 0; m < sizes; ++m) {
+                const int of_cell = kind[(m * ny + top + i) * nx + left + j];
+                most = max(most, of_cell == MASKED ? 6 : of_cell == CLEAN ? 1 : 0);
             }
-            sum.x += row.x;
-            sum.y += row.y;
-            sum.z += row.z;
-            sum.w += row.w;
+    needed[k] = most;
+}
+
+template <class T> FUNCTION T raised(float value, int power)
+{
+    return value != value ? (T)0 : power == 1 ? (T)value : power == 2 ? (T)value * value : (T)1;
+}
+
+// Four columns of displacements of a block that fits the registers. Each row of image 2 is read once: it goes into the
+// sums of W rows of displacements, of which the oldest is then whole. `last` is the last column that may be read.
+template <int W> FUNCTION void in_registers(const Tile& t, const float* a, const float* b, int last, int p, float* out)
+{
+    float first[W][W], sums[W + 1][4] = {};
+#pragma unroll
+    for (int k = 0; k < W * W; ++k) first[k / W][k % W] = raised<float>(a[k / W * t.line + k % W], POWER_1[p]);
+#pragma unroll 1
+    for (int y = 0; y < t.size + W - 1; ++y, b += t.line) {
+        float second[W + 3];
+#pragma unroll
+        for (int u = 0; u < W + 3; ++u) second[u] = u <= last ? raised<float>(b[u], POWER_2[p]) : 0.0f;
+#pragma unroll
+        for (int k = 4 * W - 1; k >= 0; --k) {
+            float sum = sums[k / 4][k % 4];
+#pragma unroll
+            for (int u = 0; u < W; ++u) sum = fmaf(first[k / 4][u], second[u + k % 4], sum);
+            sums[k / 4 + 1][k % 4] = sum;
+        }
+        if (y >= W - 1)
+            *(float4*)(out + (y - W + 1) * t.pitch()) = make_float4(sums[W][0], sums[W][1], sums[W][2], sums[W][3]);
+    }
+}
+
+// sums[product][block][displacement]; a thread has one block and four columns of displacements.
+template <class T>
+FUNCTION void sum_blocks(const Tile& t, const float* a, const float* b, const unsigned char* needed, T* sums)
+{
+    const int groups = t.pitch() / 4, k = own_item() / groups, ox = own_item() % groups * 4, p = blockIdx.y;
+    const int across = t.blocks(t.columns), blocks = t.blocks(t.rows) * across, last = t.size + t.block - 2 - ox;
+    if (k >= blocks || p >= needed[k]) return;
+    const int y = t.origin + t.top * t.step + k / across * t.block;
+    const int x = t.origin + t.left * t.step + k % across * t.block;
+    a += y * t.line + x;
+    b += (y + t.corner_y) * t.line + x + t.corner_x + ox;
+    T* out = sums + ((size_t)p * blocks + k) * t.size * t.pitch() + ox;
+    if (sizeof(T) == 4 && t.block == 8) return in_registers<8>(t, a, b, last, p, (float*)out);
+    if (sizeof(T) == 4 && t.block == 4) return in_registers<4>(t, a, b, last, p, (float*)out);
+    for (int oy = 0; oy < t.size; ++oy)
+#pragma unroll 1
+        for (int n = 0; n < 4 && ox + n < t.size; ++n) {
+            T sum = 0;
+            for (int v = 0; v < t.block; ++v)
+#pragma unroll 1
+                for (int u = 0; u < t.block; ++u)
+                    sum = fused(
+                        raised<T>(a[v * t.line + u], POWER_1[p]), raised<T>(b[(oy + v) * t.line + n + u], POWER_2[p]),
+                        sum);
+            out[oy * t.pitch() + n] = sum;
+        }
+}
+
+KERNEL block_sums(TILE_ARGUMENTS, const float* a, const float* b, const unsigned char* needed, float* sums)
+{
+    sum_blocks(TILE, a, b, needed, sums);
+}
+
+KERNEL block_sums_precise(TILE_ARGUMENTS, const float* a, const float* b, const unsigned char* needed, double* sums)
+{
+    sum_blocks(TILE, a, b, needed, sums);
+}
+
+// Product p over the count x count blocks of a chip, at one displacement.
+template <class T> FUNCTION T chip_sum(const Tile& t, const T* sums, int p, int count)
+{
+    const size_t depth = t.size * t.pitch(), row = t.blocks(t.columns) * depth;
+    sums += p * t.blocks(t.rows) * row;
+    T sum = 0;
+#pragma unroll 1
+    for (int v = 0; v < count; ++v, sums += row) {
+        T along = 0;
+#pragma unroll 4
+        for (int u = 0; u < count; ++u) along += sums[u * depth];
+        sum += along;
+    }
+    return sum;
+}
+
+// n ab - a b; what rounding takes from the second product is given back, as the two may almost cancel.
+template <class T> FUNCTION T centred(T n, T ab, T a, T b) { return fused(n, ab, -a * b) - fused(a, b, -a * b); }
+
+template <class T> FUNCTION float masked_correlation(const Tile& t, const T* sums, int count, int least)
+{
+    const T n = chip_sum(t, sums, 3, count), rounding = (T)(sizeof(T) == 4 ? 1e-6 : 1e-12);
+    if (n < least) return NOTHING;
+    const T b = chip_sum(t, sums, 1, count), bb = chip_sum(t, sums, 2, count);
+    const T a = chip_sum(t, sums, 4, count), aa = chip_sum(t, sums, 5, count);
+    const float spread_a = centred(n, aa, a, a), spread_b = centred(n, bb, b, b);
+    if (!(spread_a > rounding * n * aa && spread_b > rounding * n * bb)) return 0.0f;
+    return (float)centred(n, chip_sum(t, sums, 0, count), a, b) / (sqrtf(spread_a) * sqrtf(spread_b));
+}
+
+#define SURFACE_ARGUMENTS                                                                                            \
+    const float2 *table_1, const float2 *table_2, const unsigned char *kind, const int *asked, int m, int width,     \
+        int least, int pair, float2 *surfaces
+
+// surfaces[point][displacement of its own window] = (sum of correlations, number of pairs); a thread for each.
+template <class T> FUNCTION void add_surfaces(const Tile& t, const T* sums, SURFACE_ARGUMENTS)
+{
+    const int k = own_item(), side = 2 * t.limit + 1, point = k / (side * side), cells = t.ny * t.nx;
+    if (point >= t.rows * t.columns) return;
+    const int cell = t.cell(point), of_cell = kind[m * cells + cell];
+    float r = NOTHING;
+    if (of_cell != EMPTY) {
+        const int dy = asked[cell] - t.limit + k / side % side;
+        const int dx = asked[cells + cell] - t.limit + k % side;
+        const int inset = (t.chip - width) / 2;
+        const int y = point / t.columns * t.step + inset, x = point % t.columns * t.step + inset;
+        const size_t block = y / t.block * t.blocks(t.columns) + x / t.block;
+        sums += (block * t.size + dy - t.corner_y) * t.pitch() + dx - t.corner_x;
+        if (of_cell == CLEAN) {
+            const int pixel = (t.origin + t.top * t.step + y) * t.line + t.origin + t.left * t.step + x;
+            const float2 a = table_1[pixel], b = table_2[pixel + dy * t.line + dx];
+            r = ((float)chip_sum(t, sums, 0, width / t.block) - a.x * b.x) * (a.y * b.y);
+        } else {
+            r = masked_correlation(t, sums, width / t.block, least);
         }
     }
-    const int column = (int)blockIdx.x * across + t;
-    if (column >= columns) return;
-    const size_t block = ((size_t)role * gridDim.y + blockIdx.y) * columns + column;
-    *(float4*)(sums + (block * size + oy) * pitch + 4 * g) = sum;
+    const float2 before = pair ? surfaces[k] : make_float2(0.0f, 0.0f);
+    surfaces[k] = r > SOMETHING ? make_float2(before.x + r, before.y + 1.0f) : before;
 }
 
-// Sums of n neighbours along the rows, and of their squares, of the h x w pixels from (y, x); 0 beyond the last whole.
-extern "C" __global__ void moments(const float* image, int ld, int y, int x, int w, int pixels, int n, double2* out)
+KERNEL correlate(TILE_ARGUMENTS, const float* sums, SURFACE_ARGUMENTS)
 {
-    const int p = blockIdx.x * blockDim.x + threadIdx.x;
-    if (p >= pixels) return;
-    const float* row = image + (size_t)(y + p / w) * ld + x + p % w;
-    double2 sum = make_double2(0.0, 0.0);
-    for (int k = 0; k < n && p % w + n <= w; ++k) {
-        const double value = row[k];
-        sum.x += value;
-        sum.y += value * value;
-    }
-    out[p] = sum;
+    add_surfaces(TILE, sums, table_1, table_2, kind, asked, m, width, least, pair, surfaces);
 }
 
-// Sums of n numbers that lie `spacing` apart; 0 where they would leave the array.
-extern "C" __global__ void box_sums(const double2* in, int pixels, int n, int spacing, double2* out)
+KERNEL correlate_precise(TILE_ARGUMENTS, const double* sums, SURFACE_ARGUMENTS)
 {
-    const int p = blockIdx.x * blockDim.x + threadIdx.x;
-    if (p >= pixels) return;
-    double2 sum = make_double2(0.0, 0.0);
-    for (int k = 0; k < n && p + (n - 1) * spacing < pixels; ++k) {
-        sum.x += in[p + k * spacing].x;
-        sum.y += in[p + k * spacing].y;
-    }
-    out[p] = sum;
+    add_surfaces(TILE, sums, table_1, table_2, kind, asked, m, width, least, pair, surfaces);
 }
 
-// (mean * sqrt(n), 1 / sqrt(sum of squared deviations)) from the sums over n pixels; (.., 0) where flat.
-extern "C" __global__ void normalise(const double2* sums, int pixels, int n, float2* table)
+// A displacement has a mean where half of the pairs that say anything of its point have a value.
+FUNCTION float mean_of(float2 sum, float most)
 {
-    const int p = blockIdx.x * blockDim.x + threadIdx.x;
-    if (p >= pixels) return;
-    const double s = sums[p].x, q = sums[p].y, variance = q - s * s / n;
-    // A variance at the level of rounding is none.
-    table[p] = make_float2((float)(s / sqrt((double)n)), variance > 1e-12 * q ? (float)(1.0 / sqrt(variance)) : 0.0f);
+    return sum.y < 0.5f * most ? NOTHING : most > 1 ? sum.x / sum.y : sum.x;
 }
 
-// Sum over the blocks x blocks blocks of a chip at one displacement; `depth` numbers lie between neighbouring blocks.
-__device__ float chip_sum(const float* sums, int blocks, int columns, int depth)
+// A warp for each point: out[m] = displacement, quality and flag of that chip size, as _judge.judged has them.
+KERNEL peaks(
+    TILE_ARGUMENTS, const float2* surfaces, const int* asked, int m, float min_correlation, float max_peak_ratio,
+    float* out)
 {
-    float total = 0.0f;
-    for (int v = 0; v < blocks; ++v) {
-        float row = 0.0f;
-        for (int u = 0; u < blocks; ++u) row += sums[((size_t)v * columns + u) * depth];
-        total += row;
+    const int lane = threadIdx.x, side = 2 * limit + 1, n = side * side, cells = ny * nx, cell = TILE.cell(blockIdx.x);
+    if (asked[(2 + m) * cells + cell] == EMPTY) return;
+    const float2* surface = surfaces + (size_t)blockIdx.x * n;
+    float most = 1.0f, best = NOTHING, second = NOTHING, magnitude = 0.0f, count = 0.0f;
+    for (int d = lane; d < n; d += WARP) most = fmaxf(most, surface[d].y);
+    most = largest(most);
+    // 1. The highest value, of equal ones the first; the highest outside of the 5 x 5 round it.
+    int place = 0;
+    for (int d = lane; d < n; d += WARP) {
+        const float r = mean_of(surface[d], most);
+        if (r > SOMETHING) magnitude += fabsf(r), count += 1.0f;
+        if (r > best) best = r, place = d;
     }
-    return total;
-}
-
-// Correlation over the pixels that are valid in both images, from six sums; -2 where they are too few.
-__device__ float masked_correlation(
-    const float* sums, size_t role, int blocks, int columns, int depth, int min_pixels)
-{
-    const double n = chip_sum(sums + role, blocks, columns, depth);
-    if (n < min_pixels) return -2.0f;
-    const double ab = chip_sum(sums, blocks, columns, depth);
-    const double sa = chip_sum(sums + 2 * role, blocks, columns, depth);
-    const double sb = chip_sum(sums + 3 * role, blocks, columns, depth);
-    const double qa = chip_sum(sums + 4 * role, blocks, columns, depth);
-    const double qb = chip_sum(sums + 5 * role, blocks, columns, depth);
-    const double va = qa - sa * sa / n, vb = qb - sb * sb / n;
-    if (va <= 1e-6 * qa || vb <= 1e-6 * qb) return 0.0f;
-    return (float)((ab - sa * sb / n) / sqrt(va * vb));
-}
-
-// Maximum of the least-squares quadric through the logarithms of the 3 x 3 values round a peak; false where it has none within 1 px.
-__device__ bool quadric(const float* r, int row, double* dy, double* dx)
-{
-    double gx = 0.0, gy = 0.0, hxx = 0.0, hyy = 0.0, hxy = 0.0;
-    for (int j = -1; j <= 1; ++j) {
-        for (int i = -1; i <= 1; ++i) {
-            const double value = log(fmax((double)r[j * row + i], 0.1));
-            gx += i * value;
-            gy += j * value;
-            hxy += i * j * value;
-            hxx += (i * i - 2.0 / 3.0) * value;
-            hyy += (j * j - 2.0 / 3.0) * value;
-        }
+    const float corr = largest(best);
+    const int peak = (int)-largest(best == corr ? -place : -n), py = peak / side, px = peak % side;
+    for (int d = lane; d < n; d += WARP)
+        if (max(abs(d / side - py), abs(d % side - px)) > 2) second = fmaxf(second, mean_of(surface[d], most));
+    second = largest(second), count = total(count), magnitude = total(magnitude);
+    // 2. The quadric through the logarithms, a lane for each of the nine.
+    bool rim = min(py, px) == 0 || max(py, px) == side - 1;
+    const int j = lane / 3 - 1, i = lane % 3 - 1;
+    const float r = lane < 9 && !rim ? mean_of(surface[peak + j * side + i], most) : corr;
+    const float level = logf(fmaxf(r, 0.1f) / fmaxf(corr, 0.1f));
+    rim |= total(r > SOMETHING ? 0.0f : 1.0f) > 0.0f;
+    const float gx = total(i * level) / 6, gy = total(j * level) / 6, hxy = total(i * j * level) / 4;
+    const float hxx = total((i * i - 2.0f / 3) * level), hyy = total((j * j - 2.0f / 3) * level);
+    if (lane > 0) return;
+    const float det = hxx * hyy - hxy * hxy, dy = (hxy * gx - hxx * gy) / det, dx = (hxy * gy - hyy * gx) / det;
+    const bool refined = !rim && hxx < 0.0f && det > 0.0f && fabsf(dy) <= 1.0f && fabsf(dx) <= 1.0f;
+    // 3. The flags.
+    const float ratio = corr > 0.0f ? fmaxf(second, 0.0f) / corr : 1.0f;
+    int flag = count < MIN_SEARCHED * n ? NO_DATA : magnitude <= 0.0f ? FLAT : 0;
+    const bool matched = !flag;
+    if (matched) {
+        flag |= (corr < min_correlation ? LOW_CORRELATION : 0) | (ratio > max_peak_ratio ? AMBIGUOUS : 0);
+        flag |= rim ? RIM : refined ? 0 : NOT_REFINED;
     }
-    gx /= 6.0;
-    gy /= 6.0;
-    hxy /= 4.0;
-    const double determinant = hxx * hyy - hxy * hxy;
-    if (!(hxx < 0.0 && determinant > 0.0)) return false;
-    *dx = -(hyy * gx - hxy * gy) / determinant;
-    *dy = -(hxx * gy - hxy * gx) / determinant;
-    return fabs(*dx) <= 1.0 && fabs(*dy) <= 1.0;
-}
-
-// One chip to a thread block. out[0 ... 7] = dy, dx, corr, second peak, mean |r|, rim, refined, share searched.
-//
-// `lead`: blocks between the largest chip's first block and this one's, along both axes; `stride`: blocks from chip to
-// chip; (i0, j0): the tile's first chip among the ny x nx of the window. The surface is kept in shared memory, or in
-// `apart` where it does not fit. Tables: of image 1 from the first chip, of image 2 from `radius` before it.
-extern "C" __global__ void peaks(
-    const float* sums, int rows, int columns, int lead, int blocks, int stride, int radius, int pitch,
-    const float2* a_table, int a_ld, const float2* b_table, int b_ld, int step, const unsigned char* kind,
-    int min_pixels, float* apart, int fits, int i0, int j0, int ny, int nx, float* out)
-{
-    __shared__ float best[THREADS], total[THREADS], second[THREADS];
-    __shared__ int place[THREADS], count[THREADS];
-    const int k = threadIdx.x, i = blockIdx.y, j = blockIdx.x;
-    const int size = 2 * radius + 1, depth = size * pitch;
-    const size_t point = (size_t)(i0 + i) * nx + j0 + j, role = (size_t)rows * columns * depth;
-    const float* chip = sums + ((size_t)(lead + i * stride) * columns + lead + j * stride) * depth;
-    const float2 a = a_table[(size_t)i * step * a_ld + j * step];
-    const int clean = kind[point] == CLEAN, empty = kind[point] == EMPTY;
-    float* surface = fits ? memory : apart + ((size_t)i * gridDim.x + j) * size * size;
-
-    best[k] = -3.0f;
-    total[k] = 0.0f;
-    place[k] = 0;
-    count[k] = 0;
-    for (int d = k; d < size * size; d += THREADS) {
-        const int oy = d / size, ox = d % size;
-        float r = -2.0f;
-        if (clean) {
-            const float2 b = b_table[(size_t)(i * step + oy) * b_ld + j * step + ox];
-            r = (chip_sum(chip + oy * pitch + ox, blocks, columns, depth) - a.x * b.x) * (a.y * b.y);
-        } else if (!empty) {
-            r = masked_correlation(chip + oy * pitch + ox, role, blocks, columns, depth, min_pixels);
-        }
-        surface[d] = r;
-        if (r > -1.5f) {
-            total[k] += fabsf(r);
-            count[k] += 1;
-        }
-        if (r > best[k]) {
-            best[k] = r;
-            place[k] = d;
-        }
-    }
-    for (int half = THREADS / 2; half > 0; half /= 2) {
-        __syncthreads();
-        if (k >= half) continue;
-        total[k] += total[k + half];
-        count[k] += count[k + half];
-        // Of equal peaks the first in row order.
-        if (best[k + half] > best[k] || (best[k + half] == best[k] && place[k + half] < place[k])) {
-            best[k] = best[k + half];
-            place[k] = place[k + half];
-        }
-    }
-    __syncthreads();
-    const int top = place[0], py = top / size, px = top % size;
-    second[k] = -2.0f;
-    for (int d = k; d < size * size; d += THREADS) {
-        const int oy = d / size - py, ox = d % size - px;
-        if (oy < -2 || oy > 2 || ox < -2 || ox > 2) second[k] = fmaxf(second[k], surface[d]);
-    }
-    for (int half = THREADS / 2; half > 0; half /= 2) {
-        __syncthreads();
-        if (k < half) second[k] = fmaxf(second[k], second[k + half]);
-    }
-    if (k > 0) return;
-
-    // Beside displacements that the masks forbid is a rim as well: of what could be searched.
-    bool rim = py == 0 || px == 0 || py == size - 1 || px == size - 1;
-    for (int n = 0; n < 9 && !rim; ++n) rim = surface[top + (n / 3 - 1) * size + n % 3 - 1] <= -1.5f;
-    double dy = 0.0, dx = 0.0;
-    const bool refined = !rim && quadric(surface + top, size, &dy, &dx);
-    const size_t plane = (size_t)ny * nx;
-    out[point] = (float)(py - radius + (refined ? dy : 0.0));
-    out[point + plane] = (float)(px - radius + (refined ? dx : 0.0));
-    out[point + 2 * plane] = best[0];
-    out[point + 3 * plane] = second[0];
-    out[point + 4 * plane] = total[0] / (count[0] > 0 ? count[0] : 1);
-    out[point + 5 * plane] = rim;
-    out[point + 6 * plane] = refined;
-    out[point + 7 * plane] = (float)count[0] / (size * size);
+    const bool valid = !(flag & ~NOT_REFINED);
+    out += (size_t)m * JUDGED * cells + cell;
+    out[DY * cells] = valid ? asked[cell] - limit + py + (refined ? dy : 0.0f) : UNKNOWN;
+    out[DX * cells] = valid ? asked[cells + cell] - limit + px + (refined ? dx : 0.0f) : UNKNOWN;
+    out[CORR * cells] = matched ? corr : UNKNOWN;
+    out[SNR * cells] = matched ? corr * count / magnitude : UNKNOWN;
+    out[PEAK_RATIO * cells] = matched ? ratio : UNKNOWN;
+    out[FLAG * cells] = flag;
 }
