@@ -7,6 +7,8 @@ install = $(BIN)/uv pip install --quiet --python $(BIN)/python -c deploy/version
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -c deploy/versions.txt -e ".[$(EXTRAS)]"
 
 OGIVE_DATA ?= ../shared/data
+# The extra that brings CuPy: cuda12 needs a driver from 525 on, cuda13 one from 580 on.
+CUDA ?= cuda12
 
 # Bytecode is written by the first process that needs it: else each begins by compiling 1600 files. The installers would
 # compile all 24,000.
@@ -21,7 +23,7 @@ READERS := .readers
 PYENV_ROOT ?= $(HOME)/.pyenv
 npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel error
 
-.PHONY: demo yahtse hub proxy azurite lock readers test compiled quick check versions docs fix clean bench bench-series chaos memory scale
+.PHONY: demo yahtse hub proxy azurite lock readers test compiled quick check versions docs fix clean bench bench-series gpu chaos memory scale
 
 # The versions that CI has tested, in deploy/versions.txt: those of the image, too.
 $(VENV)/.installed: EXTRAS := test,docs,interop
@@ -106,6 +108,17 @@ bench: $(VENV)/.installed  ## speed and accuracy beside other software; fails wh
 bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % of a ratio; a whole ITS_LIVE cube
 	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/inversion.py --check benchmarks/series.json
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_series.py
+
+gpu: EXTRAS := $(CUDA)
+gpu: $(VENV)/.installed  ## on a machine with an NVIDIA card: its tests, and its speed beside the CPU; keeps gpu.json
+	nvidia-smi --query-gpu=name,driver_version,memory.total,compute_cap --format=csv
+	$(install)
+	$(BIN)/python -c "import cupy; cupy.show_config()"
+	$(BIN)/python -m pytest -m gpu tests/kernels/test_ncc_cuda.py
+	if command -v compute-sanitizer; then \
+	  compute-sanitizer --error-exitcode 1 $(BIN)/python -m pytest -m gpu tests/kernels/test_ncc_cuda.py -k numba; \
+	fi
+	$(BIN)/python benchmarks/gpu.py --json gpu.json
 
 chaos: $(VENV)/.installed  ## every fault by the hundred, under two hours
 	NUMBA_NUM_THREADS=1 $(BIN)/python -m ogive.testing.chaos

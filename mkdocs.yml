@@ -29,6 +29,7 @@ nav:
       - Know the costs: explain.md
       - Name sources, catalogs: catalogs.md
       - Use a cluster: clusters.md
+      - GPUs: gpu.md
       - Keep snapshots: icechunk.md
       - A real pair, Yahtse: yahtse.md
   - Algorithms:
