@@ -162,8 +162,8 @@ def ratios(setting: Setting) -> Table:
         Entry("chip 32, R 8, quadric", PLAIN, (Limit(RATIO, 12), Limit("points/s", 450e3))),
         Entry("chip 32, R 8, scenes' tables at hand", PLAIN, at_hand=True),
         Entry("chip 32, R 8, with filter", filtered),
-        Entry("chip 32, R 8, 15 % of both images masked", PLAIN, cloud=0.15),
-        Entry("chip 32, R 8, refined, with sigma", replace(PLAIN, refine="translation"), (Limit(RATIO, 2),)),
+        Entry("chip 32, R 8, 15 % of both images masked", PLAIN, (Limit(RATIO, 11),), cloud=0.15),
+        Entry("chip 32, R 8, refined, with sigma", replace(PLAIN, refine="translation"), (Limit(RATIO, 6),)),
         Entry("chips 16, 32, 64 in one pass, R 8, quadric", replace(PLAIN, chip=CHIPS), (Limit("points/s", 160e3),)),
         Entry("chip 64, R 8, quadric", replace(PLAIN, chip=64), (Limit(RATIO, 22),)),
         Entry("chip 32, R 25, quadric", wide, (Limit(RATIO, 5),)),
@@ -324,7 +324,7 @@ def chain(setting: Setting, size: int, repeats: int) -> Table:
     best = min(runs, key=lambda run: sum(run.seconds.values()))
     total = sum(best.seconds.values())
     figures = {"points": best.points, "points/s": best.points / total, "ms": 1000 * total, "share": 1.0}
-    rows = [Row("all", figures, (Limit("points/s", 80e3),))]
+    rows = [Row("all", figures, (Limit("points/s", 150e3),))]
     for name, seconds in best.seconds.items():
         limits: tuple[Limit, ...] = (Limit("share", high=0.15),) if name == "filters" else ()
         rows.append(Row(name, {"ms": 1000 * seconds, "share": seconds / total}, limits))

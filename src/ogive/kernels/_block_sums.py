@@ -107,7 +107,7 @@ def begin(
     small, large = first.square.shape, second.square.shape
     return Sums(
         first, second, np.array([p[:3] for p in products]), needs.reshape(len(products), ny, -1, WIDTH).max(3),
-        np.zeros(ring[:2], np.int64), room(ring), room(down),
+        np.zeros(ring[:2], np.int64), room(ring, blank=False), room(down),
         Queue(room(small), room(large), np.zeros(WIDTH, np.int64), room(large)), roomy(ring[3], np.int64),
         room((len(products), *ring[4:])),
     )  # fmt: skip

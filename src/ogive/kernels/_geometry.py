@@ -6,7 +6,7 @@ cube's grid. One geometry serves all chip sizes: the origin is that of the large
 
 import math
 from dataclasses import dataclass
-from functools import cached_property, reduce
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -18,8 +18,6 @@ from ._lanes import filled, roomy
 
 MAX_BLOCK = 8
 """Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
-FAINT = 0.25
-"""Range of a chip per its brightness below which products in float32 put a peak a thousandth of a pixel off."""
 
 
 class Pass(NamedTuple):
@@ -153,18 +151,10 @@ class Scene:
         return np.asarray(table[far_y, far_x] - table[y, far_x] - table[far_y, x] + table[y, x])
 
     def faint(self, chip: int, shape: tuple[int, ...]) -> NDArray[np.bool_]:
-        """Cells of little contrast on a high level, such as bright snow unfiltered; by 25 pixels of their chips."""
-        g, (ny, nx) = self.geometry, shape
-        offsets = g.first(chip) + np.linspace(0, chip - 1, 5).astype(int)
-        columns = (offsets[:, None] + g.step * np.arange(nx)).ravel()
-        samples = []
-        for y in offsets:
-            pixels, valid = (plane[y :: g.step][:ny].take(columns, 1) for plane in (self.image, self.valid))
-            samples.append(np.where(valid, pixels, np.float32(np.nan)).reshape(ny, 5, nx))
-        low, high = (extreme.reduce(reduce(extreme, samples), 1) for extreme in (np.fmin, np.fmax))
-        # Two or three pixels of a chip that is mostly masked may be alike by chance.
-        enough = np.isfinite(samples).view(np.uint8).sum((0, 2), np.uint8) >= 6
-        return np.asarray(enough & (high - low < FAINT * abs(high)))
+        """Cells of little contrast on a high level, such as bright snow unfiltered."""
+        out = np.empty(shape, np.bool_)
+        _tables.faint(self.image, self.valid, self.geometry.first(chip), self.geometry.step, chip, out)
+        return out
 
     @cached_property
     def phased(self) -> NDArray[np.float32]:
@@ -184,7 +174,7 @@ class Scene:
     def _tables(self, around: int, places: int) -> NDArray[np.float32]:
         g = self.geometry
         rows, columns = g.table_cells(self.image.shape, around)
-        out = roomy((len(g.chips), 2, places, places, rows, columns))
+        out = roomy((len(g.chips), 2, places, places, rows, columns), blank=False)
         for chip, table in zip(g.chips, out, strict=True):
             _tables.tables(self.phased[0], chip, g.first(chip) - around, table)
         return out

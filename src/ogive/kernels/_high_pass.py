@@ -17,7 +17,7 @@ def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) 
     """The image, or its narrow mean with the taps `fine`, minus its mean with `taps`; taps go from the centre out."""
     reach = taps.size - 1
     line = filled(filled(image.shape[1]) + 2 * reach)
-    ring, out = roomy((2, 2 * reach + 1, line)), roomy(image.shape)
+    ring, out = roomy((2, 2 * reach + 1, line)), roomy(image.shape, blank=False)
     _less_mean(image, valid, taps, fine, ring, np.zeros(ring.shape[1], np.int64), roomy((COLUMNS + 1, line)), out)
     return out, valid
 

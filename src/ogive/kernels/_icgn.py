@@ -173,7 +173,7 @@ def warp(images: Any, chip: Any, dy: Any, dx: Any, e: Any, plane: Any, work: Any
                 for ox in range(low_x, high_x + 1):
                     at = here + (up + oy) * line + left + ox
                     if plane == W:
-                        value = weights(images.valid1, here) * weights(images.valid2, at) * load(work, WHOLE * gap + q)
+                        value = weights(images.valid1, here) * weights(images.valid2, at) * load(work, WHOLE * gap + i)
                     else:
                         ty, tx, value = taps(v - fy), taps(u - fx), single(0)
                         for k in range(4):
@@ -192,11 +192,12 @@ def template(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, e: Any, work
     if masked:
         warp(images, chip, dy, dx, e, np.int64(W), work)
     # 1. The means. A level of their order comes off first, so that nothing is lost on bright snow.
-    level, weight = images.first[y0 + width // 2, x0 + width // 2], (W if masked else WHOLE) * gap
+    level = images.first[y0 + width // 2, x0 + width // 2]
+    weight, down = (W * gap, work.shape[2]) if masked else (WHOLE * gap, 0)
     count = mean = mean_y = mean_x = single(0)
-    for j in range(width):
-        for i in range(0, width, WIDTH):
-            w, at = load(work, weight + j * work.shape[2] + i), (y0 + j) * line + x0 + i
+    for i in range(0, width, WIDTH):
+        for j in range(width):
+            w, at = load(work, weight + j * down + i), (y0 + j) * line + x0 + i
             count += w
             mean += w * (load(images.first, at) - level)
             mean_y += w * load(images.gy, at)
@@ -208,12 +209,9 @@ def template(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, e: Any, work
     for i in range(0, width, WIDTH):
         for j in range(width):
             q, at = j * work.shape[2] + i, (y0 + j) * line + x0 + i
-            w = load(work, weight + q)
-            t, y, x = (
-                w * (load(images.first, at) - level - m),
-                w * (load(images.gy, at) - my),
-                w * (load(images.gx, at) - mx),
-            )
+            w = load(work, weight + j * down + i)
+            t = w * (load(images.first, at) - level - m)
+            y, x = w * (load(images.gy, at) - my), w * (load(images.gx, at) - mx)
             store(work, T * gap + q, t)
             store(work, GY * gap + q, y)
             store(work, GX * gap + q, x)
@@ -369,15 +367,18 @@ def offset(about: Any, e: Any, bend: Any, work: Any) -> Any:
 @njit(**CHIP)
 def leverage(about: Any, work: Any) -> Any:
     """`offset` for a unit of each of the four elements of the gradient."""
-    size, gap = extent(work)
+    width, (_, gap) = work.shape[1] - 3, extent(work)
     yyx = yyy = yxx = yxy = xxx = xxy = yx = yy = xx = xy = single(0)
-    for q in range(0, size, WIDTH):
-        gy, gx, x = load(work, GY * gap + q), load(work, GX * gap + q), load(work, X * gap + q)
-        gyx, gxx = gy * x, gx * x
-        yyx, yxx, xxx, yx, xx = yyx + gy * gyx, yxx + gx * gyx, xxx + gx * gxx, yx + gyx, xx + gxx
-        y = load(work, Y * gap + q)
-        gyy, gxy = gy * y, gx * y
-        yyy, yxy, xxy, yy, xy = yyy + gy * gyy, yxy + gx * gyy, xxy + gx * gxy, yy + gyy, xy + gxy
+    for i in range(0, width, WIDTH):
+        # Down a column x stays the same, and the sum of the running sums has each row as often as rows follow it.
+        a = b = c = d = e = single(0)
+        for j in range(width):
+            gy, gx = load(work, GY * gap + j * work.shape[2] + i), load(work, GX * gap + j * work.shape[2] + i)
+            a, b, c, d, e = a + gy * gy, b + gy * gx, c + gx * gx, d + gy, e + gx
+            yyy, yxy, xxy, yy, xy = yyy - a, yxy - b, xxy - c, yy - d, xy - e
+        x, y = load(work, X * gap + i), 0.5 * (width + 1)
+        yyx, yxx, xxx, yx, xx = yyx + x * a, yxx + x * b, xxx + x * c, yx + x * d, xx + x * e
+        yyy, yxy, xxy, yy, xy = yyy + y * a, yxy + y * b, xxy + y * c, yy + y * d, xy + y * e
     my, mx = about.mean_y, about.mean_x
     return (
         solved(about, total(yxx + mx * yx), total(xxx + mx * xx)),

@@ -33,8 +33,12 @@ _LINE = 64
 """Bytes of a line of the cache."""
 
 
-def roomy(shape: int | tuple[int, ...], dtype: DTypeLike = np.float32, behind: int = 0) -> NDArray[Any]:
+def roomy(
+    shape: int | tuple[int, ...], dtype: DTypeLike = np.float32, behind: int = 0, blank: bool = True
+) -> NDArray[Any]:
     """Zeros that begin on a line of the cache; four vectors, and `behind` values more, may be read beyond the last.
+
+    Unless it is to be `blank`, only these are zeros.
 
     Examples
     --------
@@ -42,8 +46,9 @@ def roomy(shape: int | tuple[int, ...], dtype: DTypeLike = np.float32, behind: i
     ((3, 5), 0)
     """
     count = math.prod(shape) if isinstance(shape, tuple) else shape
-    memory = np.zeros(count + behind + 4 * WIDTH + _LINE, dtype)
+    memory = (np.zeros if blank else np.empty)(count + behind + 4 * WIDTH + _LINE, dtype)
     skip = -memory.ctypes.data % _LINE // memory.itemsize
+    memory[skip + count :] = 0
     return memory[skip : skip + count].reshape(shape)
 
 

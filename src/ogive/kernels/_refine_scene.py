@@ -61,7 +61,7 @@ def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) 
 
 def _with_room(image: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
     """A copy: chips are read in vectors, which may be longer than the last row."""
-    out = roomy(image.shape, dtype)
+    out = roomy(image.shape, dtype, blank=False)
     out[:] = image
     return out
 
@@ -75,11 +75,11 @@ def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[
     >>> float(gy[4, 4]), float(gx[4, 4]), float(gx[4, 1])
     (2.0, 1.0, 0.0)
     """
-    gy, gx = roomy(image.shape), roomy(image.shape)
+    gy, gx = (roomy(image.shape, blank=min(image.shape) <= 2 * STENCIL) for _ in range(2))
     if min(image.shape) > 2 * STENCIL:
         _derivative(image.ravel(), image.shape[1], gy.ravel())
         _derivative(image.ravel(), 1, gx.ravel())
-        gx[:, :STENCIL] = gx[:, -STENCIL:] = 0
+        gy[:STENCIL] = gy[-STENCIL:] = gx[:, :STENCIL] = gx[:, -STENCIL:] = 0
     return gy, gx
 
 
@@ -101,7 +101,7 @@ def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
     if width < WIDTH:  # too narrow for a vector, and for any chip
         return roomy(image.shape)
     rows, columns = (np.pad(np.arange(n), TAPS, mode="reflect") for n in (height, width))
-    out = roomy(image.shape)
+    out = roomy(image.shape, blank=False)
     _prefilter(np.ascontiguousarray(image), rows * width, columns, roomy(columns.size), out)
     return out
 

@@ -13,6 +13,9 @@ from .._compiled import njit
 from ._lanes import LEAN, WIDTH, double, fused, load, roomy, root, single, store, where
 from .subpixel import JIT
 
+FAINT = 0.25
+"""Range of a chip per its brightness below which products in float32 put a peak a thousandth of a pixel off."""
+
 
 def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
     """A copy with 0 where the image is not valid; as masks come in runs, this is faster than `np.where`."""
@@ -30,7 +33,7 @@ def phases(planes: NDArray[np.float32], valid: NDArray[np.bool_], step: int) -> 
     >>> phases(np.arange(5, dtype="f4")[None, None], np.arange(5)[None] != 2, 2)[0, 0].tolist()
     [[0.0, nan, 4.0], [1.0, 3.0, 0.0]]
     """
-    out = roomy((*planes.shape[:2], step, planes.shape[2] // step + 1))
+    out = roomy((*planes.shape[:2], step, planes.shape[2] // step + 1), blank=False)
     for plane, phased in zip(planes, out, strict=True):
         _phases(plane, valid, np.zeros(phased[0].size, np.float32), phased)
     return out
@@ -118,6 +121,23 @@ def _boxes(values: Any, at: Any, gap: Any, offsets: Any, chip: Any, count: Any, 
             squares = squares + load(values, last + gap) if gap else fused(value, value, squares)
             store(out, to + k * pitch, load(out, to + k * pitch) + sums)
             store(out, to + k * pitch + half, load(out, to + k * pitch + half) + squares)
+
+
+@njit(**LEAN)
+def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) -> Any:
+    """Which chips are `FAINT`, by 5 x 5 of their pixels."""
+    for i in range(out.shape[0]):
+        for j in range(out.shape[1]):
+            low, high, alike = np.inf, -np.inf, 0
+            for k in range(25):
+                y, x = first + i * step + k // 5 * (chip - 1) // 4, first + j * step + k % 5 * (chip - 1) // 4
+                if valid[y, x]:
+                    low, high, alike = min(low, image[y, x]), max(high, image[y, x]), alike + 1
+                    if high - low >= FAINT * abs(high):
+                        alike = 0
+                        break
+            # A few pixels of a chip that is mostly masked may be alike by chance.
+            out[i, j] = alike >= 6
 
 
 def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
