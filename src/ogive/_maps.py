@@ -79,13 +79,13 @@ def map_at(dataset: xr.Dataset, names: Sequence[str], *, when: int | None = None
     def maps(part: xr.Dataset) -> xr.Dataset:
         return xr.Dataset({source: _one_map(part, source, time) for source in sources})
 
-    found = maps(dataset).compute() if time is None else in_memory(dataset, time, maps)
+    computed = maps(dataset).compute() if time is None else in_memory(dataset, time, maps)
     if moving:
-        found = found.assign(_without_gaps(dataset, found[["vx", "vy"]]))
+        computed = computed.assign(_without_gaps(dataset, computed[["vx", "vy"]]))
     if "v" in names and "vx" in dataset:
-        speed = np.hypot(found["vx"].values, found["vy"].values)
-        found["v"] = xr.Variable(found["vx"].dims, speed, ATTRIBUTES["v"])
-    out = found[list(dict.fromkeys(names))].astype(np.float32)
+        speed = np.hypot(computed["vx"].values, computed["vy"].values)
+        computed["v"] = xr.Variable(computed["vx"].dims, speed, ATTRIBUTES["v"])
+    out = computed[list(dict.fromkeys(names))].astype(np.float32)
     if out.sizes["y"] > 1 and out["y"][0] < out["y"][-1]:
         out = out.isel(y=slice(None, None, -1))
     geobox = grid.geobox_of(dataset if "y" in dataset.coords else out)

@@ -33,13 +33,13 @@ class _Commands(TyperGroup):
         except MemoryError as error:
             known = isinstance(error, OgiveError)
             full = OgiveError("memory", rule="must hold what is computed", value=str(error) or None, fix=MEMORY)
-            said, code = str(error if known else full), 1
+            message, code = str(error if known else full), 1
         except (OgiveError, OSError) as error:  # OSError: a full disk; the system's own words name the file
             # Failing while reading (OSError), writing or computing is a failed run; all else kept it from starting.
-            said = str(error) if isinstance(error, OgiveError) else quoted(error)
+            message = str(error) if isinstance(error, OgiveError) else quoted(error)
             code = 1 if isinstance(error, OSError | StoreError | ClusterError) else 2
         # One line, even where a library put its own lines into the message; paths in commands keep their spaces.
-        _aside(f"ogive: {' '.join(line.strip() for line in said.splitlines())}")
+        _aside(f"ogive: {' '.join(line.strip() for line in message.splitlines())}")
         raise typer.Exit(code)
 
 

@@ -55,9 +55,9 @@ def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on:
         mask.sizes[d] != velocity.sizes[d] or not np.allclose(mask[d].values, velocity[d].values, rtol=0, atol=1e-3)
         for d in ("y", "x")
     ):
-        found = f"{dict(mask.sizes)} against y {velocity.sizes['y']}, x {velocity.sizes['x']}"
+        sizes = f"{dict(mask.sizes)} against y {velocity.sizes['y']}, x {velocity.sizes['x']}"
         raise GridError(
-            name, rule="must lie on the (y, x) grid of the velocity", value=found, fix=f"make it with {made_by}"
+            name, rule="must lie on the (y, x) grid of the velocity", value=sizes, fix=f"make it with {made_by}"
         )
     if mask.dtype != bool:
         raise MaskError(name, rule=f"must be boolean, True on {true_on}", value=mask.dtype, fix="compare it first")

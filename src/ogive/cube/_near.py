@@ -44,11 +44,11 @@ def reach(geobox: GeoBox, margin: float, crs: Any) -> Box | None:
     x, y = np.meshgrid(
         np.linspace(left - margin, right + margin, _PLACES), np.linspace(bottom - margin, top + margin, _PLACES)
     )
-    there = pyproj.Transformer.from_crs(str(geobox.crs), crs, always_xy=True).transform(x, y)
-    if not np.isfinite(there).all():
+    projected = pyproj.Transformer.from_crs(str(geobox.crs), crs, always_xy=True).transform(x, y)
+    if not np.isfinite(projected).all():
         return None
     # Between two places an edge may bend outwards, and a pole may lie there.
-    (west, east), (south, north) = ((float(side.min()), float(side.max())) for side in there)
+    (west, east), (south, north) = ((float(side.min()), float(side.max())) for side in projected)
     bend = 2 / _PLACES * max(east - west, north - south)
     return west - bend, south - bend, east + bend, north + bend
 
@@ -115,10 +115,10 @@ def bounds_of(aoi: Any, crs: Any, margin: float = 0.0) -> Box:
         parts = lonlat(frame.geometry[~(frame.geometry.isna() | frame.geometry.is_empty)]).to_numpy()
     if not len(parts) or np.abs(shapely.total_bounds(parts)).max() > 180:
         parts = shapely.get_parts(resolve_aoi(aoi))  # which also says what is wrong
-    there = gpd.GeoSeries(parts, crs=4326).to_crs(str(crs)).to_numpy()
+    projected = gpd.GeoSeries(parts, crs=4326).to_crs(str(crs)).to_numpy()
     if margin:
-        there = shapely.buffer(_outermost(there, margin), margin, quad_segs=16)
-    west, south, east, north = shapely.total_bounds(there)
+        projected = shapely.buffer(_outermost(projected, margin), margin, quad_segs=16)
+    west, south, east, north = shapely.total_bounds(projected)
     return float(west), float(south), float(east), float(north)
 
 
@@ -143,18 +143,18 @@ def elevations(heights: xr.DataArray, geobox: GeoBox) -> NDArray[np.float32]:
         (y, x) with a coordinate system; lazy if it comes from a file.
     geobox : GeoBox
     """
-    found = np.full(tuple(geobox.shape), np.nan, np.float32)
+    on_grid = np.full(tuple(geobox.shape), np.nan, np.float32)
     whole = _window(heights, geobox)
     size = int(np.prod([part.stop - part.start for part in whole]))
     limits.ELEVATIONS.check(size, "dem")
-    rows = max(1, int(found.shape[0] * min(1.0, _PIECE / max(size, 1))))
-    for start in range(0, found.shape[0] if size else 0, rows):
-        piece = geobox[start : min(start + rows, found.shape[0]), :]
+    rows = max(1, int(on_grid.shape[0] * min(1.0, _PIECE / max(size, 1))))
+    for start in range(0, on_grid.shape[0] if size else 0, rows):
+        piece = geobox[start : min(start + rows, on_grid.shape[0]), :]
         part = heights[_window(heights, piece)]
         if part.size:
             placed = part.astype(np.float32).odc.reproject(piece, resampling="bilinear", dst_nodata=np.nan)
-            found[start : start + rows] = placed.values
-    return found
+            on_grid[start : start + rows] = placed.values
+    return on_grid
 
 
 def _window(heights: xr.DataArray, geobox: GeoBox) -> tuple[slice, slice]:

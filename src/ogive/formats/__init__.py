@@ -75,7 +75,7 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
 def _not_understood(raw: xr.Dataset, paths: list[str]) -> StoreError:
     """What a file lacks to be a velocity."""
     names = sorted(map(str, raw.data_vars))
-    found = f"dimensions {dict(raw.sizes)}, variables {', '.join(names[:12]) or 'none'}"
+    contents = f"dimensions {dict(raw.sizes)}, variables {', '.join(names[:12]) or 'none'}"
     lost = [n for n in ("vx", "vy") if n not in names]
     if len(paths) > 1 and not lost:
         rule, fix = "must be a single map to be opened in a list", "open each file for itself; ogive.fuse joins pairs"
@@ -87,7 +87,7 @@ def _not_understood(raw: xr.Dataset, paths: list[str]) -> StoreError:
     else:
         rule = "is not an ogive store, nor a velocity of a known layout"
         fix = f"choose another path; understood are {UNDERSTOOD}"
-    return StoreError(paths[0], rule=rule, value=found, fix=fix)
+    return StoreError(paths[0], rule=rule, value=contents, fix=fix)
 
 
 def _is_pair(raw: xr.Dataset, name: str, given: Given) -> bool:

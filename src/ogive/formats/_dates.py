@@ -182,11 +182,11 @@ def _are_decimal_years(numbers: dict[str, re.Match[str]], note: str, what: str, 
     parts = [m["part"] for m in numbers.values() if len(m["whole"]) == 4 and m["part"]]
     if not parts or any(len(part) > 2 or not 1 <= int(part) <= 12 for part in parts):
         return bool(parts)
-    one = next(text for text, m in numbers.items() if m["part"] in parts)
-    year, part = int(numbers[one]["whole"]), numbers[one]["part"]
+    example = next(text for text, m in numbers.items() if m["part"] in parts)
+    year, part = int(numbers[example]["whole"]), numbers[example]["part"]
     rule = f"may be a part of the year, {_shown(_in_year(year, part))}, or month {int(part)} of {year}"
     fix = f"{_FIX}, or add (decimal year) to the heading"
-    raise kind(what, rule=rule, value=one, fix=fix)
+    raise kind(what, rule=rule, value=example, fix=fix)
 
 
 def _in_year(year: int, part: str) -> int:
@@ -225,12 +225,12 @@ def _is_day_first(dates: dict[str, re.Match[str]], note: str, what: str, kind: t
         rule = "mixes dates that begin with the day and dates that begin with the month"
         raise kind(what, rule=rule, value=repr(next(text for text, m in dates.items() if int(m["a"]) > 12)), fix=_FIX)
     if not first and not second and any(m["mark"] != "." for m in dates.values()):
-        one = next((text for text, m in dates.items() if m["a"] != m["b"]), "")
-        if one:
-            m = dates[one]
+        example = next((text for text, m in dates.items() if m["a"] != m["b"]), "")
+        if example:
+            m = dates[example]
             a, b, year = int(m["a"]), int(m["b"]), m["year"]
             rule = f"may be {year}-{b:02}-{a:02} or {year}-{a:02}-{b:02}"
-            raise kind(what, rule=rule, value=repr(one), fix=f"{_FIX}, or add (dd/mm/yyyy) to the heading")
+            raise kind(what, rule=rule, value=repr(example), fix=f"{_FIX}, or add (dd/mm/yyyy) to the heading")
     return not second
 
 

@@ -270,8 +270,10 @@ class Table:
     def _at(self, column: str) -> int:
         places = [k for k, name in enumerate(self.names) if name == column]
         if len(places) > 1:
-            found = listed(self.written[k] for k in places)
-            raise self._kind(f"column {column!r}", rule="must be there once", value=found, fix="delete or rename one")
+            headings = listed(self.written[k] for k in places)
+            raise self._kind(
+                f"column {column!r}", rule="must be there once", value=headings, fix="delete or rename one"
+            )
         return places[0]
 
     def _column(self, column: str) -> pd.Series:

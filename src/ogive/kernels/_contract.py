@@ -118,13 +118,13 @@ class KernelBase:
         Of the others, `chip` is the kernel's and `flag` 0 where there is a displacement, 0 and NO_DATA where there is
         none; the rest is NaN.
         """
-        found = np.isfinite(dy) & np.isfinite(dx)
-        nothing = np.full(found.shape, np.nan, np.float32)
+        matched = np.isfinite(dy) & np.isfinite(dx)
+        nothing = np.full(matched.shape, np.nan, np.float32)
         return {
-            "dy": np.where(found, dy, nothing).astype(np.float32),
-            "dx": np.where(found, dx, nothing).astype(np.float32),
+            "dy": np.where(matched, dy, nothing).astype(np.float32),
+            "dx": np.where(matched, dx, nothing).astype(np.float32),
             **dict.fromkeys(("dy_error", "dx_error", "corr", "snr", "peak_ratio", "valid_fraction"), nothing),
-            "chip": np.where(found, np.max(self.chip), 0).astype(np.uint16),
-            "flag": np.where(found, 0, flags.NO_DATA).astype(np.uint16),
+            "chip": np.where(matched, np.max(self.chip), 0).astype(np.uint16),
+            "flag": np.where(matched, 0, flags.NO_DATA).astype(np.uint16),
             **others,
         }

@@ -39,8 +39,8 @@ def evidence(
         for x in range(spare, w - spare):
             v, u = flow[0, y + RIM, x + RIM], flow[1, y + RIM, x + RIM]
             v, u = min(max(v, -limit), limit), min(max(u, -limit), limit)
-            there, products, rr, squares, slopes = agreement(one, rise, known, two, seen, y, x, v, u)
-            if there:
+            in_both, products, rr, squares, slopes = agreement(one, rise, known, two, seen, y, x, v, u)
+            if in_both:
                 out[0, y, x], out[1, y, x], out[2, y, x] = products
                 weight = F(1) / np.sqrt(F(1) + rr * fall)
                 for c in range(3):

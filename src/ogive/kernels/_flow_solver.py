@@ -76,8 +76,8 @@ def agreement(one: Any, rise: Any, known: Any, two: Any, seen: Any, y: Any, x: A
     fy, fx = np.floor(v), np.floor(u)
     iy, ix = y + int(fy), x + int(fx)
     h, w = known.shape
-    there = known[y, x] and 0 <= iy < h and 0 <= ix < w and seen[iy, ix]
-    if there:
+    in_both = known[y, x] and 0 <= iy < h and 0 <= ix < w and seen[iy, ix]
+    if in_both:
         ty, tx = _taps(v - fy), _taps(u - fx)
         for c in range(len(one)):
             a = one[c, y, x]
@@ -86,7 +86,7 @@ def agreement(one: Any, rise: Any, known: Any, two: Any, seen: Any, y: Any, x: A
             ab, aa, bb, rr = ab + a * b, aa + a * a, bb + b * b, rr + r * r
             yy, yx, xx = yy + sy * sy, yx + sy * sx, xx + sx * sx
             yr, xr = yr + sy * r, xr + sx * r
-    return there, (ab, aa, bb), rr, (yy, yx, xx), (yr, xr)
+    return in_both, (ab, aa, bb), rr, (yy, yx, xx), (yr, xr)
 
 
 @njit(**JIT)

@@ -76,7 +76,7 @@ def _search(
     size, columns, reach = 2 * radius + 1, before + points, points + 2 * radius
     length, skip = columns + 2 * radius, before - (len(chip) - 1)
     deep, high = rows + len(chip) - 1, rows + 2 * radius
-    one, two = np.empty(deep * columns, np.float32), np.empty((deep + 2 * radius) * length, np.float32)
+    tile1, tile2 = np.empty(deep * columns, np.float32), np.empty((deep + 2 * radius) * length, np.float32)
     level1, level2 = np.empty(2 * rows * points, np.float32), np.empty(2 * high * reach, np.float32)
     work = np.zeros(int(np.log2(len(chip))) * LANES * (deep + len(chip)), np.float32)
     sums = np.zeros((TURN + rows) * columns, np.float32)
@@ -86,14 +86,14 @@ def _search(
             here = wanted[y : y + rows, x : x + points]
             if not here.any():
                 continue
-            _cut(a, start + y, start + x, columns, skip, one)
-            _cut(b, start - radius + y, start - radius + x, length, skip, two)
+            _cut(a, start + y, start + x, columns, skip, tile1)
+            _cut(b, start - radius + y, start - radius + x, length, skip, tile2)
             for k in range(2):
                 _cut(points1[k], y, x, points, NONE, level1[k * rows * points : (k + 1) * rows * points])
                 _cut(tables2[k], y, x, reach, NONE, level2[k * high * reach : (k + 1) * high * reach])
             for d in range(size * size):
                 dy, dx = d // size, d % size
-                _sums(one, two, U(dy * length + dx), U(length), chip, U(deep), U(columns), work, sums)
+                _sums(tile1, tile2, U(dy * length + dx), U(length), chip, U(deep), U(columns), work, sums)
                 _surface(
                     sums, chip, U(columns), level1, level2, U(dy * reach + dx), U(reach), U(rows), U(points), c,
                     U(d * points), U(size * size * points),

@@ -33,16 +33,16 @@ def search_fft(first: Scene, second: Scene, kind: NDArray[np.uint8]) -> NDArray[
             y, x = (g.first(chip) + g.step * index for index in (i, j))
             chips = _windows(first.image, y, x, chip)
             windows = _windows(second.image, y - g.search, x - g.search, window)
-            found = _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip))
-            out[m][:, i, j] = found[:, : i.size]
+            batch_peaks = _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip))
+            out[m][:, i, j] = batch_peaks[:, : i.size]
     return out
 
 
 def _windows(image: NDArray[np.float32], y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.float32]:
     """Squares of an image, each less its mean: (_BATCH, width, width), 0 for the points that are not there."""
     out = np.zeros((_BATCH, width, width), np.float32)
-    found = sliding_window_view(image, (width, width))[y, x]
-    out[: y.size] = found - found.mean((1, 2), np.float64, keepdims=True)
+    squares = sliding_window_view(image, (width, width))[y, x]
+    out[: y.size] = squares - squares.mean((1, 2), np.float64, keepdims=True)
     return out
 
 

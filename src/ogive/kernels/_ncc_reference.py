@@ -34,12 +34,12 @@ def surface(
     c = first.shape[0]
     size = second.shape[0] - c + 1
     out = np.full((size, size), np.nan)
-    one, two = first.astype(np.float64), second.astype(np.float64)
+    image1, image2 = first.astype(np.float64), second.astype(np.float64)
     for oy in range(size):
         for ox in range(size):
             window = np.s_[oy : oy + c, ox : ox + c]
             both = first_valid & second_valid[window]
-            a, b = one[both], two[window][both]
+            a, b = image1[both], image2[window][both]
             if a.size < min_pixels:
                 continue
             a, b = a - a.sum() / a.size, b - b.sum() / b.size

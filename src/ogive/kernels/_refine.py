@@ -53,7 +53,7 @@ ABOUT = len(UNKNOWN)
 class Grid(NamedTuple):
     """What is known of the cells, each (ny, nx, ...) float64."""
 
-    found: NDArray[np.float64]
+    vector: NDArray[np.float64]
     """dy, dx, correlation, iterations."""
     lever: NDArray[np.float64]
     """(4, 2): what a unit of each element of the gradient adds to dy and dx."""
@@ -116,8 +116,8 @@ def refine(
     """
     (ny, nx), (images, counts) = dy.shape, _images(first, second)
     grid = Grid(*(np.full((ny, nx, *n), np.nan) for n in ((4,), (4, 2), (ABOUT + len(SIDEWAYS),), (4,), (2,))))
-    found = grid.found.transpose(2, 0, 1)
-    found[0], found[1], found[3] = dy, dx, 0
+    vector = grid.vector.transpose(2, 0, 1)
+    vector[0], vector[1], vector[3] = dy, dx, 0
     chips = np.where(np.isfinite(dy + dx), chip, 0)
     widths = (np.flatnonzero(np.bincount(chips.ravel())[1:]) + 1).tolist()
     places = {width: ((round(2 * centre) - width + 1) // 2, step, width) for width in widths}
@@ -125,7 +125,7 @@ def refine(
     # 1. Every chip by itself.
     for width in widths:
         _register(images, counts, places[width], np.ascontiguousarray(chips == width), grid, rooms[width])
-    registered, field, lever = found[3] > 0, found[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
+    registered, field, lever = vector[3] > 0, vector[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
     inner, error = np.zeros_like(registered), np.full((2, ny, nx), np.nan)
     inner[edge : ny - edge, edge : nx - edge] = True
     for width in widths:
@@ -138,9 +138,9 @@ def refine(
         variance = grid.variance.transpose(2, 0, 1)
         np.sqrt(variance + _left(cells, surface, lever, variance, width) + FLOOR**2, out=error, where=wanted)
     names = ("dy", "dx", "corr", "dy_error", "dx_error", "dxdx", "dxdy", "dydx", "dydy")
-    planes = (*found[:3], *error, *grid.strain.transpose(2, 0, 1))
+    planes = (*vector[:3], *error, *grid.strain.transpose(2, 0, 1))
     refined = {name: plane.astype(np.float32) for name, plane in zip(names, planes, strict=True)}
-    return {**refined, "iterations": found[3].astype(np.uint8)}
+    return {**refined, "iterations": vector[3].astype(np.uint8)}
 
 
 def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
@@ -203,12 +203,14 @@ def _register(images: Any, counts: Any, place: Any, wanted: Any, grid: Any, room
             y, x, _ = chip = first + i * step, first + j * step, width
             if not wanted[i, j] & (y >= 0) & (x >= 0) & (y + width <= height) & (x + width <= line):
                 continue
-            found, kept = grid.found[i, j], grid.sums[i, j]
-            masked = _sees_mask(counts, chip, found[0], found[1], STILL)
-            dy, dx, corr, count, about, (sums, py, px) = _icgn.icgn(images, masked, chip, found[0], found[1], room.work)
+            vector, kept = grid.vector[i, j], grid.sums[i, j]
+            masked = _sees_mask(counts, chip, vector[0], vector[1], STILL)
+            dy, dx, corr, count, about, (sums, py, px) = _icgn.icgn(
+                images, masked, chip, vector[0], vector[1], room.work
+            )
             if count == 0:
                 continue
-            found[0], found[1], found[2], found[3] = dy, dx, corr, count
+            vector[0], vector[1], vector[2], vector[3] = dy, dx, corr, count
             lever = _icgn.leverage(about, room.work)
             for k in range(4):
                 grid.lever[i, j, k, 0], grid.lever[i, j, k, 1] = lever[k]
@@ -230,16 +232,16 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
             if not wanted[i, j]:
                 continue
             # 1. What the neighbours say. Alone, a chip must find its strain itself.
-            chip, found, kept = (first + i * step, first + j * step, width), grid.found[i, j], grid.sums[i, j]
+            chip, vector, kept = (first + i * step, first + j * step, width), grid.vector[i, j], grid.sums[i, j]
             e, bend, corners, known = _deformation(surface[:, i, j], width)
-            dy, dx, seen, growth = found[0], found[1], kept[ABOUT:], (0.0, 0.0)
+            dy, dx, seen, growth = vector[0], vector[1], kept[ABOUT:], (0.0, 0.0)
             masked, shift = _sees_mask(counts, chip, dy, dx, e), _shifted(e, grid.lever[i, j])
             about = Template(kept[0], kept[1], kept[2], kept[3], kept[4], kept[5], kept[6], kept[7], kept[8])
             rounds = 2 if known and kind == FIXED else int(corners > SHEAR)
             again = masked | (rounds > 0) | math.isnan(about.pixels)
             # 2. The chip again: with a strain of its own, or with theirs.
             if (kind == AFFINE or not known) and width >= SMALLEST:
-                about, own, growth = _with_own_strain(images, masked, chip, bend, found, room)
+                about, own, growth = _with_own_strain(images, masked, chip, bend, vector, room)
                 if growth[0] > 0:
                     e, known, again = own, True, True
             for k in range(4 * known):
@@ -249,7 +251,7 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
                     continue
                 growth = 1.0, 1.0
                 if again:
-                    about = _with_given_strain(images, masked, chip, (e, bend, shift), rounds, found, room.work)
+                    about = _with_given_strain(images, masked, chip, (e, bend, shift), rounds, vector, room.work)
             # 3. The sums of its error.
             if masked:
                 masked_lags(width, room.work, room.lags)
@@ -258,7 +260,7 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
             if again:
                 correlated(width, room.work, room.spare, seen)
             else:
-                found[0], found[1] = dy - shift[0], dx - shift[1]
+                vector[0], vector[1] = dy - shift[0], dx - shift[1]
                 strained(width, about, room.lags, e, shift, seen)
             vy, vx = variances(about, room.lags, seen)
             grid.variance[i, j, 0], grid.variance[i, j, 1] = vy * growth[0], vx * growth[1]
@@ -286,35 +288,35 @@ def _shifted(e: Any, lever: Any) -> Any:
 
 
 @njit(**CHIP)
-def _with_own_strain(images: Any, masked: Any, chip: Any, bend: Any, found: Any, room: Any) -> Any:
-    """Fit six parameters, into `found`, and leave the residual: `(about, e, growth)` as of `icgn_affine`."""
-    if not _icgn.fits(images.second.shape, chip, found[0], found[1], STILL):
+def _with_own_strain(images: Any, masked: Any, chip: Any, bend: Any, vector: Any, room: Any) -> Any:
+    """Fit six parameters, into `vector`, and leave the residual: `(about, e, growth)` as of `icgn_affine`."""
+    if not _icgn.fits(images.second.shape, chip, vector[0], vector[1], STILL):
         return UNKNOWN, STILL, (0.0, 0.0)
-    about = _icgn.template(images, masked, chip, found[0], found[1], STILL, room.work)
-    dy, dx, e, corr, growth = icgn_affine(images, about, chip, found[0], found[1], room.work, room.matrix)
+    about = _icgn.template(images, masked, chip, vector[0], vector[1], STILL, room.work)
+    dy, dx, e, corr, growth = icgn_affine(images, about, chip, vector[0], vector[1], room.work, room.matrix)
     if growth[0] > 0:
         qy, qx = _straighten(about, bend, room.work)
-        found[0], found[1], found[2] = dy - qy, dx - qx, corr
+        vector[0], vector[1], vector[2] = dy - qy, dx - qx, corr
     return about, e, growth
 
 
 @njit(**CHIP)
-def _with_given_strain(images: Any, masked: Any, chip: Any, given: Any, rounds: Any, found: Any, work: Any) -> Any:
-    """Register a chip sheared, in so many rounds, into `found`; leave the residual, and return its `Template`."""
-    (e, bend, shift), dy, dx = given, found[0], found[1]
+def _with_given_strain(images: Any, masked: Any, chip: Any, given: Any, rounds: Any, vector: Any, work: Any) -> Any:
+    """Register a chip sheared, in so many rounds, into `vector`; leave the residual, and return its `Template`."""
+    (e, bend, shift), dy, dx = given, vector[0], vector[1]
     about = _icgn.template(images, masked, chip, dy, dx, e, work)
     if masked:
         shift = _icgn.offset(about, e, STRAIGHT, work)
     y, x, corr, (sums, py, px) = _icgn.icgn_fixed(images, about, chip, dy - shift[0], dx - shift[1], e, rounds, work)
     if corr > -2.0:
-        found[2] = corr
+        vector[2] = corr
         _icgn.residual(about, sums, py, px, work)
     else:
         _icgn.sample(images.second, chip, dy, dx, work)
         _icgn.residual(about, _icgn.products(work), 0.0, 0.0, work)
         _icgn.deform(e, STRAIGHT, shift, work)
     qy, qx = _straighten(about, bend, work)
-    found[0], found[1] = y - qy, x - qx
+    vector[0], vector[1] = y - qy, x - qx
     return about
 
 

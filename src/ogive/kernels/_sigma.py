@@ -106,16 +106,16 @@ def correlated(width: Any, work: Any, spare: Any, out: Any) -> Any:
     """
     pitch, (_, gap), zero = work.shape[2], extent(work), single(0)
     for i in range(0, width, WIDTH):
-        squares = quartic = one = two = zero
+        squares = quartic = beside = beyond = zero
         below = further = (zero, zero, zero, zero, zero)
         for j in range(width):
             q = G * gap + j * pitch + i
             own = load(work, q)
             square = own * own
             squares, quartic = squares + square, quartic + square * square
-            one, two = one + own * load(work, q + 1), two + own * load(work, q + 2)
+            beside, beyond = beside + own * load(work, q + 1), beyond + own * load(work, q + 2)
             below, further = _five(own, work, q + pitch, below), _five(own, work, q + 2 * pitch, further)
-        sums = (squares, quartic, one, two, *below, *further)
+        sums = (squares, quartic, beside, beyond, *below, *further)
         for k in range(len(sums)):
             # Beyond the end of a row begins the next one.
             summed = _within(sums[k], i + SIDEWAYS[k], width)

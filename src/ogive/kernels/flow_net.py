@@ -116,8 +116,8 @@ class FlowNet(Learned):
         beyond = math.ceil((start.limit() + SHIFTS + 3) / CELL)
         for _ in range(about.passes):
             wider = margin - CELL * beyond
-            one, two = (window.inner(wider).levels[0] for window in (first, second))
-            seen = volume(one, two, field.inner(flow, wider), start.limit(), start.fall)
+            level1, level2 = (window.inner(wider).levels[0] for window in (first, second))
+            seen = volume(level1, level2, field.inner(flow, wider), start.limit(), start.fall)
             edge = about.reach
             (answer,) = patched(lambda part: [run(part)], [seen[:, beyond:-beyond, beyond:-beyond]], edge, PATCH)
             # Zero where it would depend on what is beyond the window.

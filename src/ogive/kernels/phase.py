@@ -153,8 +153,8 @@ def refine(
     for k in range(0, len(start), _BATCH):
         part = slice(k, k + _BATCH)
         _windows((first.image, second.image), masks, corner[part], whole[part], fraction[part], windows, fitted[part])
-        one, two = fft.rfft2(windows)
-        _fit(one, two, fraction[part], fitted[part])
+        spectrum1, spectrum2 = fft.rfft2(windows)
+        _fit(spectrum1, spectrum2, fraction[part], fitted[part])
     fitted &= np.abs(whole + fraction - start).max(1) <= _FARTHEST
     return np.where(fitted[:, None], whole + fraction, start), fitted
 

@@ -238,10 +238,10 @@ def loss(
 ) -> tuple[Tensor, list[float]]:
     """What is minimised, the last update counting most; and the mean error before and after the updates [px]."""
     arrays = [torch.from_numpy(np.stack(part)).to(device) for part in zip(*(shown(s, rng) for s in samples))]
-    one, two, truth, weight = arrays
+    images1, images2, truth, weight = arrays
     weight = weight / weight.sum()
     total, errors = torch.zeros((), device=device), [float((truth.norm(dim=1) * weight).sum())]
-    for k, (flow, scale) in enumerate(net(one, two, passes)):
+    for k, (flow, scale) in enumerate(net(images1, images2, passes)):
         loss, error = losses.supervised(flow - truth, scale, weight, SOFT)
         total = total + 0.8 ** (passes - 1 - k) * loss
         errors.append(error)

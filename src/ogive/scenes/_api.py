@@ -118,8 +118,8 @@ def _pages(client: Client, conditions: Mapping[str, Any], url: str, query: Query
     known: dict[str, int] = {}
     enough = query.enough() if query.enough is not None else None
     for number, page in enumerate(client.search(**conditions).pages_as_dicts(), 1):
-        found = page["features"]
-        names = " ".join(str(feature.get("id")) for feature in found)
+        page_features = page["features"]
+        names = " ".join(str(feature.get("id")) for feature in page_features)
         if names in known:
             raise SearchError(
                 shown, rule="each page must come once", value=f"page {known[names]} again as page {number}",
@@ -129,9 +129,9 @@ def _pages(client: Client, conditions: Mapping[str, Any], url: str, query: Query
         if enough is None:  # many servers say at once how many there are
             matched = page.get("numberMatched") or (page.get("context") or {}).get("matched")
             limit.check(matched if isinstance(matched, int) else 0, shown)
-        limit.check(len(features) + len(found), shown)
-        features += found
-        if enough is not None and enough([pystac.Item.from_dict(feature, root=client) for feature in found]):
+        limit.check(len(features) + len(page_features), shown)
+        features += page_features
+        if enough is not None and enough([pystac.Item.from_dict(feature, root=client) for feature in page_features]):
             break
         progress.at(len(features), number)
     # At the end: to make items takes longer than to get them, and there may be too many.

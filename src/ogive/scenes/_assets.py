@@ -67,11 +67,11 @@ def band_named(item: pystac.Item, name: str) -> str | None:
             names = names_of(asset)
             # First by common names, then by those of the provider.
             column = 0 if len(wanted) == 2 else 1
-            found = next((n for n, band in enumerate(names, 1) if band[column] in wanted), 0)
-            if len(names) == 1 and found and column == 0:
+            band_number = next((n for n, band in enumerate(names, 1) if band[column] in wanted), 0)
+            if len(names) == 1 and band_number and column == 0:
                 return key
-            if found and not _PICTURES & set(asset.roles or ()):
-                return key if len(names) == 1 else f"{key}.{found}"
+            if band_number and not _PICTURES & set(asset.roles or ()):
+                return key if len(names) == 1 else f"{key}.{band_number}"
     return None
 
 

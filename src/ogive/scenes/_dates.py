@@ -49,11 +49,11 @@ def readings(text: str) -> list[datetime]:
     ['2021-07-01', '2021-07-01', '2021-07-01', '2021-01-07']
     """
     for spelling in (_year_first, _month_named, _year_last, _day_of_year, _short):
-        found = [when for when in spelling(text) if when and _possible(when)]
-        days = {when.date(): when for when in sorted(found, reverse=True)}
+        moments = [when for when in spelling(text) if when and _possible(when)]
+        days = {when.date(): when for when in sorted(moments, reverse=True)}
         if days:
             # Beginning and end of one recording are one moment, the first.
-            return [days[day] for day in (dict.fromkeys(when.date() for when in found))]
+            return [days[day] for day in (dict.fromkeys(when.date() for when in moments))]
     return []
 
 
@@ -86,11 +86,11 @@ def _month_named(text: str) -> Iterable[datetime | None]:
 
 def _year_last(text: str) -> Iterable[datetime | None]:
     for match in re.finditer(_LAST, text):
-        one, mark, two, year = match.groups()[:4] if match[1] else match.groups()[4:]
-        yield _made(year, two, one)
+        left, mark, middle, year = match.groups()[:4] if match[1] else match.groups()[4:]
+        yield _made(year, middle, left)
         # With dots the day comes first wherever people write so.
-        if mark != "." or int(two) > 12:
-            yield _made(year, one, two)
+        if mark != "." or int(middle) > 12:
+            yield _made(year, left, middle)
 
 
 def _day_of_year(text: str) -> Iterable[datetime | None]:
@@ -132,11 +132,11 @@ class Dates:
         elif given is not None and Path(given).is_file():
             self._source, self._table = str(given), _table_of(Path(given))
         elif given is not None:
-            found = readings(str(given))
-            if len(found) != 1:
+            moments = readings(str(given))
+            if len(moments) != 1:
                 rule = "must be a date (2021-07-01), a table, or a pattern (%d%m%Y)"
-                raise ParameterError("dates", rule=rule, value=_either(found) or given, fix="write 2021-07-01")
-            self._all = found[0]
+                raise ParameterError("dates", rule=rule, value=_either(moments) or given, fix="write 2021-07-01")
+            self._all = moments[0]
         else:
             tables = sorted(p for p in folder.glob("*.*") if p.suffix.lower() in _TABLES and _TABLE.search(p.stem))
             if tables:
@@ -242,11 +242,11 @@ def _table_of(path: Path) -> dict[str, str]:
     others = [k for k in range(width) if k != column]
     headings = rows[first - 1] if first else [""] * width
     names = next((k for k in others if _NAME.search(headings[k])), others[0])
-    found = {row[names]: row[column] for row in rows[first:] if row[column]}
-    for name, when in found.items():
+    date_by_name = {row[names]: row[column] for row in rows[first:] if row[column]}
+    for name, when in date_by_name.items():
         if not readings(when):
             raise ParameterError(f"table {path}, {name!r}", rule="needs a date", value=when, fix="write 2021-07-01")
-    return _in_one_order(found)
+    return _in_one_order(date_by_name)
 
 
 def _in_one_order(dates: dict[str, str]) -> dict[str, str]:

@@ -137,8 +137,8 @@ def _assert_brightness(file: Any) -> None:
 
 def _name(file: Any, band: int) -> str:
     """What a file calls a band."""
-    said = file.descriptions[band - 1] or file.tags(band).get("BandName") or file.tags(band).get("name")
-    return str(said or _COLOURS.get(file.colorinterp[band - 1], ""))
+    description = file.descriptions[band - 1] or file.tags(band).get("BandName") or file.tags(band).get("name")
+    return str(description or _COLOURS.get(file.colorinterp[band - 1], ""))
 
 
 def common_name(name: str) -> str:

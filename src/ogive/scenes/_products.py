@@ -244,8 +244,8 @@ def safe_sun(documents: Iterable[File]) -> dict[str, dict[str, float]]:
 def requested(document: File) -> list[datetime]:
     """The time of a download of Sentinel Hub, from the request that it keeps beside the image."""
     text = json.dumps(_json(document))
-    found = re.search(r'"timeRange": \{"from": "([^"]+)", "to": "([^"]+)"', text)
-    return readings(f"{found[1]} {found[2]}") if found else []
+    time_range = re.search(r'"timeRange": \{"from": "([^"]+)", "to": "([^"]+)"', text)
+    return readings(f"{time_range[1]} {time_range[2]}") if time_range else []
 
 
 def parsed(data: bytes, what: str) -> ET.Element:
@@ -271,7 +271,7 @@ def _text(root: ET.Element, tag: str) -> str:
 
 def _json(file: File) -> dict[str, Any]:
     try:
-        found = json.loads(decoded(file.read(), f"file {file}", ItemError))
+        document = json.loads(decoded(file.read(), f"file {file}", ItemError))
     except ValueError as error:
         raise ItemError(f"file {file}", rule="must be JSON", value=error, fix="copy it again") from error
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}

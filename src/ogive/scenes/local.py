@@ -258,14 +258,14 @@ class _Reader:
             return bands_of(header, recording, self.bands)
         # One band: the name of the file tells which, or the user, or the file itself.
         keys = keys_of(recording)
-        found = [key for key in keys if _has(file.stem, key)]
+        keys_in_name = [key for key in keys if _has(file.stem, key)]
         words = [common_name(word) for word in re.split(r"[-_. ()]+", file.stem) if len(word) > 2]
-        said = keys[max(found, key=len)] if found else next(filter(None, words), "")
+        band_name = keys[max(keys_in_name, key=len)] if keys_in_name else next(filter(None, words), "")
         numbered = _NUMBERED.search(file.stem)
         own = (header.names[0] if header.names else "") or (numbered[0] if numbered else "")
-        said = said or keys.get(own.upper(), "") or common_name(own)
+        band_name = band_name or keys.get(own.upper(), "") or common_name(own)
         usual = "nir" if recording.collection.startswith("sentinel-2") else "" if own else "pan"
-        return ((said or (self.bands[0] if len(self.bands) == 1 else usual), own),)
+        return ((band_name or (self.bands[0] if len(self.bands) == 1 else usual), own),)
 
     def _placed(self, header: Header) -> Header:
         """An image with a grid: its own, or one that the user has given."""

@@ -198,8 +198,8 @@ def _margin(size: int) -> TruthPair:
     y, x = np.mgrid[:size, :size].astype(np.float64)
     ice, rock = fractal_scene(size, seed=11), 4 * fractal_scene(size, seed=12)(y, x)
     # The flow runs along the margin, so ice never crosses it and the inverse is a plain shift.
-    one, two = np.where(y < edge, ice(y, x), rock), np.where(y < edge, ice(y, x - 5.3), rock)
-    return _finish("M1", one, two, field, np.random.default_rng(0), snr=10.0, gain=400.0)
+    before, after = np.where(y < edge, ice(y, x), rock), np.where(y < edge, ice(y, x - 5.3), rock)
+    return _finish("M1", before, after, field, np.random.default_rng(0), snr=10.0, gain=400.0)
 
 
 def _finish(

@@ -220,8 +220,8 @@ def _image_errors(spec: VelocityCubeSpec, pairs: _Pairs, shared: float) -> tuple
     sigma = np.zeros(image.max() + 1)
     sigma[image] = np.sqrt(shared / 2) * np.tile(_POSITION[pairs.sensor], 2)
     x, y = rng.standard_normal((2, len(sigma), spec.size, spec.size)) * sigma[:, None, None]
-    one, two = np.split(image, 2)
-    return x[two] - x[one], y[two] - y[one]
+    of_first, of_second = np.split(image, 2)
+    return x[of_second] - x[of_first], y[of_second] - y[of_first]
 
 
 def _dataset(

@@ -61,8 +61,8 @@ def read_table(given: str | Path | pd.DataFrame) -> Table:
 
 def find(table: Table, *names: str) -> list[str]:
     """Columns of the table that hold these quantities; none unless all are there."""
-    there = set(table.names)
-    columns = [next((c for c in SPELLINGS[name] if c in there), None) for name in names]
+    present = set(table.names)
+    columns = [next((c for c in SPELLINGS[name] if c in present), None) for name in names]
     return [c for c in columns if c is not None] if None not in columns else []
 
 
