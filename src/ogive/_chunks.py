@@ -9,7 +9,7 @@ import dask.base
 import numpy as np
 import xarray as xr
 
-AT_ONCE = 2**28
+AT_ONCE = 2**27
 """Most memory for all pairs of the blocks that are computed together, of one variable."""
 Array = TypeVar("Array", xr.DataArray, xr.Variable)
 BLOCK_BYTES = 2**27
@@ -123,12 +123,12 @@ def spans(array: xr.DataArray, time: str, *, most: int = AT_ONCE) -> list[slice]
     size = array.sizes[time]
     fit = max(1, most * size // max(array.nbytes, 1))
     ends = list(accumulate(array.chunksizes.get(time, (size,))))
-    found, start = list[slice](), 0
+    slices, start = list[slice](), 0
     while start < size:
         stop = max((end for end in ends if start < end <= start + fit), default=min(start + fit, size))
-        found.append(slice(start, stop))
+        slices.append(slice(start, stop))
         start = stop
-    return found
+    return slices
 
 
 def side_of_blocks(pairs: int, size: int) -> int:
