@@ -35,7 +35,10 @@ IMPORT = re.compile(rb"^[ \t]*from (\.+)([\w.]*) import (\([^)]*\)|[^\n#]*)", re
 
 
 def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
-    """As numba's, with machine code for what Python calls only (`_linked`)."""
+    """As numba's, with machine code for what Python calls only (`_linked`).
+
+    `wraparound=False` promises that no index of a single number is negative, which saves a test at each of them.
+    """
 
     def compiled(function: F) -> F:
         if config.DISABLE_JIT:  # type: ignore[attr-defined]
@@ -193,7 +196,7 @@ def made_of(function: Any) -> str:
     >>> made_of(half) == made_of(third)
     False
     """
-    unread, functions, parts = [("", function)], set[int](), set[str]()
+    unread, functions, parts = [("", function)], set[int](), {*COMPILER}
     while unread:
         name, value = unread.pop()
         # Behind what numba makes of a function, and behind one that writes machine code itself.
@@ -286,5 +289,8 @@ def _source(path: Path) -> tuple[bytes, frozenset[Path]]:
             imported |= {file for file in (place.with_suffix(".py"), place / "__init__.py") if file.is_file()}
     return hashlib.sha256(text).digest(), frozenset(imported)
 
+
+COMPILER = [_checksum(PACKAGE / name) for name in ("_linked.py", "_lowering.py")]
+"""These files say how compiled functions call each other, so all of them are made of these, too."""
 
 keep_compiled_code()

@@ -11,13 +11,20 @@ is loaded: one that was compiled for another caller may round differently.
 # mypy: disable-error-code="no-untyped-call"
 
 import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import CodeType
 from typing import Any
 
 import llvmlite.binding as llvm
-from numba.core import codegen
+from numba.core import codegen, ir, lowering, typed_passes, types, untyped_passes
 from numba.core.compiler import Compiler
+from numba.core.compiler_machinery import register_pass
 from numba.core.environment import lookup_environment
+from numba.core.errors import ForceLiteralArg, TypingError
 from numba.core.registry import CPUDispatcher
+
+from ._lowering import ITEMS, Lower
 
 ENVIRONMENT = "_ZN08NumbaEnv"
 """How the names of variables begin that numba points at what a function brings from Python."""
@@ -38,9 +45,12 @@ class Library(codegen.JITCodeLibrary):
         self._finalized = True
 
     def _optimize_functions(self, module: Any) -> None:
-        """As numba's, with one pass manager for all functions: making them takes longer than their work."""
+        """Only tidy up, so that there is less to link: all is optimised as a part of what Python calls."""
         module.data_layout = self._codegen._data_layout
-        manager, builder = self._codegen._function_pass_manager()
+        manager, builder = llvm.create_new_function_pass_manager(), self._codegen._pass_builder()
+        manager.add_sroa_pass()
+        manager.add_dead_code_elimination_pass()
+        manager.add_simplify_cfg_pass()
         for function in module.functions:
             if not function.is_declaration:
                 manager.run(function, builder)
@@ -99,19 +109,94 @@ class _Nowhere:
     def set_env(name: str, environment: Any) -> None: ...
 
 
+@register_pass(mutates_CFG=True, analysis_only=False)
+class _Lowering(typed_passes.NativeLowering):
+    _name = "ogive_lowering"
+
+    @property
+    def lowering_class(self) -> Any:
+        def lower(context: Any, library: Any, description: Any, code: Any, metadata: Any) -> Any:
+            usual = code.func_id.is_generator or context.enable_debuginfo
+            return (lowering.Lower if usual else Lower)(context, library, description, code, metadata)
+
+        return lower
+
+
+@register_pass(mutates_CFG=True, analysis_only=False)
+class _Fusing(typed_passes.NopythonRewrites):
+    _name = "ogive_fusing"
+
+    def run_pass(self, state: Any) -> Any:
+        """Join operations on whole arrays, if there are any."""
+        return any(
+            isinstance(expression, ir.Expr) and expression.op not in ITEMS
+            and signature is not None and isinstance(signature.return_type, types.Array)
+            and any(isinstance(argument, types.Array) for argument in signature.args)
+            for expression, signature in state.calltypes.items()
+        ) and super().run_pass(state)  # fmt: skip
+
+
+_call_type = types.Function.get_call_type
+_signatures: dict[Any, Any] = {}
+
+
+def _remembered_call_type(function: Any, context: Any, arguments: Any, named: Any) -> Any:
+    """The signature of a call: numba tries dozens of templates for each `+`, and does so several times."""
+    if named:
+        return _call_type(function, context, arguments, named)
+    key = (function, context, *arguments)
+    if signature := _signatures.get(key):
+        function._impl_keys[signature.args] = function.typing_key
+        return signature
+    signature = _call_type(function, context, arguments, named)
+    # Not what is compiled in its turn: that depends on the options of the caller.
+    if function.get_impl_key(signature) is function.typing_key:
+        _signatures[key] = signature
+    return signature
+
+
+@contextmanager
+def _replaced(owner: Any, name: str, value: Any) -> Iterator[None]:
+    usual = getattr(owner, name)
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        setattr(owner, name, usual)
+
+
 class _Pipeline(Compiler):
+    wraparound = True
+
+    def define_pipelines(self) -> Any:
+        """As numba's, less the passes that would find nothing."""
+        (pipeline,) = super().define_pipelines()
+        code, idle = self.state.func_id.code, set[Any]()
+        if not any(isinstance(constant, CodeType) for constant in code.co_consts):
+            idle |= {untyped_passes.InlineClosureLikes, untyped_passes.MakeFunctionToJitFunction}
+        own = {typed_passes.NativeLowering: _Lowering, typed_passes.NopythonRewrites: _Fusing}
+        pipeline.passes = [(own.get(step, step), about) for step, about in pipeline.passes if step not in idle]
+        pipeline.finalize()
+        return [pipeline]
+
     def compile_extra(self, function: Any) -> Any:
         """Under numba's global lock."""
-        place = self.state.targetctx.codegen()
-        usual, place._library_class = place._library_class, Library
+        self.state.metadata["wraparound"] = self.wraparound
         collects = gc.isenabled()
         gc.disable()  # it would look through all that the compiler has made, again and again
         try:
-            return super().compile_extra(function)
+            with (
+                _replaced(self.state.targetctx.codegen(), "_library_class", Library),
+                _replaced(types.Function, "get_call_type", _remembered_call_type),
+            ):
+                return super().compile_extra(function)
         finally:
-            place._library_class = usual
             if collects:
                 gc.enable()
+
+
+class _NoWraparound(_Pipeline):
+    wraparound = False
 
 
 class Function(CPUDispatcher):
@@ -120,7 +205,19 @@ class Function(CPUDispatcher):
     def __init__(self, py_func: Any, locals: Any = None, targetoptions: Any = None, inner: bool = False) -> None:
         self.inner = None if inner else Function(py_func, locals, targetoptions, inner=True)
         options = {**(targetoptions or {}), "no_cfunc_wrapper": True, "no_cpython_wrapper": inner}
-        super().__init__(py_func, locals, options, pipeline_class=_Pipeline)
+        numbas = {name: value for name, value in options.items() if name != "wraparound"}
+        super().__init__(py_func, locals, numbas, _Pipeline if options.get("wraparound", True) else _NoWraparound)
+        self.targetoptions = options
+
+    def get_call_template(self, args: Any, kws: Any) -> Any:
+        """Compile for an integer, not once more for the 0 that a counter starts from; unless a constant is needed."""
+        general = tuple(types.unliteral(kind) if isinstance(kind, types.IntegerLiteral) else kind for kind in args)
+        try:
+            return super().get_call_template(general, kws)
+        except (TypingError, ForceLiteralArg):
+            if general == tuple(args):
+                raise
+        return super().get_call_template(args, kws)
 
     @property
     def _type(self) -> Any:
