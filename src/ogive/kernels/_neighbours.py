@@ -23,8 +23,7 @@ AGREEMENT, NORMALISED, MAD, VECTOR = range(4)
 """Tests."""
 MIN_NEIGHBOURS = 5
 """A median of fewer is one vote."""
-U = np.uint64
-JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
+JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True, "wraparound": False}
 
 Field = NDArray[np.floating[Any]]
 Verdict = NDArray[np.uint8]
@@ -119,8 +118,15 @@ def _verdicts(
     # A copy: what cannot be written is another type, and compiled for anew.
     steps = np.array(np.broadcast_to(stride, dy.shape), np.int64, order="C").reshape(shape)
     out = np.empty(steps.shape, np.uint8)
+    around, width, limits = (2 * half + 1) ** 2 - 1, dy.shape[-1], (number(first), number(second))
+    room = np.empty((3, around, width), number), np.empty((2, width), np.int64), np.empty((5, width), number)
+    tests = (
+        limits if test == AGREEMENT else None,
+        (test == NORMALISED, *limits) if test in (NORMALISED, MAD) else None,
+        limits if test == VECTOR else None,
+    )
     for m in range(len(out)):
-        _judge(fields[0][m], fields[1][m], steps[m], half, test, number(first), number(second), few, out[m])
+        _judge((fields[0][m], fields[1][m], steps[m]), half, few, room, out[m], *tests)
     return out.reshape(dy.shape)
 
 
@@ -141,18 +147,25 @@ def _gather(field: Any, y: Any, stride: Any, half: Any, near: Any) -> Any:
 
 
 @njit(**JIT)
+def _fill(row: Any, value: Any) -> Any:
+    """row[:] = value, which would be compiled anew at every place."""
+    for x in range(row.size):
+        row[x] = value
+
+
+@njit(**JIT)
 def _count(near: Any, count: Any) -> Any:
     """Number of neighbours of every point."""
-    count[:] = 0
-    for row in near:
-        for x in range(U(count.size)):
-            count[x] += row[x] < np.inf
+    _fill(count, 0)
+    for k in range(len(near)):
+        for x in range(count.size):
+            count[x] += near[k, x] < np.inf
 
 
 @njit(**JIT)
 def _exchange(low: Any, high: Any) -> Any:
     """Sort two rows, point by point."""
-    for x in range(U(low.size)):
+    for x in range(low.size):
         lower, higher = low[x], high[x]
         low[x], high[x] = min(lower, higher), max(lower, higher)
 
@@ -188,58 +201,61 @@ def _median(rows: Any, count: Any, out: Any) -> Any:
 @njit(**JIT)
 def _agree(dy: Any, dx: Any, near: Any, tolerance: Any, agreeing: Any) -> Any:
     """How many points lie within the tolerance, the point itself included."""
-    agreeing[:] = 1
+    _fill(agreeing, 1)
     for k in range(near.shape[1]):
         v, u = near[0, k], near[1, k]
-        for x in range(U(dy.size)):
+        for x in range(dy.size):
             agreeing[x] += abs(v[x] - dy[x]) <= tolerance and abs(u[x] - dx[x]) <= tolerance
 
 
 @njit(**JIT)
 def _absolute(rows: Any, centre: Any) -> Any:
     """rows = |rows - centre|."""
-    for row in rows:
-        for x in range(U(centre.size)):
-            row[x] = abs(row[x] - centre[x])
+    for k in range(len(rows)):
+        for x in range(centre.size):
+            rows[k, x] = abs(rows[k, x] - centre[x])
 
 
 @njit(**JIT)
 def _distances(v: Any, u: Any, y: Any, x: Any, out: Any) -> Any:
     """Distances of two rows of vectors; infinite where one is missing."""
-    for i in range(U(out.size)):
+    for i in range(out.size):
         squared = (v[i] - y[i]) ** 2 + (u[i] - x[i]) ** 2
         # Two missing vectors differ by NaN.
         out[i] = np.sqrt(squared) if squared < np.inf else np.inf
 
 
 @njit(**JIT)
-def _beyond_agreement(dy: Any, dx: Any, near: Any, count: Any, tolerance: Any, share: Any, excess: Any) -> Any:
+def _beyond_agreement(dy: Any, dx: Any, near: Any, counts: Any, limits: Any, excess: Any) -> Any:
     """How many points are lacking."""
-    agreeing = np.empty(count.size, np.int64)
+    (tolerance, share), count, agreeing = limits, counts[0], counts[1]
     _agree(dy, dx, near, tolerance, agreeing)
-    for x in range(U(excess.size)):
+    for x in range(excess.size):
         # 0.28 of 25 is 7 points, though its nearest binary number is more than 7/25.
         excess[x] = share * (count[x] + 1) - agreeing[x] - 1e-3
 
 
 @njit(**JIT)
-def _beyond_median(d: Any, near: Any, count: Any, scaled: Any, threshold: Any, noise: Any, excess: Any) -> Any:
+def _beyond_median(d: Any, near: Any, count: Any, limits: Any, rows: Any) -> Any:
     """How far one component is beyond its limit, if that is more than the excess so far."""
-    middle, spread = np.empty_like(d), np.empty_like(d)
+    (scaled, threshold, noise), excess, middle, spread = limits, rows[0], rows[1], rows[2]
     _median(near, count, middle)
     _absolute(near, middle)
     _median(near, count, spread)
-    for x in range(U(excess.size)):
+    for x in range(excess.size):
         limit = threshold * (spread[x] + noise) if scaled else max(threshold * spread[x], noise)
         excess[x] = max(excess[x], abs(d[x] - middle[x]) - limit)
 
 
 @njit(**JIT)
-def _beyond_vector_median(dy: Any, dx: Any, near: Any, count: Any, threshold: Any, noise: Any, excess: Any) -> Any:
+def _beyond_vector_median(dy: Any, dx: Any, near: Any, count: Any, limits: Any, rows: Any) -> Any:
     """How far the vector is beyond its limit."""
-    total, apart = np.zeros(near.shape[1:], dy.dtype), np.empty_like(dy)
-    least, y, x = np.full_like(dy, np.inf), np.full_like(dy, np.inf), np.full_like(dx, np.inf)
+    (threshold, noise), total = limits, near[2]
+    excess, apart, least, y, x = rows[0], rows[1], rows[2], rows[3], rows[4]
+    for row in (least, y, x):
+        _fill(row, np.inf)
     for k in range(len(total)):
+        _fill(total[k], 0.0)
         for i in range(k):
             _distances(near[0, k], near[1, k], near[0, i], near[1, i], apart)
             _add_finite(total[k], total[i], apart)
@@ -249,14 +265,14 @@ def _beyond_vector_median(dy: Any, dx: Any, near: Any, count: Any, threshold: An
         _distances(near[0, k], near[1, k], y, x, total[k])
     _median(total, count, least)
     _distances(dy, dx, y, x, apart)
-    for i in range(U(excess.size)):
+    for i in range(excess.size):
         excess[i] = apart[i] - (threshold * least[i] + noise)
 
 
 @njit(**JIT)
 def _add_finite(one: Any, two: Any, apart: Any) -> Any:
     """Add the distances between two neighbours to the sums of both, where both are there."""
-    for x in range(U(apart.size)):
+    for x in range(apart.size):
         more = apart[x] if apart[x] < np.inf else 0
         one[x] += more
         two[x] += more
@@ -265,7 +281,7 @@ def _add_finite(one: Any, two: Any, apart: Any) -> Any:
 @njit(**JIT)
 def _keep_least(v: Any, u: Any, total: Any, least: Any, y: Any, x: Any) -> Any:
     """Keep the vector (v, u) where it is there and its sum of distances is less than the least so far."""
-    for i in range(U(least.size)):
+    for i in range(least.size):
         better = v[i] < np.inf and total[i] < least[i]
         y[i] = v[i] if better else y[i]
         x[i] = u[i] if better else x[i]
@@ -273,23 +289,25 @@ def _keep_least(v: Any, u: Any, total: Any, least: Any, y: Any, x: Any) -> Any:
 
 
 @njit(**JIT)
-def _judge(dy: Any, dx: Any, stride: Any, half: Any, test: Any, first: Any, second: Any, few: Any, out: Any) -> Any:
-    """One test of one field, row by row; `first` and `second` are the numbers of the test."""
-    height, width = dy.shape
-    near = np.empty((2, (2 * half + 1) ** 2 - 1, width), dy.dtype)
-    count, excess = np.empty(width, np.int64), np.empty(width, dy.dtype)
+def _judge(field: Any, half: Any, few: Any, room: Any, out: Any, agreeing: Any, median: Any, vector: Any) -> Any:
+    """One test of one field, row by row. The limits of the other two are None, so that they are not compiled.
+
+    `room`: for the neighbours' dy, dx and distances; for two counts; for the excess and four more rows.
+    """
+    (dy, dx, stride), (near, counts, rows) = field, room
+    (height, width), count, excess = dy.shape, counts[0], rows[0]
     for y in range(height):
-        _gather(dy, y, stride[y], half, near[0])
-        _gather(dx, y, stride[y], half, near[1])
+        for c in range(2):
+            _gather(dx if c else dy, y, stride[y], half, near[c])
         _count(near[0], count)
-        if test == AGREEMENT:
-            _beyond_agreement(dy[y], dx[y], near, count, first, second, excess)
-        elif test == VECTOR:
-            _beyond_vector_median(dy[y], dx[y], near, count, first, second, excess)
-        else:
-            excess[:] = -np.inf
-            _beyond_median(dy[y], near[0], count, test == NORMALISED, first, second, excess)
-            _beyond_median(dx[y], near[1], count, test == NORMALISED, first, second, excess)
+        if agreeing is not None:
+            _beyond_agreement(dy[y], dx[y], near, counts, agreeing, excess)
+        if vector is not None:
+            _beyond_vector_median(dy[y], dx[y], near, count, vector, rows)
+        if median is not None:
+            _fill(excess, -np.inf)
+            for c in range(2):
+                _beyond_median(dx[y] if c else dy[y], near[c], count, median, rows)
         for x in range(width):
             if dy[y, x] == np.inf:
                 out[y, x] = PASSED
@@ -308,7 +326,10 @@ def _smooth(field: Any, half: Any, own: Any, least: Any, out: Any) -> Any:
     for y in range(len(field)):
         _gather(field, y, stride, half, near)
         if own:
-            near[around] = field[y]
+            for x in range(width):
+                near[around, x] = field[y, x]
         _count(near, count)
         _median(near, count, out[y])
-        out[y][count < least] = np.nan
+        for x in range(width):
+            if count[x] < least:
+                out[y, x] = np.nan
