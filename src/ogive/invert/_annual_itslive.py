@@ -11,12 +11,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._banded import PIVOTS, VECTOR, factorise, solve, stride_of
+from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import GAP, SCREENED, TOO_FEW, Annual, Years
+from ._lanes import ONE
 from ._median import median
 from ._observations import Arrays
 from ._season import JULIAN_YEAR
-from .screening import MISSING, gather
+from .screening import MISSING
 
 Float = NDArray[np.float64]
 
@@ -61,20 +62,20 @@ def waves(t1: Float, t2: Float) -> Float:
 def itslive_pixels(data: Arrays, dates: Dates, years: Years, settings: Any, out: Annual) -> None:
     """Loop over pixels. `settings` as made in `annual`."""
     vx, vy, ex, ey = data.vx, data.vy, data.ex, data.ey
-    offset, inland, sentinel, rules = settings
+    offset, inland, sentinel, screened = settings
     flag, counts, shares = out.flag, out.counts, out.shares
     pairs, pixels = vx.shape
-    reasons, keep = np.empty(pairs, np.uint8), np.empty(pairs, np.bool_)
+    keep = np.empty(pairs, np.bool_)
     v, e, work = np.empty((2, pairs)), np.empty((2, pairs)), np.empty((5, pairs))
     first = (np.empty(out.fitted.shape[:2]), np.empty(out.climate.shape[:2]), np.empty((2, 2)))
     second = (np.empty(out.fitted.shape[:2]), np.empty(out.climate.shape[:2]), np.empty((2, 2)))
     for pixel in range(pixels):
-        valid, count, limit = gather(data, pixel, rules, reasons, work[0])
+        valid, count, limit = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
         counts[0, pixel], counts[2, pixel] = valid, valid - count
         asked = 0
         for j in range(pairs):
-            asked += not reasons[j] & MISSING and years.chosen[j]
-            keep[j] = reasons[j] == 0
+            asked += not screened.reasons[pixel, j] & MISSING and years.chosen[j]
+            keep[j] = screened.reasons[pixel, j] == 0
             v[0, j], v[1, j] = vx[j, pixel], vy[j, pixel]
             e[0, j], e[1, j] = ex[j, pixel % ex.shape[1]] + offset, ey[j, pixel % ey.shape[1]] + offset
         out.longest[pixel] = limit
@@ -160,7 +161,7 @@ def _least_squares(v: Any, e: Any, chosen: Any, dates: Dates, p: Any) -> Any:
     """Means of K years, then the coefficients of sin and cos; zero for a year without a pair. False if singular."""
     y1, y2, wave, first, size = dates.y1, dates.y2, dates.wave, dates.first, p.size
     stride = stride_of(size)
-    band, row, right = np.zeros(size * stride + VECTOR), np.zeros(size), np.zeros(2 * size + PIVOTS)
+    band, row, right = np.zeros((size + PIVOTS) * stride), np.zeros(size), np.zeros(size + PIVOTS)
     for j in range(v.size):
         if not chosen[j]:
             continue
@@ -179,9 +180,9 @@ def _least_squares(v: Any, e: Any, chosen: Any, dates: Dates, p: Any) -> Any:
     for k in range(size):
         if band[k * stride] == 0.0:
             band[k * stride] = 1.0
-    if np.isnan(factorise(band, size, size, stride)):
+    if np.isnan(factorise(band, size, size, stride, band)):
         return False
-    solve(band, size, size, stride, right, (0,))
+    solve(band, size, size, stride, right, ONE)
     p[:] = right[:size]
     return True
 

@@ -13,12 +13,13 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._banded import PIVOTS, VECTOR, factorise, solve, stride_of
-from ._cell import GAP, SCREENED, TOO_FEW, Annual, Cell, Network, Tuning, Years
+from ._banded import PIVOTS, factorise, solve, stride_of
+from ._cell import GAP, Annual, Cell, Network, Tuning, Years
+from ._lanes import FOUR
 from ._observations import Arrays
-from ._pixel import fit_pixel, workspace
+from ._pixel import cell_of, fit_cell
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read
-from ._shared import FOUR, cap
+from ._shared import cap
 from ._walk import unseen_part
 from .screening import MISSING
 
@@ -64,28 +65,27 @@ def answers_of(lengths: Float, begin: float, end: float) -> tuple[Float, Float]:
 
 @njit(nogil=True, cache=True, error_model="numpy")
 def robust_pixels(
-    data: Arrays, network: Network, images: Any, wave: Any, years: Years, tuning: Tuning, settings: Any, out: Annual
+    data: Arrays, network: Network, space: Cell, wave: Any, years: Years, tuning: Tuning, settings: Any, out: Annual
 ) -> None:
     """Loop over pixels: fit, read years, line and season. Tuples as made in `annual`."""
-    kappas, rules, months = settings
+    kappas, screened, months = settings
     annual, flag, climate, counts, shares, longest = out
     chosen, count_of_years = years.chosen, years.lengths.size
-    space = workspace(network, images, count_of_years * KNOTS)
     means, covariance = np.empty((count_of_years + 2, 2)), np.empty((count_of_years + 2, count_of_years + 2))
     covered, weights = np.empty(count_of_years * KNOTS + 1, np.int64), np.empty(count_of_years)
     good, model = np.empty(count_of_years, np.bool_), np.empty((4, 2))
     for pixel in range(flag.shape[1]):
-        cell, fitted = fit_pixel(data, pixel, network, tuning, kappas, rules, space)
-        middle, longest[pixel] = fitted.middle, fitted.longest
-        counts[0, pixel], counts[2, pixel] = fitted.valid, fitted.valid - fitted.entered
+        cell, middle = cell_of(data, pixel, network, tuning, screened, space)
+        fitted = fit_cell(cell, middle, network, tuning, kappas)
+        valid, entered, longest[pixel] = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
+        counts[0, pixel], counts[2, pixel] = valid, valid - entered
         cap(cell, fitted)
         if not (np.isfinite(fitted.scale) and join(cell, fitted, kappas, wave[0], model)):
-            flag[:, pixel] = SCREENED if fitted.entered < tuning.min_pairs <= fitted.valid else TOO_FEW
             continue
         read(cell, fitted, wave, model, means, covariance)
         asked, used = 0, 0
         for j in range(chosen.size):
-            asked += not cell.reasons[j] & MISSING and chosen[j]
+            asked += not screened.reasons[pixel, j] & MISSING and chosen[j]
         for m in range(cell.weight.size):
             counts[1, pixel] += cell.weight[m] == 0.0
             used += cell.weight[m] > 0.0 and chosen[network.order[cell.use[m]]]
@@ -152,13 +152,13 @@ def _line(picked: Any, covariance: Any, since: Any, annual: Any, climate: Any) -
     if count == 0:
         return
     stride = stride_of(count)
-    matrix, given = np.zeros(count * stride + VECTOR), np.zeros((2 * count + PIVOTS, 4))
+    matrix, given = np.zeros((count + PIVOTS) * stride), np.zeros((count + PIVOTS, 4))
     for a in range(count):
         k = picked[a]
         for b in range(a, count):
             matrix[a * stride + b - a] = covariance[k, picked[b]]
         given[a, 0], given[a, 1], given[a, 2], given[a, 3] = 1.0, since[k], annual[0, k], annual[1, k]
-    if np.isnan(factorise(matrix, count, count, stride)):
+    if np.isnan(factorise(matrix, count, count, stride, matrix)):
         return
     weighted = given.copy()
     solve(matrix, count, count, stride, weighted.ravel(), FOUR)

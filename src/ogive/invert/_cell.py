@@ -1,6 +1,6 @@
 """What compiled functions hand to each other, by name: pairs and years, one cell and its fit, constants, answers."""
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -9,6 +9,12 @@ from .. import flags
 
 Float = NDArray[np.float64]
 Int = NDArray[np.int64]
+
+FASTMATH = {"contract", "nsz"}
+"""What may be fused. Nothing is re-ordered, so sums do not depend on how a loop is compiled."""
+JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False, "wraparound": False}
+"""For functions in which no index is negative."""
+FUSED: dict[str, Any] = {**JIT, "fastmath": FASTMATH}
 
 TOO_FEW, GAP, SCREENED = (np.uint16(bit) for bit in (flags.TOO_FEW_PAIRS, flags.GAP, flags.SCREENED))
 
@@ -95,15 +101,19 @@ class Cell(NamedTuple):
     """Lengths of the residuals, in sigma."""
     scratch: Float
     sums: Float
-    """(M, 3) over the pairs of an image."""
+    """(4 M,) over the pairs of an image."""
+    begin: Int
+    """(M + 1,) where the pairs begin whose first image this is."""
     at: Float
     """(M, 2) positions of the images [m]."""
     typical: Float
     """(M,) variance of the pairs of an image [m^2]."""
     normal: Float
-    """Matrix without the prior."""
+    """Matrix, with the prior that was tried last."""
+    diagonals: Float
+    """(n + 1, 4) the first of its diagonals without a prior."""
     band: Float
-    """Matrix with it, factorised."""
+    """Its factor, from the second knot on."""
     rhs: Float
     p: Float
     """Displacements at the knots, x and y in turn [m]."""
@@ -112,13 +122,34 @@ class Cell(NamedTuple):
     width: int
     """Half-bandwidth + 1, and the length of a padded row (`_banded`)."""
     stride: int
-    reasons: NDArray[np.uint8]
-    """Why a pair of the network may not enter."""
     use: NDArray[np.int32]
     """Positions of the pairs in `Network.order`."""
     buffers: tuple[Float, Float, Float, Float]
     """For `share`, `variances` and the season: one by knot, three by image."""
     border: Float
+
+
+class Reads(NamedTuple):
+    """How the variances of F displacements follow from covariances at *nodes*, times that neighbouring windows share.
+
+    Nodes are solved for in batches of `VECTOR`. A tile holds the covariances of a batch with `PIVOTS` other nodes.
+    """
+
+    knot: Int
+    """Place of every node, as that of an image."""
+    fraction: Float
+    begin: Int
+    """(batches + 1,) the first tile of each batch."""
+    others: Int
+    """The first of the other nodes of each tile."""
+    factors: Float
+    """(F, 4) of the nodes around the start and the end of a displacement."""
+    places: Int
+    """(F, 16) of the covariances of these."""
+    responses: Float
+    """(batches, knots VECTOR) to be filled."""
+    covariance: Float
+    """Tile after tile, to be filled."""
 
 
 class Months(NamedTuple):
@@ -147,9 +178,3 @@ class Fitted(NamedTuple):
     """(n - 1,) strength of the prior at each knot for kappa = 1; less where the velocity jumps."""
     middle: tuple[float, float]
     """Median velocity [meter/year]."""
-    valid: int
-    """Pairs with a velocity and an error."""
-    entered: int
-    """Those of them that may enter."""
-    longest: float
-    """Longest baseline let in [day]."""

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._cell import Cell, Months
+from ._cell import JIT, Cell, Months
 
 RAYLEIGH_MEDIAN = 1.1774
 """Median of the length of a 2-D standard normal vector: turns a median residual length into a sigma."""
@@ -33,7 +33,7 @@ LEAST_KNOTS = 3.0
 """Shortest time whose pairs are compared [knot]: a month, longer than clouds or a shifted image last."""
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def median(values: NDArray[np.float64], count: int) -> float:
     """Median of the first `count` values, which it reorders. No allocation, no random pivot.
 
@@ -43,55 +43,80 @@ def median(values: NDArray[np.float64], count: int) -> float:
     2.5
     """
     half = count // 2
-    low, high = 0, count - 1
-    while low < high:
-        pivot = values[(low + high) // 2]
-        i, j = low, high
-        while i <= j:
-            while values[i] < pivot:
-                i += 1
-            while values[j] > pivot:
-                j -= 1
-            if i <= j:
-                values[i], values[j] = values[j], values[i]
-                i += 1
-                j -= 1
-        if half <= j:
-            high = j
-        elif half >= i:
-            low = i
-        else:
-            break
+    low, high = 0, count
+    lower = -np.inf  # the largest of the values before the middle
+    while high - low > 1:
+        a, b, c = values[low], values[(low + high) // 2], values[high - 1]
+        pivot = max(min(a, b), min(max(a, b), c))
+        split = _to_front(values, low, high, pivot, 0)
+        if split == low:
+            # The pivot is the least, and many may equal it.
+            split = _to_front(values, low, high, pivot, 1)
+            if half < split:
+                lower = pivot if half > low else lower
+                break
+        if half < split:
+            high = split
+            continue
+        if split == half:
+            for i in range(low, split):
+                lower = max(lower, values[i])
+        low = split
     upper: float = values[half]
-    if count % 2:
-        return upper
-    lower: float = values[0]
-    for i in range(1, half):
-        lower = max(lower, values[i])
-    return 0.5 * (lower + upper)
+    return upper if count % 2 else 0.5 * (lower + upper)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
+def _to_front(values: Any, low: Any, high: Any, pivot: Any, equal_too: Any) -> Any:
+    """Bring the values below the pivot before the others, and return where they end.
+
+    Every value is moved: a processor would guess wrong half of the time whether it has to be.
+    """
+    end = low
+    for i in range(low, high):
+        value = values[i]
+        values[i], values[end] = values[end], value
+        end += not value > pivot if equal_too else value < pivot
+    return end
+
+
+@njit(**JIT)
+def filled(count: Any, value: Any) -> Any:
+    """`np.full`, for zeros and ones, too: each of numpy's functions would be compiled by itself."""
+    values = np.empty(count, type(value))
+    for k in range(count):
+        values[k] = value
+    return values
+
+
+@njit(**JIT)
+def clear(values: Any, count: Any) -> Any:
+    """values[:count] = 0, compiled once and not at every place."""
+    for k in range(count):
+        values[k] = 0
+
+
+@njit(**JIT)
 def copy(values: Any, to: Any) -> Any:
     """to = values; the compiler takes a second over how `to[:] = values` may fail."""
     for k in range(values.size):
         to[k] = values[k]
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def extremes(values: Any) -> Any:
     """Least and largest."""
     least = largest = values[0]
-    for value in values:
-        least, largest = min(least, value), max(largest, value)
+    for k in range(values.size):
+        least, largest = min(least, values[k]), max(largest, values[k])
     return least, largest
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def by_month(cell: Cell) -> Any:
     """Number the images by their time: runs of `LEAST_KNOTS` and more with at least `MIN_ENDS` ends of pairs."""
     knot, fraction, image1, image2 = cell.knot, cell.fraction, cell.image1, cell.image2
-    ends, month, begin = np.zeros(knot.size, np.int64), np.zeros(knot.size, np.int64), np.zeros(knot.size + 2, np.int64)
+    ends, month, begin = filled(knot.size, 0), filled(knot.size, 0), filled(knot.size + 2, 0)
     for j in range(image1.size):
         ends[image1[j]] += 1
         ends[image2[j]] += 1
@@ -112,10 +137,10 @@ def by_month(cell: Cell) -> Any:
         number -= 1
     for k in range(number + 1):
         begin[k + 1] += begin[k]
-    begin, images = begin[: number + 2], np.zeros(number + 1)
+    begin, images = begin[: number + 2], filled(number + 1, 0.0)
     for i in range(knot.size):
         images[month[i]] += ends[i] > 0
-    span, buffer, longest = np.empty(image1.size), np.empty(2 * image1.size), np.full(number + 1, np.inf)
+    span, buffer, longest = filled(image1.size, 0.0), filled(2 * image1.size, 0.0), filled(number + 1, np.inf)
     for j in range(image1.size):
         i, k = image1[j], image2[j]
         span[j] = knot[k] + fraction[k] - knot[i] - fraction[i]
@@ -127,21 +152,21 @@ def by_month(cell: Cell) -> Any:
     return months
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _sort(cell: Cell, months: Months, values: Any, buffer: Any) -> Any:
     """Values of the witnesses, run by run in `buffer`; returns where each run ends."""
-    end = np.empty(months.begin.size - 1, np.int64)
-    copy(months.begin[:-1], end)
+    end = filled(months.begin.size - 1, 0)
+    for k in range(end.size):
+        end[k] = months.begin[k]
     for j in range(values.size):
-        for i in (cell.image1[j], cell.image2[j]):
-            k = months.month[i]
-            if months.span[j] <= months.longest[k]:
-                buffer[end[k]] = values[j]
-                end[k] += 1
+        for side in range(2):
+            k = months.month[cell.image2[j] if side else cell.image1[j]]
+            buffer[end[k]] = values[j]
+            end[k] += months.span[j] <= months.longest[k]
     return end
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def scatter(cell: Cell, months: Months, buffer: Any, scales: Any) -> Any:
     """Robust scale of the residuals of each run; returns what they are in quiet months.
 
@@ -152,8 +177,8 @@ def scatter(cell: Cell, months: Months, buffer: Any, scales: Any) -> Any:
     """
     begin, longest = months.begin, months.longest
     end = _sort(cell, months, cell.rho, buffer)
-    scales[:] = 1.0
     for k in range(scales.size):
+        scales[k] = 1.0
         if longest[k] > 0.0:
             scales[k] = max(median(buffer[begin[k] :], end[k] - begin[k]) / RAYLEIGH_MEDIAN, SCALE_FLOOR)
     ordered, count = buffer, 0

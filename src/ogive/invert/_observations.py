@@ -95,7 +95,7 @@ class Observations:
 
     @property
     def arrays(self) -> Arrays:
-        """What `screening.gather` reads; in one layout, because another one is compiled anew."""
+        """What `screening.screen_pixels` reads; in one layout, because another one is compiled anew."""
         fields = (self.t1, self.t2, self.vx, self.vy, self.ex, self.ey, self.group)
         return Arrays(*map(np.ascontiguousarray, fields))
 

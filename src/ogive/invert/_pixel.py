@@ -11,13 +11,14 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._banded import PIVOTS, VECTOR, stride_of
-from ._cell import Cell, Fitted, Network, Tuning
-from ._median import copy, median
+from ._banded import PIVOTS, padded, stride_of
+from ._cell import JIT, SCREENED, TOO_FEW, Cell, Fitted, Network, Tuning
+from ._lanes import VECTOR
+from ._median import clear, filled, median
 from ._observations import Arrays, Observations
 from ._shared import share, signs, unseen
 from ._walk import MEMORY_DAYS, fit, kept_scale, residuals
-from .screening import Rules, displacement_sigma, gather
+from .screening import Screened, displacement_sigma
 
 Float = NDArray[np.float64]
 
@@ -55,80 +56,74 @@ def locate(t: Float, first: float, spacing: float, intervals: int) -> tuple[NDAr
     return i, u - i
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def workspace(network: Network, images: Any, n: Any) -> Cell:
+def without_fit(screened: Screened, min_pairs: int) -> NDArray[np.uint16]:
+    """The flag of each pixel, (P,), if it gets no fit."""
+    return np.where((screened.entered < min_pairs) & (min_pairs <= screened.valid), SCREENED, TOO_FEW)
+
+
+def aligned(size: int, first: int = 0) -> Float:
+    """Zeros, of which number `first` begins a line of the processor's cache: lanes across two cost twice."""
+    room = np.zeros(size + VECTOR)
+    start = -(room.ctypes.data // room.itemsize + first) % VECTOR
+    return room[start : start + size]
+
+
+def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int) -> Cell:
     """Arrays for any cell of a network whose images lie at (knot, fraction) in n intervals."""
     knot, fraction = images
-    count, size, widest = network.image1.size, knot.size, 2
-    for j in range(count):
-        widest = max(widest, knot[network.image2[j]] - knot[network.image1[j]] + 1)
-    widest = min(widest, n - 1) + 1
-    length, rows = (n + 1) * stride_of(widest) + VECTOR, n + 1 + widest + PIVOTS
+    count, size, rows = network.image1.size, knot.size, n + 1 + PIVOTS
+    width = min(int((knot[network.image2] - knot[network.image1]).max(initial=1)) + 1, n - 1) + 1
+    stride = padded(width)
+    image1, image2, source, use = np.zeros((4, count), np.int32)
+    dx, dy, precision, weight, rho, scratch = np.zeros((6, count))
+    rhs, p, best = np.zeros((3, 2 * rows))
     return Cell(
-        knot, fraction, np.empty(count, np.int32), np.empty(count, np.int32), np.empty(count), np.empty(count),
-        np.empty(count), np.empty(count, np.int32), np.empty(count), np.empty(count), np.empty(count),
-        np.empty((size, 3)), np.empty((size, 2)), np.empty(size),
-        np.zeros(length), np.zeros(length), np.zeros(2 * rows), np.zeros(2 * rows), np.zeros(2 * rows),
-        n, widest, stride_of(widest), np.empty(count, np.uint8), np.empty(count, np.int32),
-        (np.zeros(VECTOR * rows), np.empty(VECTOR * size), np.empty(VECTOR * size), np.empty(VECTOR * size)),
-        np.zeros(4 * rows),
+        knot, fraction, image1, image2, dx, dy, precision, source, weight, rho, scratch,
+        sums=aligned(4 * size), begin=np.zeros(size + 1, np.int64), at=np.zeros((size, 2)), typical=np.zeros(size),
+        normal=aligned(rows * stride, 1), diagonals=np.zeros((n + 1, 4)), band=aligned(rows * stride),
+        rhs=rhs, p=p, best=best, n=n, width=width, stride=stride, use=use,
+        buffers=(aligned(VECTOR * rows), aligned(VECTOR * size), aligned(VECTOR * size), aligned(VECTOR * size)),
+        border=aligned(VECTOR * rows),
     )  # fmt: skip
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _part(space: Cell, count: Any, width: Any) -> Cell:
     """The same arrays for the first of the pairs, and a narrower band."""
     s = space
     return Cell(
         s.knot, s.fraction, s.image1[:count], s.image2[:count], s.dx[:count], s.dy[:count], s.precision[:count],
-        s.source[:count], s.weight[:count], s.rho[:count], s.scratch[:count], s.sums, s.at, s.typical, s.normal, s.band,
-        s.rhs, s.p, s.best, s.n, width, stride_of(width), s.reasons, s.use, s.buffers, s.border,
+        s.source[:count], s.weight[:count], s.rho[:count], s.scratch[:count], s.sums, s.begin, s.at, s.typical,
+        s.normal, s.diagonals, s.band, s.rhs, s.p, s.best, s.n, width, stride_of(width), s.use, s.buffers, s.border,
     )  # fmt: skip
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def fit_pixel(
-    data: Arrays, pixel: Any, network: Network, tuning: Tuning, kappas: Any, rules: Rules, space: Cell
-) -> tuple[Cell, Fitted]:
-    """Gather the pairs of a pixel, fit, and measure its errors.
+@njit(**JIT)
+def cell_of(data: Arrays, pixel: Any, network: Network, tuning: Tuning, screened: Screened, space: Cell) -> Any:
+    """The pairs of a pixel in the arrays of a `workspace`, none if they are too few; and their median velocity.
 
-    Parameters
-    ----------
-    data : Arrays
-    pixel : int
-    network : Network
-    tuning : Tuning
-    kappas : (K,) float64
-        Candidates of the smoothness.
-    rules : Rules
-    space : Cell
-        From `workspace`.
-
-    Returns
-    -------
-    Cell, Fitted
-        Pairs of the same images and source are one.
+    Pairs of the same images and source are one.
     """
     least, order, count = max(tuning.min_pairs, ENOUGH), network.order, 0
-    # 1. the pairs that may enter, by their images, and their median velocity
-    valid, entered, longest = gather(data, pixel, rules, space.reasons, space.scratch)
-    if entered >= least:
+    if screened.entered[pixel] >= least:
         for s in range(order.size):
-            if space.reasons[order[s]] == 0:
+            if screened.reasons[pixel, order[s]] == 0:
                 space.use[count] = s
-                space.dx[count], space.dy[count] = data.vx[order[s], pixel], data.vy[order[s], pixel]
+                space.dx[count] = space.rho[count] = data.vx[order[s], pixel]
+                space.dy[count] = space.scratch[count] = data.vy[order[s], pixel]
                 count += 1
-    copy(space.dx[:count], space.rho)
-    copy(space.dy[:count], space.scratch)
-    x, y = median(space.rho, count) if count else 0.0, median(space.scratch, count) if count else 0.0
-    # 2. displacements less that of the median
-    count, width = _merge(data, pixel, network, rules, space, count, (x, y))
-    cell = _part(space, count if count >= least else 0, min(width, space.n - 1) + 1)
-    pace = max(np.hypot(x, y) / YEAR_DAYS, tuning.slowest)
+    middle = (median(space.rho, count), median(space.scratch, count)) if count else (0.0, 0.0)
+    count, width = _merge(data, pixel, network, screened, space, count, middle)
+    return _part(space, count if count >= least else 0, min(width, space.n - 1) + 1), middle
+
+
+@njit(**JIT)
+def fit_cell(cell: Cell, middle: Any, network: Network, tuning: Tuning, kappas: Any) -> Fitted:
+    """Fit what `cell_of` gives, with `kappas` (K,) as candidates of the smoothness, and measure its errors."""
+    pace = max(np.hypot(middle[0], middle[1]) / YEAR_DAYS, tuning.slowest)
     # The prior variance of one velocity step is (kappa speed)^2 spacing / 30 d; the penalty acts on second
     # differences of P, which are velocity steps times the spacing.
-    unit = np.full(cell.n - 1, MEMORY_DAYS / (pace * pace * tuning.spacing**3))
-    # 3. the robust loop, and what is left of the displacements
+    unit = filled(cell.n - 1, MEMORY_DAYS / (pace * pace * tuning.spacing**2 * tuning.spacing))
     scale, part, kappa = np.nan, 0.0, np.nan
     if cell.weight.size:
         scale, kappa = fit(cell, tuning, kappas, unit, network.sources)
@@ -139,11 +134,13 @@ def fit_pixel(
         # The fit has taken its degrees of freedom out of the residuals.
         scale *= np.sqrt(kept / max(kept - freedom, 0.5 * kept))
         part += unseen(scale)
-    return cell, Fitted(scale, part, kappa, unit, (x, y), valid, entered, longest)
+    return Fitted(scale, part, kappa, unit, middle)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _merge(data: Arrays, pixel: Any, network: Network, rules: Rules, space: Cell, entries: Any, middle: Any) -> Any:
+@njit(**JIT)
+def _merge(
+    data: Arrays, pixel: Any, network: Network, screened: Screened, space: Cell, entries: Any, middle: Any
+) -> Any:
     """From velocities to displacements less that of the median, one for each pair of images and source.
 
     Returns their number, and how many knots the longest spans.
@@ -151,10 +148,11 @@ def _merge(data: Arrays, pixel: Any, network: Network, rules: Rules, space: Cell
     knot, use, image1, image2, source = space.knot, space.use, space.image1, space.image2, space.source
     precision, dx, dy = space.precision, space.dx, space.dy
     count, width, repeats = 0, 2, 0
+    clear(space.begin, space.begin.size)
     for m in range(entries):
         j = network.order[use[m]]
         years = (data.t2[j] - data.t1[j]) / YEAR_DAYS
-        a, b = displacement_sigma(data, rules, j, pixel)
+        a, b = displacement_sigma(data, screened, j, pixel)
         own, x, y = 2.0 / (a * a + b * b), (dx[m] - middle[0]) * years, (dy[m] - middle[1]) * years
         first, second, k = network.image1[j], network.image2[j], count - 1
         if k >= 0 and image1[k] == first and image2[k] == second and source[k] == network.source[j]:
@@ -169,13 +167,16 @@ def _merge(data: Arrays, pixel: Any, network: Network, rules: Rules, space: Cell
         precision[count], dx[count], dy[count] = own, x, y
         width = max(width, knot[second] - knot[first] + 1)
         count += 1
+        space.begin[first + 1] = count
+    for i in range(knot.size):
+        space.begin[i + 1] = max(space.begin[i], space.begin[i + 1])
     return count, width
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def weights_until(first: Any, second: Any, weight: Any, images: Any) -> Any:
     """Sums of the weights of the pairs whose first image, and whose second, comes before each of the images."""
-    begun, ended = np.zeros(images + 1), np.zeros(images + 1)
+    begun, ended = filled(images + 1, 0.0), filled(images + 1, 0.0)
     for j in range(weight.size):
         begun[first[j] + 1] += weight[j]
         ended[second[j] + 1] += weight[j]

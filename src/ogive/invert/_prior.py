@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._banded import FASTMATH
+from ._cell import FASTMATH
 from ._observations import Observations
 
 Float = NDArray[np.float64]

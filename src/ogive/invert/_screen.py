@@ -7,11 +7,10 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._compiled import njit
 from ..errors import ParameterError
 from ._observations import Observations, Screening
 from ._pairs import by_pixel, error_of, operands, pairs_of
-from .screening import MEANINGS, check_groups, gather, rules_of
+from .screening import MEANINGS, check_groups, rules_of, screen_pixels
 
 _DEFAULT = Screening()
 
@@ -82,15 +81,4 @@ def _block(
 
 def reasons_of(observations: Observations, screening: Screening | None) -> NDArray[np.uint8]:
     """Bits of `screening.MEANINGS` for N pairs at P pixels, (N, P)."""
-    reasons = np.empty(observations.vx.shape, np.uint8)
-    _pixels(observations.arrays, rules_of(screening, observations), reasons)
-    return reasons
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def _pixels(data: Any, rules: Any, out: Any) -> Any:
-    pairs, pixels = out.shape
-    reasons, scratch = np.empty(pairs, np.uint8), np.empty(pairs)
-    for pixel in range(pixels):
-        gather(data, pixel, rules, reasons, scratch)
-        out[:, pixel] = reasons
+    return np.ascontiguousarray(screen_pixels(observations.arrays, rules_of(screening, observations)).reasons.T)

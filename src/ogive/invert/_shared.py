@@ -14,11 +14,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._banded import VECTOR, respond, solve
-from ._cell import Cell, Fitted, Network
+from ._banded import PIVOTS, less_products, solve
+from ._cell import JIT, Cell, Fitted, Network, Reads
+from ._lanes import EIGHT, VECTOR, add_to, lane, lanes_of, load, store
+from ._median import clear
 
-EIGHT = (0,) * VECTOR
-FOUR = (0,) * 4
 PRIOR_PAIRS = 2.0
 """An image counts as if its pairs were so many more: images of few pairs tell little about the share."""
 UNSEEN = (0.7, 0.9)
@@ -42,77 +42,43 @@ def signs(count: int, lane: int) -> NDArray[np.float64]:
     return np.where((z ^ (z >> np.uint64(31))) & np.uint64(1), 1.0, -1.0)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def share(cell: Cell, network: Network, scale: Any) -> Any:
     """Variance of image errors as a share of `cell.typical`, and the degrees of freedom that the fit has used.
 
     Fills `cell.typical` with the variance of the pairs of every image [m^2]. What the fit absorbs is measured on probes
     of the same design: two of independent errors, two of image errors.
     """
-    image1, image2, weight, position, typical = cell.image1, cell.image2, cell.weight, cell.at, cell.typical
-    rhs, at, sums, squares = cell.buffers
-    count, size = image1.size, cell.knot.size
-    weights, scratch = cell.sums[:, 0], cell.sums[:, 1]
-    weights[:] = 0.0
-    scratch[:] = 0.0
-    for j in range(count):
-        for i in (image1[j], image2[j]):
-            weights[i] += weight[j]
-            scratch[i] += weight[j] / cell.precision[j]
-    for i in range(size):
-        typical[i] = scratch[i] / weights[i] if weights[i] > 0.0 else 0.0
-    freedom = 0.0
-    # Four probes y of the pairs, their sums by image, and the response of the fit.
-    for turn in range(2):
-        sums[: 4 * size] = 0.0
-        squares[: 4 * size] = 0.0
-        for j in range(count):
-            if weight[j] == 0.0:
-                continue
-            i, k = image1[j], image2[j]
-            root = 1.0 / np.sqrt(weight[j])
-            bi, bk = np.sqrt(typical[i]), np.sqrt(typical[k])
-            for lane in range(4):
-                if lane < 2:
-                    y = network.pair_signs[cell.use[j], lane] * root
-                else:
-                    y = network.image_signs[k, lane - 2] * bk - network.image_signs[i, lane - 2] * bi
-                if turn:
-                    y -= at[4 * k + lane] - at[4 * i + lane]
-                c = weight[j] * y
-                sums[4 * i + lane] -= c
-                sums[4 * k + lane] += c
-                squares[4 * i + lane] += c * c
-                squares[4 * k + lane] += c * c
-        if turn:
-            break
-        before = _excess(sums, squares, weights, typical, 4, 0) + _excess(sums, squares, weights, typical, 4, 1)
-        to_knots(cell, sums, rhs, 4)
-        solve(cell.band[cell.stride :], cell.n, cell.width, cell.stride, rhs[4:], FOUR)
-        to_images(cell, rhs, at, 4)
-        for i in range(size):
-            freedom += 0.5 * (sums[4 * i] * at[4 * i] + sums[4 * i + 1] * at[4 * i + 1])
-    noise = _excess(sums, squares, weights, typical, 4, 0) + _excess(sums, squares, weights, typical, 4, 1) - before
-    shared = _excess(sums, squares, weights, typical, 4, 2) + _excess(sums, squares, weights, typical, 4, 3)
-    for c in range(2):
-        d = cell.dx if c == 0 else cell.dy
-        sums[:size] = 0.0
-        squares[:size] = 0.0
-        for j in range(count):
-            i, k = image1[j], image2[j]
-            r = weight[j] * (d[j] - (position[k, c] - position[i, c]))
-            sums[i] -= r
-            sums[k] += r
-            squares[i] += r * r
-            squares[k] += r * r
-        component = _excess(sums, squares, weights, typical, 1, 0)
-        before = component if c == 0 else before + component
+    weight, typical, totals, signs = cell.weight, cell.typical, cell.sums, network.image_signs
+    rhs, at, sums, _ = cell.buffers
+    clear(totals, totals.size)
+    for j in range(weight.size):
+        # By image: weights, robust weights, pairs that count.
+        weights = lanes_of((weight[j], weight[j] / cell.precision[j], 1.0 if weight[j] > 0.0 else 0.0, 0.0))
+        add_to(totals, 4 * cell.image1[j], weights)
+        add_to(totals, 4 * cell.image2[j], weights)
+    for i in range(typical.size):
+        typical[i] = totals[4 * i + 1] / totals[4 * i] if totals[4 * i] > 0.0 else 0.0
+        b = -np.sqrt(typical[i])
+        positions = (0.0, 0.0, b * signs[i, 0], b * signs[i, 1], cell.at[i, 0], cell.at[i, 1], 0.0, 0.0)
+        store(at, VECTOR * i, lanes_of(positions))
+    by_chance, _, seen = _excess(cell, network)
+    # The response of the fit to the probes.
+    to_knots(cell, sums, rhs)
+    solve_knots(cell, rhs)
+    absorbed = lanes_of(EIGHT)
+    for i in range(typical.size):
+        response = at_image(cell, rhs, i)
+        add_to(at, VECTOR * i, response)
+        absorbed += response * load(sums, VECTOR * i, EIGHT)
+    freedom = 0.5 * (lane(absorbed, 0) + lane(absorbed, 1))
+    noise, shared, _ = _excess(cell, network)
     if not shared > 0.0:
         return 0.0, freedom
-    return min(max((before - scale**2 * noise) / shared, 0.0), LARGEST_SHARE * scale**2), freedom
+    return min(max((seen - scale**2 * (noise - by_chance)) / shared, 0.0), LARGEST_SHARE * scale**2), freedom
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def unseen(scale: Any) -> Any:
     """Share of the given variance of a pair, for each of its images, that its residual does not show.
 
@@ -124,96 +90,109 @@ def unseen(scale: Any) -> Any:
     return 0.5 * max(1.0 - scale * scale, 0.0) * min(max((none - scale) / (none - certain), 0.0), 1.0)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _excess(sums: Any, squares: Any, weights: Any, typical: Any, lanes: Any, lane: Any) -> Any:
-    """Sum over the images of products of different pairs, in variances of a pair."""
-    total = 0.0
-    for i in range(weights.size):
-        if weights[i] > 0.0:
-            spread = weights[i] + PRIOR_PAIRS / typical[i]
-            at = lanes * i + lane
-            total += (sums[at] * sums[at] - squares[at]) / (typical[i] * spread * spread)
-    return total
+@njit(**JIT)
+def _excess(cell: Cell, network: Network) -> Any:
+    """Sums over the images of products of the residuals of different pairs, in variances of a pair.
 
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def to_knots(cell: Cell, values: Any, knots: Any, lanes: Any) -> Any:
-    """Sums by image to sums by knot."""
-    knot, fraction = cell.knot, cell.fraction
-    knots[:] = 0.0
-    for i in range(knot.size):
-        for lane in range(lanes):
-            value = values[lanes * i + lane]
-            knots[lanes * knot[i] + lane] += (1.0 - fraction[i]) * value
-            knots[lanes * (knot[i] + 1) + lane] += fraction[i] * value
-    knots[:lanes] = 0.0
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def to_images(cell: Cell, knots: Any, values: Any, lanes: Any) -> Any:
-    """Values at knots to values at images."""
-    knot, fraction = cell.knot, cell.fraction
-    for i in range(knot.size):
-        for lane in range(lanes):
-            a, b = knots[lanes * knot[i] + lane], knots[lanes * (knot[i] + 1) + lane]
-            values[lanes * i + lane] = a + fraction[i] * (b - a)
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def variances(cell: Cell, fitted: Fitted, reads: Any, out: Any) -> Any:
-    """Variances of functionals of P [m^2], for one component; `VECTOR` columns of the covariance at a time.
-
-    Neighbouring windows read the same times, so the covariance is taken at *nodes* that all of them can be read from.
-
-    Parameters
-    ----------
-    cell : Cell
-    fitted : Fitted
-    reads : (nodes, begin, spans, factors, knots, fractions)
-        Node = (knots, fractions). The entries `begin[i]` to `begin[i + 1]` of `spans` are the functionals that hold
-        node i, `factors` times. `knots` and `fractions` (F, 2): where the displacement starts and ends.
-    out : (F,) float64
+    Of independent errors, of image errors and of the displacements, two lanes each, beside the positions in the
+    buffers. Leaves the weighted sums by image there.
     """
-    band, n, width, stride = cell.band, cell.n, cell.width, cell.stride
-    (node, node_fraction), begin, spans, factors, knots, fractions = reads
-    scale, (rhs, at, _, sums) = fitted.scale, cell.buffers
-    out[:] = 0.0
+    (_, at, sums, squares), typical, signs = cell.buffers, cell.typical, network.pair_signs
+    clear(sums, sums.size)
+    clear(squares, squares.size)
+    for j in range(cell.weight.size):
+        w, first, second, m = cell.weight[j], VECTOR * cell.image1[j], VECTOR * cell.image2[j], cell.use[j]
+        root = np.sqrt(w)
+        given = lanes_of((root * signs[m, 0], root * signs[m, 1], 0.0, 0.0, w * cell.dx[j], w * cell.dy[j], 0.0, 0.0))
+        left = given - w * (load(at, second, EIGHT) - load(at, first, EIGHT))
+        add_to(sums, first, -1.0 * left)
+        add_to(sums, second, left)
+        add_to(squares, first, left * left)
+        add_to(squares, second, left * left)
+    total = lanes_of(EIGHT)
+    for i in range(typical.size):
+        if cell.sums[4 * i + 2] > 1.0:  # of one pair only rounding would be left
+            spread, own = cell.sums[4 * i] + PRIOR_PAIRS / typical[i], load(sums, VECTOR * i, EIGHT)
+            total += 1.0 / (typical[i] * spread * spread) * (own * own - load(squares, VECTOR * i, EIGHT))
+    return lane(total, 0) + lane(total, 1), lane(total, 2) + lane(total, 3), lane(total, 4) + lane(total, 5)
+
+
+@njit(**JIT)
+def to_knots(cell: Cell, values: Any, knots: Any) -> Any:
+    """Sums by image to sums by knot, in `VECTOR` lanes."""
+    clear(knots, knots.size)
+    for i in range(cell.knot.size):
+        value, at, f = load(values, VECTOR * i, EIGHT), VECTOR * cell.knot[i], cell.fraction[i]
+        add_to(knots, at, (1.0 - f) * value)
+        add_to(knots, at + VECTOR, f * value)
+
+
+@njit(**JIT)
+def solve_knots(cell: Cell, knots: Any) -> Any:
+    """H^-1 of sums by knot, in place, in `VECTOR` lanes; the first knot is fixed."""
+    store(knots, 0, lanes_of(EIGHT))
+    solve(cell.band, cell.n, cell.width, cell.stride, knots[VECTOR:], EIGHT)
+
+
+@njit(**JIT, forceinline=True)
+def at_image(cell: Cell, knots: Any, i: Any) -> Any:
+    """Values at knots, in `VECTOR` lanes, at the time of an image."""
+    at = VECTOR * cell.knot[i]
+    before = load(knots, at, EIGHT)
+    return before + cell.fraction[i] * (load(knots, at + VECTOR, EIGHT) - before)
+
+
+@njit(**JIT)
+def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
+    """Fill `out` (F,) with the variances of displacements [m^2], for one component.
+
+    With e the row that reads P at a node and g = H^-1 e, two nodes have the covariance g_a (scale^2 e_b + C g_b), where
+    C is what pairs share (`correlate`). So a node costs one solution, and only products that are read are taken.
+    """
+    (rhs, at, _, sums), responses, covariance = cell.buffers, reads.responses, reads.covariance
     cap(cell, fitted)
-    for start in range(0, node.size, VECTOR):
-        stop = min(start + VECTOR, node.size)
-        rhs[:] = 0.0
-        _place(rhs, node, node_fraction, start, stop, 1.0)
-        solve(band[stride:], n, width, stride, rhs[VECTOR:], EIGHT)
+    for batch in range(responses.shape[0]):
+        response = responses[batch]
+        clear(response, response.size)
+        _place(response, reads, batch, 1.0)
+        solve_knots(cell, response)
+    for batch in range(responses.shape[0]):
         if fitted.share > 0.0:
-            to_images(cell, rhs, at, VECTOR)
+            response = responses[batch]
+            for i in range(cell.knot.size):
+                store(at, VECTOR * i, at_image(cell, response, i))
             correlate(cell, fitted)
-            to_knots(cell, sums, rhs, VECTOR)
-            _place(rhs, node, node_fraction, start, stop, scale**2)
-            solve(band[stride:], n, width, stride, rhs[VECTOR:], EIGHT)
-        for i in range(start, stop):
-            lane = i - start
-            for entry in range(begin[i], begin[i + 1]):
-                span, moved = spans[entry], 0.0
-                for end in range(2):
-                    k, f = knots[span, end], fractions[span, end]
-                    a, b = rhs[VECTOR * k + lane], rhs[VECTOR * (k + 1) + lane]
-                    moved += (2 * end - 1) * (a + f * (b - a))
-                out[span] += factors[entry] * moved
-    if fitted.share == 0.0:
-        out *= scale**2
+            to_knots(cell, sums, rhs)
+        else:
+            clear(rhs, rhs.size)
+        _place(rhs, reads, batch, fitted.scale**2)
+        for tile in range(reads.begin[batch], reads.begin[batch + 1]):
+            other, zero = reads.others[tile], lanes_of(EIGHT)
+            factors, places = responses[other // VECTOR], (other % VECTOR, 1, VECTOR)
+            products = less_products((zero, zero, zero, zero), factors, places, rhs, (0, VECTOR), cell.n + 1, EIGHT)
+            for row in range(PIVOTS):
+                store(covariance, (PIVOTS * tile + row) * VECTOR, -1.0 * products[row])
+    for span in range(out.size):
+        total = 0.0
+        for a in range(4):
+            with_node = 0.0
+            for b in range(4):
+                with_node += reads.factors[span, b] * covariance[reads.places[span, 4 * a + b]]
+            total += reads.factors[span, a] * with_node
+        out[span] = total
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _place(rhs: Any, node: Any, fraction: Any, start: Any, stop: Any, factor: Any) -> Any:
-    """Add P at the nodes, one in each lane."""
-    for i in range(start, stop):
-        k, f, lane = node[i], fraction[i], i - start
-        rhs[VECTOR * k + lane] += factor * (1.0 - f)
-        rhs[VECTOR * (k + 1) + lane] += factor * f
-    rhs[:VECTOR] = 0.0
+@njit(**JIT)
+def _place(rhs: Any, reads: Reads, batch: Any, factor: Any) -> Any:
+    """Add P at the nodes of a batch, one in each lane."""
+    first = VECTOR * batch
+    for node in range(first, min(first + VECTOR, reads.knot.size)):
+        at, f = VECTOR * reads.knot[node] + node - first, reads.fraction[node]
+        rhs[at] += factor * (1.0 - f)
+        rhs[at + VECTOR] += factor * f
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def cap(cell: Cell, fitted: Fitted) -> Any:
     """Leave in `cell.scratch` what the images take from the noise of every pair, weighted, as `correlate` wants it.
 
@@ -227,26 +206,28 @@ def cap(cell: Cell, fitted: Fitted) -> Any:
         cell.scratch[j] = -w * min(w * most, 2.0 * LARGEST_SHARE * scale**2)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def correlate(cell: Cell, fitted: Fitted) -> Any:
     """From positions in the buffers to A^T W (covariance that pairs share) W A of them, in `VECTOR` lanes."""
-    _, at, scaled, sums = cell.buffers
-    respond_all(cell, (at,), (cell.weight,), sums)
-    for i in range(cell.typical.size):
-        for lane in range(VECTOR):
-            scaled[VECTOR * i + lane] = fitted.share * cell.typical[i] * sums[VECTOR * i + lane]
-    respond_all(cell, (scaled, at), (cell.weight, cell.scratch), sums)
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def respond_all(cell: Cell, fields: Any, factors: Any, sums: Any) -> Any:
-    """Sums by image of the factors of all pairs times the differences of the fields."""
-    first = cell.image1
-    sums[:] = 0.0
-    start = 0
-    while start < first.size:
-        stop = start + 1
-        while stop < first.size and first[stop] == first[start]:
-            stop += 1
-        respond(fields, factors, sums, cell.image2, np.uint64(first[start]), np.uint64(start), np.uint64(stop), EIGHT)
-        start = stop
+    (_, at, scaled, sums), weight, begin = cell.buffers, cell.weight, cell.begin
+    clear(scaled, scaled.size)
+    clear(sums, sums.size)
+    # The sum of an image is complete after the pairs that it begins: those that it ends came before.
+    for i in range(cell.knot.size):
+        here, total = load(at, VECTOR * i, EIGHT), load(scaled, VECTOR * i, EIGHT)
+        for j in range(begin[i], begin[i + 1]):
+            second = VECTOR * cell.image2[j]
+            pull = weight[j] * (load(at, second, EIGHT) - here)
+            add_to(scaled, second, pull)
+            total = total - pull
+        store(scaled, VECTOR * i, fitted.share * cell.typical[i] * total)
+    for i in range(cell.knot.size):
+        here, error, total = load(at, VECTOR * i, EIGHT), load(scaled, VECTOR * i, EIGHT), load(sums, VECTOR * i, EIGHT)
+        for j in range(begin[i], begin[i + 1]):
+            second = VECTOR * cell.image2[j]
+            pull = weight[j] * (load(scaled, second, EIGHT) - error) + cell.scratch[j] * (
+                load(at, second, EIGHT) - here
+            )
+            add_to(sums, second, pull)
+            total = total - pull
+        store(sums, VECTOR * i, total)

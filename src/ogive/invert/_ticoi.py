@@ -7,14 +7,15 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._banded import FASTMATH, PIVOTS, factorise, solve, stride_of
-from ._cell import GAP, SCREENED, TOO_FEW
+from ._banded import PIVOTS, factorise, solve, stride_of
+from ._cell import FASTMATH, GAP, SCREENED, TOO_FEW
+from ._lanes import EIGHT, ONE, VECTOR
 from ._median import median
 from ._observations import Arrays
 from ._pixel import ENOUGH, weights_until
 from ._prior import Calendar, steps
 from ._spline import bends, factorise_spline, row_of_window, value
-from .screening import Rules, displacement_sigma, gather
+from .screening import Screened, displacement_sigma
 
 Float = NDArray[np.float64]
 
@@ -28,7 +29,6 @@ SCALE_FLOOR = 1e-6
 """Residual scales below [m] are rounding: all pairs agree."""
 LEAST_NODES = 4
 """A cubic spline that is not a knot at its second node needs as many."""
-_LANES = (0,) * 8  # windows whose errors are solved together: one vector register
 
 
 class Network(NamedTuple):
@@ -68,33 +68,33 @@ class Settings(NamedTuple):
 
 @njit(nogil=True, cache=True, error_model="numpy")
 def ticoi_pixels(
-    data: Arrays, network: Network, rules: Rules, calendar: Calendar, windows: Any, settings: Settings, out: Any
+    data: Arrays, network: Network, screened: Screened, calendar: Calendar, windows: Any, settings: Settings, out: Any
 ) -> None:
     """Loop over pixels: gather and filter the pairs, solve, read the windows. Tuples as made in `ticoi`."""
     order, ends, days, baseline, rank = network
     enough = max(settings.min_pairs, ENOUGH)
     in_time, flag, counts, passes, longest = out
     pairs, nodes, terms = order.size, days.size, settings.stencil.size
-    reasons, use, node = np.empty(pairs, np.uint8), np.empty(pairs, np.int64), np.empty(nodes, np.int64)
+    use, node = np.empty(pairs, np.int64), np.empty(nodes, np.int64)
     d, e, weight, first_weight = np.empty((2, pairs)), np.empty((2, pairs)), np.empty((2, pairs)), np.empty((2, pairs))
     scratch, between = np.empty(pairs), np.empty((2, pairs), np.int64)
     widest = max(terms, np.max(ends[1] - ends[0]))
-    bands, p = np.empty((2, nodes * stride_of(widest + 1))), np.zeros((2, nodes))
+    bands, p = np.empty((2, (nodes + PIVOTS) * stride_of(widest + 1))), np.zeros((2, nodes))
     t, step, prior = np.empty(nodes), np.empty((2, nodes)), np.empty((nodes - 1, terms + 1))
     daily = np.empty(calendar.length)
     for pixel in range(flag.shape[1]):
         # 1. the pairs that may enter, as velocities
-        valid, kept, longest[pixel] = gather(data, pixel, rules, reasons, scratch)
+        valid, kept, longest[pixel] = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
         counts[0, pixel], counts[1, pixel] = valid, valid - kept
         flag[:, pixel] = SCREENED if valid >= enough or kept < settings.min_pairs <= valid else TOO_FEW
         if kept < enough:
             continue
         count = 0
         for j in order:
-            if reasons[j] == 0 and ends[1, j] > ends[0, j]:
+            if screened.reasons[pixel, j] == 0 and ends[1, j] > ends[0, j]:
                 use[count] = j
                 d[0, count], d[1, count] = data.vx[j, pixel], data.vy[j, pixel]
-                a, b = displacement_sigma(data, rules, j, pixel)
+                a, b = displacement_sigma(data, screened, j, pixel)
                 e[0, count], e[1, count] = a * YEAR_DAYS / baseline[j], b * YEAR_DAYS / baseline[j]
                 count += 1
         count = _delete_outliers(settings.filter, use[:count], d, e, scratch)
@@ -265,8 +265,8 @@ def _solve(d: Any, between: Any, weight: Any, matrices: Any, rows: Any) -> Any:
     band, width, p, step, prior = matrices
     t, stencil, strength = rows
     last, stride = t.size - 1, stride_of(width)
-    rhs, row = np.zeros(last + width + PIVOTS), np.empty(stencil.size + 1)
-    band[: last * stride] = 0.0
+    rhs, row = np.zeros(last + PIVOTS), np.empty(stencil.size + 1)
+    band[: (last + PIVOTS) * stride] = 0.0
     for k in range(last):
         for m in range(prior.shape[1]):
             band[k * stride + m] = prior[k, m]
@@ -287,9 +287,9 @@ def _solve(d: Any, between: Any, weight: Any, matrices: Any, rows: Any) -> Any:
             band[(a - 1) * stride] += w
             band[(a - 1) * stride + b - a] -= w
             rhs[a - 1] -= w * d[k]
-    if np.isnan(factorise(band, last, width, stride)):
+    if np.isnan(factorise(band, last, width, stride, band)):
         return np.nan
-    solve(band, last, width, stride, rhs, (0,))
+    solve(band, last, width, stride, rhs, ONE)
     change, before = 0.0, 0.0
     for k in range(last):
         moved = rhs[k] - p[k + 1]
@@ -376,9 +376,9 @@ def _cover(between: Any, weight: Any, count: Any, curves: Any) -> Any:
 def _errors(edges: Any, good: Any, spline: Any, solved: Any, errors: Any) -> None:
     """Errors of the windows in `good`: their rows through the inverse normal matrix, then through the pairs."""
     bands, width, between, noise = solved
-    n, lanes, stride = spline[0].size, len(_LANES), stride_of(width)
+    n, lanes, stride = spline[0].size, VECTOR, stride_of(width)
     g, z, rows = np.empty(n), np.empty(n), np.zeros(n * lanes)
-    h = np.zeros((1 + n + width + PIVOTS) * lanes)  # its first row is P = 0
+    h = np.zeros((1 + n + PIVOTS) * lanes)  # its first row is P = 0
     for first in range(0, good.size, lanes):
         part = good[first : first + lanes]
         for lane in range(part.size):
@@ -387,7 +387,7 @@ def _errors(edges: Any, good: Any, spline: Any, solved: Any, errors: Any) -> Non
                 rows[i * lanes + lane] = g[i]
         for c in range(2):
             h[lanes : (n + 1) * lanes] = rows
-            solve(bands[c], n, width, stride, h[lanes:], _LANES)
+            solve(bands[c], n, width, stride, h[lanes:], EIGHT)
             for lane in range(part.size):
                 variance = 0.0
                 for k in range(noise.shape[1]):

@@ -14,8 +14,9 @@ import numpy as np
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._banded import FASTMATH, factorise, solve
-from ._cell import Cell, Fitted, Tuning
+from ._banded import PIVOTS, factorise, solve
+from ._cell import FUSED, JIT, Cell, Fitted, Tuning
+from ._lanes import FOUR, TWO, add_to, lane, lanes_of, load, store
 from ._median import (
     MIN_SOURCE,
     RANDOM,
@@ -23,14 +24,14 @@ from ._median import (
     SCALE_FLOOR,
     UNEVEN,
     by_month,
+    clear,
     copy,
     extremes,
+    filled,
     median,
     scatter,
 )  # fmt: skip
 
-TWO = (0, 0)
-"""Right-hand sides of a solve: x and y."""
 ASTRAY = 12.0
 """Months whose residuals are so many times those of quiet months: the fit has lost them. Real months differ by ten."""
 CONFIRMED = 0.3
@@ -47,7 +48,7 @@ LEAST_SEEN = 0.5
 """A window of which a smaller share was seen has no value, unless only two weeks are missing."""
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any:
     """Leave the solution, its factorised matrix and its weights, all of the same pass.
 
@@ -70,12 +71,13 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     """
     precision, source, weight, rho = cell.precision, cell.source, cell.weight, cell.rho
     count, huber_passes, kappa = precision.size, tuning.huber_passes, tuning.start_kappa
+    clear(cell.band, (cell.n + 1 + PIVOTS) * cell.stride)
     # 1. weights from the median velocity
     _lengths(cell)
     scale = _scale(rho, cell.scratch)
     reweigh(rho, precision, weight, scale, tuning.huber, 0.0)
     # 2. solve and weight in turn; the smoothness is chosen once
-    strength, factors = 1.0 / kappa**2, np.ones(sources)  # of the prior, in units
+    strength, factors = 1.0 / kappa**2, filled(sources, 1.0)  # of the prior, in units
     for turn in range(tuning.max_passes):
         # The pass that chose kappa has left its solution.
         if turn != huber_passes + 2:
@@ -101,7 +103,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         return np.nan, kappa
     # 3. are there months whose pairs the fit has lost?
     months = by_month(cell)
-    scales, buffer = np.empty(months.begin.size - 1), np.empty(2 * count)
+    scales, buffer = filled(months.begin.size - 1, 0.0), filled(2 * count, 0.0)
     residuals(cell)
     if sources > 1:
         # As given: a source that alone has seen a surge is no worse than the others.
@@ -116,7 +118,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     return _follow(cell, tuning, kappas, unit, sources, (months, scales, buffer))
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, local: Any) -> Any:
     """Fit once more where the pairs of some months are far off: as `fit`.
 
@@ -127,11 +129,11 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
     image1, image2, precision, weight, rho = cell.image1, cell.image2, cell.precision, cell.weight, cell.rho
     huber, tukey, kappa = tuning.huber, tuning.tukey, tuning.start_kappa
     months, scales, buffer = local
-    month = months.month
-    wider = np.empty(kappas.size + 10)
+    month, loosest = months.month, kappas[kappas.size - 1]
+    wider = filled(kappas.size + 10, 0.0)
     copy(kappas, wider)
     for k in range(1, 11):
-        wider[kappas.size + k - 1] = kappas[-1] * 2.0 ** (0.5 * k)
+        wider[kappas.size + k - 1] = loosest * 2.0 ** (0.5 * k)
     _lengths(cell)
     quiet = scatter(cell, months, buffer, scales)
     for turn in range(FOLLOWING):
@@ -144,23 +146,23 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
         residuals(cell)
         quiet = scatter(cell, months, buffer, scales)
     if sources > 1:
-        _balance(cell, sources, np.ones(sources))
+        _balance(cell, sources, filled(sources, 1.0))
         quiet = scatter(cell, months, buffer, scales)
-    useless = np.zeros(image1.size, np.bool_)
+    useless = filled(image1.size, 0)
     for j in range(image1.size):
         own = min(scales[month[image1[j]]], scales[month[image2[j]]]) / quiet
         useless[j] = own > RANDOM
         if own > UNEVEN:
             precision[j] /= own * own
             rho[j] /= own
-    return _settle(cell, tuning, kappas, unit, useless, quiet, min(kappa, kappas[-1]))
+    return _settle(cell, tuning, kappas, unit, useless, quiet, min(kappa, loosest))
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, scale: Any, kappa: Any) -> Any:
     """The robust loop after `_follow`, with a prior that allows jumps: as `fit`."""
     image1, image2, precision, weight, rho = cell.image1, cell.image2, cell.precision, cell.weight, cell.rho
-    count, uniform, given, kept = image1.size, unit[0], np.empty(precision.size), np.empty(precision.size)
+    count, uniform, given, kept = image1.size, unit[0], filled(precision.size, 0.0), filled(precision.size, 0.0)
     copy(precision, given)
     for turn in range(tuning.max_passes):
         change = reweigh(rho, precision, weight, scale, tuning.huber, tuning.tukey)
@@ -177,11 +179,12 @@ def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, sc
             return np.nan, kappa
         if turn > 3 and change < tuning.tolerance:
             break
+        _, stiffest = extremes(unit)
         for j in range(count):
             # Where the velocity jumped between two knots, a straight line misses the position of an image.
             blur = 0.0
             for i in (image1[j], image2[j]):
-                blur += between_knots(cell, unit, cell.knot[i], cell.fraction[i])
+                blur += between_knots(cell, unit, stiffest, cell.knot[i], cell.fraction[i])
             precision[j] = 1.0 / (1.0 / given[j] + blur)
             kept[j] = 0.0 if useless[j] else 1.0
         residuals(cell)
@@ -189,7 +192,7 @@ def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, sc
     return scale, kappa
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _lengths(cell: Cell) -> Any:
     """Residuals of the median velocity."""
     dx, dy, precision, rho = cell.dx, cell.dy, cell.precision, cell.rho
@@ -197,7 +200,7 @@ def _lengths(cell: Cell) -> Any:
         rho[j] = np.sqrt((dx[j] * dx[j] + dy[j] * dy[j]) * precision[j])
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _loosen(cell: Cell, uniform: Any, kappa: Any, unit: Any) -> Any:
     """Weaken the prior where the velocity has jumped: steps follow a Student law, not a normal one."""
     p = cell.p
@@ -209,28 +212,28 @@ def _loosen(cell: Cell, uniform: Any, kappa: Any, unit: Any) -> Any:
         unit[k] = uniform * (TAILS + 2.0) / (TAILS + size * uniform / kappa**2)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _isolate(cell: Cell, useless: Any) -> Any:
     """Mark all pairs of images that most of their pairs contradict: a free walk can always agree with one of them."""
     image1, image2, sums = cell.image1, cell.image2, cell.sums
-    sums[:] = 0.0
+    clear(sums, sums.size)
     for j in range(image1.size):
         for i in (image1[j], image2[j]):
-            sums[i, 0] += 1.0
-            sums[i, 1] += 0.0 if useless[j] else cell.weight[j] / cell.precision[j]
+            sums[2 * i] += 1.0
+            sums[2 * i + 1] += 0.0 if useless[j] else cell.weight[j] / cell.precision[j]
     for j in range(image1.size):
         for i in (image1[j], image2[j]):
-            if sums[i, 0] >= 4.0 and sums[i, 1] < CONFIRMED * sums[i, 0]:
+            if sums[2 * i] >= 4.0 and sums[2 * i + 1] < CONFIRMED * sums[2 * i]:
                 useless[j] = True
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _scale(rho: Any, scratch: Any) -> Any:
     copy(rho, scratch)
     return max(median(scratch, rho.size) / RAYLEIGH_MEDIAN, SCALE_FLOOR)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def kept_scale(cell: Cell, weight: Any) -> Any:
     """The scale of the pairs that keep weight, and their number: outliers shift the median of all."""
     scratch, kept = cell.scratch, 0
@@ -241,7 +244,7 @@ def kept_scale(cell: Cell, weight: Any) -> Any:
     return max(median(scratch, kept) / RAYLEIGH_MEDIAN, SCALE_FLOOR), kept
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _balance(cell: Cell, sources: Any, factors: Any) -> Any:
     """Bring the errors of every source to its own scatter, relative to that of all pairs; multiplies `factors`."""
     source, rho, scratch = cell.source, cell.rho, cell.scratch
@@ -262,110 +265,98 @@ def _balance(cell: Cell, sources: Any, factors: Any) -> Any:
                 rho[j] /= ratio
 
 
-@njit(nogil=True, cache=True, error_model="numpy", fastmath=FASTMATH)
+@njit(**FUSED)
 def reweigh(rho: Any, precision: Any, weight: Any, scale: Any, huber: Any, tukey: Any) -> Any:
     """Robust weights from residuals (Huber where `tukey` is 0), and the mean change of them."""
-    change, inverse = 0.0, 1.0 / scale
-    for j in range(np.uint64(rho.size)):
+    change, inverse = 0.0, 1.0 / (scale * (tukey if tukey > 0.0 else huber))
+    for j in range(rho.size):
         z = rho[j] * inverse
-        left = max(1.0 - (z / tukey) * (z / tukey), 0.0)
-        new = left * left if tukey > 0.0 else 1.0 / max(1.0, z / huber)
+        left = max(1.0 - z * z, 0.0)
+        new = left * left if tukey > 0.0 else 1.0 / max(1.0, z)
         change += abs(new - weight[j] / precision[j])
         weight[j] = new * precision[j]
     return change / rho.size
 
 
-@njit(nogil=True, cache=True, error_model="numpy", fastmath=FASTMATH)
+@njit(**FUSED)
 def assemble(cell: Cell) -> Any:
     """Normal matrix (without the prior) and right-hand sides from the weights."""
     knot, fraction, sums = cell.knot, cell.fraction, cell.sums
     normal, rhs, stride = cell.normal, cell.rhs, cell.stride
-    normal[: (cell.n + 1) * stride] = 0.0
-    rhs[:] = 0.0
-    sums[:] = 0.0
-    for j in range(cell.image1.size):
-        w = cell.weight[j]
-        if w == 0.0:
-            continue
-        i, k = cell.image1[j], cell.image2[j]
-        x, y = w * cell.dx[j], w * cell.dy[j]
-        sums[i, 0] += w
-        sums[i, 1] -= x
-        sums[i, 2] -= y
-        sums[k, 0] += w
-        sums[k, 1] += x
-        sums[k, 2] += y
-        a, b, f, g = knot[i], knot[k], fraction[i], fraction[k]
-        at, wf = a * stride + b - a, w * f
-        if b > a + 1:
-            normal[at] -= (w - wf) * (1.0 - g)
-            normal[at + 1] -= (w - wf) * g
-            normal[at + stride - 1] -= wf * (1.0 - g)
-            normal[at + stride] -= wf * g
-        elif b > a:
-            normal[at] -= (w - wf) * (1.0 - g)
-            normal[at + 1] -= (w - wf) * g
-            normal[at + stride - 1] -= 2.0 * wf * (1.0 - g)
-            normal[at + stride] -= wf * g
-        else:
-            normal[at] -= 2.0 * (w - wf) * (1.0 - g)
-            normal[at + 1] -= (w - wf) * g + wf * (1.0 - g)
-            normal[at + stride] -= 2.0 * wf * g
+    clear(normal, (cell.n + 1 + PIVOTS) * stride)
+    clear(rhs, rhs.size)
+    clear(sums, sums.size)
     for i in range(knot.size):
-        k, f, w = knot[i], fraction[i], sums[i, 0]
-        normal[k * stride] += w * (1.0 - f) * (1.0 - f)
-        normal[k * stride + 1] += w * f * (1.0 - f)
-        normal[(k + 1) * stride] += w * f * f
-        for c in range(2):
-            rhs[2 * k + c] += (1.0 - f) * sums[i, 1 + c]
-            rhs[2 * k + 2 + c] += f * sums[i, 1 + c]
+        a, f, leaving = knot[i], fraction[i], lanes_of(FOUR)
+        for j in range(cell.begin[i], cell.begin[i + 1]):
+            w, k = cell.weight[j], cell.image2[j]
+            weighted = w * lanes_of((cell.dx[j], cell.dy[j], 1.0, 0.0))
+            leaving += weighted
+            add_to(sums, 4 * k, weighted)
+            at, late = a * stride + knot[k] - a, w * fraction[k]
+            normal[at] -= (1.0 - f) * (w - late)
+            normal[at + stride - 1] -= f * (w - late)
+            normal[at + 1] -= (1.0 - f) * late
+            normal[at + stride] -= f * late
+        add_to(sums, 4 * i, lanes_of((-1.0, -1.0, 1.0, 0.0)) * leaving)
+    # These were first images times second ones; the transpose adds what fell on the diagonal and left of it.
+    for row in range(cell.n + 1):
+        at = row * stride
+        transposed = lanes_of((normal[at], normal[at + stride - 1], 0.0, 0.0))
+        store(cell.diagonals, 4 * row, load(normal, at, FOUR) + transposed)
+        normal[at + stride - 1] = 0.0
+    for i in range(knot.size):
+        a, f, w, moved = knot[i], fraction[i], sums[4 * i + 2], load(sums, 4 * i, TWO)
+        cell.diagonals[a, 0] += w * (1.0 - f) * (1.0 - f)
+        cell.diagonals[a, 1] += w * f * (1.0 - f)
+        cell.diagonals[a + 1, 0] += w * f * f
+        add_to(rhs, 2 * a, (1.0 - f) * moved)
+        add_to(rhs, 2 * a + 2, f * moved)
 
 
-@njit(nogil=True, cache=True, error_model="numpy", fastmath=FASTMATH)
-def penalise(band: Any, n: Any, stride: Any, unit: Any, strength: Any) -> Any:
-    """Add the prior, `strength` times `unit`: second differences of P, the first being -2 P1 + P2 as P0 = 0."""
-    for k in range(n - 1):
-        row, own = k * stride, strength * unit[k]
-        band[row] += own
-        band[row + 1] -= 2.0 * own
-        band[row + 2] += own
-        band[row + stride] += 4.0 * own
-        band[row + stride + 1] -= 2.0 * own
-        band[row + 2 * stride] += own
+@njit(**FUSED)
+def factorise_walk(cell: Cell, unit: Any, strength: Any) -> Any:
+    """Factorise with the prior, `strength` times `unit`: second differences of P, the first -2 P1 + P2 as P0 = 0.
 
-
-@njit(nogil=True, cache=True, error_model="numpy")
-def solve_walk(cell: Cell, unit: Any, strength: Any) -> Any:
-    """P of both components for `strength` times the prior `unit`; leaves the factorised band.
-
-    Returns log det H or NaN.
+    Returns log det H less that of the prior, but for a constant; or NaN.
     """
-    band, p, n, width, stride = cell.band, cell.p, cell.n, cell.width, cell.stride
-    copy(cell.normal[: (n + 1) * stride], band)
-    penalise(band, n, stride, unit, strength)
-    log_det = factorise(band[stride:], n, width, stride)
+    n, stride = cell.n, cell.stride
+    # Strengths of the differences that end at a knot, have it in their middle, and begin there.
+    ending, middle = 0.0, 0.0
+    for k in range(n + 1):
+        beginning = strength * unit[k] if k < n - 1 else 0.0
+        prior = lanes_of((ending + 4.0 * middle + beginning, -2.0 * (middle + beginning), beginning, 0.0))
+        store(cell.normal, k * stride, load(cell.diagonals, 4 * k, FOUR) + prior)
+        ending, middle = middle, beginning
+    return factorise(cell.normal[stride:], n, cell.width, stride, cell.band) - (n - 1) * np.log(strength)
+
+
+@njit(**JIT)
+def solve_walk(cell: Cell, unit: Any, strength: Any) -> Any:
+    """P of both components; leaves and returns what `factorise_walk` does."""
+    p, log_det = cell.p, factorise_walk(cell, unit, strength)
     copy(cell.rhs, p)
     p[0] = p[1] = 0.0  # knot 0 is where displacement is counted from
-    solve(band[stride:], n, width, stride, p[2:], TWO)
+    solve(cell.band, cell.n, cell.width, cell.stride, p[2:], TWO)
     return log_det
 
 
-@njit(nogil=True, cache=True, error_model="numpy", fastmath=FASTMATH)
+@njit(**FUSED)
 def residuals(cell: Cell) -> Any:
     """Normalised residual lengths."""
-    knot, at, p = cell.knot, cell.at, cell.p
+    knot, at, p, rho = cell.knot, cell.at, cell.p, cell.rho
     for i in range(knot.size):
-        for c in range(2):
-            a, b = p[2 * knot[i] + c], p[2 * knot[i] + 2 + c]
-            at[i, c] = a + cell.fraction[i] * (b - a)
-    for m in range(np.uint64(cell.image1.size)):
-        first, second = np.uint64(cell.image1[m]), np.uint64(cell.image2[m])
-        x = cell.dx[m] - (at[second, 0] - at[first, 0])
-        y = cell.dy[m] - (at[second, 1] - at[first, 1])
-        cell.rho[m] = np.sqrt((x * x + y * y) * cell.precision[m])
+        a, b = load(p, 2 * knot[i], TWO), load(p, 2 * knot[i] + 2, TWO)
+        store(at, 2 * i, a + cell.fraction[i] * (b - a))
+    for j in range(rho.size):
+        moved = load(at, 2 * cell.image2[j], TWO) - load(at, 2 * cell.image1[j], TWO)
+        x, y = cell.dx[j] - lane(moved, 0), cell.dy[j] - lane(moved, 1)
+        rho[j] = x * x + y * y
+    for j in range(rho.size):  # apart, so that several roots are taken at once
+        rho[j] = np.sqrt(rho[j] * cell.precision[j])
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _choose(cell: Cell, kappas: Any, start: Any, variance: Any, unit: Any) -> Any:
     """The kappa with the largest evidence, weights and scale frozen; leaves its solution.
 
@@ -395,7 +386,7 @@ def _choose(cell: Cell, kappas: Any, start: Any, variance: Any, unit: Any) -> An
     return kappas[chosen]
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _evidence(cell: Cell, variance: Any, unit: Any, strength: Any, power: Any) -> Any:
     """Log marginal likelihood of both components, but for a constant; -inf where the matrix is singular."""
     log_det = solve_walk(cell, unit, strength)
@@ -405,25 +396,16 @@ def _evidence(cell: Cell, variance: Any, unit: Any, strength: Any, power: Any) -
     misfit = power
     for k in range(2, 2 * (cell.n + 1)):
         misfit -= cell.rhs[k] * cell.p[k]
-    return -misfit / (2.0 * variance) - (log_det - log_prior(unit, strength))
+    return -misfit / (2.0 * variance) - log_det
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def log_prior(unit: Any, strength: Any) -> Any:
-    """Sum of the logarithms of `strength` times `unit`."""
-    total = 0.0
-    for value in unit:
-        total += np.log(strength * value)
-    return total
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -> Any:
     """Add to the variances of displacements [m^2] what no pair tells; infinite for windows less than half seen.
 
     Parameters
     ----------
-    windows : (spans, knots, fractions, defined)
+    windows : (spans, knots, fractions, defined, images)
         (2 W, 2) starts and ends: of the windows, then of the displacements since the first start.
     times : (M,) float64
         Of the images [day].
@@ -431,7 +413,7 @@ def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -
     fitted : Fitted
     out : (2 W,) float64
     """
-    spans, knots, fractions, _ = windows
+    spans, knots, fractions, _, _ = windows
     runs, unit = unseen_runs(times, cell), fitted.unit
     pace = np.hypot(fitted.middle[0], fitted.middle[1]) / YEAR_DAYS
     loosest, stiffest = extremes(unit)
@@ -445,15 +427,15 @@ def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -
                 out[f] += pace * pace * variance
         if jumps:
             for k in range(2):
-                out[f] += between_knots(cell, unit, knots[f, k], fractions[f, k])
+                out[f] += between_knots(cell, unit, stiffest, knots[f, k], fractions[f, k])
         if 2 * f < spans.shape[0] and unseen > max((1.0 - LEAST_SEEN) * (end - begin), 0.5 * MEMORY_DAYS):
             out[f] = np.inf
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def unseen_runs(times: Any, cell: Cell) -> Any:
     """Starts and ends (R, 2) of the months over which no pair with a weight lies, before and after all pairs, too."""
-    open_pairs = np.zeros(times.size + 1, np.int64)
+    open_pairs = filled(times.size + 1, 0)
     for j in range(cell.image1.size):
         if cell.weight[j] > 0.0:
             open_pairs[cell.image1[j]] += 1
@@ -471,7 +453,7 @@ def unseen_runs(times: Any, cell: Cell) -> Any:
     return runs[: count + 1]
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def unseen_part(run: Any, begin: Any, end: Any) -> Any:
     """Days of a window in a run that no pair saw, and the variance of the way on them for a speed of 1 [day^2].
 
@@ -481,11 +463,11 @@ def unseen_part(run: Any, begin: Any, end: Any) -> Any:
     if not days > 0.0:
         return 0.0, 0.0
     sides = 12.0 if begin <= run[0] and run[1] <= end else 3.0
-    return days, UNKNOWN_KAPPA**2 / MEMORY_DAYS * days**3 / sides
+    return days, UNKNOWN_KAPPA**2 / MEMORY_DAYS * days**2 * days / sides
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def between_knots(cell: Cell, unit: Any, k: Any, fraction: Any) -> Any:
+@njit(**JIT)
+def between_knots(cell: Cell, unit: Any, stiffest: Any, k: Any, fraction: Any) -> Any:
     """Variance of a position between two knots where the velocity jumped [m^2].
 
     The jump may have come at any time between them: at most so far does the position lie off the straight line.
@@ -496,5 +478,5 @@ def between_knots(cell: Cell, unit: Any, k: Any, fraction: Any) -> Any:
     for c in range(2):
         at = 2 * k + c
         size += ((p[at] - p[at - 2]) - (p[at + 4] - p[at + 2])) ** 2
-    loose = 1.0 - min(unit[k - 1], unit[k]) / extremes(unit)[1]
+    loose = 1.0 - min(unit[k - 1], unit[k]) / stiffest
     return loose * size * (fraction * (1.0 - fraction)) ** 2 / 3.0

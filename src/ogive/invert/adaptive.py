@@ -18,24 +18,27 @@ Not modelled: decorrelated long pairs, which robust weights cannot outvote; `Scr
 """
 
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
 from ..grid import YEAR_DAYS
-from ._cell import GAP, SCREENED, TOO_FEW, Cell, Network, Tuning
+from ._banded import PIVOTS
+from ._cell import GAP, JIT, Cell, Network, Reads, Tuning
 from ._drift import holds_drift
 from ._few import Limits, answer_few
 from ._guide import together
+from ._lanes import VECTOR
+from ._median import filled
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
-from ._pixel import MIN_PAIRS, by_time, fit_pixel, locate, weights_until, workspace
+from ._pixel import MIN_PAIRS, aligned, by_time, cell_of, fit_cell, locate, weights_until, without_fit, workspace
 from ._season import JULIAN_YEAR, OMEGA, harmonic, season
 from ._series import COMMON, in_time, of_pixel, speed
 from ._shared import variances
 from ._walk import add_unseen
-from .screening import rules_of
+from .screening import Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
@@ -121,6 +124,30 @@ class AdaptiveOptions(Options):
         self._must("max_passes", enough, "must be at least huber_passes + 2")
 
 
+class _Task(NamedTuple):
+    """What is asked of P pixels in W windows, and the answers to be filled."""
+
+    times: Float
+    """Of the images [day]."""
+    windows: tuple[NDArray[Any], ...]
+    """As `add_unseen` takes them."""
+    wave: tuple[Float, Float, Float]
+    """As `season` takes it."""
+    kappas: Float
+    guided: Float
+    """(P,) kappa of a guide, or NaN."""
+    surge: float
+    """No season from this kappa on."""
+    along: NDArray[np.float32]
+    """(`_ALONG`, W, P)"""
+    fixed: NDArray[np.float32]
+    """(`_FIXED`, P)"""
+    flag: NDArray[np.uint16]
+    rejected: NDArray[np.uint32]
+    waves: Float
+    """(9, P) as `together` takes them."""
+
+
 def tuning_of(options: AdaptiveOptions) -> Tuning:
     """The constants of the robust loop, for compiled code."""
     c = options
@@ -177,23 +204,25 @@ def adaptive(
     defined = ((spans >= first) & (spans <= last)).all(axis=1)
     inside = np.clip(spans, first, first + intervals * c.knot_spacing)
     knots, fractions = locate(inside, first, c.knot_spacing, intervals)
-    nodes, entries = _nodes(knots, fractions, intervals)
+    # Images up to the start of each window, and before its end.
+    passed = np.stack([np.searchsorted(times, edges[:, 0], side="right"), np.searchsorted(times, edges[:, 1])], 1)
     along = np.full((len(_ALONG), windows, pixels), np.nan, np.float32)
     fixed, waves = np.full((len(_FIXED), pixels), np.nan, np.float32), np.full((9, pixels), np.nan)
     flag, counts = np.zeros((windows, pixels), np.uint16), np.zeros((3, pixels), np.uint32)
     seasonal = last - first >= c.season_years * JULIAN_YEAR
-    _pixels(
-        o.arrays,
-        network,
-        (times, locate(times, first, c.knot_spacing, intervals), intervals),
-        (spans, knots, fractions, defined),
-        (nodes, *entries, knots, fractions),
-        (np.stack([np.sin(OMEGA * times), -np.cos(OMEGA * times)], 1) / OMEGA,
-         harmonic(first + c.knot_spacing * np.arange(intervals + 1)), np.eye(2)),
-        tuning_of(c),
-        (np.array(c.kappas), np.asarray(o.kappa, np.float64), rules_of(screening, o), c.surge if seasonal else 0.0),
-        (along, fixed, flag, counts, waves),
+    wave = (
+        np.stack([np.sin(OMEGA * times), -np.cos(OMEGA * times)], 1) / OMEGA,
+        harmonic(first + c.knot_spacing * np.arange(intervals + 1)), np.eye(2),
     )  # fmt: skip
+    screened = screen_pixels(o.arrays, rules_of(screening, o))
+    counts[0], counts[1], fixed[3] = screened.valid, screened.valid - screened.entered, screened.longest
+    flag[:] = without_fit(screened, c.min_pairs)
+    task = _Task(
+        times, (spans, knots, fractions, defined, passed), wave, np.array(c.kappas, np.float64),
+        np.array(o.kappa, np.float64), float(c.surge) if seasonal else 0.0, along, fixed, flag, counts[2], waves,
+    )  # fmt: skip
+    space = workspace(network, locate(times, first, c.knot_spacing, intervals), intervals)
+    _pixels(o.arrays, network, screened, space, tuning_of(c), _reads(knots + fractions, intervals), task)
     out: dict[str, NDArray[np.generic]] = {
         **dict(zip(_ALONG, along)), **dict(zip(_FIXED, fixed)), **dict(zip(_COUNTS, counts)), "flag": flag,
         "vy_error": along[2].copy(),
@@ -221,88 +250,80 @@ def _seasons(waves: Float) -> dict[str, NDArray[np.generic]]:
     return out
 
 
-def _nodes(
-    knots: NDArray[np.int64], fractions: Float, intervals: int
-) -> tuple[tuple[NDArray[np.int64], Float], tuple[NDArray[np.int64], NDArray[np.int64], Float]]:
-    """Times from which the displacements between `knots + fractions` (F, 2) can be read, and how.
+def _reads(at: Float, intervals: int) -> Reads:
+    """How the variances of displacements are read that start and end `at` (F, 2) [knot].
 
-    The knots around the starts and ends, or these themselves where they are fewer. Returns the nodes as knots and
-    fractions, then the entries by node: where those of each begin, the displacement, its factor.
+    Nodes are the knots around the starts and ends, or these themselves where they are fewer.
 
     Examples
     --------
-    >>> knots, fractions = np.array([[0, 3], [3, 6]]), np.array([[0.0, 0.5], [0.5, 0.0]])
-    >>> (at, fraction), (begin, spans, factors) = _nodes(knots, fractions, 10)
-    >>> (at + fraction).tolist(), begin.tolist(), spans.tolist(), factors.tolist()
-    ([0.0, 3.5, 6.0], [0, 1, 3, 4], [0, 0, 1, 1], [-1.0, 1.0, -1.0, 1.0])
+    >>> reads = _reads(np.array([[0.0, 3.5], [3.5, 6.0]]), 10)
+    >>> (reads.knot + reads.fraction).tolist(), (reads.factors + 0.0).tolist()
+    ([0.0, 3.5, 6.0], [[-1.0, 1.0, 0.0, 0.0], [-1.0, 0.0, 0.0, 1.0]])
     """
-    at = knots + fractions
+    knots, _ = locate(at, 0.0, 1.0, intervals)
     times, around = np.unique(at), np.unique([knots, knots + 1]).astype(float)
     nodes = times if 1 < len(times) < len(around) else around
     before = np.clip(np.searchsorted(nodes, at, side="right") - 1, 0, len(nodes) - 2)
     after = (at - nodes[before]) / (nodes[before + 1] - nodes[before])
-    number = np.stack([before, before + 1])
-    factors = np.stack([1 - after, after]) * np.array([-1.0, 1.0])
-    spans = np.broadcast_to(np.arange(len(at))[:, None], number.shape)
-    used = factors != 0
-    order = np.argsort(number[used], kind="stable")
-    begin = np.searchsorted(number[used][order], np.arange(len(nodes) + 1))
-    return locate(nodes, 0.0, 1.0, intervals), (begin, spans[used][order], factors[used][order])
+    number, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
+    (batch, column), (group, row) = np.divmod(number[:, :, None], VECTOR), np.divmod(number[:, None], PIVOTS)
+    needed = np.zeros((-(-len(nodes) // VECTOR), -(-len(nodes) // PIVOTS)), np.bool_)
+    needed[batch, group] = True
+    tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]
+    begin, length = np.append(0, needed.sum(axis=1).cumsum()), VECTOR * (intervals + 1 + PIVOTS)
+    return Reads(
+        *locate(nodes, 0.0, 1.0, intervals), begin, PIVOTS * needed.nonzero()[1], np.ascontiguousarray(factors),
+        np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(at), -1)),
+        aligned(len(needed) * length).reshape(-1, length), aligned(begin[-1] * PIVOTS * VECTOR),
+    )  # fmt: skip
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _pixels(
-    data: Arrays,
-    network: Network,
-    dates: Any,
-    windows: Any,
-    reads: Any,
-    wave: Any,
-    tuning: Tuning,
-    settings: Any,
-    out: Any,
+    data: Arrays, network: Network, screened: Screened, space: Cell, tuning: Tuning, reads: Reads, task: _Task
 ) -> None:
-    """Loop over pixels: gather the valid pairs, fit, read the windows. Tuples as made in `adaptive`."""
-    times, images, n = dates
-    kappas, guided, rules, surge = settings
-    along, fixed, flag, counts, waves = out
-    space = workspace(network, images, n)
-    spread = np.empty(windows[0].shape[0])
-    for pixel in range(flag.shape[1]):
-        candidates = guided[pixel : pixel + 1] if guided[pixel] > 0.0 else kappas
-        cell, fitted = fit_pixel(data, pixel, network, tuning, candidates, rules, space)
-        counts[0, pixel], counts[1, pixel] = fitted.valid, fitted.valid - fitted.entered
-        fixed[3, pixel] = fitted.longest
-        if not np.isfinite(fitted.scale):
-            flag[:, pixel] = SCREENED if fitted.entered < tuning.min_pairs <= fitted.valid else TOO_FEW
-            continue
-        fixed[0, pixel], fixed[1, pixel] = fitted.kappa, fitted.scale
-        fixed[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
-        for weight in cell.weight:
-            counts[2, pixel] += weight == 0.0
-        variances(cell, fitted, reads, spread)
-        add_unseen(windows, times, cell, fitted, spread)
-        _read(windows, times, cell, fitted.middle, spread, tuning.min_count, along[:, :, pixel], flag[:, pixel])
-        if fitted.kappa < surge:
-            season(cell, fitted, kappas, wave, waves[:, pixel])
-            waves[7, pixel], waves[8, pixel] = fitted.middle
+    for pixel in range(task.guided.size):
+        cell, middle = cell_of(data, pixel, network, tuning, screened, space)
+        _answer(cell, middle, pixel, network, tuning, reads, task)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _read(
-    windows: Any, times: Any, cell: Cell, middle: Any, spread: Any, min_count: Any, along: Any, flag: Any
-) -> None:
+@njit(**JIT)
+def _answer(cell: Cell, middle: Any, pixel: Any, network: Network, tuning: Tuning, reads: Reads, task: _Task) -> None:
+    """Fit one pixel; read its windows and its season."""
+    candidates = task.guided[pixel : pixel + 1] if task.guided[pixel] > 0.0 else task.kappas
+    fitted = fit_cell(cell, middle, network, tuning, candidates)
+    if not np.isfinite(fitted.scale):
+        return
+    task.fixed[0, pixel], task.fixed[1, pixel] = fitted.kappa, fitted.scale
+    task.fixed[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
+    spread = filled(reads.factors.shape[0], 0.0)
+    variances(cell, fitted, reads, spread)
+    add_unseen(task.windows, task.times, cell, fitted, spread)
+    _read(cell, middle, spread, tuning.min_count, pixel, task)
+    if fitted.kappa < task.surge:
+        season(cell, fitted, task.kappas, task.wave, task.waves[:, pixel])
+        task.waves[7, pixel], task.waves[8, pixel] = middle
+
+
+@njit(**JIT)
+def _read(cell: Cell, middle: Any, spread: Any, min_count: Any, pixel: Any, task: _Task) -> None:
     """Window means, displacements, their sigma and the effective number of pairs of one pixel."""
-    spans, knots, fractions, defined = windows
-    p, count = cell.p, flag.size
-    begun, ended = weights_until(cell.image1, cell.image2, cell.weight / cell.precision, times.size)
+    spans, knots, fractions, defined, passed = task.windows
+    p, along, count, robust, rejected = cell.p, task.along, passed.shape[0], filled(cell.weight.size, 0.0), 0
+    for j in range(robust.size):
+        robust[j] = cell.weight[j] / cell.precision[j]
+        rejected += cell.weight[j] == 0.0
+    task.rejected[pixel] = rejected
+    begun, ended = weights_until(cell.image1, cell.image2, robust, cell.knot.size)
     for w in range(count):
         # Pairs begun before the end, less those ended before the start.
-        pairs = begun[np.searchsorted(times, spans[w, 1])] - ended[np.searchsorted(times, spans[w, 0], side="right")]
-        along[3, w] = pairs if pairs > 1e-9 else 0.0
+        pairs = begun[passed[w, 1]] - ended[passed[w, 0]]
+        along[3, w, pixel] = pairs if pairs > 1e-9 else 0.0
         if not defined[w] or pairs < min_count or spread[w] == np.inf:
-            flag[w] = GAP
+            task.flag[w, pixel] = GAP
             continue
+        task.flag[w, pixel] = 0
         for span in (w, count + w):
             if not defined[span]:
                 continue
@@ -314,8 +335,8 @@ def _read(
                     k, f = knots[span, end], fractions[span, end]
                     a, b = p[2 * k + c], p[2 * k + 2 + c]
                     moved += (2 * end - 1) * (a + f * (b - a))
-                along[c if span == w else 4 + c, w] = moved * to_year
-            along[2 if span == w else 6, w] = np.sqrt(spread[span]) * to_year
+                along[c if span == w else 4 + c, w, pixel] = moved * to_year
+            along[2 if span == w else 6, w, pixel] = np.sqrt(spread[span]) * to_year
 
 
 ADAPTIVE = Method(adaptive, AdaptiveOptions, VARIABLES, guided=True)

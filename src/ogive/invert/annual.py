@@ -19,11 +19,11 @@ from ._annual_robust import KNOTS, SPACING, answers_of, robust_pixels
 from ._cell import Annual, Years
 from ._few import Limits, answer_few
 from ._observations import Method, Observations, Options, Screening, Variable
-from ._pixel import MIN_PAIRS, by_time, locate
+from ._pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
 from ._season import JULIAN_YEAR, OMEGA
 from ._series import COMMON, of_pixel, speed
 from .adaptive import AdaptiveOptions, tuning_of
-from .screening import ITS_LIVE, REFERENCE_GROUP, Rules, rules_of
+from .screening import ITS_LIVE, REFERENCE_GROUP, Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
@@ -186,19 +186,19 @@ def annual(
         np.full((7, count, pixels), np.nan), np.zeros((count, pixels), np.uint16), np.full((6, 3, pixels), np.nan),
         np.zeros((3, pixels), np.uint32), np.full((2, pixels), np.nan), np.full(pixels, np.nan),
     )  # fmt: skip
-    rules = rules_of(screening, o)
+    screened = screen_pixels(o.arrays, rules_of(screening, o))
     since = _since(years, years[wanted], c.intercept, c.robust)
     table = Years(inside | c.partial, np.diff(starts).astype(np.float64), since, wanted, chosen)
     if c.robust:
         span = (y1.min(), y2.max())
         if c.climatology is not None:
             span = max(span[0], c.climatology[0]), min(span[1], c.climatology[1] + 1)
-        _robust(o, (first, *span), table, c, rules, out)
+        _robust(o, (first, *span), table, c, screened, out)
     else:
         sentinel = o.groups.index(REFERENCE_GROUP) if REFERENCE_GROUP in o.groups and len(o.groups) > 1 else -1
         dates = Dates(y1, y2, waves(y1, y2), np.lexsort((o.group, o.t1, middle)), first)
         offset = 5.0 if c.error_offset is None else c.error_offset
-        itslive_pixels(o.arrays, dates, table, (offset, c.inland, sentinel, rules), out)
+        itslive_pixels(o.arrays, dates, table, (offset, c.inland, sentinel, screened), out)
     named = _named(out, asked - first)
     limits = Limits(c.min_pairs, c.min_count, covered=c.min_months / 12, beyond=c.partial)
     return answer_few(named, o, edges, limits, screening) if c.robust else named
@@ -211,7 +211,12 @@ def _with_offset(o: Observations, offset: float) -> Observations:
 
 
 def _robust(
-    o: Observations, span: tuple[float, float, float], years: Years, options: AnnualOptions, rules: Rules, out: Annual
+    o: Observations,
+    span: tuple[float, float, float],
+    years: Years,
+    options: AnnualOptions,
+    screened: Screened,
+    out: Annual,
 ) -> None:
     """Fill `out`; the span is the year of the first knot, and begin and end of the season."""
     times, network = by_time(o)
@@ -219,14 +224,16 @@ def _robust(
     t = (decimal_year(times) - first) * JULIAN_YEAR
     position = np.stack([np.sin(OMEGA * t), -np.cos(OMEGA * t)], 1) / OMEGA
     loop = AdaptiveOptions(knot_spacing=SPACING, min_pairs=options.min_pairs, min_count=options.min_count)
+    intervals = KNOTS * len(years.lengths)
+    out.flag[:] = without_fit(screened, options.min_pairs)
     robust_pixels(
         o.arrays,
         network,
-        locate(t, 0.0, SPACING, KNOTS * len(years.lengths)),
+        workspace(network, locate(t, 0.0, SPACING, intervals), intervals),
         (position, *answers_of(years.lengths, begin - first, end - first)),
         years,
         tuning_of(loop),
-        (np.array(loop.kappas), rules, options.min_months),
+        (np.array(loop.kappas), screened, options.min_months),
         out,
     )
     # Of the annual means and of the intercept.

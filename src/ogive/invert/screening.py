@@ -5,7 +5,8 @@ error of a velocity falls with the baseline, the worst pairs claim the smallest 
 robust weight helps: they agree with each other. So every pixel is asked whether its long pairs moved less, beyond
 doubt, than its short ones did within the same days; only where they did, pairs are left out.
 
-`gather` is compiled and called by every estimator for every pixel; it marks pairs and deletes nothing.
+Every estimator begins with `screen_pixels`, which marks pairs and deletes nothing. Each test is a compiled function of
+its own, so a run compiles only those that its rules and its pairs call for.
 """
 
 from typing import Any, NamedTuple, cast
@@ -16,7 +17,8 @@ from numpy.typing import NDArray
 from .._compiled import njit
 from ..errors import ParameterError
 from ..grid import YEAR_DAYS
-from ._median import median
+from ._cell import JIT
+from ._median import filled, median
 from ._observations import DIRECTIONS, Arrays, Observations, Screening
 from ._pairs import GROUPS
 
@@ -108,8 +110,23 @@ class Rules(NamedTuple):
     bins: int
 
 
+class Screened(NamedTuple):
+    """Which of N pairs may enter at P pixels."""
+
+    reasons: NDArray[np.uint8]
+    """(P, N) bits of `MEANINGS`; 0 = may enter."""
+    valid: NDArray[np.int64]
+    """(P,) pairs with a velocity and an error."""
+    entered: NDArray[np.int64]
+    """(P,) those of them that may enter."""
+    longest: NDArray[np.float64]
+    """(P,) longest baseline let in [day, inf = any]."""
+    floor: float
+    """As in `Screening`."""
+
+
 def rules_of(screening: Screening | None, observations: Observations) -> Rules:
-    """What `gather` is told; None lets all pairs enter."""
+    """What `screen_pixels` is told; None lets all pairs enter."""
     s, o = NOTHING if screening is None else screening, observations
     check_groups(s, o.groups)
     limit = "none" if s.dt_max is None else s.dt_max if isinstance(s.dt_max, str) else "days"
@@ -131,97 +148,95 @@ def rules_of(screening: Screening | None, observations: Observations) -> Rules:
     )  # fmt: skip
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def displacement_sigma(data: Arrays, rules: Rules, j: Any, pixel: Any) -> Any:
+@njit(**JIT)
+def displacement_sigma(data: Arrays, rules: Rules | Screened, j: Any, pixel: Any) -> Any:
     """1-sigma of the displacement of pair j along x and y [m], with the floor."""
     years, floor = (data.t2[j] - data.t1[j]) / YEAR_DAYS, rules.floor
-    x, y = data.ex[j, pixel % data.ex.shape[1]] * years, data.ey[j, pixel % data.ey.shape[1]] * years
+    x = data.ex[j, min(pixel, data.ex.shape[1] - 1)] * years
+    y = data.ey[j, min(pixel, data.ey.shape[1] - 1)] * years
     return np.sqrt(x * x + floor * floor), np.sqrt(y * y + floor * floor)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def gather(data: Arrays, pixel: Any, rules: Rules, reasons: Any, scratch: Any) -> Any:
-    """Which pairs of one pixel may enter.
-
-    Parameters
-    ----------
-    data : Arrays
-    pixel : int
-    rules : Rules
-    reasons : (N,) uint8
-        Filled with the bits of `MEANINGS`; 0 = may enter.
-    scratch : (N,) float64
-        Overwritten.
-
-    Returns
-    -------
-    tuple
-        Valid pairs, pairs that may enter, longest baseline let in [day, inf = any].
-    """
-    t1, t2, vx, vy, ex, ey, group = data
-    limit, direction, fastest = rules.limit, rules.direction, rules.fastest
-    ex_pixel, ey_pixel = pixel % ex.shape[1], pixel % ey.shape[1]
-    valid, far = 0, 0
-    for j in range(t1.size):
-        a, b = ex[j, ex_pixel], ey[j, ey_pixel]
-        if not (np.isfinite(vx[j, pixel]) and np.isfinite(vy[j, pixel]) and np.isfinite(a * b) and a > 0 and b > 0):
-            reasons[j] = MISSING
-            continue
-        valid += 1
-        reasons[j] = SENSOR if rules.excluded[group[j]] else 0
-        if fastest < np.inf and np.hypot(vx[j, pixel], vy[j, pixel]) > fastest:
-            reasons[j] |= TOO_FAST
-        far += _whole_days(t1[j], t2[j]) > rules.long
+def screen_pixels(data: Arrays, rules: Rules) -> Screened:
+    """Which pairs may enter, pixel by pixel."""
+    pairs, pixels = data.vx.shape
+    days = np.floor(data.t2 - data.t1 + 0.5)  # whole: a repeat cycle of 16 d is one, whatever the seconds
+    reasons, scratch = _on_their_own(data, rules), np.empty(pairs)
+    valid = reasons != MISSING
     if rules.bins > 0:
-        _compare_groups(data, pixel, rules, reasons)
-    longest, mx, my = np.inf, 0.0, 0.0
-    if direction == 2 or (far >= rules.min_pairs and (limit == 2 or direction == 1)):
-        seen, mx, my = _decorrelated(_compact(data, pixel, valid, rules, reasons), rules, scratch)
-        if direction == 0 or (direction == 1 and not seen):
-            mx, my = 0.0, 0.0
-        if limit == 2 and seen:
-            longest = rules.days
-    if limit == 1:
-        longest = rules.days
-    elif limit == 3:
-        longest = _itslive(data, pixel, rules.excluded.size, reasons, scratch)
-    kept, length = 0, np.hypot(mx, my)
-    for j in range(t1.size):
-        if reasons[j] & MISSING:
+        for pixel in range(pixels):
+            _compare_groups(data, pixel, rules, reasons[pixel])
+    stuck, flow = np.zeros(pixels, np.bool_), np.zeros((pixels, 2))
+    always, where_stuck = (rules.direction == DIRECTIONS[name] for name in ("always", "decorrelated"))
+    auto, far = rules.limit == _LIMITS["auto"], days > rules.long
+    tested = always or ((auto or where_stuck) and far.sum() >= rules.min_pairs)
+    if tested:
+        asked = np.flatnonzero(always | (valid[:, far].sum(axis=1) >= rules.min_pairs))
+        _find_stuck(data, days, rules, reasons, asked, (stuck, flow))
+    longest = np.where(stuck if auto else np.full(pixels, rules.limit == _LIMITS["days"]), rules.days, np.inf)
+    if rules.limit == _LIMITS["itslive"]:
+        for pixel in range(pixels):
+            longest[pixel] = _itslive(data, pixel, rules.excluded.size, reasons[pixel], scratch)
+    elif np.isfinite(longest).any():
+        reasons |= (valid & (days > longest[:, None])) * np.uint8(LONG_BASELINE)
+    if tested and (always or where_stuck):
+        _mark_directions(data, flow * (stuck | always)[:, None], rules.cosine, reasons)
+    return Screened(reasons, valid.sum(axis=1), (reasons == 0).sum(axis=1), longest, rules.floor)
+
+
+def gather(data: Arrays, pixel: int, rules: Rules, reasons: Any, scratch: Any = None) -> tuple[int, int, float]:
+    """`screen_pixels` of one pixel: fills `reasons` (N,), returns `valid`, `entered`, `longest`. Needs no `scratch`."""
+    vx, vy, ex, ey = (a.take([pixel], axis=1, mode="wrap") for a in (data.vx, data.vy, data.ex, data.ey))
+    found = screen_pixels(data._replace(vx=vx, vy=vy, ex=ex, ey=ey), rules)
+    reasons[:] = found.reasons[0]
+    return int(found.valid[0]), int(found.entered[0]), float(found.longest[0])
+
+
+def _on_their_own(data: Arrays, rules: Rules) -> NDArray[np.uint8]:
+    """Reasons (P, N) that need no other pair."""
+    with np.errstate(over="ignore", invalid="ignore"):
+        valid = np.isfinite(data.vx) & np.isfinite(data.vy)
+        valid &= np.isfinite(data.ex * data.ey) & (data.ex > 0) & (data.ey > 0)
+        reasons = rules.excluded[data.group][:, None] * np.uint8(SENSOR)
+        if rules.fastest < np.inf:
+            reasons = reasons | (np.hypot(data.vx, data.vy) > np.float64(rules.fastest)) * np.uint8(TOO_FAST)
+    return np.ascontiguousarray(np.where(valid, reasons, np.uint8(MISSING)).T)
+
+
+@njit(**JIT)
+def _mark_directions(data: Arrays, flow: Any, cosine: Any, reasons: Any) -> Any:
+    """Mark the pairs that leave the flow (P, 2), where it is not zero."""
+    for pixel in range(flow.shape[0]):
+        mx, my = flow[pixel, 0], flow[pixel, 1]
+        length = np.hypot(mx, my)
+        if not length > 0.0:
             continue
-        if limit < 3 and _whole_days(t1[j], t2[j]) > longest:
-            reasons[j] |= LONG_BASELINE
-        if length > 0.0:
-            x, y = vx[j, pixel], vy[j, pixel]
-            if not x * mx + y * my > rules.cosine * length * np.hypot(x, y):
-                reasons[j] |= DIRECTION
-        kept += reasons[j] == 0
-    return valid, kept, longest
+        for j in range(data.t1.size):
+            x, y = data.vx[j, pixel], data.vy[j, pixel]
+            if reasons[pixel, j] != MISSING and not x * mx + y * my > cosine * length * np.hypot(x, y):
+                reasons[pixel, j] |= DIRECTION
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _whole_days(t1: Any, t2: Any) -> Any:
-    """Baseline in whole days: a repeat cycle of 16 d is one, whatever the seconds."""
-    return np.floor(t2 - t1 + 0.5)
+@njit(**JIT)
+def _find_stuck(data: Arrays, baselines: Any, rules: Rules, reasons: Any, asked: Any, out: Any) -> Any:
+    """`_decorrelated` of the pairs not yet left out, at the pixels asked."""
+    (stuck, flow), size, witness = out, baselines.size, rules.witness
+    # Velocity, baseline, witness and first day, side by side in memory.
+    x, y, days, scratch = filled(size, 0.0), filled(size, 0.0), filled(size, 0.0), filled(size, 0.0)
+    who, begin = filled(size, 0), filled(size, 0)
+    for pixel in asked:
+        count = 0
+        for j in range(size):
+            if reasons[pixel, j] == 0:
+                x[count], y[count], days[count] = data.vx[j, pixel], data.vy[j, pixel], baselines[j]
+                who[count] = witness[j] if witness.size else -1
+                begin[count] = np.int64(np.floor(data.t1[j]))
+                count += 1
+        pairs = x[:count], y[:count], days[:count], who[:count], begin[:count]
+        stuck[pixel], flow[pixel, 0], flow[pixel, 1] = _decorrelated(pairs, rules, scratch)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
-def _compact(data: Arrays, pixel: Any, valid: Any, rules: Rules, reasons: Any) -> Any:
-    """Velocity, baseline, witness and first day of the pairs not yet left out, side by side in memory."""
-    t1, t2, witness = data.t1, data.t2, rules.witness
-    x, y, days, who = np.empty(valid), np.empty(valid), np.empty(valid), np.empty(valid, np.int64)
-    begin = np.empty(valid, np.int64)
-    count = 0
-    for j in range(t1.size):
-        if reasons[j] == 0:
-            x[count], y[count], days[count] = data.vx[j, pixel], data.vy[j, pixel], _whole_days(t1[j], t2[j])
-            who[count] = witness[j] if witness.size else -1
-            begin[count] = np.int64(np.floor(t1[j]))
-            count += 1
-    return x[:count], y[:count], days[:count], who[:count], begin[:count]
-
-
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _decorrelated(pairs: Any, rules: Rules, scratch: Any) -> Any:
     """Whether long pairs are too slow, and the flow of the short ones (0, 0: not known)."""
     long, min_pairs = rules.long, rules.min_pairs
@@ -248,7 +263,7 @@ def _decorrelated(pairs: Any, rules: Rules, scratch: Any) -> Any:
     return False, 0.0, 0.0
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _stuck(pairs: Any, flow: Any, short: Any, rules: Rules, scratch: Any) -> Any:
     """Whether long pairs moved less than the short ones did on the days that they saw of the same interval.
 
@@ -263,7 +278,7 @@ def _stuck(pairs: Any, flow: Any, short: Any, rules: Rules, scratch: Any) -> Any
     for j in range(begin.size):
         first, last = min(first, begin[j]), max(last, begin[j] + np.int64(days[j]))
     # By day: pairs that see it and the sum of their speeds, then the days seen and the way moved on them up to it.
-    seen, way = np.zeros(last - first + 1), np.zeros(last - first + 1)
+    seen, way = filled(last - first + 1, 0.0), filled(last - first + 1, 0.0)
     for j in range(begin.size):
         if 0.0 < days[j] <= upper:
             speed = min(max(flow[0] * x[j] + flow[1] * y[j], 0.0), 2.0 * near)
@@ -305,7 +320,7 @@ def _stuck(pairs: Any, flow: Any, short: Any, rules: Rules, scratch: Any) -> Any
     return excess < -rules.contrast * _error(scratch, count, excess, witnesses)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _median_of(pairs: Any, along: Any, span: Any, scratch: Any) -> Any:
     """Median velocity along a direction of the pairs with span[0] < baseline <= span[1], which it leaves in `scratch`;
     their number, and of how many different image pairs they are."""
@@ -327,13 +342,13 @@ def _median_of(pairs: Any, along: Any, span: Any, scratch: Any) -> Any:
     return median(scratch, count) if count else np.nan, count, witnesses
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _error(values: Any, count: Any, middle: Any, witnesses: Any) -> Any:
     """Standard error of a median; overwrites the values."""
     return MEDIAN_ERROR * _deviation(values, count, middle) / np.sqrt(witnesses)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _deviation(values: Any, count: Any, middle: Any) -> Any:
     """Median absolute deviation; overwrites the values."""
     for k in range(count):
@@ -341,7 +356,7 @@ def _deviation(values: Any, count: Any, middle: Any) -> Any:
     return median(values, count)
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _itslive(data: Arrays, pixel: Any, groups: Any, reasons: Any, scratch: Any) -> Any:
     """dt_max of the ITS_LIVE composites: marks pairs, and returns the longest limit of the groups."""
     t1, t2, vx, vy, group = data.t1, data.t2, data.vx, data.vy, data.group
@@ -396,7 +411,7 @@ def _itslive(data: Arrays, pixel: Any, groups: Any, reasons: Any, scratch: Any) 
     return longest
 
 
-@njit(nogil=True, cache=True, error_model="numpy")
+@njit(**JIT)
 def _compare_groups(data: Arrays, pixel: Any, rules: Rules, reasons: Any) -> Any:
     """Mark the groups whose mean velocities in common bins of 73 d are slower than those of Sentinel-2."""
     t1, t2, vx, vy, group = data.t1, data.t2, data.vx, data.vy, data.group

@@ -35,7 +35,7 @@ from ._pixel import MIN_PAIRS
 from ._prior import calendar
 from ._series import COMMON, in_time, of_pixel, speed
 from ._ticoi import Network, Settings, ticoi_pixels
-from .screening import rules_of
+from .screening import rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
@@ -165,7 +165,7 @@ def ticoi(
     ticoi_pixels(
         o.arrays,
         network,
-        rules_of(screening, o),
+        screen_pixels(o.arrays, rules_of(screening, o)),
         calendar(o, c.select_baseline, c.t_win, c.order),
         (np.ascontiguousarray(edges), *(np.searchsorted(network.days, e, side) for e, side in _sides(edges))),
         Settings(
