@@ -19,7 +19,7 @@ from ._lanes import FOUR
 from ._observations import Arrays
 from ._pixel import cell_of, fit_cell
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read
-from ._shared import cap
+from ._shared import link
 from ._walk import unseen_part
 from .screening import MISSING
 
@@ -79,7 +79,7 @@ def robust_pixels(
         fitted = fit_cell(cell, middle, network, tuning, kappas)
         valid, entered, longest[pixel] = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
         counts[0, pixel], counts[2, pixel] = valid, valid - entered
-        cap(cell, fitted)
+        link(cell, fitted)
         if not (np.isfinite(fitted.scale) and join(cell, fitted, kappas, wave[0], model)):
             continue
         read(cell, fitted, wave, model, means, covariance)

@@ -78,7 +78,7 @@ def _triangle(band: Any, a: Any, down: Any, right: Any) -> Any:
     )  # fmt: skip
 
 
-@njit(**FUSED)
+@njit(**FUSED, forceinline=True)
 def _factor_of(rows: Any) -> Any:
     """The factor of the first four columns of four rows, as `_triangle` gives it; not finite if there is none."""
     a, b, c, d = rows
@@ -161,19 +161,25 @@ def solve(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any) -> Any
     >>> b[:4].round(9).tolist()
     [1.0, 1.0, 2.0, 0.0]
     """
+    solve_above(band, n, width, stride, b, lanes, n)
+
+
+@njit(**JIT)
+def solve_above(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any, known: Any) -> Any:
+    """`solve` where `b` holds the solution already from row `known` on: n, or a multiple of `PIVOTS`."""
     skew, size, zeros = stride - 1, len(lanes), 0
     # Rows of zeros at the top stay so on the way down.
-    while zeros < n * size and b[zeros] == 0.0:
+    while zeros < known * size and b[zeros] == 0.0:
         zeros += 1
     first = zeros // (size * PIVOTS) * PIVOTS
-    for i in range(first, n, PIVOTS):
+    for i in range(first, known, PIVOTS):
         top = max(i - width + 1, first)
         sums = _four(b, i * size, size, lanes)
         sums = less_products(sums, band, (top * skew + i, 1, skew), b, (top * size, size), i - top, lanes)
         _substitute(sums, _triangle(band, i * stride, skew, 1), b, i * size, size)
     # The way up is the same in a mirror.
-    last = (n + PIVOTS - 1) // PIVOTS * PIVOTS - 1
-    for done in range(0, n, PIVOTS):
+    last = (known + PIVOTS - 1) // PIVOTS * PIVOTS - 1
+    for done in range(0, known, PIVOTS):
         i = last - done
         bottom = min(i + width, n) - 1
         sums = _four(b, i * size, -size, lanes)

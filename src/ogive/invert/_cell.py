@@ -127,6 +127,8 @@ class Cell(NamedTuple):
     buffers: tuple[Float, Float, Float, Float]
     """For `share`, `variances` and the season: one by knot, three by image."""
     border: Float
+    links: tuple[Int, NDArray[np.int32], Float]
+    """Two sparse matrices of images by images (`link`): (M, 2) begin and end of each row, columns, (entries, 2)."""
 
 
 class Reads(NamedTuple):
@@ -138,6 +140,8 @@ class Reads(NamedTuple):
     knot: Int
     """Place of every node, as that of an image."""
     fraction: Float
+    all_knots: bool
+    """Whether the nodes are the knots from the second on."""
     begin: Int
     """(batches + 1,) the first tile of each batch."""
     others: Int

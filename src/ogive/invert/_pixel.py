@@ -77,13 +77,17 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     image1, image2, source, use = np.zeros((4, count), np.int32)
     dx, dy, precision, weight, rho, scratch = np.zeros((6, count))
     rhs, p, best = np.zeros((3, 2 * rows))
+    # A row has room for all pairs of its image, the diagonal, and a zero that makes its length even.
+    room = np.bincount(np.concatenate([network.image1, network.image2]), minlength=size) + 2
+    begin = room.cumsum() - room
+    links = np.stack([begin, begin], 1), np.zeros(room.sum(), np.int32), np.zeros((room.sum(), 2))
     return Cell(
         knot, fraction, image1, image2, dx, dy, precision, source, weight, rho, scratch,
         sums=aligned(4 * size), begin=np.zeros(size + 1, np.int64), at=np.zeros((size, 2)), typical=np.zeros(size),
         normal=aligned(rows * stride, 1), diagonals=np.zeros((n + 1, 4)), band=aligned(rows * stride),
         rhs=rhs, p=p, best=best, n=n, width=width, stride=stride, use=use,
         buffers=(aligned(VECTOR * rows), aligned(VECTOR * size), aligned(VECTOR * size), aligned(VECTOR * size)),
-        border=aligned(VECTOR * rows),
+        border=aligned(VECTOR * rows), links=links,
     )  # fmt: skip
 
 
@@ -95,6 +99,7 @@ def _part(space: Cell, count: Any, width: Any) -> Cell:
         s.knot, s.fraction, s.image1[:count], s.image2[:count], s.dx[:count], s.dy[:count], s.precision[:count],
         s.source[:count], s.weight[:count], s.rho[:count], s.scratch[:count], s.sums, s.begin, s.at, s.typical,
         s.normal, s.diagonals, s.band, s.rhs, s.p, s.best, s.n, width, stride_of(width), s.use, s.buffers, s.border,
+        s.links,
     )  # fmt: skip
 
 

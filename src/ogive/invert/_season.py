@@ -117,7 +117,7 @@ def join(cell: Cell, fitted: Fitted, kappas: Any, at: Any, model: Any) -> Any:
 
 @njit(**JIT)
 def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covariance: Any) -> Any:
-    """F linear functionals of walk and sinusoid after `cap` and `join`, and their covariance.
+    """F linear functionals of walk and sinusoid after `link` and `join`, and their covariance.
 
     Parameters
     ----------

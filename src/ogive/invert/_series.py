@@ -53,10 +53,10 @@ def speed(
     ([5.0, 0.0], [1.709, 2.0])
     """
     x, y, sx, sy = (np.asarray(a, np.float64) for a in (vx, vy, vx_error, vy_error))
-    norm = np.hypot(x, y)
+    norm = np.sqrt(x * x + y * y)  # hypot is slower, and no velocity overflows
     with np.errstate(invalid="ignore", divide="ignore"):
         # Ice that does not move has no direction: its speed is as uncertain as one component.
-        error = np.where(norm > 0, np.hypot(x * sx, y * sy) / norm, np.hypot(sx, sy) / np.sqrt(2))
+        error = np.where(norm > 0, np.sqrt((x * sx) ** 2 + (y * sy) ** 2) / norm, np.sqrt((sx * sx + sy * sy) / 2))
     return norm, error
 
 

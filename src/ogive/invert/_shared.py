@@ -14,9 +14,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._banded import PIVOTS, less_products, solve
+from ._banded import PIVOTS, less_products, solve, solve_above
 from ._cell import JIT, Cell, Fitted, Network, Reads
-from ._lanes import EIGHT, VECTOR, add_to, lane, lanes_of, load, store
+from ._lanes import EIGHT, TWO, VECTOR, add_to, lane, lanes_of, load, store
 from ._median import clear
 
 PRIOR_PAIRS = 2.0
@@ -150,13 +150,10 @@ def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
     C is what pairs share (`correlate`). So a node costs one solution, and only products that are read are taken.
     """
     (rhs, at, _, sums), responses, covariance = cell.buffers, reads.responses, reads.covariance
-    cap(cell, fitted)
+    link(cell, fitted)
+    _respond(cell, reads)
     for batch in range(responses.shape[0]):
-        response = responses[batch]
-        clear(response, response.size)
-        _place(response, reads, batch, 1.0)
-        solve_knots(cell, response)
-    for batch in range(responses.shape[0]):
+        first, last = 0, cell.n  # rows that are not zero
         if fitted.share > 0.0:
             response = responses[batch]
             for i in range(cell.knot.size):
@@ -165,11 +162,13 @@ def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
             to_knots(cell, sums, rhs)
         else:
             clear(rhs, rhs.size)
+            first, last = reads.knot[VECTOR * batch], reads.knot[min(VECTOR * (batch + 1), reads.knot.size) - 1] + 1
         _place(rhs, reads, batch, fitted.scale**2)
+        zero, steps = lanes_of(EIGHT), (VECTOR * first, VECTOR)
         for tile in range(reads.begin[batch], reads.begin[batch + 1]):
-            other, zero = reads.others[tile], lanes_of(EIGHT)
-            factors, places = responses[other // VECTOR], (other % VECTOR, 1, VECTOR)
-            products = less_products((zero, zero, zero, zero), factors, places, rhs, (0, VECTOR), cell.n + 1, EIGHT)
+            other = reads.others[tile]
+            factors, places = responses[other // VECTOR], (VECTOR * first + other % VECTOR, 1, VECTOR)
+            products = less_products((zero, zero, zero, zero), factors, places, rhs, steps, last + 1 - first, EIGHT)
             for row in range(PIVOTS):
                 store(covariance, (PIVOTS * tile + row) * VECTOR, -1.0 * products[row])
     for span in range(out.size):
@@ -183,6 +182,32 @@ def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
 
 
 @njit(**JIT)
+def _respond(cell: Cell, reads: Reads) -> Any:
+    """Fill `reads.responses` with g of all nodes.
+
+    Those of all knots are H^-1, which is symmetric: the rows below a batch are known from the batches after it.
+    """
+    responses, n = reads.responses, cell.n
+    for done in range(responses.shape[0]):
+        batch = responses.shape[0] - 1 - done
+        response, first = responses[batch], VECTOR * batch
+        unknown = min(first + VECTOR, n) if reads.all_knots else n
+        clear(response, VECTOR * (unknown + 1) if unknown < n else response.size)
+        _place(response, reads, batch, 1.0)
+        store(response, 0, lanes_of(EIGHT))
+        solve_above(cell.band, n, cell.width, cell.stride, response[VECTOR:], EIGHT, unknown)
+        if reads.all_knots:
+            for node in range(first, unknown):
+                own = VECTOR + node - first
+                for other in range(batch):
+                    for k in range(VECTOR):
+                        responses[other, VECTOR * (node + 1) + k] = response[own + VECTOR * (VECTOR * other + k)]
+                # Within the batch, too: what rounding has left unsymmetric could grow from batch to batch.
+                for k in range(node - first):
+                    response[VECTOR * (node + 1) + k] = response[own + VECTOR * (first + k)]
+
+
+@njit(**JIT)
 def _place(rhs: Any, reads: Reads, batch: Any, factor: Any) -> Any:
     """Add P at the nodes of a batch, one in each lane."""
     first = VECTOR * batch
@@ -193,41 +218,53 @@ def _place(rhs: Any, reads: Reads, batch: Any, factor: Any) -> Any:
 
 
 @njit(**JIT)
-def cap(cell: Cell, fitted: Fitted) -> Any:
-    """Leave in `cell.scratch` what the images take from the noise of every pair, weighted, as `correlate` wants it.
+def link(cell: Cell, fitted: Fitted) -> Any:
+    """Fill `cell.links` for `correlate`: A^T W A, and the same of what the images take from the noise of every pair.
 
     The variance of a pair stays what its weight says; the images explain at most nearly all of it.
     """
-    typical, scale = cell.typical, fitted.scale
-    seen = fitted.share - unseen(scale)
-    for j in range(cell.image1.size):
-        w = cell.weight[j]
-        most = seen * (typical[cell.image1[j]] + typical[cell.image2[j]])
-        cell.scratch[j] = -w * min(w * most, 2.0 * LARGEST_SHARE * scale**2)
+    if not fitted.share > 0.0:
+        return
+    (rows, columns, entries), typical = cell.links, cell.typical
+    seen, most = fitted.share - unseen(fitted.scale), 2.0 * LARGEST_SHARE * fitted.scale**2
+    for i in range(typical.size):
+        rows[i, 1] = rows[i, 0]
+    for j in range(cell.weight.size):
+        w, i, k = cell.weight[j], cell.image1[j], cell.image2[j]
+        entry = lanes_of((-w, w * min(w * seen * (typical[i] + typical[k]), most)))
+        for _ in range(2):
+            columns[rows[i, 1]] = k
+            store(entries, 2 * rows[i, 1], entry)
+            rows[i, 1] += w > 0.0
+            i, k = k, i
+    for i in range(typical.size):
+        end, diagonal = rows[i, 1], lanes_of(TWO)
+        for m in range(rows[i, 0], end):
+            diagonal = diagonal - load(entries, 2 * m, TWO)
+        columns[end] = columns[end + 1] = i
+        store(entries, 2 * end, diagonal)
+        store(entries, 2 * end + 2, lanes_of(TWO))
+        rows[i, 1] = end + 1
 
 
 @njit(**JIT)
 def correlate(cell: Cell, fitted: Fitted) -> Any:
     """From positions in the buffers to A^T W (covariance that pairs share) W A of them, in `VECTOR` lanes."""
-    (_, at, scaled, sums), weight, begin = cell.buffers, cell.weight, cell.begin
-    clear(scaled, scaled.size)
-    clear(sums, sums.size)
-    # The sum of an image is complete after the pairs that it begins: those that it ends came before.
+    (_, at, errors, sums), (rows, columns, entries) = cell.buffers, cell.links
+    if not fitted.share > 0.0:
+        clear(sums, sums.size)
+        return
+    # Two sums at a time, so that none waits for its own last step.
     for i in range(cell.knot.size):
-        here, total = load(at, VECTOR * i, EIGHT), load(scaled, VECTOR * i, EIGHT)
-        for j in range(begin[i], begin[i + 1]):
-            second = VECTOR * cell.image2[j]
-            pull = weight[j] * (load(at, second, EIGHT) - here)
-            add_to(scaled, second, pull)
-            total = total - pull
-        store(scaled, VECTOR * i, fitted.share * cell.typical[i] * total)
+        pulled = taken = lanes_of(EIGHT)
+        for m in range(rows[i, 0], rows[i, 1]):
+            position = load(at, VECTOR * columns[m], EIGHT)
+            pulled, taken = pulled + entries[m, 0] * position, taken + entries[m, 1] * position
+        store(errors, VECTOR * i, fitted.share * cell.typical[i] * pulled)
+        store(sums, VECTOR * i, taken)
     for i in range(cell.knot.size):
-        here, error, total = load(at, VECTOR * i, EIGHT), load(scaled, VECTOR * i, EIGHT), load(sums, VECTOR * i, EIGHT)
-        for j in range(begin[i], begin[i + 1]):
-            second = VECTOR * cell.image2[j]
-            pull = weight[j] * (load(scaled, second, EIGHT) - error) + cell.scratch[j] * (
-                load(at, second, EIGHT) - here
-            )
-            add_to(sums, second, pull)
-            total = total - pull
-        store(sums, VECTOR * i, total)
+        even, odd = load(sums, VECTOR * i, EIGHT), lanes_of(EIGHT)
+        for m in range(rows[i, 0], rows[i, 1], 2):
+            even += entries[m, 0] * load(errors, VECTOR * columns[m], EIGHT)
+            odd += entries[m + 1, 0] * load(errors, VECTOR * columns[m + 1], EIGHT)
+        store(sums, VECTOR * i, even + odd)

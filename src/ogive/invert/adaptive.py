@@ -42,6 +42,8 @@ from .screening import Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
+_MOST = 0.75
+"""Nodes, as a share of the knots, from which all knots cost less: symmetry saves two thirds of their solutions."""
 _SINCE = "since the start of the first window, at the end of the window"
 
 VARIABLES: dict[str, Variable] = {
@@ -253,7 +255,7 @@ def _seasons(waves: Float) -> dict[str, NDArray[np.generic]]:
 def _reads(at: Float, intervals: int) -> Reads:
     """How the variances of displacements are read that start and end `at` (F, 2) [knot].
 
-    Nodes are the knots around the starts and ends, or these themselves where they are fewer.
+    Nodes are the knots around the starts and ends, or these themselves where they are fewer; or all knots.
 
     Examples
     --------
@@ -264,16 +266,22 @@ def _reads(at: Float, intervals: int) -> Reads:
     knots, _ = locate(at, 0.0, 1.0, intervals)
     times, around = np.unique(at), np.unique([knots, knots + 1]).astype(float)
     nodes = times if 1 < len(times) < len(around) else around
+    all_knots = len(nodes) > _MOST * intervals
+    if all_knots:
+        nodes = np.arange(intervals + 1.0)
     before = np.clip(np.searchsorted(nodes, at, side="right") - 1, 0, len(nodes) - 2)
     after = (at - nodes[before]) / (nodes[before + 1] - nodes[before])
     number, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
+    if all_knots:  # the first is fixed
+        nodes, factors, number = nodes[1:], factors * (number > 0), np.maximum(number - 1, 0)
     (batch, column), (group, row) = np.divmod(number[:, :, None], VECTOR), np.divmod(number[:, None], PIVOTS)
     needed = np.zeros((-(-len(nodes) // VECTOR), -(-len(nodes) // PIVOTS)), np.bool_)
     needed[batch, group] = True
     tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]
     begin, length = np.append(0, needed.sum(axis=1).cumsum()), VECTOR * (intervals + 1 + PIVOTS)
     return Reads(
-        *locate(nodes, 0.0, 1.0, intervals), begin, PIVOTS * needed.nonzero()[1], np.ascontiguousarray(factors),
+        *locate(nodes, 0.0, 1.0, intervals), all_knots, begin, PIVOTS * needed.nonzero()[1],
+        np.ascontiguousarray(factors),
         np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(at), -1)),
         aligned(len(needed) * length).reshape(-1, length), aligned(begin[-1] * PIVOTS * VECTOR),
     )  # fmt: skip
