@@ -30,7 +30,7 @@ from support import holdout
 DATA = Path(os.environ.get("OGIVE_DATA", Path(__file__).parents[2] / "shared" / "data"))
 FASTEST = {"100": 0, "500": 1200, "2000": 600}
 """Least pixels per CPU-second of the adaptive method, with errors."""
-RATIOS = {"500": 50, "2000": 40}
+RATIOS = {"500": 50, "2000": 60}
 """Least speed of the adaptive method, as a multiple of TICOI's."""
 SETTINGS = list(product((30.0, 100.0), ("1", "1accelnotnull"), (None, "mz_score")))
 """Coefficient, regularisation and filter of TICOI: its user would have to find the best for each glacier."""
