@@ -34,3 +34,20 @@ def test_a_function_is_translated_for_whom_python_calls() -> None:
     assert not made(half).overloads  # nobody has called it from Python
     assert half(3.0) == 1.5
     assert quarter(np.float32(3)) == 0.75  # another type
+
+
+@njit()
+def item(values: tuple[int, float], k: int) -> float:
+    return values[k]
+
+
+@njit()
+def items(k: int) -> float:
+    return item((k, 2), 0) + item((k, 2), 1) + item((k, 2), k) + item((k, 0.5), 1)
+
+
+def test_a_constant_is_compiled_for_only_where_it_is_needed() -> None:
+    assert items(1) == 5.5
+    inner = made(item).inner
+    assert inner is not None
+    assert sorted(str(index) for _, index in inner.signatures) == ["Literal[int](1)", "int64"]

@@ -12,12 +12,12 @@ is loaded: one that was compiled for another caller may round differently.
 
 import gc
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from types import CodeType
 from typing import Any
 
 import llvmlite.binding as llvm
-from numba.core import codegen, ir, lowering, typed_passes, types, untyped_passes
+from numba.core import codegen, errors, ir, lowering, typed_passes, types, untyped_passes
 from numba.core.compiler import Compiler
 from numba.core.compiler_machinery import register_pass
 from numba.core.environment import lookup_environment
@@ -28,6 +28,8 @@ from ._lowering import ITEMS, Lower
 
 ENVIRONMENT = "_ZN08NumbaEnv"
 """How the names of variables begin that numba points at what a function brings from Python."""
+WRAPPER = "_ZN7cpython"
+"""How the names of the functions begin that Python calls."""
 
 
 class Library(codegen.JITCodeLibrary):
@@ -71,6 +73,7 @@ class Library(codegen.JITCodeLibrary):
         for function in self.get_defined_functions():
             if function.name != name:
                 function.linkage = "internal"
+        self._leave_plain(name)
         self._optimize_final_module()
         self._final_module.verify()
         self._finalize_final_module()
@@ -81,6 +84,15 @@ class Library(codegen.JITCodeLibrary):
         stub = llvm.parse_assembly(f'define void @"{name}"() {{ ret void }}')
         stub.triple, stub.data_layout = self._final_module.triple, self._final_module.data_layout
         self._shared_module = stub
+
+    def _leave_plain(self, name: str) -> None:
+        """Do not optimise what takes arguments over from Python: it is long, and runs once a call."""
+        if not name.startswith(WRAPPER):
+            return
+        wrapped = self.get_function("_ZN" + name.removeprefix(WRAPPER))
+        if not any(b"alwaysinline" in attribute for attribute in wrapped.attributes):
+            for attribute in ("noinline", "optnone"):
+                self.get_function(name).add_function_attribute(attribute)
 
     @property
     def codegen(self) -> Any:
@@ -188,6 +200,8 @@ class _Pipeline(Compiler):
             with (
                 _replaced(self.state.targetctx.codegen(), "_library_class", Library),
                 _replaced(types.Function, "get_call_type", _remembered_call_type),
+                # numba tries by raising, and would set up the terminal for each message that nobody sees.
+                _replaced(errors, "ColorShell", nullcontext) if hasattr(errors, "ColorShell") else nullcontext(),
             ):
                 return super().compile_extra(function)
         finally:

@@ -12,9 +12,10 @@ from collections import defaultdict
 from typing import Any
 
 from llvmlite.ir import Constant
-from numba.core import cgutils, datamodel, ir, lowering, types
+from numba.core import cgutils, ir, lowering, types
 from numba.core.analysis import compute_cfg_from_blocks
 from numba.core.datamodel.models import TupleModel
+from numba.core.datamodel.registry import default_manager
 from numba.cpython.builtins import do_minmax
 
 REAL = (types.Integer, types.Float)
@@ -50,7 +51,7 @@ def _model_of(manager: Any, kind: Any) -> Any:
     return (ByAddress if ours else TupleModel)(manager, kind)
 
 
-datamodel.default_manager.register(types.NamedTuple, _model_of)
+default_manager.register(types.NamedTuple, _model_of)
 
 
 class Lower(lowering.Lower):
@@ -59,7 +60,7 @@ class Lower(lowering.Lower):
     def _find_singly_assigned_variable(self) -> None:
         """Find the variables that need no count of references, and those that need no memory."""
         self._sources: dict[str, list[Any]] = defaultdict(list)
-        made_in, used_in = {}, defaultdict(set)
+        made_in, used_in = dict[str, int](), defaultdict(set)
         for label, block in self.blocks.items():
             for statement in block.body:
                 if isinstance(statement, ir.Assign):
@@ -102,6 +103,8 @@ class Lower(lowering.Lower):
             return isinstance(source, ir.Arg)
         if any(variable.name in owners for variable in source.list_vars()):
             return False
+        if source.op == "call":
+            return isinstance(self.typeof(source.func.name), types.NamedTupleClass)
         if source.op not in (*ITEMS, "getattr", "exhaust_iter"):
             return bool(source.op == "build_tuple")
         whole = self.typeof(source.value.name)
@@ -289,4 +292,5 @@ def _index_of(expr: Any) -> Any:
 
 
 def _parts(kind: Any) -> tuple[Any, ...]:
-    return tuple(kind) if isinstance(kind, types.BaseTuple) else (kind,)
+    several = isinstance(kind, types.BaseTuple)
+    return tuple(kind) if several else (kind,)

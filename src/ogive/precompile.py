@@ -20,7 +20,7 @@ from numba.core.dispatcher import Dispatcher
 from ._compiled import PACKAGE
 from .clean import filters
 from .errors import OgiveError
-from .invert import METHODS, AnnualOptions, invert
+from .invert import METHODS, AnnualOptions, Screening, invert
 from .kernels import KERNELS, NCC
 from .store.explain import compile_kernel
 from .testing.velocity_cubes import velocity_cube
@@ -72,7 +72,7 @@ def _matching() -> Steps:
 
 def _series() -> Steps:
     velocity, _ = velocity_cube("100")
-    for test in (filters.local_median, filters.vector_median, filters.fill, filters.median):
+    for test in (filters.outliers, filters.local_median, filters.vector_median, filters.fill, filters.median):
         yield test.__name__, lambda test=test: test(velocity).compute()  # type: ignore[misc]
     years: dict[str, Any] = {"start": "2017-01-01", "end": "2019-01-01"}  # the pairs begin and end within one
     for method in METHODS:
@@ -80,6 +80,7 @@ def _series() -> Steps:
     # With an error for each vector, as matching gives them.
     few = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"])).isel(mid_date=slice(0, 6))
     yield "few pairs", lambda: invert(few, every="10D")
+    yield "groups of satellites", lambda: invert(velocity, screening=Screening(compare_groups=True))
     plain = AnnualOptions(robust=False)
     yield "annual, as ITS_LIVE", lambda: invert(velocity, method="annual", **years, options=plain)
 

@@ -17,7 +17,7 @@ from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import GAP, Annual, Cell, Network, Tuning, Years
 from ._lanes import FOUR
 from ._observations import Arrays
-from ._pixel import cell_of, fit_cell
+from ._pixel import collect, fit_cell, part_of
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read
 from ._shared import link
 from ._walk import unseen_part
@@ -75,7 +75,8 @@ def robust_pixels(
     covered, weights = np.empty(count_of_years * KNOTS + 1, np.int64), np.empty(count_of_years)
     good, model = np.empty(count_of_years, np.bool_), np.empty((4, 2))
     for pixel in range(flag.shape[1]):
-        cell, middle = cell_of(data, pixel, network, tuning, screened, space)
+        count, width, middle = collect(data, pixel, network, tuning, screened, space)
+        cell = part_of(space, count, width)
         fitted = fit_cell(cell, middle, network, tuning, kappas)
         valid, entered, longest[pixel] = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
         counts[0, pixel], counts[2, pixel] = valid, valid - entered

@@ -29,7 +29,7 @@ class Lanes(types.Type):
 @register_model(Lanes)
 class _Model(models.PrimitiveModel):
     def __init__(self, manager: Any, kind: Lanes) -> None:
-        super().__init__(manager, kind, ir.VectorType(ir.DoubleType(), kind.count))
+        super().__init__(manager, kind, ir.VectorType(ir.DoubleType(), kind.count))  # type: ignore[no-untyped-call]
 
 
 def _is_flat(array: Any) -> bool:

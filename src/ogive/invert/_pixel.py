@@ -91,8 +91,8 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     )  # fmt: skip
 
 
-@njit(**JIT)
-def _part(space: Cell, count: Any, width: Any) -> Cell:
+@njit(**JIT, inline="always")  # a tuple that is returned has the references of all its arrays counted
+def part_of(space: Cell, count: Any, width: Any) -> Cell:
     """The same arrays for the first of the pairs, and a narrower band."""
     s = space
     return Cell(
@@ -104,10 +104,10 @@ def _part(space: Cell, count: Any, width: Any) -> Cell:
 
 
 @njit(**JIT)
-def cell_of(data: Arrays, pixel: Any, network: Network, tuning: Tuning, screened: Screened, space: Cell) -> Any:
-    """The pairs of a pixel in the arrays of a `workspace`, none if they are too few; and their median velocity.
+def collect(data: Arrays, pixel: Any, network: Network, tuning: Tuning, screened: Screened, space: Cell) -> Any:
+    """Put the pairs of a pixel into a `workspace`; those of the same images and source are one.
 
-    Pairs of the same images and source are one.
+    Returns their number (0 if too few) and the width of their band, for `part_of`, and their median velocity.
     """
     least, order, count = max(tuning.min_pairs, ENOUGH), network.order, 0
     if screened.entered[pixel] >= least:
@@ -119,12 +119,12 @@ def cell_of(data: Arrays, pixel: Any, network: Network, tuning: Tuning, screened
                 count += 1
     middle = (median(space.rho, count), median(space.scratch, count)) if count else (0.0, 0.0)
     count, width = _merge(data, pixel, network, screened, space, count, middle)
-    return _part(space, count if count >= least else 0, min(width, space.n - 1) + 1), middle
+    return count if count >= least else 0, min(width, space.n - 1) + 1, middle
 
 
 @njit(**JIT)
 def fit_cell(cell: Cell, middle: Any, network: Network, tuning: Tuning, kappas: Any) -> Fitted:
-    """Fit what `cell_of` gives, with `kappas` (K,) as candidates of the smoothness, and measure its errors."""
+    """Fit what `collect` has left, with `kappas` (K,) as candidates of the smoothness, and measure its errors."""
     pace = max(np.hypot(middle[0], middle[1]) / YEAR_DAYS, tuning.slowest)
     # The prior variance of one velocity step is (kappa speed)^2 spacing / 30 d; the penalty acts on second
     # differences of P, which are velocity steps times the spacing.

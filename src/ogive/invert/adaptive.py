@@ -33,7 +33,18 @@ from ._guide import together
 from ._lanes import VECTOR
 from ._median import filled
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
-from ._pixel import MIN_PAIRS, aligned, by_time, cell_of, fit_cell, locate, weights_until, without_fit, workspace
+from ._pixel import (
+    MIN_PAIRS,
+    aligned,
+    by_time,
+    collect,
+    fit_cell,
+    locate,
+    part_of,
+    weights_until,
+    without_fit,
+    workspace,
+)
 from ._season import JULIAN_YEAR, OMEGA, harmonic, season
 from ._series import COMMON, in_time, of_pixel, speed
 from ._shared import variances
@@ -292,8 +303,8 @@ def _pixels(
     data: Arrays, network: Network, screened: Screened, space: Cell, tuning: Tuning, reads: Reads, task: _Task
 ) -> None:
     for pixel in range(task.guided.size):
-        cell, middle = cell_of(data, pixel, network, tuning, screened, space)
-        _answer(cell, middle, pixel, network, tuning, reads, task)
+        count, width, middle = collect(data, pixel, network, tuning, screened, space)
+        _answer(part_of(space, count, width), middle, pixel, network, tuning, reads, task)
 
 
 @njit(**JIT)
