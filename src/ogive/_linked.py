@@ -41,7 +41,8 @@ class Library(codegen.JITCodeLibrary):
         """Link what is called, and leave it at that."""
         self._raise_if_finalized()
         for library in dict.fromkeys(self._linking_libraries):
-            self._reload_init.update(library._reload_init)
+            if hasattr(self, "_reload_init"):  # not in numba 0.62
+                self._reload_init.update(library._reload_init)
             self._final_module.link_in(library._get_module_for_linking(), preserve=True)
         self._finalize_dynamic_globals()
         self._finalized = True
@@ -73,7 +74,6 @@ class Library(codegen.JITCodeLibrary):
         for function in self.get_defined_functions():
             if function.name != name:
                 function.linkage = "internal"
-        self._leave_plain(name)
         self._optimize_final_module()
         self._final_module.verify()
         self._finalize_final_module()
@@ -85,14 +85,14 @@ class Library(codegen.JITCodeLibrary):
         stub.triple, stub.data_layout = self._final_module.triple, self._final_module.data_layout
         self._shared_module = stub
 
-    def _leave_plain(self, name: str) -> None:
-        """Do not optimise what takes arguments over from Python: it is long, and runs once a call."""
-        if not name.startswith(WRAPPER):
-            return
-        wrapped = self.get_function("_ZN" + name.removeprefix(WRAPPER))
-        if not any(b"alwaysinline" in attribute for attribute in wrapped.attributes):
-            for attribute in ("noinline", "optnone"):
-                self.get_function(name).add_function_attribute(attribute)
+    def add_ir_module(self, ir_module: Any) -> None:
+        """What takes arguments over from Python is long, and runs once a call: it is not optimised."""
+        for function in ir_module.functions:
+            if function.name.startswith(WRAPPER):
+                wrapped = self.get_function("_ZN" + function.name.removeprefix(WRAPPER))
+                if not any(b"alwaysinline" in attribute for attribute in wrapped.attributes):
+                    function.attributes.update(("noinline", "optnone"))
+        super().add_ir_module(ir_module)
 
     @property
     def codegen(self) -> Any:
