@@ -252,17 +252,16 @@ class Lower(lowering.Lower):
         builder.store(start, number)
         builder.store(builder.sdiv(builder.add(builder.sub(stop, start), step.type(step.constant - 1)), step), trips)
         iterator = cgutils.make_anonymous_struct(builder, [number, stop, step, trips])
-        iterator.counters = number, step, trips
+        iterator.counters = number, stop, step
         return iterator, self.typeof(expr.value.name).iterator_type
 
     def _next(self, expr: Any) -> Any:
         if not (counters := getattr(self._values.get(expr.value.name), "counters", None)):
             return None
-        (number, step, trips), builder = counters, self.builder
-        now, left = builder.load(number), builder.load(trips)
+        (number, stop, step), builder = counters, self.builder
+        now = builder.load(number)
         builder.store(builder.add(now, step, flags=["nsw"]), number)
-        builder.store(builder.sub(left, left.type(1), flags=["nsw"]), trips)
-        pair = cgutils.make_anonymous_struct(builder, [now, builder.icmp_signed(">", left, left.type(0))])
+        pair = cgutils.make_anonymous_struct(builder, [now, builder.icmp_signed("<", now, stop)])
         return pair, self.fndesc.calltypes[expr].return_type
 
     def _of_pair(self, expr: Any) -> Any:
