@@ -37,9 +37,10 @@ from ..scenes import _access, _acquisitions, sensors
 from ..scenes._access import Sign
 from . import _memory, quality
 from ._ahead import read_ahead
+from ._meaning import read_as, reflectance
 from ._near import bounds_of
 from ._own import OwnFile, OwnReader, asset_of, fitting
-from ._read import READERS, Asset, Reader, _Loader, for_a_look, read
+from ._read import READERS, Asset, Reader, _Loader, for_a_look
 
 log = logging.getLogger("ogive")
 
@@ -91,20 +92,24 @@ class SceneStack(BackendArray):
         axes = [np.arange(n)[k] for k, n in zip(key, self.shape, strict=True)]
         times, *chosen, rows, columns = (np.atleast_1d(axis) for axis in axes)
         bands = chosen[0] if chosen else np.array([0])
+        shape = tuple(n for axis in axes for n in axis.shape)
+        if 0 in shape:
+            return np.empty(shape, self.dtype)
+        y, x = rows.min(), columns.min()
+        window = self.geobox[y : rows.max() + 1, x : columns.max() + 1]
+        if _memory.kept()[1].ahead:
+            self._read_ahead(times, bands, window)
+            return np.broadcast_to(self.dtype.type(0), shape)
+        # Mostly the whole window of one scene is asked for: a copy would take as long as to read it.
+        whole = window.shape == (rows.size, columns.size)
+        if whole and times.size == bands.size == 1:
+            return self._window(self.scenes[times[0]], bands[0], window).reshape(shape)
         out = np.empty((times.size, bands.size, rows.size, columns.size), self.dtype)
-        if out.size:
-            y, x = rows.min(), columns.min()
-            window = self.geobox[y : rows.max() + 1, x : columns.max() + 1]
-            if _memory.kept()[1].ahead:
-                self._read_ahead(times, bands, window)
-                return out.reshape(tuple(n for axis in axes for n in axis.shape))
-            for k, i in enumerate(times):
-                for m, band in enumerate(bands):
-                    values = self._window(self.scenes[i], band, window)
-                    # Mostly the whole window is asked for: a copy by row and column would take as long as to read it.
-                    whole = values.shape == (rows.size, columns.size)
-                    out[k, m] = values if whole else values[np.ix_(rows - y, columns - x)]
-        return out.reshape(tuple(n for axis in axes for n in axis.shape))
+        for k, i in enumerate(times):
+            for m, band in enumerate(bands):
+                values = self._window(self.scenes[i], band, window)
+                out[k, m] = values if whole else values[np.ix_(rows - y, columns - x)]
+        return out.reshape(shape)
 
     def _read_ahead(self, times: NDArray[np.int64], bands: NDArray[np.int64], window: GeoBox) -> None:
         for scene in (self.scenes[i] for i in times):
@@ -116,16 +121,13 @@ class SceneStack(BackendArray):
         if self.kind == "mask":
             if scene.mask is None:
                 return np.zeros(window.shape, np.uint8)
-            return quality.decode(scene.decoder, read(self.reader, scene.mask, window, "nearest", scene.sign))
+            bits = partial(quality.decode, scene.decoder)
+            return read_as(bits, self.reader, scene.mask, window, "nearest", scene.sign)
         band = scene.bands[number]
-        # A copy: the array may be the reader's own.
-        values = np.array(read(self.reader, band.asset, window, self.resampling, scene.sign), np.float32)
-        # 0 is no data for every optical product; files without a nodata tag still hold it. Before the offset, always.
-        if not isinstance(band.asset, OwnFile):
-            values[values == 0] = np.nan
-        values *= np.float32(band.scale)
-        values += np.float32(band.offset)
-        return values
+        # 0 is no data for every optical product; files without a nodata tag still hold it.
+        is_product = not isinstance(band.asset, OwnFile)
+        scaled = partial(reflectance, scale=band.scale, offset=band.offset, blank_zeros=is_product)
+        return read_as(scaled, self.reader, band.asset, window, self.resampling, scene.sign)
 
 
 @enough_memory("open_cube")

@@ -6,6 +6,7 @@ goes wrong here is said by the read that follows, which tries again.
 """
 
 import os
+import threading
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -14,6 +15,7 @@ from functools import cache
 from typing import Any
 
 from odc.geo.geobox import GeoBox
+from rasterio.env import get_gdal_config, set_gdal_config
 
 from . import _memory
 from ._pixels import PIECES, fill
@@ -60,12 +62,40 @@ _ended: set[str] = set()
 """Runs: what waits to be read for them would keep an interrupted program from ending."""
 
 
+class _SmallCache:
+    """While any thread reads ahead, GDAL keeps few decoded tiles: they are kept as pieces, and would be there twice."""
+
+    MOST = 64 * 2**20
+    """Bytes; left to itself GDAL takes a twentieth of the machine's memory."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._readers = self._usual = 0
+
+    def __enter__(self) -> None:
+        with self._lock:
+            if self._readers == 0:
+                self._usual = get_gdal_config("GDAL_CACHEMAX")
+                set_gdal_config("GDAL_CACHEMAX", min(self._usual, self.MOST))
+            self._readers += 1
+
+    def __exit__(self, *_: object) -> None:
+        with self._lock:
+            self._readers -= 1
+            if self._readers == 0:
+                set_gdal_config("GDAL_CACHEMAX", self._usual)
+
+
+_SMALL_CACHE = _SmallCache()
+
+
 def _fill(file: Any, asset: Asset, window: GeoBox, resampling: str, sign: Any) -> None:
     try:
         if file[0] in _ended:
             return
         with suppress(*FAILURES), signed_for(asset, sign, 0 if _memory.is_known(asset.href) else 1) as signed:
-            fill(signed.href, signed.name, asset.geobox.crs, window, resampling)
+            with _SMALL_CACHE:
+                fill(signed.href, signed.name, asset.geobox.crs, window, resampling)
             _memory.learn(asset.href)
     finally:
         PIECES.begin(file)

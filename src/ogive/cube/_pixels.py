@@ -6,6 +6,7 @@ goes that nobody has asked for longest. Outside of runs nothing is kept, because
 """
 
 import math
+import mmap
 import threading
 import time
 from collections import OrderedDict
@@ -33,6 +34,8 @@ _IDLE = 60.0
 """How long pieces outlive their last use [s]."""
 Place = tuple[int, int]
 Read = Callable[[slice, slice], NDArray[Any]]
+Meaning = Callable[[NDArray[np.float32]], NDArray[Any]]
+"""Makes of the numbers of a file what they stand for, pixel by pixel, and may overwrite them; NaN is no data."""
 
 
 @dataclass(frozen=True)
@@ -123,10 +126,10 @@ class Pieces:
         finally:
             self._release(file, chain.from_iterable(lines))
 
-    def window(
+    def under(
         self, file: Any, rows: slice, columns: slice, unit: Place, kept: _memory.Kept, read: Read
-    ) -> NDArray[Any]:
-        """Pixels of a file, from pieces that are there, and from the file where they are not.
+    ) -> dict[Place, NDArray[Any]]:
+        """The pieces under a window of a file: those that are there, and the others from the file.
 
         Parameters
         ----------
@@ -141,7 +144,7 @@ class Pieces:
         read : callable
             Reads rows and columns; beyond the file there are none.
         """
-        out: NDArray[Any] | None = None
+        pieces: dict[Place, NDArray[Any]] = {}
         region = [
             (max(0, side.start - before) // PIECE, -(-(side.stop + after) // PIECE))
             for side, (before, after) in zip((rows, columns), kept.margins, strict=True)
@@ -152,7 +155,7 @@ class Pieces:
             for j in range(columns.start // PIECE, -(-columns.stop // PIECE))
         }
         while missing:
-            # 1. What is there; what is not is read here, unless another thread is at it.
+            # What is not there is read here, unless another thread is at it.
             found, mine, others = self._claim(file, missing, unit)
             try:
                 for part in _rectangles(mine):
@@ -160,17 +163,11 @@ class Pieces:
                     self._keep(file, found, region, kept.most)
             finally:
                 self._release(file, mine)
-            # 2. Into their places.
-            for place, piece in found.items():
-                if place in missing:
-                    if out is None:
-                        out = np.empty((rows.stop - rows.start, columns.stop - columns.start), piece.dtype)
-                    _paste(out, piece, place, rows, columns)
+            pieces |= {place: found[place] for place in missing & found.keys()}
             missing -= found.keys()
             if missing and not mine:
                 others[0].wait()
-        assert out is not None
-        return out
+        return pieces
 
     def _claim(
         self, file: Any, places: Iterable[Place], unit: Place
@@ -204,8 +201,7 @@ class Pieces:
             for place, piece in pieces.items():
                 wanted = all(first <= at < last for at, (first, last) in zip(place, region, strict=True))
                 if wanted and (file, place) not in self._pieces:
-                    # A copy: a view would keep the whole window that was read.
-                    self._pieces[file, place] = piece.copy()
+                    self._pieces[file, place] = _apart(piece)
                     self._size += piece.nbytes
             while self._size > most:
                 self._size -= self._pieces.popitem(last=False)[1].nbytes
@@ -233,6 +229,19 @@ class Pieces:
         """Give the memory back."""
         with self._lock:
             self._forget()
+
+
+def _apart(piece: NDArray[Any]) -> NDArray[Any]:
+    """A copy in pages of its own, which go back to the system with it; a view would keep all that was read.
+
+    What an allocator has given to one thread it keeps for that thread: eight readers would each hold their most.
+    """
+    if piece.nbytes < PIECE**2 or not hasattr(mmap, "MAP_POPULATE"):
+        return piece.copy()
+    pages = mmap.mmap(-1, piece.nbytes, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
+    copy = np.frombuffer(pages, piece.dtype).reshape(piece.shape)
+    copy[:] = piece
+    return copy
 
 
 def _rectangles(units: list[Place]) -> Iterator[tuple[Place, Place]]:
@@ -273,12 +282,14 @@ def _cut(pixels: NDArray[Any], area: tuple[slice, slice]) -> dict[Place, NDArray
     }
 
 
-def _paste(out: NDArray[Any], piece: NDArray[Any], place: Place, rows: slice, columns: slice) -> None:
-    spans = []
-    for side, at, length in zip((rows, columns), place, piece.shape, strict=True):
-        first, last = max(side.start, at * PIECE), min(side.stop, at * PIECE + length)
-        spans.append((slice(first - side.start, last - side.start), slice(first - at * PIECE, last - at * PIECE)))
-    out[spans[0][0], spans[1][0]] = piece[spans[0][1], spans[1][1]]
+def _pasted(pieces: dict[Place, NDArray[Any]], rows: slice, columns: slice) -> NDArray[Any]:
+    """The pixels of a window, from the pieces under it."""
+    out = np.empty((rows.stop - rows.start, columns.stop - columns.start), next(iter(pieces.values())).dtype)
+    for (i, j), piece in pieces.items():
+        top, left = i * PIECE - rows.start, j * PIECE - columns.start
+        inside = piece[max(0, -top) : out.shape[0] - top, max(0, -left) : out.shape[1] - left]
+        out[max(0, top) : top + PIECE, max(0, left) : left + PIECE] = inside
+    return out
 
 
 PIECES = Pieces()
@@ -326,7 +337,9 @@ class _Source:
             return np.asarray(self.file.read(1, window=window))
 
 
-def pixels(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> NDArray[np.float32] | None:
+def pixels(
+    href: str, name: str, crs: Any, window: GeoBox, resampling: str, meaning: Meaning = np.asarray
+) -> NDArray[Any] | None:
     """A window whose pixels are those of a file, or equal parts of them.
 
     Parameters
@@ -340,23 +353,25 @@ def pixels(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> N
     window : GeoBox
     resampling : str
         Coarser pixels are cut for "nearest" alone.
+    meaning : callable
+        Default: the numbers as float32, NaN where there is no data.
 
     Returns
     -------
-    array of float32, or None
-        NaN where there is no data; None: the window lies otherwise in the file.
+    array, or None
+        None: the window lies otherwise in the file.
     """
     run, kept = _memory.kept()
     PIECES.wait((run, name))
     with _Source(href) as source:
         # 1. Where the window lies in the file.
         layout = PIECES.layout((run, name), partial(source.layout, crs)) if kept.most else source.layout(crs)
-        place = _place(layout.geobox, window)
-        if place is None or (place.parts > 1 and resampling != "nearest"):
+        place = place_in(layout.geobox, window, resampling)
+        if place is None:
             return None
         inside = place.inside(window.shape, layout.geobox.shape)
         if any(side.stop <= side.start for side in inside):
-            return np.full(window.shape, np.nan, np.float32)
+            return meaning(np.full(window.shape, np.nan, np.float32))
         # 2. The pixels, as they are stored.
         starts = [side.start + first for side, first in zip(inside, place[:2], strict=True)]
         stops = [side.stop + first for side, first in zip(inside, place[:2], strict=True)]
@@ -366,20 +381,22 @@ def pixels(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> N
         if kept.most:
             margins = [tuple(-(-n // place.parts) for n in side) for side in kept.margins]
             kept = replace(kept, margins=cast(_memory.Margins, tuple(margins)))
-            stored = PIECES.window((run, name), rows, columns, layout.unit, kept, source.read)
+            stored = _pasted(PIECES.under((run, name), rows, columns, layout.unit, kept, source.read), rows, columns)
         else:
             stored = source.read(rows, columns)
     # 3. What they mean. Coarser pixels are those of masks, whose zeros are "no data" without a tag, too.
     values = stored.astype(np.float32)
     nodata = 0.0 if layout.nodata is None and place.parts > 1 else layout.nodata
-    if nodata is not None:
+    if nodata is not None and not np.float32(stored.min()) > np.float32(nodata):
         values[values == np.float32(nodata)] = np.nan
+    values = meaning(values)
     if place.parts > 1:
         (y, x), (height, width) = (start % place.parts for start in starts), (side.stop - side.start for side in inside)
-        values = values.repeat(place.parts, 0)[y : y + height].repeat(place.parts, 1)[:, x : x + width]
+        wide = np.stack([values] * place.parts, -1).reshape(len(values), -1)  # `repeat` is slow along the last axis
+        values = wide[:, x : x + width].repeat(place.parts, 0)[y : y + height]
     if values.shape == tuple(window.shape):
         return values
-    out = np.full(window.shape, np.nan, np.float32)
+    out = np.full(window.shape, meaning(np.full((1, 1), np.nan, np.float32)))
     out[inside[0], inside[1]] = values
     return out
 
@@ -389,8 +406,8 @@ def fill(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> Non
     run, kept = _memory.kept()
     with _Source(href) as source:
         layout = PIECES.layout((run, name), partial(source.layout, crs))
-        place = _place(layout.geobox, window)
-        if place is None or (place.parts > 1 and resampling != "nearest"):
+        place = place_in(layout.geobox, window, resampling)
+        if place is None:
             return
         region = [
             slice(max(0, (first - before) // place.parts), min(length, -(-(first + count + after) // place.parts)))
@@ -415,6 +432,12 @@ class _Place(NamedTuple):
             slice(max(0, -first), min(count, length * self.parts - first))
             for first, count, length in zip(self[:2], shape, file, strict=True)
         ]
+
+
+def place_in(file: GeoBox, window: GeoBox, resampling: str) -> _Place | None:
+    """Where a window lies in a file; None where it has to be resampled."""
+    place = _place(file, window)
+    return place if place is not None and (place.parts == 1 or resampling == "nearest") else None
 
 
 def _place(file: GeoBox, window: GeoBox) -> _Place | None:

@@ -34,7 +34,7 @@ from rasterio.errors import NotGeoreferencedWarning, RasterioError
 from rasterio.vrt import WarpedVRT
 
 from .. import options
-from .._affine import joined
+from .._affine import joined, placed
 from .._trust import assert_image, without_secrets
 from ..errors import GridError, Quoted, ReadError, quoted
 from ..scenes._access import AWS, PAY, Sign, s3_settings, unpaid
@@ -221,7 +221,7 @@ def read(
     ReadError
         After the last attempt; names scene, URL (without its query), window and cause, and whether it is `permanent`.
     """
-    if not _touch(asset.geobox, window):
+    if not touches(asset.geobox, window):
         return np.full(window.shape, np.nan, np.float32)
     if unpaid(asset.href, sign):
         raise unpaid_error(asset)
@@ -419,8 +419,13 @@ def is_missing(error: str, url: str) -> bool:
     return "No such file" in error and "://" not in url
 
 
-def _touch(scene: GeoBox, window: GeoBox) -> bool:
+def touches(scene: GeoBox, window: GeoBox) -> bool:
     """Whether a scene reaches into a window; if not there is nothing to open."""
+    if scene.crs == window.crs:
+        # Mostly the middle of the window tells it, without any polygons.
+        column, row = placed(~scene.affine, *placed(window.affine, window.width / 2, window.height / 2))
+        if 0 <= row <= scene.height and 0 <= column <= scene.width:
+            return True
     return bool(scene.extent.to_crs(str(window.crs)).intersects(window.pad(2).extent))
 
 

@@ -40,7 +40,7 @@ def decode_scl(scl: NDArray[Any]) -> NDArray[np.uint8]:
     >>> decode_scl(np.array([0, 4, 9, 11], np.uint8)).tolist()
     [16, 0, 1, 4]
     """
-    return _SCL[np.asarray(scl).astype(np.uint8)]
+    return _SCL.take(np.asarray(scl).astype(np.uint8))
 
 
 def decode_qa_pixel(qa: NDArray[Any]) -> NDArray[np.uint8]:
