@@ -17,6 +17,7 @@ import logging
 import zipfile
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import accumulate, product
 from math import prod
 from typing import Any, NamedTuple
@@ -317,8 +318,12 @@ def _sealed(plan: Plan) -> bytes:
     return seal({**vars(plan), "schema_version": schema_of(plan)})
 
 
+_unsealed_plan = lru_cache(2)(unseal)
+"""Every block reads the plan twice, to see that it is still that of its job."""
+
+
 def _plan(data: bytes, name: str) -> Plan:
-    content = unseal(data)
+    content = dict(_unsealed_plan(data))
     _check_schema(name, content.pop("schema_version"))
     content |= {"dims": tuple(content["dims"]), "chunks": tuple(map(tuple, content["chunks"]))}
     return Plan(**content)

@@ -16,6 +16,7 @@ import numpy as np
 import xarray as xr
 from dask.highlevelgraph import HighLevelGraph
 from dask.local import get_sync
+from dask.optimization import cull
 
 from .. import options
 from .._notes import noting
@@ -31,6 +32,9 @@ from ..storage._objects import Storage, UnwritableError, put_all
 from ..track.blocks import Windows
 from ._growth import grown
 from ._template import encoded
+
+_CULLED_TOGETHER = 16
+"""Blocks whose tasks are taken out of the whole graph at once: most of that time goes to its layers, not to tasks."""
 
 
 class BlockGrid(Blocks):
@@ -86,15 +90,23 @@ class BlockGrid(Blocks):
     def arguments(
         self, todo: Mapping[str, tuple[int, ...]], where: Mapping[str, dict[str, list[int]]]
     ) -> Callable[[str], tuple[Any, ...]]:
-        """What the task of a block is given: its key, its graph, and where it lies."""
+        """What the task of a block is given: its key, its graph, and where it lies; best in the order of `todo`."""
         # Culled but not optimised: `dask.optimize` would give each variable a copy of what they share, the matching.
         graph = HighLevelGraph.merge(*(variable.data.dask for variable in self.lazy.values()))
         scenes, run = dict[int, bytes](), uuid4().hex
+        order = list(todo)
+        places = {key: place for place, key in enumerate(order)}
+        ready: dict[str, dict[Any, Any]] = {}
 
         def of(key: str) -> tuple[Any, ...]:
+            if key not in ready:
+                first = places[key] // _CULLED_TOGETHER * _CULLED_TOGETHER
+                group = order[first : first + _CULLED_TOGETHER]
+                wanted = {name for block in group for name in self.keys(todo[block]).values()}
+                ready.update(dict.fromkeys(group, graph.cull(wanted).to_dict()))
             keys = self.keys(todo[key])
             file = io.BytesIO()
-            _Packer(file, scenes, run).dump((graph.cull(set(keys.values())).to_dict(), keys))
+            _Packer(file, scenes, run).dump((cull(ready.pop(key), list(keys.values()))[0], keys))
             return key, file.getvalue(), where[key]
 
         return of

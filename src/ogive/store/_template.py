@@ -14,6 +14,7 @@ from uuid import uuid4
 import numpy as np
 import xarray as xr
 import zarr
+from numcodecs import Zstd  # type: ignore[import-untyped]  # comes with zarr, which compresses with it
 from numpy.typing import NDArray
 from zarr.codecs import ZstdCodec
 from zarr.core.buffer import default_buffer_prototype
@@ -30,6 +31,13 @@ FILL: dict[str, Any] = {"flag": np.uint16(flags.NOT_COMPUTED), "interp_mask": np
 """Fill values that are not NaN (floats) or 0 (sizes and counts, which are never 0 where measured)."""
 GROWING = {"mid_date": 16384}
 """The dimension that `append` extends, and the chunk length of what is not lazy there, for any number of pairs."""
+_ZSTD: dict[str, Any] = {"level": 3, "checksum": True}
+_PLAIN_CODECS = [
+    [{"name": "bytes", **order}, {"name": "zstd", "configuration": _ZSTD}]
+    for order in ({}, {"configuration": {"endian": "little"}})
+]
+"""Of an array without shards: numbers of one byte, and of several."""
+_PLAIN_KEYS = {"name": "default", "configuration": {"separator": "/"}}
 
 
 def template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
@@ -90,6 +98,33 @@ def encoded(metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[
     spans : mapping of str to (start, stop)
         Where the block lies along each dimension.
     """
+    arrays = metadata["consolidated_metadata"]["metadata"]
+    chunks = {name: _as_one_chunk(arrays[name], block, spans) for name, block in values.items()}
+    objects = {f"{name}/{chunk[0]}": chunk[1] for name, chunk in chunks.items() if chunk}
+    others = {name: values[name] for name, chunk in chunks.items() if not chunk}
+    return objects | (_encoded_by_zarr(metadata, others, spans) if others else {})
+
+
+def _as_one_chunk(array: dict[str, Any], block: Any, spans: Mapping[str, list[int]]) -> tuple[str, bytes] | None:
+    """Key and bytes of a block of numbers that is one chunk of its array; None for any other.
+
+    Zarr gives the same bytes, and takes several times as long to get ready as to compress them.
+    """
+    is_plain = array["codecs"] in _PLAIN_CODECS and array["chunk_key_encoding"] == _PLAIN_KEYS
+    if not is_plain or block.dtype.kind not in "fiu" or block.dtype.name != array["data_type"] or not block.ndim:
+        return None
+    shape = array["chunk_grid"]["configuration"]["chunk_shape"]
+    starts, stops = np.transpose([spans[dim] for dim in array["dimension_names"]])
+    if (starts % shape).any() or (stops - starts > shape).any() or tuple(stops - starts) != block.shape:
+        return None
+    chunk = np.full(shape, block.dtype.type(array["fill_value"]), block.dtype.newbyteorder("<"))
+    chunk[tuple(map(slice, block.shape))] = block
+    return "/".join(["c", *map(str, starts // shape)]), bytes(Zstd(**_ZSTD).encode(chunk))
+
+
+def _encoded_by_zarr(
+    metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[str, list[int]]
+) -> dict[str, bytes]:
     held = in_memory({ROOT: _root_of(metadata, values)})
     for name, (array, region) in _blocks(held, values, spans).items():
         block = values[name]
@@ -192,7 +227,7 @@ def _keeping_empty(array: Any) -> Any:
 
 def _encoding(name: str, variable: xr.Variable, schema: int, kind: str) -> dict[str, Any]:
     """How a variable is stored."""
-    spec: dict[str, Any] = {"compressors": [ZstdCodec(level=3, checksum=True)]}
+    spec: dict[str, Any] = {"compressors": [ZstdCodec(**_ZSTD)]}
     if np.issubdtype(variable.dtype, np.datetime64):
         spec |= {"units": "microseconds since 1970-01-01", "dtype": "int64", "calendar": "proleptic_gregorian"}
     elif name in ("y", "x"):
