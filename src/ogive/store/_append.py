@@ -22,6 +22,7 @@ from ._computation import Computation, computation
 from ._first_read import assert_paid
 from ._growth import APPENDED, arrays_along, coming, publish, settle, take_back
 from ._layout import completed
+from ._recut import in_tiles_of
 from ._resume import fingerprint, judge, note, noted, same_release
 from ._running import Runner, blocks_failed
 from ._same import difference, other_lengths, united
@@ -88,7 +89,7 @@ def _extend(ds: xr.Dataset, books: Books, runner: Runner, still_ours: Callable[[
     name = books.target.name
     # 1. What is there, and whether the new pairs continue it.
     plan, old = _present(books)
-    whole = completed(ds, schema_of(plan))
+    whole = completed(in_tiles_of(plan, ds), schema_of(plan))
     grid, before = BlockGrid(_without_unknown(whole, old, name), even=False), sum(plan.chunks[0])
     made = computation(grid.ds)
     if not _new(grid.ds, old, name):

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import asdict
 from functools import partial
 from typing import Any
@@ -13,9 +13,10 @@ import xarray as xr
 from .. import options
 from .._notes import warn_of
 from ..cluster._execute import execute
+from ..cluster._heap import memory_reused
 from ..cluster._rows import Rows, Task
 from ..cube._ahead import end
-from ..cube._memory import Kept
+from ..cube._memory import Kept, of_run
 from ..errors import MEMORY, StoreError
 from ..storage._ledger import Books, Plan, accepted, key_of
 from ..storage._objects import Storage, UnwritableError
@@ -23,7 +24,7 @@ from ..track._regions import rows_of
 from ._first_read import assert_readable
 from ._reach import files_for
 from ._tasks import BlockGrid, failed, needs, run_block
-from .explain import Explanation
+from .explain import Explanation, read_first_pair
 
 log = logging.getLogger("ogive")
 Watch = Callable[[dict[str, Any] | None], None]
@@ -59,9 +60,10 @@ class Runner:
         self.progress, self.watch = progress, watch
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
+        self._is_here = client is None
         self._run = uuid4().hex
-        pixels = None if cost is None or not cost.region else Kept(int(1e9 * cost.kept_gigabytes), self._side)
-        self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=pixels)
+        self._kept = None if cost is None or not cost.region else Kept(int(1e9 * cost.kept_gigabytes), self._side)
+        self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._kept)
         self.spread = partial(
             execute, client=client, workers=workers, resources=needs(ds) if resources is None else resources,
             files=partial(files_for, ds, target),
@@ -90,15 +92,11 @@ class Runner:
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
             log.info("%s: %d of %d blocks are done, %d to go", name, len(done), plan.count, len(todo))
-        if todo:
-            assert_readable(grid.ds, self.spread)
         # 2. The blocks, in the order in which they end.
         failures = []
-        if self.watch is not None:
-            self.watch(None)
         with (
+            self._reading(grid, todo),
             _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress) as advance,
-            self._reading(),
             closing(self.spread(body, self._tasks(grid, todo, plan))) as results,
         ):
             for key, result in results:
@@ -116,18 +114,30 @@ class Runner:
         return failures
 
     @contextmanager
-    def _reading(self) -> Iterator[None]:
-        """While blocks read scenes; afterwards this process reads none ahead, and keeps no pixels."""
-        try:
-            yield
-        finally:
-            end(self._run)
+    def _reading(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]]) -> Iterator[None]:
+        """While blocks read scenes, which must be within reach; afterwards this process reads and keeps none."""
+        keeps_here = self._is_here and self._kept is not None
+        with memory_reused() if keeps_here else nullcontext():
+            try:
+                if todo and keeps_here:
+                    # To ask whether the archive answers takes as many round trips as to get the first pixels.
+                    first = todo[rows_of(todo, self._side, 1)[0][0]]
+                    with of_run(self._run, self._kept):
+                        read_first_pair(grid.ds, dict(zip(grid.dims, first, strict=True)))
+                if todo:
+                    assert_readable(grid.ds, self.spread)
+                if self.watch is not None:
+                    self.watch(None)
+                yield
+            finally:
+                end(self._run)
 
     def _tasks(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]], plan: Plan) -> Iterator[Task] | Rows:
         """In the order of the ledger, or where blocks share pixels, region by region."""
         if not self._side:
             return grid.tasks(todo, plan.spans())
-        return Rows(rows_of(todo, self._side, self._processes), grid.arguments(todo, plan.spans()))
+        rows = rows_of(todo, self._side, self._processes)
+        return Rows(rows, grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans()))
 
 
 def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: str) -> StoreError:

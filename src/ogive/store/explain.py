@@ -30,6 +30,11 @@ BASE = 0.6
 """Memory of a process before its first block [GB]: imports 0.3, and what is compiled, more where it was not cached."""
 MOST_KEPT = 1.5
 """Pixels that a process keeps from block to block, at most [GB]: scenes within 100 days of 4 x 4 blocks of 10 km."""
+USUAL_WORKER, MANY_SCENES = 2.0, 100
+"""Memory [GB] within which a process of one thread keeps its pixels, unless a job has more scenes than that: then
+smaller regions would fetch tens of gigabytes more."""
+AHEAD = 0.4
+"""Memory of the threads that read ahead [GB], at most: rows of tiles as they come and decoded, and GDAL's caches."""
 TASK, UNUSED = 0.01, 1.1
 """Memory of a block besides its arrays [GB], its graph and the buffers of the codecs; and memory taken from the system
 per memory in use, because an allocator cannot give back at once what was freed."""
@@ -68,6 +73,8 @@ class Explanation:
     region : int
         Blocks along a side of a region, which a process goes through from the first pair to the last; 0: blocks share
         no pixels.
+    ahead_gigabytes : float
+        Memory of the threads that fetch scenes of a network ahead.
     """
 
     blocks: int
@@ -84,11 +91,13 @@ class Explanation:
     allowed_gigabytes: float | None = None
     kept_gigabytes: float = 0.0
     region: int = 0
+    ahead_gigabytes: float = 0.0
 
     @property
     def worker_gigabytes(self) -> float:
         """Upper bound of the memory of a process: `BASE`, a block for each of its threads, and pixels that it keeps."""
-        return BASE + min(self.blocks, max(self.threads)) * self.block_gigabytes + self.kept_gigabytes
+        pixels = self.kept_gigabytes + self.ahead_gigabytes
+        return BASE + min(self.blocks, max(self.threads)) * self.block_gigabytes + pixels
 
     def _too_much(self) -> str:
         """What to do where the memory that is allowed will not do."""
@@ -191,14 +200,18 @@ def _in_regions(cost: Explanation, job: dict[str, Any]) -> Explanation:
         return cost
     layout, groups = job["blocks"], job["groups"]
     spare = math.inf if cost.allowed_gigabytes is None else (cost.allowed_gigabytes - cost.worker_gigabytes) / 2
+    ahead = AHEAD if source.is_remote() else 0.0
+    if (cost.scenes or 0) <= MANY_SCENES:
+        spare = min(spare, max(USUAL_WORKER - BASE - ahead - cost.block_gigabytes, MOST_KEPT / 2))
     scenes = _regions.kept_scenes(groups, layout)
     side = _regions.side_of(layout, scenes, int(1e9 * min(MOST_KEPT, max(spare, 0.0))))
     if side == 0:
         return cost
     pixels = _regions.pixels_read(layout, side)
     cells = layout.cells[0] * layout.cells[1] * layout.step**2
+    kept = _regions.kept_bytes(layout, scenes, side) / 1e9
     return replace(
-        cost, region=side, kept_gigabytes=_regions.kept_bytes(layout, scenes, side) / 1e9,
+        cost, region=side, kept_gigabytes=kept, ahead_gigabytes=min(ahead, kept),
         read_gigabytes=block_layer.read_bytes(layout.bands) * np.unique(np.concatenate(groups)).size * pixels / 1e9,
         amplification=pixels / cells,
     )  # fmt: skip
@@ -222,6 +235,23 @@ def assert_fits(ds: xr.Dataset, client: Any, workers: int | None = None) -> Expl
         assert_room(client, cost)
         return cost
     return None
+
+
+def blocks_of(ds: xr.Dataset) -> block_layer.Blocks | None:
+    """How `track` has cut the matching behind a lazy dataset; None where there is none."""
+    layer = _layer(ds, block_layer._block)
+    return None if layer is None else _arguments(ds, layer)["blocks"]
+
+
+def read_first_pair(ds: xr.Dataset, block: dict[str, int]) -> None:
+    """Begin to fetch the scenes with which a block of lazy matches begins, if it is one that `track` has cut."""
+    layer = _layer(ds, block_layer._block)
+    job = {} if layer is None else _arguments(ds, layer)
+    if job and job["blocks"].chunks == ds["vx"].chunks and ds["vx"].dims == tuple(block):
+        batch, y, x = block.values()
+        pairs = layer.indices[0][0]
+        first_pair = get_sync(dict(ds["vx"].data.dask.layers[pairs]), (pairs, batch))[0]
+        block_layer.begin_reading(job["source"], map(int, first_pair.flat), job["blocks"], y, x)
 
 
 def _as_one(costs: list[Explanation]) -> Explanation:

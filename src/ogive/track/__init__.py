@@ -131,6 +131,8 @@ def track(
     if prior is not None:
         kernel, around = _prior(prior, pairs, kernel, geobox, lengths)
     # 3. Match, block by block.
+    if batch is None and (offset or stack is not None):
+        batch = block_layer.BATCH  # few layers are not few pairs then: the tiles are those of a full batch
     blocks = block_layer.plan(cube, len(rows), kernel, tile, batch)
     if not 0 <= offset < blocks.batch:
         raise ParameterError("offset", rule=f"must lie in 0 ... {blocks.batch - 1}, below the batch", value=offset)

@@ -5,6 +5,7 @@ keeps of these pixels from block to block it reads once. The larger a region, th
 neighbours read, too; and the more must be kept.
 """
 
+import math
 from collections.abc import Sequence
 
 import numpy as np
@@ -48,7 +49,7 @@ def kept_bytes(blocks: Blocks, scenes: int, side: int) -> int:
 
 
 def side_of(blocks: Blocks, scenes: int, most: int) -> int:
-    """Blocks along a side of the largest region for which so many bytes will do; 0: not for one.
+    """Blocks along a side of the fewest regions for which so many bytes will do; 0: not for one.
 
     Examples
     --------
@@ -56,8 +57,10 @@ def side_of(blocks: Blocks, scenes: int, most: int) -> int:
     >>> [side_of(blocks, 4, most * 10**6) for most in (10, 30, 200)]
     [0, 1, 4]
     """
-    largest = max(len(chunks) for chunks in blocks.chunks[1:])
-    return next((side for side in range(largest, 0, -1) if kept_bytes(blocks, scenes, side) <= most), 0)
+    counts = [len(chunks) for chunks in blocks.chunks[1:]]
+    fitting = next((side for side in range(max(counts), 0, -1) if kept_bytes(blocks, scenes, side) <= most), 0)
+    # As many regions of even size have the same rims, and take less memory: 4 + 4 + 3 instead of 5 + 5 + 1.
+    return fitting and max(math.ceil(count / math.ceil(count / fitting)) for count in counts)
 
 
 def pixels_read(blocks: Blocks, side: int) -> int:

@@ -24,10 +24,10 @@ from numpy.typing import NDArray
 
 from .. import flags
 from .._notes import note
-from ..cube import _memory, quality
-from ..cube._lost import assert_reached
+from ..cube import SceneStack, _memory, quality
+from ..cube._lost import assert_reached, innermost
 from ..errors import ParameterError, ReadError
-from ..kernels import Guided, Kernel, Multiband
+from ..kernels import NCC, Guided, Kernel, Multiband
 
 OUTPUTS: dict[str, Any] = {
     "dy": np.float32,
@@ -47,6 +47,9 @@ BATCH = 32
 """Pairs in a block. More would save reads, fewer would save memory; 32 pairs of 1024 px take about 0.2 GB."""
 _TILE_PIXELS = 1024
 """Pixels along a tile's side: read amplification 1.2 with a halo of 50, a few seconds of matching."""
+_FEW_PAIRS, _WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = 4, 1536, 16
+"""NCC matches so few pairs of a tile in about the time that it takes to plan and write them. They get wider tiles,
+which take no more memory than a full batch, where enough of these are left to keep the cores of a machine busy."""
 
 
 @dataclass(frozen=True)
@@ -137,6 +140,18 @@ class Blocks:
         return own[0] - self.window(axis, first)[0], self.window(axis, last)[1] - own[1]
 
 
+def default_tiles(cells: tuple[int, int], step: int) -> tuple[int, int]:
+    """Cells along a block's side where nobody names them: as a rule, and for few pairs.
+
+    Examples
+    --------
+    >>> default_tiles((915, 915), 12), default_tiles((200, 200), 12)
+    ((64, 128), (64, 64))
+    """
+    usual, wide = (max(32, pixels // step // 32 * 32) for pixels in (_TILE_PIXELS, _WIDE_TILE_PIXELS))
+    return usual, wide if math.prod(-(-n // wide) for n in cells) >= _LEAST_WIDE_TILES else usual
+
+
 def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, batch: int | None = None) -> Blocks:
     """Cut the output of `count` pairs or stacks of pairs into blocks.
 
@@ -161,7 +176,8 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
             fix=f"use a chip of at most {min(height, width)} px, or a larger area",
         )  # fmt: skip
     if tile is None:
-        tile = max(32, _TILE_PIXELS // kernel.step // 32 * 32)
+        usual, wide = default_tiles(cells, kernel.step)
+        tile = wide if count <= _FEW_PAIRS and batch is None and isinstance(kernel, NCC) else usual
     batch = BATCH if batch is None else batch
     for name, value in (("tile", tile), ("batch", batch)):
         if value < 1:
@@ -247,14 +263,21 @@ class Windows:
         self, scene: int, y: tuple[int, int], x: tuple[int, int]
     ) -> tuple[NDArray[np.float32], NDArray[np.uint8]]:
         (y0, y1), (x0, x1) = y, x
-        *bands, height, width = self.image.shape[1:]
+        height, width = self.image.shape[-2:]
         inside = np.s_[max(0, y0) : min(height, y1), max(0, x0) : min(width, x1)]
-        place = np.s_[inside[0].start - y0 : inside[0].stop - y0, inside[1].start - x0 : inside[1].stop - x0]
-        image = np.full((*bands, y1 - y0, x1 - x0), np.nan, np.float32)
-        mask = np.full((y1 - y0, x1 - x0), quality.NO_DATA, np.uint8)
-        image[(..., *place)] = self.image[(scene, ..., *inside)].values
-        mask[place] = self.mask[(scene, *inside)].values
-        return image, mask
+        beyond = [(inside[0].start - y0, y1 - inside[0].stop), (inside[1].start - x0, x1 - inside[1].stop)]
+        image = np.asarray(self.image[(scene, ..., *inside)].values, np.float32)
+        mask = np.asarray(self.mask[(scene, *inside)].values, np.uint8)
+        # A kernel may write into its window: of a cube in memory it gets a copy.
+        if np.any(beyond) or not isinstance(innermost(self.image), SceneStack):
+            image = np.pad(image, [(0, 0)] * (image.ndim - 2) + beyond, constant_values=np.nan)
+            mask = np.pad(mask, beyond, constant_values=quality.NO_DATA)
+        return np.ascontiguousarray(image), np.ascontiguousarray(mask)
+
+    def is_remote(self) -> bool:
+        """Whether any scene lies on the network."""
+        stack = innermost(self.image)
+        return isinstance(stack, SceneStack) and any("://" in scene.bands[0].asset.href for scene in stack.scenes)
 
     def ahead(self, scenes: Iterable[int], y: tuple[int, int], x: tuple[int, int]) -> None:
         """Have the region round a window read by other threads, scene after scene, where that saves waiting."""
@@ -305,15 +328,12 @@ def _block(
     """All pairs of one block: the body of the task."""
     first_pair = blocks.rows(int(b[0])).start
     ys, xs = blocks.window(0, int(y[0])), blocks.window(1, int(x[0]))
-    side = _memory.kept()[1].side
-    margins = blocks.beyond(0, int(y[0]), side), blocks.beyond(1, int(x[0]), side)
+    margins = _margins(blocks, int(y[0]), int(x[0]))
     last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
     shape = (len(rows), *((hi - lo - 2 * blocks.halo) // blocks.step for lo, hi in (ys, xs)))
     out = {name: np.empty(shape, dtype) for name, dtype in outputs(kernel).items()}
     outside = _leaves_image(blocks, ys, xs)
-    if isinstance(source, Windows) and _memory.kept()[1].most:
-        with _memory.around(margins, ahead=True):
-            source.ahead(last, ys, xs)
+    begin_reading(source, last, blocks, int(y[0]), int(x[0]))
     prepared: dict[int, Any] = {}
     result: Mapping[str, Any]
     for k, row in enumerate(rows):
@@ -348,6 +368,18 @@ def _block(
         for scene in {int(s) for s in row.flat if last[int(s)] == k}:
             del prepared[scene]
     return out
+
+
+def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
+    """Have other threads fetch what the region of tile (y, x) wants of scenes on the network."""
+    if isinstance(source, Windows) and _memory.kept()[1].most and source.is_remote():
+        with _memory.around(_margins(blocks, y, x), ahead=True):
+            source.ahead(scenes, blocks.window(0, y), blocks.window(1, x))
+
+
+def _margins(blocks: Blocks, y: int, x: int) -> _memory.Margins:
+    side = _memory.kept()[1].side
+    return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
 
 
 _UNREADABLE = {"chip": np.uint16(0), "flag": np.uint16(flags.UNREADABLE)}

@@ -1,0 +1,27 @@
+"""A store keeps the blocks that it was begun with, whichever of its two tiles `track` has chosen for a job."""
+
+import logging
+
+import xarray as xr
+
+from ..storage._ledger import Plan
+from ..track.blocks import default_tiles
+from .explain import blocks_of
+
+log = logging.getLogger("ogive")
+
+
+def in_tiles_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
+    """Lazy matches in the tiles of a store; the dataset itself where they fit, or differ for another reason."""
+    stored = {dim: plan.blocks.get(dim, ()) for dim in ("y", "x")}
+    blocks = blocks_of(ds)
+    if blocks is None or any(sum(sizes) != ds.sizes.get(dim) for dim, sizes in stored.items()):
+        return ds
+    tiles = default_tiles(blocks.cells, blocks.step)
+    fits = all(ds["vx"].chunksizes.get(dim) == sizes for dim, sizes in stored.items())
+    if fits or len(set(tiles)) == 1 or blocks.tile not in tiles:
+        return ds
+    (other,) = set(tiles) - {blocks.tile}
+    log.info("the store has other blocks than these pairs: track(..., tile=%d) continues it faster", other)
+    lazy = {name: array.variable for name, array in ds.data_vars.items() if array.chunks is not None}
+    return ds.assign({name: v.chunk({dim: stored[dim] for dim in stored if dim in v.dims}) for name, v in lazy.items()})

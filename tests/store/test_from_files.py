@@ -1,0 +1,94 @@
+"""From files to a store: wide tiles for few pairs, scenes that come while the kernel waits, and the bytes of Zarr."""
+
+import json
+import threading
+
+import numpy as np
+import pytest
+import xarray as xr
+from rasterio.env import get_gdal_config
+
+import ogive as og
+from ogive.cube import _ahead
+from ogive.errors import CancelledError
+from ogive.store import _template
+from ogive.track import blocks
+from support.chaos.archive import scenes
+from support.servers import remote_range_server
+
+KERNEL = og.NCC(chip=16, search=4, step=4, refine="quadric")
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("archive")
+
+
+@pytest.fixture(scope="module")
+def items(folder):
+    return scenes(folder, 3)
+
+
+@pytest.mark.slow
+def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items, tmp_path, monkeypatch) -> None:
+    cube, path = og.open_cube(items), tmp_path / "v.zarr"
+    pairs = og.make_pairs(cube).iloc[:2]
+    monkeypatch.setattr(blocks, "_TILE_PIXELS", 128)
+
+    def interrupt(row) -> None:
+        if row is not None:
+            raise CancelledError("enough")
+
+    with monkeypatch.context() as earlier_release, pytest.raises(CancelledError):
+        earlier_release.setattr("ogive.store._computation.source_stamp", lambda _: "earlier")
+        og.write(og.track(cube, pairs.iloc[:1], KERNEL), path, workers=1, progress=False, watch=interrupt)
+    monkeypatch.setattr(blocks, "_LEAST_WIDE_TILES", 1)
+    first, second = (og.track(cube, pairs.iloc[[k]], KERNEL) for k in (0, 1))
+    assert first.chunksizes["x"][0] > 32
+    rows = []
+    og.write(first, path, workers=1, progress=False, watch=rows.append)
+    og.append(second, path, workers=1, progress=False)
+    stored = og.open_velocity(path)
+    assert stored["vx"].chunksizes["x"][0] == 32
+    assert 0 < len(rows[1:]) < stored["vx"][0].data.npartitions
+    np.testing.assert_array_equal(stored["vx"], og.track(cube, pairs, KERNEL)["vx"])
+
+
+@pytest.mark.slow
+def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, monkeypatch) -> None:
+    missing, fetched, cache = {item.id for item in items}, threading.Event(), get_gdal_config("GDAL_CACHEMAX")
+    fill, prepare, caches = _ahead.fill, og.NCC.prepare, []
+
+    def noted(href, *arguments):
+        fill(href, *arguments)
+        caches.append(get_gdal_config("GDAL_CACHEMAX"))
+        missing.difference_update(item.id for item in remote if item.assets["nir"].href == href)
+        if not missing:
+            fetched.set()
+
+    def compiling(*arguments):
+        assert fetched.wait(60)
+        return prepare(*arguments)
+
+    monkeypatch.setattr(_ahead, "fill", noted)
+    monkeypatch.setattr(og.NCC, "prepare", compiling)
+    with remote_range_server(folder) as server:
+        remote = [item.clone() for item in items]
+        for asset in (asset for item in remote for asset in item.assets.values()):
+            asset.href = asset.href.replace(str(folder), server.url)
+        cube = og.open_cube(remote)
+        og.write(og.track(cube, og.make_pairs(cube), KERNEL), tmp_path / "v.zarr", workers=1, progress=False)
+    assert set(caches) == {min(cache, _ahead._SmallCache.MOST)}
+    assert get_gdal_config("GDAL_CACHEMAX") == cache
+
+
+def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:
+    numbers = np.random.default_rng(0).uniform(0, 99, (7, 9))
+    types = {"vx": "f4", "flag": "u2", "interp_mask": "u1", "count": "i8", "mean": "f8"}
+    ds = xr.Dataset({name: (("y", "x"), numbers.astype(dtype)) for name, dtype in types.items()})
+    root = json.loads(_template.template(ds.chunk(y=4, x=5))["zarr.json"])
+    arrays = root["consolidated_metadata"]["metadata"]
+    for span in ({"y": [0, 4], "x": [0, 5]}, {"y": [4, 7], "x": [5, 9]}):
+        values = {name: ds[name].values[slice(*span["y"]), slice(*span["x"])] for name in types}
+        assert all(_template._as_one_chunk(arrays[name], block, span) for name, block in values.items())
+        assert _template.encoded(root, values, span) == _template._encoded_by_zarr(root, values, span)
