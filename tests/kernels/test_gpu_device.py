@@ -13,11 +13,14 @@ import pytest
 from distributed import Client, LocalCluster
 
 import ogive as og
+from ogive.cluster._dispatch import Dispatch
 from ogive.cluster._execute import execute
 from ogive.kernels import NCC, _gpu_device, _ncc_cupy
 from ogive.kernels._geometry import Pass
 from ogive.kernels._gpu_device import GpuError
 from ogive.kernels._gpu_scenes import SHELF
+from ogive.store._gpu import needs
+from support.cuda import Cpu
 from support.cupy_on_cpu import CuPy, install
 from support.items import GRID
 
@@ -74,6 +77,31 @@ def test_without_a_card_nothing_is_written(moving, tmp_path) -> None:
     with pytest.raises(GpuError, match="needs CuPy"):
         og.write(og.track(cube, og.make_pairs(cube), KERNEL), tmp_path / "v.zarr", progress=False)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_worker_with_one_card_takes_a_block_for_each_thread_and_is_tried_first(moving, tmp_path) -> None:
+    cube, _ = moving()
+    lazy = og.track(cube, og.make_pairs(cube), KERNEL)
+    options = {"n_workers": 1, "threads_per_worker": 4, "host": "127.0.0.1", "dashboard_address": "127.0.0.1:0"}
+    with LocalCluster(**options, resources={"GPU": 1}) as cluster, Client(cluster) as client:
+        assert list(Dispatch(abs, client, needs(lazy))._slots.values()) == [4]
+        client.run(install, None)
+        with pytest.raises(GpuError, match="needs CuPy"):
+            og.write(lazy, tmp_path / "v.zarr", client=client, progress=False)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(moving, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(_ncc_cupy, "card", Cpu)
+    cube, _ = moving(tuple(f"2021-07-{day:02d}" for day in range(1, 10)), grid=GRID[:24, :24])
+    pairs, path = og.make_pairs(cube, days=(0.5, 30)), tmp_path / "v.zarr"
+    kernel = NCC(8, 4, 8, refine="quadric", backend="cupy")
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("ogive.store._computation.source_stamp", lambda _: "earlier")
+        og.write(og.track(cube, pairs, kernel, batch=32), path, progress=False)
+    stored = og.open_velocity(og.write(og.track(cube, pairs, kernel), path, progress=False))
+    assert stored["vx"].chunks[0] == (32, 4)
+    assert needs(stored) == {}
 
 
 def test_auto_leaves_chips_of_many_blocks_to_the_cpu() -> None:

@@ -315,7 +315,7 @@ class Dispatch:
         return min([int(worker["nthreads"]), *(int(has.get(k, 0) / need) for k, need in self._resources.items())])
 
     def _no_worker(self) -> ClusterError:
-        needs = ",".join(f"{name}={need:g}" for name, need in self._resources.items())
+        needs = ",".join(f"{name}={math.ceil(need)}" for name, need in self._resources.items())
         workers = f"{len(self._known) - 1} workers"
         fix = f"start workers with --resources {needs}" if needs else "look at the logs of scheduler and workers"
         if self._paused:

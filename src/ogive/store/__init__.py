@@ -69,7 +69,7 @@ def write(
     workers : int, optional
         Threads without a client; default the number of cores.
     resources : dict of str to float, optional
-        What a block takes of its worker, such as `{"GPU": 1}`; the default where a kernel of the GPU was asked for.
+        What a block takes of its worker, such as `{"GPU": 1}`. By default, blocks of a GPU take a small share of one.
     watch : callable, optional
         Is called with the ledger row of every block as it ends, failed ones too, and once with None before the first.
         What it raises ends the run as an interruption does: blocks that run are finished, no other is begun, and the

@@ -1,11 +1,11 @@
-"""A store keeps the blocks that it was begun with, whichever of its two tiles `track` has chosen for a job."""
+"""A store keeps the blocks that it was begun with, whichever tiles and batches `track` has chosen for a job."""
 
 import logging
 
 import xarray as xr
 
 from ..storage._ledger import Plan
-from ..track.blocks import default_tiles
+from ..track.blocks import BATCH, GPU_BATCH, default_tiles
 from .explain import blocks_of
 
 log = logging.getLogger("ogive")
@@ -23,5 +23,18 @@ def in_tiles_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
         return ds
     (other,) = set(tiles) - {blocks.tile}
     log.info("the store has other blocks than these pairs: track(..., tile=%d) continues it faster", other)
+    return _cut(ds, stored)
+
+
+def in_batches_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
+    """The same for the large batches of a GPU, where a store has the usual ones."""
+    stored, blocks = plan.blocks.get("mid_date", ()), blocks_of(ds)
+    if blocks is None or blocks.batch != GPU_BATCH or stored[:1] != (BATCH,) or sum(stored) != ds.sizes.get("mid_date"):
+        return ds
+    log.info("the store has other blocks than these pairs: track(..., batch=%d) continues it faster", BATCH)
+    return _cut(ds, {"mid_date": stored})
+
+
+def _cut(ds: xr.Dataset, chunks: dict[str, tuple[int, ...]]) -> xr.Dataset:
     lazy = {name: array.variable for name, array in ds.data_vars.items() if array.chunks is not None}
-    return ds.assign({name: v.chunk({dim: stored[dim] for dim in stored if dim in v.dims}) for name, v in lazy.items()})
+    return ds.assign({name: v.chunk({dim: chunks[dim] for dim in chunks if dim in v.dims}) for name, v in lazy.items()})

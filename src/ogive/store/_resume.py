@@ -27,7 +27,7 @@ from ..storage._objects import Storage
 from . import _layout
 from ._computation import Computation, computation
 from ._growth import APPENDED, coming, settle, take_back
-from ._recut import in_tiles_of
+from ._recut import in_batches_of, in_tiles_of
 from ._same import difference, other_lengths
 from ._tasks import BlockGrid
 from ._template import described, planned, template
@@ -197,7 +197,7 @@ class Job:
 
     def like(self, plan: Plan) -> "Job":
         """The same job in the layout of a store that was begun."""
-        schema, ds = schema_of(plan), in_tiles_of(plan, self.given)
+        schema, ds = schema_of(plan), in_batches_of(plan, in_tiles_of(plan, self.given))
         return self if schema == self.schema and ds is self.given else Job(ds, self.replace, self.resume, schema)
 
     def planned(self, name: str) -> tuple[Plan, dict[str, bytes]]:

@@ -22,8 +22,9 @@ from ..storage._ledger import Books, Plan, accepted, key_of
 from ..storage._objects import Storage, UnwritableError
 from ..track._regions import rows_of
 from ._first_read import assert_readable
+from ._gpu import assert_card, needs
 from ._reach import files_for
-from ._tasks import BlockGrid, failed, needs, run_block
+from ._tasks import BlockGrid, failed, run_block
 from .explain import Explanation, read_first_pair
 
 log = logging.getLogger("ogive")
@@ -68,6 +69,7 @@ class Runner:
             execute, client=client, workers=workers, resources=needs(ds) if resources is None else resources,
             files=partial(files_for, ds, target),
         )  # fmt: skip
+        assert_card(ds, partial(self.spread, files=list))  # the store is not there yet
 
     def compute(
         self, grid: BlockGrid, plan: Plan, books: Books, body: Callable[..., Any], still_ours: Callable[[], None],

@@ -1,7 +1,6 @@
 """The blocks of a dataset, and the one task that computes a block, writes it, and then its row."""
 
 import io
-import json
 import sys
 import time
 import zlib
@@ -163,15 +162,6 @@ def alone(array: da.Array) -> da.Array:
         layers[name] = {(name, *at): (cut.name, *at) for at in np.ndindex(*cut.numblocks)}
         dependencies[name] = {cut.name}
     return da.Array(HighLevelGraph(layers, dependencies), array.name, array.chunks, meta=array)
-
-
-def needs(ds: xr.Dataset) -> dict[str, float]:
-    """What the blocks of this dataset take of a worker."""
-    try:
-        asked = json.loads(ds.attrs["provenance"])["kernel"]["backend"]
-    except (KeyError, ValueError, TypeError):  # not from track
-        return {}
-    return {"GPU": 1} if asked == "cupy" else {}
 
 
 def run_block(

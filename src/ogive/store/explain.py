@@ -243,6 +243,12 @@ def blocks_of(ds: xr.Dataset) -> block_layer.Blocks | None:
     return None if layer is None else _arguments(ds, layer)["blocks"]
 
 
+def kernel_of(ds: xr.Dataset) -> Any:
+    """What a lazy dataset still has to be matched with; None where nothing is matched."""
+    layer = _layer(ds, block_layer._block)
+    return None if layer is None else _arguments(ds, layer)["kernel"]
+
+
 def read_first_pair(ds: xr.Dataset, block: dict[str, int]) -> None:
     """Begin to fetch the scenes with which a block of lazy matches begins, if it is one that `track` has cut."""
     layer = _layer(ds, block_layer._block)

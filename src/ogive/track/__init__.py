@@ -5,7 +5,7 @@ import math
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
-from importlib.metadata import version
+from importlib.metadata import distributions, version
 from typing import Any
 
 import dask.array as da
@@ -322,8 +322,10 @@ def _attributes(
     cube: xr.Dataset, pairs: pd.DataFrame, kernel: Kernel, output: Any, settings: dict[str, Any]
 ) -> dict[str, Any]:
     used = np.unique(pairs[["i1", "i2"]].to_numpy())
+    # The compiler for a GPU has a say in the last bits.
+    compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in distributions(name=name)]
     provenance = {
-        "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr")},
+        "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr", *compilers)},
         "kernel": described(kernel),
         **settings,
         "pairs": pairs.attrs.get("rules", {}),
@@ -374,5 +376,6 @@ def _function(kernel: Custom) -> dict[str, Any]:
     return {"function": f"{module}.{name}", "step": kernel.step, "chip": kernel.chip, "margin": kernel.margin}
 
 
+_NVRTC = ("nvidia-cuda-nvrtc", "nvidia-cuda-nvrtc-cu12")
 STACK_SPANS = 1.1
 """Longest / shortest time span of the pairs of one stack."""

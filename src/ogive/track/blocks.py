@@ -45,6 +45,8 @@ OUTPUTS: dict[str, Any] = {
 
 BATCH = 32
 """Pairs in a block. More would save reads, fewer would save memory; 32 pairs of 1024 px take about 0.2 GB."""
+GPU_BATCH = 512
+"""On a GPU, where a pair takes less time than a scene does to get there. Their answers take about 0.9 GB."""
 _TILE_PIXELS = 1024
 """Pixels along a tile's side: read amplification 1.2 with a halo of 50, a few seconds of matching."""
 _FEW_PAIRS, _WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = 4, 1536, 16
@@ -140,6 +142,11 @@ class Blocks:
         return own[0] - self.window(axis, first)[0], self.window(axis, last)[1] - own[1]
 
 
+def on_gpu(kernel: Kernel | None) -> bool:
+    """Whether a kernel was told to match on a GPU."""
+    return isinstance(kernel, NCC) and kernel.backend == "cupy"
+
+
 def default_tiles(cells: tuple[int, int], step: int) -> tuple[int, int]:
     """Cells along a block's side where nobody names them: as a rule, and for few pairs.
 
@@ -178,7 +185,8 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
     if tile is None:
         usual, wide = default_tiles(cells, kernel.step)
         tile = wide if count <= _FEW_PAIRS and batch is None and isinstance(kernel, NCC) else usual
-    batch = BATCH if batch is None else batch
+    if batch is None:
+        batch = GPU_BATCH if on_gpu(kernel) else BATCH
     for name, value in (("tile", tile), ("batch", batch)):
         if value < 1:
             raise ParameterError(name, rule="must be at least 1", value=value)
