@@ -20,18 +20,19 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, TypeVar, cast
 
+import numba
 import numpy as np
 from numba import config
 from numba.core import caching, dispatcher
 from numba.misc.appdirs import AppDirs
-
-from ._linked import Function
 
 log = logging.getLogger("ogive")
 F = TypeVar("F", bound=Callable[..., Any])
 PACKAGE = Path(__file__).resolve().parent
 IMPORT = re.compile(rb"^[ \t]*from (\.+)([\w.]*) import (\([^)]*\)|[^\n#]*)", re.MULTILINE)
 """Files of the package name each other like this only."""
+NEWEST_TRIED = (0, 68)
+"""`_linked` and `_lowering` reach deep into numba. A later release compiles in its own way, which takes longer."""
 
 
 def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
@@ -43,6 +44,11 @@ def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
     def compiled(function: F) -> F:
         if config.DISABLE_JIT:  # type: ignore[attr-defined]
             return function
+        if numba.version_info.short > NEWEST_TRIED:  # type: ignore[attr-defined]
+            known = {name: value for name, value in options.items() if name != "wraparound"}
+            return cast(F, numba.njit(cache=cache, **known)(function))
+        from ._linked import Function
+
         made: Any = Function(function, targetoptions={"nopython": True, **options})
         if cache:
             made._cache, made.inner._cache = _Kept(function), _Kept(function, inner=True)
