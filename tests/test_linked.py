@@ -4,7 +4,9 @@ import gc
 
 import numpy as np
 
+from ogive import _compiled
 from ogive._compiled import njit
+from ogive._lanes import FOUR, load, total
 from ogive._linked import Function
 
 
@@ -51,3 +53,10 @@ def test_a_constant_is_compiled_for_only_where_it_is_needed() -> None:
     inner = made(item).inner
     assert inner is not None
     assert sorted(str(index) for _, index in inner.signatures) == ["Literal[int](1)", "int64"]
+
+
+def test_a_numba_that_nobody_has_tried_compiles_in_its_own_way(monkeypatch) -> None:
+    monkeypatch.setattr(_compiled, "NEWEST_TRIED", (0, 1))
+    summed = njit(wraparound=False, _nrt=False)(lambda values: total(2 * load(values, 1, FOUR)))
+    assert not isinstance(summed, Function)
+    assert summed(np.arange(6.0)) == 20

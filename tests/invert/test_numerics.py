@@ -4,8 +4,8 @@ from itertools import product
 
 import numpy as np
 
+from ogive._lanes import TWO
 from ogive.invert._banded import PIVOTS, factorise, padded, solve
-from ogive.invert._lanes import TWO
 from ogive.invert._median import median
 
 

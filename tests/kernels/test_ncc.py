@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
+from ogive._lanes import WIDTH, roomy
 from ogive.kernels import NCC, _block_sums, _ncc_numba, _ncc_reference, _peaks, _search
 from ogive.kernels._geometry import Geometry, Scene
-from ogive.kernels._lanes import WIDTH, roomy
 from ogive.kernels.subpixel import quadric
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene

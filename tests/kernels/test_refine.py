@@ -11,10 +11,10 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ogive import filters
+from ogive._lanes import WIDTH
 from ogive.kernels import NCC, _icgn, _refine, _strain, enhance
 from ogive.kernels._affine import SMALLEST
 from ogive.kernels._icgn import planes
-from ogive.kernels._lanes import WIDTH
 from ogive.kernels._refine import PIXELS, reach, refine
 from ogive.kernels._refine_scene import Scene, gradients, prepare, spline
 from ogive.testing.pairs import TruthPair, uniform_field

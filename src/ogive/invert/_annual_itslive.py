@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import ONE
 from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import GAP, SCREENED, TOO_FEW, Annual, Years
-from ._lanes import ONE
 from ._median import median
 from ._observations import Arrays
 from ._season import JULIAN_YEAR

@@ -12,10 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import FOUR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import GAP, Annual, Cell, Network, Tuning, Years
-from ._lanes import FOUR
 from ._observations import Arrays
 from ._pixel import collect, fit_cell, part_of
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read

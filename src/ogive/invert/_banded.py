@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
+from .._lanes import EIGHT, VECTOR, lane, load, store
 from ._cell import FUSED, JIT
-from ._lanes import EIGHT, VECTOR, lane, load, store
 
 PIVOTS = 4
 """Rows at a time: each load of another row then serves as many multiply-adds. Matrices and right-hand sides have room
@@ -33,7 +33,7 @@ def padded(width: int) -> int:
 stride_of = njit(**JIT)(padded)
 
 
-@njit(**JIT, forceinline=True)
+@njit(**FUSED, forceinline=True)
 def less_products(sums: Any, factors: Any, places: Any, rows: Any, steps: Any, count: Any, lanes: Any) -> Any:
     """Four sums of lanes, each less `count` rows times factors of its own.
 
@@ -48,14 +48,14 @@ def less_products(sums: Any, factors: Any, places: Any, rows: Any, steps: Any, c
     return a, b, c, d
 
 
-@njit(**JIT, forceinline=True)
+@njit(**FUSED, forceinline=True)
 def _four(rows: Any, at: Any, step: Any, lanes: Any) -> Any:
     """The lanes of four rows."""
     a, b = load(rows, at, lanes), load(rows, at + step, lanes)
     return a, b, load(rows, at + 2 * step, lanes), load(rows, at + 3 * step, lanes)
 
 
-@njit(**JIT, forceinline=True)
+@njit(**FUSED, forceinline=True)
 def _substitute(sums: Any, triangle: Any, rows: Any, at: Any, step: Any) -> Any:
     """Solve four rows by a triangle of the factor, and store them."""
     (a, b, c, d), (aa, ab, ac, ad, bb, bc, bd, cc, cd, dd) = sums, triangle
@@ -68,7 +68,7 @@ def _substitute(sums: Any, triangle: Any, rows: Any, at: Any, step: Any) -> Any:
     store(rows, at + 3 * step, dd * (d - ad * a - bd * b - cd * c))
 
 
-@njit(**JIT, forceinline=True)
+@njit(**FUSED, forceinline=True)
 def _triangle(band: Any, a: Any, down: Any, right: Any) -> Any:
     """Four rows and columns from a place on the diagonal, row by row."""
     b, c, d = a + down + right, a + 2 * (down + right), a + 3 * (down + right)
@@ -91,7 +91,7 @@ def _factor_of(rows: Any) -> Any:
     return aa, ab, ac, ad, bb, bc, bd, cc, cd, 1.0 / np.sqrt(lane(d, 3) - ad * ad - bd * bd - cd * cd)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def factorise(matrix: Any, n: Any, width: Any, stride: Any, band: Any) -> Any:
     """H = R^T R.
 
@@ -138,7 +138,7 @@ def factorise(matrix: Any, n: Any, width: Any, stride: Any, band: Any) -> Any:
     return log_det
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def solve(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any) -> Any:
     """H^-1 b in place, from the factorised band.
 
@@ -164,7 +164,7 @@ def solve(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any) -> Any
     solve_above(band, n, width, stride, b, lanes, n)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def solve_above(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any, known: Any) -> Any:
     """`solve` where `b` holds the solution already from row `known` on: n, or a multiple of `PIVOTS`."""
     skew, size, zeros = stride - 1, len(lanes), 0

@@ -10,10 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import VECTOR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS, padded, stride_of
 from ._cell import JIT, SCREENED, TOO_FEW, Cell, Fitted, Network, Tuning
-from ._lanes import VECTOR
 from ._median import clear, filled, median
 from ._observations import Arrays, Observations
 from ._shared import share, signs, unseen

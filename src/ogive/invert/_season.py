@@ -12,8 +12,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._cell import JIT, Cell, Fitted
-from ._lanes import EIGHT, FOUR, VECTOR, add_to, lane, lanes_of, load, store
+from .._lanes import EIGHT, FOUR, VECTOR, add_to, lane, lanes_of, load, store
+from ._cell import FUSED, JIT, Cell, Fitted
 from ._median import clear, copy
 from ._shared import at_image, correlate, solve_knots, to_knots
 from ._walk import factorise_walk
@@ -73,7 +73,7 @@ def season(cell: Cell, fitted: Fitted, kappas: Any, wave: Any, out: Any) -> Any:
             out[4 + h + c] = covariance[h, c]
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def join(cell: Cell, fitted: Fitted, kappas: Any, at: Any, model: Any) -> Any:
     """Fit walk and sinusoid, the walk at least as stiff as alone. Returns whether there is a solution.
 
@@ -115,7 +115,7 @@ def join(cell: Cell, fitted: Fitted, kappas: Any, at: Any, model: Any) -> Any:
     return np.isfinite(evidence)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covariance: Any) -> Any:
     """F linear functionals of walk and sinusoid after `link` and `join`, and their covariance.
 
@@ -170,7 +170,7 @@ def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covarian
                 covariance[f, g] = covariance[g, f] = lane(total, f - start)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def _bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power: Any, model: Any) -> Any:
     """Evidence of the joint model; leaves Z and H^-1 f in the first buffer, beta of x and y in `model`."""
     rhs, columns, log_det = cell.buffers[0], cell.border, factorise_walk(cell, unit, strength)

@@ -14,9 +14,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import EIGHT, TWO, VECTOR, add_to, lane, lanes_of, load, store
 from ._banded import PIVOTS, less_products, solve, solve_above
-from ._cell import JIT, Cell, Fitted, Network, Reads
-from ._lanes import EIGHT, TWO, VECTOR, add_to, lane, lanes_of, load, store
+from ._cell import FUSED, JIT, Cell, Fitted, Network, Reads
 from ._median import clear
 
 PRIOR_PAIRS = 2.0
@@ -42,7 +42,7 @@ def signs(count: int, lane: int) -> NDArray[np.float64]:
     return np.where((z ^ (z >> np.uint64(31))) & np.uint64(1), 1.0, -1.0)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def share(cell: Cell, network: Network, scale: Any) -> Any:
     """Variance of image errors as a share of `cell.typical`, and the degrees of freedom that the fit has used.
 
@@ -90,7 +90,7 @@ def unseen(scale: Any) -> Any:
     return 0.5 * max(1.0 - scale * scale, 0.0) * min(max((none - scale) / (none - certain), 0.0), 1.0)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def _excess(cell: Cell, network: Network) -> Any:
     """Sums over the images of products of the residuals of different pairs, in variances of a pair.
 
@@ -117,7 +117,7 @@ def _excess(cell: Cell, network: Network) -> Any:
     return lane(total, 0) + lane(total, 1), lane(total, 2) + lane(total, 3), lane(total, 4) + lane(total, 5)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def to_knots(cell: Cell, values: Any, knots: Any) -> Any:
     """Sums by image to sums by knot, in `VECTOR` lanes."""
     clear(knots, knots.size)
@@ -127,14 +127,14 @@ def to_knots(cell: Cell, values: Any, knots: Any) -> Any:
         add_to(knots, at + VECTOR, f * value)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def solve_knots(cell: Cell, knots: Any) -> Any:
     """H^-1 of sums by knot, in place, in `VECTOR` lanes; the first knot is fixed."""
     store(knots, 0, lanes_of(EIGHT))
     solve(cell.band, cell.n, cell.width, cell.stride, knots[VECTOR:], EIGHT)
 
 
-@njit(**JIT, forceinline=True)
+@njit(**FUSED, forceinline=True)
 def at_image(cell: Cell, knots: Any, i: Any) -> Any:
     """Values at knots, in `VECTOR` lanes, at the time of an image."""
     at = VECTOR * cell.knot[i]
@@ -142,7 +142,7 @@ def at_image(cell: Cell, knots: Any, i: Any) -> Any:
     return before + cell.fraction[i] * (load(knots, at + VECTOR, EIGHT) - before)
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
     """Fill `out` (F,) with the variances of displacements [m^2], for one component.
 
@@ -181,7 +181,7 @@ def variances(cell: Cell, fitted: Fitted, reads: Reads, out: Any) -> Any:
         out[span] = total
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def _respond(cell: Cell, reads: Reads) -> Any:
     """Fill `reads.responses` with g of all nodes.
 
@@ -217,7 +217,7 @@ def _place(rhs: Any, reads: Reads, batch: Any, factor: Any) -> Any:
         rhs[at + VECTOR] += factor * f
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def link(cell: Cell, fitted: Fitted) -> Any:
     """Fill `cell.links` for `correlate`: A^T W A, and the same of what the images take from the noise of every pair.
 
@@ -247,7 +247,7 @@ def link(cell: Cell, fitted: Fitted) -> Any:
         rows[i, 1] = end + 1
 
 
-@njit(**JIT)
+@njit(**FUSED)
 def correlate(cell: Cell, fitted: Fitted) -> Any:
     """From positions in the buffers to A^T W (covariance that pairs share) W A of them, in `VECTOR` lanes."""
     (_, at, errors, sums), (rows, columns, entries) = cell.buffers, cell.links

@@ -6,10 +6,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import EIGHT, ONE, VECTOR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import FASTMATH, GAP, SCREENED, TOO_FEW
-from ._lanes import EIGHT, ONE, VECTOR
 from ._median import median
 from ._observations import Arrays
 from ._pixel import ENOUGH, weights_until

@@ -13,10 +13,10 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
+from .._lanes import FOUR, TWO, add_to, lane, lanes_of, load, store
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS, factorise, solve
 from ._cell import FUSED, JIT, Cell, Fitted, Tuning
-from ._lanes import FOUR, TWO, add_to, lane, lanes_of, load, store
 from ._median import (
     MIN_SOURCE,
     RANDOM,

@@ -24,13 +24,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import VECTOR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS
 from ._cell import GAP, JIT, Cell, Network, Reads, Tuning
 from ._drift import holds_drift
 from ._few import Limits, answer_few
 from ._guide import together
-from ._lanes import VECTOR
 from ._median import filled
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
 from ._pixel import (

@@ -6,9 +6,9 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
+from .._lanes import WIDTH, load, single, store, total
 from . import _icgn
 from ._icgn import CHIP, GX, GXX, GXY, GY, GYX, GYY, STILL, STRETCH, TOLERANCE, G, W, X, Y, extent
-from ._lanes import WIDTH, load, single, store, total
 
 SMALLEST = 24
 """Least chip width that carries six parameters [px]; below, noise decides the strain."""

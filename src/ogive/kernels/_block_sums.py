@@ -18,8 +18,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import LEAN, WIDTH, filled, fused, lane, like, load, roomy, single, some, store, where
 from ._geometry import Geometry
-from ._lanes import LEAN, WIDTH, filled, fused, lane, like, load, roomy, single, some, store, where
 from ._tables import columns_of
 
 

@@ -12,9 +12,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from .._lanes import filled, roomy
 from ..errors import ParameterError
 from . import _tables
-from ._lanes import filled, roomy
 
 MAX_BLOCK = 8
 """Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""

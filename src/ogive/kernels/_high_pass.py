@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._lanes import LEAN, WIDTH, absolute, filled, load, roomy, store, where
+from .._lanes import LEAN, WIDTH, absolute, filled, load, roomy, store, where
 
 Image = NDArray[np.float32]
 TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)

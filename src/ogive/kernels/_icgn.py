@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._lanes import (
+from .._lanes import (
     LEAN,
     WIDTH,
     filled,

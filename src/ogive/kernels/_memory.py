@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from scipy import fft
 
+from .._lanes import WIDTH, filled
 from . import _block_sums, _ncc_dense, _ncc_fft, _search
 from ._geometry import Geometry
-from ._lanes import WIDTH, filled
 from ._simd import LANES
 
 PREPARE = 24

@@ -13,8 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import WIDTH
 from ._geometry import Scene
-from ._lanes import WIDTH
 from ._ncc_numba import CLEAN
 from ._peaks import peaks
 from ._simd import LANES, TURN, column_sums, lead, row_correlations

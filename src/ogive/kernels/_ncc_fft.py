@@ -11,8 +11,8 @@ from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 from scipy import fft
 
+from .._lanes import WIDTH
 from ._geometry import Scene
-from ._lanes import WIDTH
 from ._ncc_numba import CLEAN
 from ._peaks import peaks
 from ._tables import tables

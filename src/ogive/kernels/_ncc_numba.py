@@ -11,8 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import LEAN, WIDTH, absolute, fused, larger, load, roomy, root, single, some, store, where
 from ._block_sums import Sums, sum_across, sum_down
-from ._lanes import LEAN, WIDTH, absolute, fused, larger, load, roomy, root, single, some, store, where
 from ._peaks import NOTHING, SOMETHING, peaks
 
 CLEAN, MASKED, EMPTY = 0, 1, 2

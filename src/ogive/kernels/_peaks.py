@@ -5,7 +5,7 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
-from ._lanes import LEAN, WIDTH, absolute, lane, larger, load, single, where
+from .._lanes import LEAN, WIDTH, absolute, lane, larger, load, single, where
 from .subpixel import level, quadric
 
 NOTHING = np.float32(-2)

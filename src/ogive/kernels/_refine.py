@@ -18,10 +18,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
+from .._lanes import WIDTH, roomy
 from . import _icgn, _strain
 from ._affine import SMALLEST, icgn_affine
 from ._icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
-from ._lanes import WIDTH, roomy
 from ._refine_scene import TAPS, Scene
 from ._sigma import LAGS, SIDEWAYS, correlated, masked_lags, strained, variances, whole_lags
 

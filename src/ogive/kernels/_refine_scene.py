@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
 from .._compiled import njit
-from ._lanes import LEAN, WIDTH, load, roomy, store
+from .._lanes import LEAN, WIDTH, load, roomy, store
 from ._tables import eroded, integral
 
 STENCIL = 3

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from .._lanes import WIDTH, in_vectors, roomy
 from . import _ncc_numba
 from ._block_sums import Product, Sums, begin
 from ._geometry import Geometry, Scene
-from ._lanes import WIDTH, in_vectors, roomy
 from ._ncc_dense import search_dense
 from ._ncc_fft import search_fft
 from ._ncc_numba import EMPTY, MASKED, POWERS, Tile

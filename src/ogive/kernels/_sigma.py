@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
+from .._lanes import LEAN, WIDTH, load, numbers, single, store, total, where
 from ._icgn import CHIP, GX, GY, G, W, extent
-from ._lanes import LEAN, WIDTH, load, numbers, single, store, total, where
 
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
 """Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""

@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._lanes import LEAN, WIDTH, double, filled, fused, in_vectors, load, some, store, where
+from .._lanes import LEAN, WIDTH, double, filled, fused, in_vectors, load, some, store, where
 
 HALF = 2
 """Neighbours on each side: 5 x 5."""

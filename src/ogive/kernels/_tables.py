@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from ._lanes import LEAN, WIDTH, double, fused, load, roomy, root, single, store, where
+from .._lanes import LEAN, WIDTH, double, fused, load, roomy, root, single, store, where
 from .subpixel import JIT
 
 FAINT = 0.25

@@ -16,13 +16,13 @@ from numpy.typing import NDArray
 
 from .. import flags
 from .._compiled import njit
+from .._lanes import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
 from ..errors import ParameterError
 from . import enhance
 from ._block_sums import Product, begin, sum_across, sum_down
 from ._contract import Displacements, KernelBase
 from ._geometry import Geometry, Scene, check_centred, check_limits, check_window
 from ._judge import MIN_SEARCHED, MIN_VALID
-from ._lanes import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
 from ._memory import CHOSEN, JUDGED, Footprint, polyphase, ring
 from ._peaks import NOTHING, peaks
 from ._search import strips

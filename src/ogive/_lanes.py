@@ -21,12 +21,13 @@ from numba.core import cgutils, codegen
 from numba.extending import lower_builtin, models, register_model, type_callable
 from numpy.typing import DTypeLike, NDArray
 
-from .subpixel import JIT
-
 _FEATURES = codegen.get_host_cpu_features() if config.CPU_FEATURES is None else config.CPU_FEATURES  # type: ignore[attr-defined]
 WIDTH = 16 if "+avx512f" in _FEATURES else 8
 """Lanes of a vector: one register of AVX-512 or AVX2, two of NEON."""
-LEAN: dict[str, Any] = {**JIT, "_nrt": False, "fastmath": False}
+VECTOR = 8
+ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
+"""For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
+LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
 """Options of functions that make no array: they count no references, which costs more than a short loop. Their
 arithmetic is strict whoever calls them first: numba would hand on the caller's."""
 _LINE = 64
@@ -65,17 +66,17 @@ def filled(count: int) -> int:
 
 
 class Lanes(types.Type):
-    """`WIDTH` values of float32, float64 or bool."""
+    """Some values of float32, float64 or bool."""
 
-    def __init__(self, dtype: Any) -> None:
-        self.dtype = dtype
-        super().__init__(f"Lanes({dtype})")
+    def __init__(self, dtype: Any, count: int = WIDTH) -> None:
+        self.dtype, self.count = dtype, count
+        super().__init__(f"Lanes({dtype}, {count})")
 
 
 @register_model(Lanes)
 class _Model(models.PrimitiveModel):
     def __init__(self, manager: Any, kind: Lanes) -> None:
-        super().__init__(manager, kind, ir.VectorType(manager.lookup(kind.dtype).get_value_type(), WIDTH))
+        super().__init__(manager, kind, ir.VectorType(manager.lookup(kind.dtype).get_value_type(), kind.count))
 
 
 _SINGLE, _DOUBLE, _TRUTH = Lanes(types.float32), Lanes(types.float64), Lanes(types.boolean)
@@ -96,25 +97,26 @@ class _Call:
         if given == kind:
             return value
         if isinstance(given, Lanes):
-            return (self.builder.fpext if kind == _DOUBLE else self.builder.fptrunc)(value, vector)
+            return (self.builder.fpext if kind.dtype == types.float64 else self.builder.fptrunc)(value, vector)
         single = self.context.cast(self.builder, value, given, kind.dtype)
-        return self.picked(self.builder.insert_element(vector(None), single, _INT(0)), [0] * WIDTH)
+        return self.picked(self.builder.insert_element(vector(None), single, _INT(0)), [0] * kind.count)
 
     def picked(self, vector: Any, lanes: Any) -> Any:
         """A vector of some lanes of another."""
         return self.builder.shuffle_vector(vector, vector, ir.VectorType(_INT, len(lanes))(list(lanes)))
 
-    def address(self) -> Any:
+    def address(self, count: int = WIDTH) -> Any:
         """Of the vector in the first argument that begins where the second says."""
-        data = self.context.make_array(self.kinds[0])(self.context, self.builder, self.values[0]).data
-        vector = ir.VectorType(self.context.get_data_type(self.kinds[0].dtype), WIDTH)
-        return self.builder.bitcast(self.builder.gep(data, [self.values[1]]), vector.as_pointer())
+        data = self.context.data_model_manager[self.kinds[0]].get(self.builder, self.values[0], "data")
+        at = self.context.cast(self.builder, self.values[1], self.kinds[1], types.intp)
+        vector = ir.VectorType(self.context.get_data_type(self.kinds[0].dtype), count)
+        return self.builder.bitcast(self.builder.gep(data, [at]), vector.as_pointer())
 
     def intrinsic(self, name: str) -> Any:
         """A function of LLVM, of all arguments."""
         vectors = [self.vector(k) for k in range(len(self.values))]
         kind = ir.FunctionType(vectors[0].type, [vector.type for vector in vectors])
-        name = f"llvm.{name}.v{WIDTH}f{self.result.dtype.bitwidth}"
+        name = f"llvm.{name}.v{self.result.count}f{self.result.dtype.bitwidth}"
         return self.builder.call(cgutils.get_or_insert_function(self.builder.module, kind, name), vectors)
 
     def compared(self, relation: str) -> Any:
@@ -125,7 +127,8 @@ class _Call:
 
 def _widest(*kinds: Any) -> Lanes | None:
     """What a result of these is; None, so that numba looks elsewhere, where none has lanes of numbers."""
-    return _DOUBLE if _DOUBLE in kinds else _SINGLE if _SINGLE in kinds else None
+    lanes = [kind for kind in kinds if isinstance(kind, Lanes) and kind != _TRUTH]
+    return max(lanes, key=lambda kind: kind.dtype.bitwidth, default=None)
 
 
 def _define(name: Any, result: Callable[..., Any], code: Callable[[_Call], Any], *forms: tuple[Any, ...]) -> None:
@@ -173,10 +176,10 @@ _define(
 )  # fmt: skip
 
 
-@_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
+@_operation(lambda array, at, lanes=(0,) * WIDTH: Lanes(array.dtype, len(lanes)) if array.layout == "C" else None)
 def load(call: _Call) -> Any:
-    """`load(array, at)`: the values from that position on."""
-    return call.builder.load(call.address(), align=4)
+    """`load(array, at)`: the values from that position on; `load(array, at, FOUR)`: so many."""
+    return call.builder.load(call.address(call.result.count), align=4)
 
 
 @_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype == types.boolean else None)
@@ -188,8 +191,27 @@ def weights(call: _Call) -> Any:
 @_operation(lambda array, at, values: types.none if array.layout == "C" else None)
 def store(call: _Call) -> Any:
     """`store(array, at, values)`, in the precision of the array."""
-    call.builder.store(call.vector(2, Lanes(call.kinds[0].dtype)), call.address(), align=4)
+    count = getattr(call.kinds[2], "count", WIDTH)
+    call.builder.store(call.vector(2, Lanes(call.kinds[0].dtype, count)), call.address(count), align=4)
     return call.context.get_dummy_value()
+
+
+@_operation(lambda array, at, values: types.none if array.layout == "C" and array.dtype == values.dtype else None)
+def add_to(call: _Call) -> Any:
+    """`add_to(array, at, values)`."""
+    address = call.address(call.kinds[2].count)
+    call.builder.store(call.builder.fadd(call.builder.load(address, align=4), call.values[2]), address, align=4)
+    return call.context.get_dummy_value()
+
+
+@_operation(lambda numbers: Lanes(types.float64, len(numbers)))
+def lanes_of(call: _Call) -> Any:
+    """`lanes_of(numbers)`: those of a tuple, in float64."""
+    vector = call.context.get_value_type(call.result)(None)
+    for k, number in enumerate(cgutils.unpack_tuple(call.builder, call.values[0])):
+        number = call.context.cast(call.builder, number, call.kinds[0][k], types.float64)
+        vector = call.builder.insert_element(vector, number, _INT(k))
+    return vector
 
 
 @_operation(lambda values: _SINGLE)
