@@ -55,6 +55,7 @@ def test_pickled_tasks_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """A cube, its matches and their series, as a scheduler would keep them."""
     # The pixels come from here, as the scenes were files of that day.
     monkeypatch.setattr(_read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
+    monkeypatch.setattr("ogive.cube._meaning.pixels", lambda *_: None)  # there are no files to take them from
     with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
         kept = pickle.loads(archive.read("tasks.pickle"))
     matches = runpy.run_path(str(GOLDEN / "make.py"))["matches"]

@@ -32,7 +32,7 @@ def broken(moving, monkeypatch):
         error = lost(scene, permanent)
         # What `read` raises: the tests of reading show when it is permanent.
         monkeypatch.setattr(
-            "ogive.cube.read",
+            "ogive.cube._meaning.read",
             lambda r, asset, *rest: _raise(error) if asset.scene == scene else r.read(asset, *rest[:2]),
         )
         return cube, scene
