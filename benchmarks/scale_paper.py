@@ -3,12 +3,14 @@
 Nothing here is measured; the two speeds are those of docs/tracking.md and docs/inversion.md.
 """
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 import numpy as np
 import pandas as pd
 import report
+from numpy.typing import NDArray
 from report import Row, Table
 
 import ogive as og
@@ -96,8 +98,8 @@ class Job:
         return Job(**{name: factor * value for name, value in vars(self).items()})
 
 
-def tile(given: Assumptions, days: tuple[float, float]) -> Job:
-    """One tile, all pairs of a span of days."""
+def planned(given: Assumptions, days: tuple[float, float]) -> tuple[NDArray[np.int64], Blocks]:
+    """The scenes of all pairs of a span of days, and their blocks."""
     passes = given.years * 365 // given.revisit
     kept = np.sort(np.random.default_rng(1).choice(passes, round(given.kept * passes), replace=False))
     table = pd.DataFrame(
@@ -105,12 +107,18 @@ def tile(given: Assumptions, days: tuple[float, float]) -> Job:
     )
     pairs = og.make_pairs(table, days=days, same_orbit=False)[["i1", "i2"]].to_numpy()
     cells = given.size // given.kernel.step
-    layout = Blocks((cells, cells), len(pairs), given.tile, given.batch, given.kernel.step, given.kernel.halo())
+    return pairs, Blocks((cells, cells), len(pairs), given.tile, given.batch, given.kernel.step, given.kernel.halo())
+
+
+def tile(given: Assumptions, days: tuple[float, float]) -> Job:
+    """One tile, all pairs of a span of days."""
+    pairs, layout = planned(given, days)
+    kept, cells = np.unique(pairs), layout.cells[0]
     scenes = _regions.kept_scenes(list(pairs[:, None]), layout)
     side = max(1, _regions.side_of(layout, scenes, int(1e9 * given.keeps)))
     image, mask = (touched(given, layout, side, part) for part in (1, 2))
     # Of each file that a region reads: three requests for its header, and one for each row of tiles.
-    gets = sum(3 * len(tiles) ** 2 + len(tiles) * sum(tiles) for tiles in (image, mask))
+    gets = sum(3 * len(tiles) ** 2 + len(tiles) * sum(map(math.ceil, tiles)) for tiles in (image, mask))
     pixels = [sum(tiles) ** 2 * given.internal**2 for tiles in (image, mask)]
     values = len(pairs) * cells**2
     return Job(
@@ -121,15 +129,18 @@ def tile(given: Assumptions, days: tuple[float, float]) -> Job:
     )  # fmt: skip
 
 
-def touched(given: Assumptions, layout: Blocks, side: int, parts: int) -> list[int]:
-    """Internal tiles that each region touches along an axis, of files whose pixels are so many times larger."""
+def touched(given: Assumptions, layout: Blocks, side: int, parts: int) -> list[float]:
+    """Internal tiles that each region touches along an axis, of files whose pixels are so many times larger.
+
+    The last tile of a file counts as far as it holds pixels.
+    """
     length = given.internal * parts
     count = len(layout.chunks[1])
     ends = [
         (layout.window(1, first)[0], layout.window(1, min(first + side, count) - 1)[1])
         for first in range(0, count, side)
     ]
-    return [-(-min(stop, given.size) // length) - max(start, 0) // length for start, stop in ends]
+    return [min(-(-stop // length), given.size / length) - max(start, 0) // length for start, stop in ends]
 
 
 def jobs(given: Assumptions) -> Iterator[tuple[str, Job]]:

@@ -12,9 +12,11 @@ from dataclasses import replace
 
 import accuracy
 import cases
+import fetching
 import from_files
 import peers
 import report
+import scale_paper
 import speed
 
 
@@ -25,6 +27,12 @@ def tables(quick: bool) -> Iterator[report.Table]:
     setting = speed.Setting(pair, repeats=2, most=32, turn=0) if quick else speed.Setting(pair, repeats=4)
     yield speed.ratios(replace(setting, repeats=setting.repeats + 2))
     yield from_files.one_pair(replace(setting, repeats=2), 512 if quick else 5490)
+    if quick:
+        yield fetching.over_http(replace(setting, repeats=1), 256, latency=0.01)
+        yield fetching.years(scale_paper.Assumptions(size=1024, years=1))
+    else:
+        yield fetching.over_http(replace(setting, repeats=2), 5490)
+        yield fetching.years(scale_paper.Assumptions())
     yield accuracy.beside_peers(("P1",) if quick else ("P1", "P2"), setting)
     yield speed.scaling(setting, (256,) if quick else (256, 512, 1024, 2048, 3072))
     yield speed.pairs_in_a_block(setting, (1, 2) if quick else (1, 2, 4, 8, 16))
