@@ -78,10 +78,11 @@ $(READERS)/.installed: tests/support/readers.txt $(VENV)/.installed
 test quick compiled: export OPENBLAS_NUM_THREADS := 1
 test quick compiled: export OMP_WAIT_POLICY := passive
 
-test: $(VENV)/.installed  ## everything: style, types, doctests, docs, tests, wheel
+test: $(VENV)/.installed  ## everything: style, types, doctests, docs, tests, wheel, ratios of speed
 	# Checks, compiling and downloads wait for different things, so they share the time.
 	$(MAKE) --jobs 4 --output-sync=target check compiled proxy azurite readers
 	$(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
+	$(BIN)/python benchmarks/short.py
 
 compiled: $(VENV)/.installed  ## what tests and first runs would wait for
 	$(BIN)/python -m ogive.precompile

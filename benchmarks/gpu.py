@@ -156,8 +156,12 @@ def threads(device: Any, images: Images, count: int) -> Figures:
 def to_a_store(images: Images, scenes: int) -> Figures:
     """All pairs of some scenes from their files to a store, with all cores: with the card, and without."""
     seconds, pixels = {}, {}
+
+    def make(k: int, key: str, path: Path, box: Any) -> None:
+        from_files.write_file(path, images[k % 2] if key == "nir" else np.full(box.shape, from_files.BARE, "u1"), box)
+
     with tempfile.TemporaryDirectory(prefix="ogive-bench-") as folder:
-        cube = og.open_cube(from_files.archive(Path(folder), [images[k % 2] for k in range(scenes)]))
+        cube = og.open_cube(from_files.listed(Path(folder), scenes, images[0].shape, make))
         for backend in ("cupy", "numba"):
             lazy = og.track(cube, og.make_pairs(cube, days=(5, 400)), replace(USUAL, backend=backend))
             path = Path(folder, f"{backend}.zarr")

@@ -1,4 +1,4 @@
-"""Benchmarks of the tracking engine: `python benchmarks/tracking.py` prints tables, in about five minutes.
+"""Benchmarks of the tracking engine: `python benchmarks/tracking.py` prints tables, in about ten minutes.
 
 Everything that a figure is compared with runs in the same process, in turn: OpenCV, scikit-image and OpenPIV (the
 extra `bench`), each with one thread, in CPU seconds, the least of the repeats. Ratios are good to about a tenth,
@@ -12,6 +12,7 @@ from dataclasses import replace
 
 import accuracy
 import cases
+import compiling
 import fetching
 import from_files
 import peers
@@ -42,6 +43,8 @@ def tables(quick: bool) -> Iterator[report.Table]:
     yield accuracy.margin()
     yield accuracy.ensemble(256 if quick else 512, (4,) if quick else (4, 8, 16))
     yield accuracy.small_areas()
+    if not quick:
+        yield compiling.compiling()
 
 
 def notes(quick: bool) -> Iterator[str]:

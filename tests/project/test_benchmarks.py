@@ -14,8 +14,8 @@ from support import ROOT, programs
 
 FOLDER = ROOT / "benchmarks"
 BASELINE = FOLDER / "baseline.json"
-TABLES = ["Speed", "From files to a store", "Peers", "Scaling", "Pairs", "Whole chain", "Accuracy", "Peak locking",
-          "Margin", "Ensemble correlation", "Small areas"]  # fmt: skip
+TABLES = ["Speed", "From files to a store", "Over HTTP", "Bytes of years", "Peers", "Scaling", "Pairs",
+          "Whole chain", "Accuracy", "Peak locking", "Margin", "Ensemble correlation", "Small areas"]  # fmt: skip
 PEERS = {"cv2": "OpenCV", "skimage": "scikit-image", "openpiv": "OpenPIV"}
 RATIO = "x OpenCV"
 
@@ -74,9 +74,24 @@ def test_a_quick_run_fills_every_table(tmp_path) -> None:
     assert not {"node", "host", "path"} & set(figures["machine"])
 
 
+@pytest.mark.slow
+def test_the_short_check_fails_where_a_ratio_stays_a_fifth_too_low() -> None:
+    text = """
+import sys
+sys.path.insert(0, sys.argv[1])
+import short
+tries = iter([{"slow": 7.9, "disturbed": 5.0}] + 4 * [{"slow": 7.9, "disturbed": 8.1}])
+short.ratios = lambda: next(tries)
+print(short.fallen({"slow": 10.0, "disturbed": 10.0}))
+"""
+    program = programs.Program(text, FOLDER)
+    assert program.wait() == 0
+    assert program.stdout.splitlines()[-1] == "['slow']"
+
+
 def test_the_baseline_is_of_a_full_run() -> None:
     figures = json.loads(BASELINE.read_text())
-    assert [table["title"] for table in figures["tables"]] == TABLES
+    assert [table["title"] for table in figures["tables"]] == [*TABLES, "Compiling on first use"]
     assert not figures["quick"]
     assert sum(RATIO in row["figures"] for row in figures["tables"][0]["rows"]) >= 10
 
