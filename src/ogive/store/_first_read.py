@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import xarray as xr
 
 from .. import options
-from ..cube._read import Asset, Reader, read, unpaid_error
+from ..cube._read import HASTE, Asset, Reader, read, unpaid_error
 from ..errors import ReadError, StoreError
 from ..scenes._access import Sign, unpaid
 from ._reach import files_of
@@ -69,7 +69,8 @@ def assert_readable(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, An
         return
     settings = asdict(options.current())
     # One scene of each archive, and where that cannot be read, some more.
-    first_reads = ((name, (scenes[:1], settings | {"attempts": 1})) for name, scenes in archives.items())
+    hasty = settings | {"attempts": 1, "timeout": min(HASTE, settings["timeout"])}
+    first_reads = ((name, (scenes[:1], hasty)) for name, scenes in archives.items())
     silent = [name for name, outcome in spread(why_not, first_reads) if isinstance(outcome, ReadError)]
     more_reads = ((name, (archives[name][:: -(-len(archives[name]) // _TRIED)], settings)) for name in silent)
     for name, error in spread(why_not, more_reads) if silent else ():

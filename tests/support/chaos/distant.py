@@ -52,7 +52,7 @@ _LONG = _Job(
     NCC(step=16), 32, 1, 5, 3, replace(BAD, stall_at=1000), {},
 )  # fmt: skip
 """50 tiles of 512 px, 10 pairs of 5 scenes, one pair a block: 500 blocks."""
-_SHORT = _Job(GRID, KERNEL, 16, 1, 2, 2, replace(BAD, latency=0.01, stall=30.0, stall_at=15), QUICK)
+_SHORT = _Job(GRID, KERNEL, 16, 1, 2, 2, replace(BAD, latency=0.01, stall=30.0, stall_at=6), QUICK)
 """4 blocks."""
 
 
