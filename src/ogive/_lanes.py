@@ -13,6 +13,7 @@ import math
 import operator
 from collections.abc import Callable
 from typing import Any
+from weakref import WeakValueDictionary
 
 import numpy as np
 from llvmlite import ir
@@ -27,11 +28,19 @@ WIDTH = 16 if "+avx512f" in _FEATURES else 8
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
-LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
-"""Options of functions that make no array: they count no references, which costs more than a short loop. Their
-arithmetic is strict whoever calls them first: numba would hand on the caller's."""
+LEAN: dict[str, Any] = {
+    "error_model": "numpy",
+    "nogil": True,
+    "cache": True,
+    "_nrt": False,
+    "fastmath": False,
+    "wraparound": False,
+}
+"""Options of functions that make no array and have no negative index. They count no references, which costs more than a
+short loop, and their arithmetic is strict whoever calls them first: numba would hand on the caller's."""
 _LINE = 64
 """Bytes of a line of the cache."""
+_ROOMY: WeakValueDictionary[int, NDArray[Any]] = WeakValueDictionary()
 
 
 def roomy(
@@ -50,7 +59,18 @@ def roomy(
     memory = (np.zeros if blank else np.empty)(count + behind + 4 * WIDTH + _LINE, dtype)
     skip = -memory.ctypes.data % _LINE // memory.itemsize
     memory[skip + count :] = 0
-    return memory[skip : skip + count].reshape(shape)
+    out = memory[skip : skip + count].reshape(shape)
+    _ROOMY[id(out)] = out
+    return out
+
+
+def with_room(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
+    """An array like those of `roomy`: itself if it is one, else a copy."""
+    if values.dtype == dtype and _ROOMY.get(id(values)) is values:
+        return values
+    out = roomy(values.shape, dtype, blank=False)
+    out[:] = values
+    return out
 
 
 def in_vectors(values: NDArray[Any], fill: float = 0.0) -> NDArray[np.float32]:

@@ -263,23 +263,33 @@ def _multiply(first: Any, second: Any, out: Any, to: Any) -> Any:
 
     Three by three places at a time: so many sums keep the processor busy, and fit its registers.
     """
-    line, pitch = first.shape[0] * WIDTH, second.shape[0] * WIDTH
-    size = second.shape[0] - first.shape[0] + 1
+    block, pitch = first.shape[0], second.shape[0] * WIDTH
+    size = second.shape[0] - block + 1
     for y in range(0, size, 3):
         for x in range(0, size, 3):
             oy, ox = min(y, size - 3), min(x, size - 3)
-            upper = middle = lower = (like(out, 0), like(out, 0), like(out, 0))
-            for v in range(first.shape[0]):
-                for u in range(first.shape[0]):
-                    value, at = load(first, v * line + u * WIDTH), (oy + v) * pitch + (ox + u) * WIDTH
-                    upper = _three(value, second, at, upper)
-                    middle = _three(value, second, at + pitch, middle)
-                    lower = _three(value, second, at + 2 * pitch, lower)
+            three = like(out, 0), like(out, 0), like(out, 0)
+            nine = three, three, three
+            for v in range(block):
+                row, at = v * block * WIDTH, (oy + v) * pitch + ox * WIDTH
+                # Four pixels at a time share most of what they read of the second square.
+                for four in range(block // 4):
+                    for u in range(4):
+                        pixel = (4 * four + u) * WIDTH
+                        nine = _nine(load(first, row + pixel), second, at + pixel, pitch, nine)
+                for u in range(block // 4 * 4, block):
+                    nine = _nine(load(first, row + u * WIDTH), second, at + u * WIDTH, pitch, nine)
             for k in range(3):
                 at = to + (oy * size + ox + k) * WIDTH
-                store(out, at, upper[k])
-                store(out, at + size * WIDTH, middle[k])
-                store(out, at + 2 * size * WIDTH, lower[k])
+                store(out, at, nine[0][k])
+                store(out, at + size * WIDTH, nine[1][k])
+                store(out, at + 2 * size * WIDTH, nine[2][k])
+
+
+@njit(**LEAN)
+def _nine(value: Any, square: Any, at: Any, pitch: Any, sums: Any) -> Any:
+    upper, middle = _three(value, square, at, sums[0]), _three(value, square, at + pitch, sums[1])
+    return upper, middle, _three(value, square, at + 2 * pitch, sums[2])
 
 
 @njit(**LEAN)

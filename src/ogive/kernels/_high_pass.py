@@ -66,9 +66,9 @@ def _convolve(ring: Any, slots: Any, taps: Any, width: Any, rows: Any, row: Any)
         for x in range(0, width if along else line, 2 * WIDTH):
             left, right = taps[0] * load(source, middle + x), taps[0] * load(source, middle + x + WIDTH)
             for k in range(1, taps.size):
-                before = x + (middle - k if along else slots[np.uint64(reach - k)])
-                after = x + (middle + k if along else slots[np.uint64(reach + k)])
-                left += taps[np.uint64(k)] * (load(source, before) + load(source, after))
-                right += taps[np.uint64(k)] * (load(source, before + WIDTH) + load(source, after + WIDTH))
+                before = x + (middle - k if along else slots[reach - k])
+                after = x + (middle + k if along else slots[reach + k])
+                left += taps[k] * (load(source, before) + load(source, after))
+                right += taps[k] * (load(source, before + WIDTH) + load(source, after + WIDTH))
             store(rows, to + x, left)
             store(rows, to + x + WIDTH, right)

@@ -5,10 +5,10 @@ from functools import cached_property
 from typing import Any
 
 import numpy as np
-from numpy.typing import DTypeLike, NDArray
+from numpy.typing import NDArray
 
 from .._compiled import njit
-from .._lanes import LEAN, WIDTH, load, roomy, store
+from .._lanes import LEAN, WIDTH, load, roomy, store, with_room
 from ._tables import eroded, integral
 
 STENCIL = 3
@@ -44,7 +44,7 @@ class Scene:
         """Valid pixels whose gradient and spline support is valid."""
         if self.valid is None or self.valid.all():
             return None
-        return _with_room(eroded(self.valid, STENCIL), np.bool_)
+        return with_room(eroded(self.valid, STENCIL), np.bool_)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:
@@ -56,14 +56,7 @@ class Scene:
 
 def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
     """A scene window for `refine`: filtered image, 0 where masked, and its mask."""
-    return Scene(_with_room(image, np.float32), valid)
-
-
-def _with_room(image: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
-    """A copy: chips are read in vectors, which may be longer than the last row."""
-    out = roomy(image.shape, dtype, blank=False)
-    out[:] = image
-    return out
+    return Scene(with_room(image, np.float32), valid)
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
@@ -128,7 +121,8 @@ def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
                 summed += PREFILTER[k] * (load(image, rows[y + TAPS - k] + x) + load(image, rows[y + TAPS + k] + x))
             store(line, TAPS + x, summed)
         for k in range(TAPS):
-            line[k], line[-1 - k] = line[TAPS + columns[k]], line[TAPS + columns[-1 - k]]
+            last = line.size - 1 - k
+            line[k], line[last] = line[TAPS + columns[k]], line[TAPS + columns[last]]
         for x in range(TAPS, TAPS + width, WIDTH):
             summed = PREFILTER[0] * load(line, x)
             for k in range(1, TAPS + 1):

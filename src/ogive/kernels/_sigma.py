@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from .._compiled import njit
-from .._lanes import LEAN, WIDTH, load, numbers, single, store, total, where
+from .._lanes import LEAN, WIDTH, fused, load, numbers, single, store, total, where
 from ._icgn import CHIP, GX, GY, G, W, extent
 
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
@@ -34,12 +34,12 @@ LEAST_SHARE = 0.1
 @njit(**LEAN)
 def _lagged(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
     """Sums down a vector of columns of the gradients times those `lag` values on: yy, yx in both orders, xx."""
-    yy = yx = xx = single(0)
+    yy = yx = xy = xx = single(0)
     for j in range(rows):
         q = at + j * pitch
         y, x, next_y, next_x = load(gy, q), load(gx, q), load(gy, q + lag), load(gx, q + lag)
-        yy, yx, xx = yy + y * next_y, yx + (y * next_x + x * next_y), xx + x * next_x
-    return yy, yx, xx
+        yy, yx, xy, xx = fused(y, next_y, yy), fused(y, next_x, yx), fused(x, next_y, xy), fused(x, next_x, xx)
+    return yy, yx + xy, xx
 
 
 @njit(**LEAN)

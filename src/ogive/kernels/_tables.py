@@ -19,7 +19,8 @@ FAINT = 0.25
 
 def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
     """A copy with 0 where the image is not valid; as masks come in runs, this is faster than `np.where`."""
-    out = np.array(image, np.float32, order="C")
+    out = roomy(image.shape, blank=False)
+    out[:] = image
     if not valid.all():
         np.copyto(out, 0, where=np.logical_not(valid))
     return out
@@ -48,7 +49,7 @@ def _phases(image: Any, valid: Any, row: Any, out: Any) -> Any:
             row[x] = value if valid[y, x] else np.float32(np.nan)
         for phase in range(step):
             for cell in range(cells):
-                out[y, phase, cell] = row[np.uint64(cell * step + phase)]
+                out[y, phase, cell] = row[cell * step + phase]
 
 
 def columns_of(phased: NDArray[np.float32], first: int, count: int) -> NDArray[np.int64]:
@@ -107,15 +108,15 @@ def _boxes(values: Any, at: Any, gap: Any, offsets: Any, chip: Any, count: Any, 
     for start in range(0, count, chip):
         sums = squares = double(0)
         for k in range(start + chip - 1, start - 1, -1):
-            value = double(load(values, at + offsets[np.uint64(k)]))
+            value = double(load(values, at + offsets[k]))
             sums += value
-            squares = squares + load(values, at + gap + offsets[np.uint64(k)]) if gap else fused(value, value, squares)
+            squares = squares + load(values, at + gap + offsets[k]) if gap else fused(value, value, squares)
             if k < count:
                 store(out, to + k * pitch, sums)
                 store(out, to + k * pitch + half, squares)
         sums = squares = double(0)
         for k in range(start + 1, min(count, start + chip)):
-            last = at + offsets[np.uint64(k + chip - 1)]
+            last = at + offsets[k + chip - 1]
             value = double(load(values, last))
             sums += value
             squares = squares + load(values, last + gap) if gap else fused(value, value, squares)
@@ -155,18 +156,24 @@ def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
 
 def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:
     """Integral image of the pixels that are not valid: one row and column larger."""
-    out = np.zeros((valid.shape[0] + 1, valid.shape[1] + 1), np.int32)
-    _integrate(valid, out)
+    out = np.empty((valid.shape[0] + 1, valid.shape[1] + 1), np.int32)
+    out[0] = 0
+    _integrate(valid, np.zeros_like(out[0]), out)
     return out
 
 
 @njit(**LEAN)
-def _integrate(valid: Any, out: Any) -> Any:
+def _integrate(valid: Any, along: Any, out: Any) -> Any:
+    """The counts `along` a row are made anew only where it differs from the one above."""
     for y in range(valid.shape[0]):
-        count = 0
-        for x in range(valid.shape[1]):
+        differs, count = y == 0, 0
+        for x in range(valid.shape[1] if y else 0):
+            differs |= valid[y, x] != valid[y - 1, x]
+        for x in range(valid.shape[1] if differs else 0):
             count += not valid[y, x]
-            out[y + 1, x + 1] = out[y, x + 1] + count
+            along[x + 1] = count
+        for x in range(along.size):
+            out[y + 1, x] = out[y, x] + along[x]
 
 
 @njit(**JIT)
