@@ -44,7 +44,7 @@ def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
     def compiled(function: F) -> F:
         if config.DISABLE_JIT:  # type: ignore[attr-defined]
             return function
-        if numba.version_info.short > NEWEST_TRIED:  # type: ignore[attr-defined]
+        if numba.version_info.short > NEWEST_TRIED:
             known = {name: value for name, value in options.items() if name != "wraparound"}
             return cast(F, numba.njit(cache=cache, **known)(function))
         from ._linked import Function
