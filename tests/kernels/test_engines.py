@@ -183,3 +183,10 @@ def test_priors_at_their_limit_along_one_axis_and_different_along_the_other(hole
         np.testing.assert_array_equal(*(answer["flag"] for answer in answers))
         for name in ("dy", "dx", "corr"):
             np.testing.assert_allclose(*(answer[name] for answer in answers), atol=2e-4, err_msg=name)
+
+
+def test_a_coarse_pass_before_a_narrow_search_stays_within_it() -> None:
+    kernel = plain(NCC(chip=16, search=3, step=8, coarse=4))
+    found = match(kernel, *windows(kernel, (3, 4), seed=1))
+    assert (np.rint(found["dy"]) == 1).all()
+    assert (np.rint(found["dx"]) == -1).all()

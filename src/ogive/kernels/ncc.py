@@ -392,7 +392,7 @@ class NCC(KernelBase):
         prior = np.stack([dy[cut][: shape[0], : shape[1]], dx[cut][: shape[0], : shape[1]]])
         missing = ~np.isfinite(prior[0] + prior[1])
         # 2. A small window round them; the whole one where there are none.
-        limit = factor // 2 + 2
+        limit = min(factor // 2 + 2, self.search)
         # A window must not reach beyond the search that was asked for.
         centre = np.rint(np.where(missing, 0, prior)).astype(np.int64).clip(limit - self.search, self.search - limit)
         return [Pass(limit, ~missing, centre), Pass(self.search, missing, np.zeros_like(centre))], missing
