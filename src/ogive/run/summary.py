@@ -159,7 +159,6 @@ def write(
     if config.stable.ice is not None:
         outline = gpd.read_file(config.stable.ice)
         outline = outline.set_crs(config.stable.crs) if outline.crs is None else outline
-    where = config.points or {"fastest well-measured cell": fastest(corrected)}
     shown = series if series is not None else corrected
     single = shown.sizes["mid_date" if series is None else "time"] == 1
     under = None if config.background is None else background(config.background, corrected)
@@ -174,6 +173,7 @@ def write(
     if not single:
         figures["Pairs in time"] = view.pair_network(raw)
     if series is not None:
+        where = config.points or {"fastest well-measured cell": fastest(corrected)}
         figures = {
             "Speed through time": view.plot_series(series, where, pairs=corrected, path=output / "series.png"),
             **figures,
