@@ -597,3 +597,15 @@ def test_scenes_make_only_what_their_role_needs() -> None:
     assert "coefficients" not in vars(one)
     assert "gradients" not in vars(two)
     assert Scene(one.image, np.ones(one.image.shape, bool)).usable is None
+
+
+@pytest.mark.parametrize("guess", [False, True])
+def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    kernel = NCC(chip=32, search=4, step=8, backend="numba")
+    images = scene_pair(2 * kernel.halo() + 128, lambda y, x: (y, x - 2 * np.tanh((y - y.mean()) / 40)))
+    scenes = [kernel.prepare(image, np.ones(image.shape, bool)) for image in images]
+    expected = kernel.match(*scenes)
+    corners = 15.5 * np.abs(np.gradient(expected["dx"], 8, axis=0))
+    assert corners.min() < _refine.SHEAR < corners.max()
+    monkeypatch.setattr(_refine, "_looks_sheared", lambda dy, *_: np.full(dy.shape, guess))
+    np.testing.assert_equal(dict(kernel.match(*scenes)), dict(expected))

@@ -122,12 +122,14 @@ def refine(
     widths = (np.flatnonzero(np.bincount(chips.ravel())[1:]) + 1).tolist()
     places = {width: ((round(2 * centre) - width + 1) // 2, step, width) for width in widths}
     rooms = {width: _room(width, first.image.shape[1]) for width in widths}
-    # 1. Every chip by itself.
-    for width in widths:
-        _register(images, counts, places[width], np.ascontiguousarray(chips == width), grid, rooms[width])
-    registered, field, lever = vector[3] > 0, vector[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
-    inner, error = np.zeros_like(registered), np.full((2, ny, nx), np.nan)
+    inner, error = np.zeros((ny, nx), np.bool_), np.full((2, ny, nx), np.nan)
     inner[edge : ny - edge, edge : nx - edge] = True
+    # 1. Every chip by itself. One that is going to be sheared gets another residual, so this one is spared.
+    spared = {width: ~inner | _looks_sheared(dy, dx, width, step) for width in widths}
+    for width in widths:
+        cells_of_width = np.ascontiguousarray(chips == width)
+        _register(images, counts, places[width], cells_of_width, spared[width], grid, rooms[width])
+    registered, field, lever = vector[3] > 0, vector[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
     for width in widths:
         # 2. As its neighbours say that it is deformed.
         wanted = np.ascontiguousarray(registered & inner & (chips == width))
@@ -135,6 +137,11 @@ def refine(
             continue
         cells = _strain.cells_of(field, accepted & registered, lever, _strain.stride(width, step), step)
         surface = _strain.surfaces(cells, wanted)
+        # Where the start has misled, the first step is taken again, so the guess changes no bit.
+        corners = _corners(surface[..., :nx], width)
+        misled = wanted & spared[width] & ~((corners > SHEAR) & (corners <= STRETCH))
+        vector[0, misled], vector[1, misled] = dy[misled], dx[misled]
+        _register(images, counts, places[width], misled, ~misled, grid, rooms[width])
         _correct(images, counts, places[width], wanted, MODES[mode], surface, grid, rooms[width])
         # 3. Its error.
         variance = grid.variance.transpose(2, 0, 1)
@@ -160,6 +167,23 @@ def _room(width: int, line: int) -> Room:
     return Room(_icgn.planes(width), columns, spare, np.zeros((len(LAGS), 4)), np.zeros((7, 6)))
 
 
+def _corners(e: Any, width: int) -> Any:
+    """Most that planes of gradients move a corner of their chips against its centre [px]."""
+    return (width - 1) / 2 * np.maximum(abs(e[0]) + abs(e[1]), abs(e[2]) + abs(e[3]))
+
+
+def _looks_sheared(dy: NDArray[Any], dx: NDArray[Any], width: int, step: int) -> NDArray[np.bool_]:
+    """Chips that will most likely be registered sheared, by the starts of their neighbours on both sides."""
+    likely, far = np.zeros(dy.shape, np.bool_), reach(width, step)
+    if width < CURVED and min(dy.shape) > 2 * far:
+        before, own, after = slice(None, -2 * far), slice(far, -far), slice(2 * far, None)
+        e = [rise for d in (dx, dy) for rise in (d[own, after] - d[own, before], d[after, own] - d[before, own])]
+        corners = _corners(e, width) / (2 * far * step)
+        # Beyond a pixel a neighbour is more often a false match.
+        likely[own, own] = (corners > 1.2 * SHEAR) & (corners < 1)
+    return likely
+
+
 def _left(
     cells: _strain.Cells, surface: NDArray[np.float64], lever: NDArray[np.float64], variance: NDArray[np.float64],
     width: int,
@@ -175,7 +199,7 @@ def _left(
     off, laplacian = _strain.scatter(cells, surface, _strain.HALF)[..., :nx], np.stack([e[7] + e[9], e[4] + e[6]])
     left = levered * off + ((width**2 - 1) / 24) ** 2 * np.maximum(laplacian**2 - WAVY / cells.distance**4 * off, 0)
     if width >= CURVED:
-        curved = (width - 1) / 2 * np.maximum(abs(e[0]) + abs(e[1]), abs(e[2]) + abs(e[3])) <= STRETCH
+        curved = _corners(e, width) <= STRETCH
         off = _strain.scatter(cells, surface, 1)[..., :nx]
         left = np.where(curved, levered * off + (NOISIER - 1) * variance + np.maximum(off - SHARED * variance, 0), left)
     return np.where(np.isfinite(e[4]), left, 0)
@@ -197,7 +221,7 @@ def _any_masked(count: Any, y0: Any, y1: Any, x0: Any, x1: Any) -> Any:
 
 
 @njit(**CHIP)
-def _register(images: Any, counts: Any, place: Any, wanted: Any, grid: Any, room: Any) -> Any:
+def _register(images: Any, counts: Any, place: Any, wanted: Any, spared: Any, grid: Any, room: Any) -> Any:
     """Register the wanted chips from their start; `place` is first pixel, step and width of the chips."""
     (first, step, width), (height, line) = place, images.first.shape
     for i in range(wanted.shape[0]):
@@ -217,7 +241,7 @@ def _register(images: Any, counts: Any, place: Any, wanted: Any, grid: Any, room
             for k in range(4):
                 grid.lever[i, j, k, 0], grid.lever[i, j, k, 1] = lever[k]
             # Other chips are looked at again in any case.
-            if not masked and width < CURVED:
+            if not (masked or spared[i, j]) and width < CURVED:
                 for k in range(ABOUT):
                     kept[k] = about[k]
                 _icgn.residual(about, sums, py, px, room.work)

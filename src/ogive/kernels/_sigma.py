@@ -142,13 +142,22 @@ def correlated(width: Any, work: Any, spare: Any, out: Any) -> Any:
             squares, quartic = squares + square, quartic + square * square
             beside, beyond = beside + own * load(work, q + 1), beyond + own * load(work, q + 2)
             below, further = _five(own, work, q + pitch, below), _five(own, work, q + 2 * pitch, further)
-        sums = (squares, quartic, beside, beyond, *below, *further)
-        for k in range(len(sums)):
-            # Beyond the end of a row begins the next one.
-            summed = _within(sums[k], i + SIDEWAYS[k], width)
-            store(spare, k * WIDTH, summed + load(spare, k * WIDTH) if i else summed)
+        _keep(squares, 0, i, width, spare)
+        _keep(quartic, 1, i, width, spare)
+        _keep(beside, 2, i, width, spare)
+        _keep(beyond, 3, i, width, spare)
+        for k in range(5):
+            _keep(below[k], 4 + k, i, width, spare)
+            _keep(further[k], 9 + k, i, width, spare)
     for k in range(len(SIDEWAYS)):
         out[k] = total(load(spare, k * WIDTH))
+
+
+@njit(**CHIP, forceinline=True)
+def _keep(sums: Any, k: Any, column: Any, width: Any, spare: Any) -> Any:
+    """Add the k-th sums of the columns from `column` on to those before; beyond the end of a row begins the next."""
+    inside = _within(sums, column + SIDEWAYS[k], width)
+    store(spare, k * WIDTH, inside + load(spare, k * WIDTH) if column else inside)
 
 
 @njit(**CHIP)
