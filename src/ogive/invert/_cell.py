@@ -128,7 +128,7 @@ class Cell(NamedTuple):
     """For `share`, `variances` and the season: one by knot, three by image."""
     border: Float
     links: tuple[Int, NDArray[np.int32], Float]
-    """Two sparse matrices of images by images (`link`): (M, 2) begin and end of each row, columns, (entries, 2)."""
+    """Two sparse matrices of images by images (`link`): (M, 2) begin and end of each row, columns, entries in turn."""
 
 
 class Reads(NamedTuple):

@@ -121,6 +121,6 @@ def _widened(out: Answers, edges: Float, drifts: Float) -> Answers:
     }
     for name, shared in grown.items():
         if name in out:
-            out[name] = np.hypot(out[name], shared).astype(out[name].dtype)
+            out[name] = np.sqrt(np.square(out[name], dtype=np.float64) + shared**2).astype(out[name].dtype)
     out["v_error"] = speed(*(out[name] for name in ("vx", "vy", "vx_error", "vy_error")))[1]
     return out

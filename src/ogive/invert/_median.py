@@ -35,49 +35,50 @@ LEAST_KNOTS = 3.0
 
 @njit(**JIT)
 def median(values: NDArray[np.float64], count: int) -> float:
-    """Median of the first `count` values, which it reorders. No allocation, no random pivot.
+    """Median of the first `count` values, which it overwrites; NaN of none. No allocation, no random pivot.
 
     Examples
     --------
     >>> median(np.array([5.0, 1.0, 3.0, 2.0]), 4)
     2.5
     """
-    half = count // 2
-    low, high = 0, count
+    half, odd = count // 2, count % 2
     lower = -np.inf  # the largest of the values before the middle
-    while high - low > 1:
-        a, b, c = values[low], values[(low + high) // 2], values[high - 1]
-        pivot = max(min(a, b), min(max(a, b), c))
-        split = _to_front(values, low, high, pivot, 0)
-        if split == low:
-            # The pivot is the least, and many may equal it.
-            split = _to_front(values, low, high, pivot, 1)
-            if half < split:
-                lower = pivot if half > low else lower
-                break
-        if half < split:
-            high = split
-            continue
-        if split == half:
-            for i in range(low, split):
-                lower = max(lower, values[i])
-        low = split
-    upper: float = values[half]
-    return upper if count % 2 else 0.5 * (lower + upper)
+    while count > 0:
+        a, b, c = values[0], values[count // 2], values[count - 1]
+        pivot: float = max(min(a, b), min(max(a, b), c))
+        below = above = 0
+        for i in range(count):
+            below += values[i] < pivot
+            above += values[i] > pivot
+        # The side that has the middle stays. Every value is moved: a processor would guess wrong half of the time
+        # whether it has to be.
+        kept = 0
+        if half < below:
+            for i in range(count):
+                values[kept] = value = values[i]
+                kept += value < pivot
+        elif half >= count - above:
+            for i in range(count):
+                values[kept] = value = values[i]
+                kept += value > pivot
+            half, lower = half - (count - above), pivot
+        elif odd or half > below:
+            return pivot
+        else:
+            for i in range(count):
+                lower = max(lower, values[i] if values[i] < pivot else lower)
+            return 0.5 * (lower + pivot)
+        count = kept
+    return np.nan
 
 
 @njit(**JIT)
-def _to_front(values: Any, low: Any, high: Any, pivot: Any, equal_too: Any) -> Any:
-    """Bring the values below the pivot before the others, and return where they end.
-
-    Every value is moved: a processor would guess wrong half of the time whether it has to be.
-    """
-    end = low
-    for i in range(low, high):
-        value = values[i]
-        values[i], values[end] = values[end], value
-        end += not value > pivot if equal_too else value < pivot
-    return end
+def median_of_copy(values: NDArray[np.float64], count: int) -> float:
+    """`median` of values that are needed afterwards."""
+    spare = filled(count, 0.0)
+    copy(values[:count], spare)
+    return median(spare, count)
 
 
 @njit(**JIT)

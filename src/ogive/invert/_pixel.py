@@ -80,7 +80,7 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     # A row has room for all pairs of its image, the diagonal, and a zero that makes its length even.
     room = np.bincount(np.concatenate([network.image1, network.image2]), minlength=size) + 2
     begin = room.cumsum() - room
-    links = np.stack([begin, begin], 1), np.zeros(room.sum(), np.int32), np.zeros((room.sum(), 2))
+    links = np.stack([begin, begin], 1), np.zeros(room.sum(), np.int32), np.zeros(2 * room.sum())
     return Cell(
         knot, fraction, image1, image2, dx, dy, precision, source, weight, rho, scratch,
         sums=aligned(4 * size), begin=np.zeros(size + 1, np.int64), at=np.zeros((size, 2)), typical=np.zeros(size),

@@ -13,8 +13,9 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from .._lanes import EIGHT, FOUR, VECTOR, add_to, lane, lanes_of, load, store
+from ._banded import PIVOTS, solve
 from ._cell import FUSED, JIT, Cell, Fitted
-from ._median import clear, copy
+from ._median import clear
 from ._shared import at_image, correlate, solve_knots, to_knots
 from ._walk import factorise_walk
 
@@ -111,7 +112,8 @@ def join(cell: Cell, fitted: Fitted, kappas: Any, at: Any, model: Any) -> Any:
             break
         highest, kappa = value, kappas[index]
     evidence = _bordered(cell, s, fitted.unit, variance / kappa**2, variance, power, model)
-    copy(cell.buffers[0], columns)
+    for k in range(cell.n + 1):
+        store(columns, VECTOR * k, load(cell.buffers[0], 4 * k, FOUR))
     return np.isfinite(evidence)
 
 
@@ -172,17 +174,19 @@ def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covarian
 
 @njit(**FUSED)
 def _bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power: Any, model: Any) -> Any:
-    """Evidence of the joint model; leaves Z and H^-1 f in the first buffer, beta of x and y in `model`."""
+    """Evidence of the joint model; leaves Z and H^-1 f in the first buffer, in rows of four, and beta in `model`."""
     rhs, columns, log_det = cell.buffers[0], cell.border, factorise_walk(cell, unit, strength)
     if np.isnan(log_det):
         return np.nan
-    copy(columns, rhs)
-    solve_knots(cell, rhs)
+    for k in range(cell.n + 1 + PIVOTS):
+        store(rhs, 4 * k, load(columns, VECTOR * k, FOUR))
+    store(rhs, 0, lanes_of(FOUR))
+    solve(cell.band, cell.n, cell.width, cell.stride, rhs[4:], FOUR)
     (cosine, sine), misfit = s, power
     for row in range(VECTOR, VECTOR * (cell.n + 1), VECTOR):
-        solved = load(rhs, row, FOUR)
+        solved = load(rhs, row // 2, FOUR)
         cosine, sine = cosine - columns[row] * solved, sine - columns[row + 1] * solved
-        misfit -= columns[row + 2] * rhs[row + 2] + columns[row + 3] * rhs[row + 3]
+        misfit -= columns[row + 2] * lane(solved, 2) + columns[row + 3] * lane(solved, 3)
     cc, cs, sc, ss = lane(cosine, 0), lane(cosine, 1), lane(sine, 0), lane(sine, 1)
     det = cc * ss - cs * sc
     if not det > 0.0:

@@ -259,12 +259,12 @@ def correlate(cell: Cell, fitted: Fitted) -> Any:
         pulled = taken = lanes_of(EIGHT)
         for m in range(rows[i, 0], rows[i, 1]):
             position = load(at, VECTOR * columns[m], EIGHT)
-            pulled, taken = pulled + entries[m, 0] * position, taken + entries[m, 1] * position
+            pulled, taken = pulled + entries[2 * m] * position, taken + entries[2 * m + 1] * position
         store(errors, VECTOR * i, fitted.share * cell.typical[i] * pulled)
         store(sums, VECTOR * i, taken)
     for i in range(cell.knot.size):
         even, odd = load(sums, VECTOR * i, EIGHT), lanes_of(EIGHT)
         for m in range(rows[i, 0], rows[i, 1], 2):
-            even += entries[m, 0] * load(errors, VECTOR * columns[m], EIGHT)
-            odd += entries[m + 1, 0] * load(errors, VECTOR * columns[m + 1], EIGHT)
+            even += entries[2 * m] * load(errors, VECTOR * columns[m], EIGHT)
+            odd += entries[2 * m + 2] * load(errors, VECTOR * columns[m + 1], EIGHT)
         store(sums, VECTOR * i, even + odd)

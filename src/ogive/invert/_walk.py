@@ -72,13 +72,13 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     scale, kappa : float
         Robust scale of the residuals (NaN: the matrix is singular), smoothness.
     """
-    precision, source, weight, rho = cell.precision, cell.source, cell.weight, cell.rho
+    precision, source, rho = cell.precision, cell.source, cell.rho
     count, huber_passes, kappa = precision.size, tuning.huber_passes, tuning.start_kappa
     clear(cell.band, (cell.n + 1 + PIVOTS) * cell.stride)
     # 1. weights from the median velocity
     _lengths(cell)
     scale = _scale(rho, cell.scratch)
-    reweigh(rho, precision, weight, scale, tuning.huber, 0.0)
+    _reweigh(cell, scale, tuning.huber, 0.0)
     # 2. solve and weight in turn; the smoothness is chosen once
     strength, factors = 1.0 / kappa**2, filled(sources, 1.0)  # of the prior, in units
     for turn in range(tuning.max_passes):
@@ -91,15 +91,16 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         if sources > 1 and turn in (huber_passes - 1, huber_passes + 1):
             _balance(cell, sources, factors)
         scale = _scale(rho, cell.scratch)
-        tukey = 0.0 if turn < huber_passes else tuning.tukey
-        change = reweigh(rho, precision, weight, scale, tuning.huber, tukey)
+        settled = turn >= huber_passes + 3 and _settled(cell, scale, tuning)
+        _reweigh(cell, scale, tuning.huber, 0.0 if turn < huber_passes else tuning.tukey)
         # Inflated errors must not over-smooth the early passes: the redescending weights would reject the signal
         # and never recover. Hence min(1, s)^2 until kappa is chosen.
         strength = ((min(1.0, scale) if turn <= huber_passes else scale) / kappa) ** 2
         if turn == huber_passes + 1:
             assemble(cell)
-            kappa = _choose(cell, kappas, kappa, scale**2, unit)
-        if turn >= huber_passes + 3 and change < tuning.tolerance:
+            # The first passes were loose on purpose: most ice is smoother.
+            kappa = _choose(cell, kappas, 0.7 * kappa, scale**2, unit)
+        if settled:
             break
     assemble(cell)
     if np.isnan(solve_walk(cell, unit, (scale / kappa) ** 2)):
@@ -164,11 +165,12 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
 @njit(**JIT)
 def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, scale: Any, kappa: Any) -> Any:
     """The robust loop after `_follow`, with a prior that allows jumps: as `fit`."""
-    image1, image2, precision, weight, rho = cell.image1, cell.image2, cell.precision, cell.weight, cell.rho
+    image1, image2, precision, weight = cell.image1, cell.image2, cell.precision, cell.weight
     count, uniform, given, kept = image1.size, unit[0], filled(precision.size, 0.0), filled(precision.size, 0.0)
     copy(precision, given)
     for turn in range(tuning.max_passes):
-        change = reweigh(rho, precision, weight, scale, tuning.huber, tuning.tukey)
+        settled = turn > 3 and _settled(cell, scale, tuning)
+        _reweigh(cell, scale, tuning.huber, tuning.tukey)
         if turn > 0:
             _isolate(cell, useless)
         for j in range(count):
@@ -180,7 +182,7 @@ def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, sc
             kappa = _choose(cell, kappas, kappa, scale**2, unit)
         elif np.isnan(solve_walk(cell, unit, (scale / kappa) ** 2)):
             return np.nan, kappa
-        if turn > 3 and change < tuning.tolerance:
+        if settled:
             break
         _, stiffest = extremes(unit)
         for j in range(count):
@@ -273,17 +275,28 @@ def _balance(cell: Cell, sources: Any, factors: Any) -> Any:
                 rho[j] /= ratio
 
 
+@njit(**FUSED, forceinline=True)
+def _robust(rho: Any, scale: Any, huber: Any, tukey: Any) -> Any:
+    """Weight of a residual: Tukey's, or Huber's where `tukey` is 0."""
+    z = rho * (1.0 / (scale * (tukey if tukey > 0.0 else huber)))
+    left = max(1.0 - z * z, 0.0)
+    return left * left if tukey > 0.0 else 1.0 / max(1.0, z)
+
+
 @njit(**FUSED)
-def reweigh(rho: Any, precision: Any, weight: Any, scale: Any, huber: Any, tukey: Any) -> Any:
-    """Robust weights from residuals (Huber where `tukey` is 0), and the mean change of them."""
-    change, inverse = 0.0, 1.0 / (scale * (tukey if tukey > 0.0 else huber))
-    for j in range(rho.size):
-        z = rho[j] * inverse
-        left = max(1.0 - z * z, 0.0)
-        new = left * left if tukey > 0.0 else 1.0 / max(1.0, z)
-        change += abs(new - weight[j] / precision[j])
-        weight[j] = new * precision[j]
-    return change / rho.size
+def _reweigh(cell: Cell, scale: Any, huber: Any, tukey: Any) -> Any:
+    """Weights from the residuals."""
+    for j in range(cell.rho.size):
+        cell.weight[j] = _robust(cell.rho[j], scale, huber, tukey) * cell.precision[j]
+
+
+@njit(**FUSED)
+def _settled(cell: Cell, scale: Any, tuning: Tuning) -> Any:
+    """Whether Tukey's weights would hardly change. Apart from `_reweigh`, which without a sum works on vectors."""
+    change = 0.0
+    for j in range(cell.rho.size):
+        change += abs(_robust(cell.rho[j], scale, tuning.huber, tuning.tukey) - cell.weight[j] / cell.precision[j])
+    return change / cell.rho.size < tuning.tolerance
 
 
 @njit(**FUSED)
@@ -380,7 +393,7 @@ def _choose(cell: Cell, kappas: Any, start: Any, variance: Any, unit: Any) -> An
             chosen = k
     highest = _evidence(cell, variance, unit, variance / kappas[chosen] ** 2, power)
     copy(p, best)
-    for step in (1, -1):
+    for step in (-1, 1):
         moved = False
         while 0 <= chosen + step < kappas.size:
             value = _evidence(cell, variance, unit, variance / kappas[chosen + step] ** 2, power)

@@ -287,7 +287,9 @@ def _reads(at: Float, intervals: int) -> Reads:
     number, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
     if all_knots:  # the first is fixed
         nodes, factors, number = nodes[1:], factors * (number > 0), np.maximum(number - 1, 0)
-    (batch, column), (group, row) = np.divmod(number[:, :, None], VECTOR), np.divmod(number[:, None], PIVOTS)
+    # Covariances are symmetric: each is taken from the batch of its later node.
+    batch, column = np.divmod(np.maximum(number[:, :, None], number[:, None]), VECTOR)
+    group, row = np.divmod(np.minimum(number[:, :, None], number[:, None]), PIVOTS)
     needed = np.zeros((-(-len(nodes) // VECTOR), -(-len(nodes) // PIVOTS)), np.bool_)
     needed[batch, group] = True
     tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]

@@ -18,7 +18,7 @@ from .._compiled import njit
 from ..errors import ParameterError
 from ..grid import YEAR_DAYS
 from ._cell import JIT
-from ._median import filled, median
+from ._median import filled, median, median_of_copy
 from ._observations import DIRECTIONS, Arrays, Observations, Screening
 from ._pairs import GROUPS
 
@@ -316,7 +316,7 @@ def _stuck(pairs: Any, flow: Any, short: Any, rules: Rules, scratch: Any) -> Any
                 count += 1
     if witnesses < rules.min_pairs:
         return False
-    excess = median(scratch, count)
+    excess = median_of_copy(scratch, count)
     return excess < -rules.contrast * _error(scratch, count, excess, witnesses)
 
 
@@ -339,7 +339,7 @@ def _median_of(pairs: Any, along: Any, span: Any, scratch: Any) -> Any:
             count += 1
     if witnesses == 0:
         witnesses = count
-    return median(scratch, count) if count else np.nan, count, witnesses
+    return median_of_copy(scratch, count), count, witnesses
 
 
 @njit(**JIT)
@@ -391,7 +391,7 @@ def _itslive(data: Arrays, pixel: Any, groups: Any, reasons: Any, scratch: Any) 
                     count += 1
             size[b] = count
             if count > 0:
-                middle = median(scratch, count)
+                middle = median_of_copy(scratch, count)
                 half = _SPREAD * _deviation(scratch, count, middle)
                 low[b], high[b] = middle - half, middle + half
                 if reference < 0 and count >= _REFERENCE:
