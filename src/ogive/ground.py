@@ -77,8 +77,9 @@ def stretch(geobox: GeoBox, rows: slice = slice(None), columns: slice = slice(No
     # Nodes are multiples of the spacing, so that neither blocks nor the corner of the grid move them.
     (above, down, rows_of), (left, right, columns_of) = (_nodes(values / spacing) for values in (y, x))
     nodes = stretch_at(crs, *np.meshgrid(spacing * columns_of, spacing * rows_of))
-    along = nodes[:, :, left] * (1 - right) + nodes[:, :, left + 1] * right
-    return np.asarray(along[:, above] * (1 - down)[:, None] + along[:, above + 1] * down[:, None])
+    # `take` keeps the order in memory, which indexing would turn round for all that follows.
+    along = nodes.take(left, 2) * (1 - right) + nodes.take(left + 1, 2) * right
+    return np.asarray(along.take(above, 1) * (1 - down)[:, None] + along.take(above + 1, 1) * down[:, None])
 
 
 def _nodes(places: Float) -> tuple[NDArray[np.int64], Float, Float]:
@@ -99,8 +100,8 @@ def stretch_at(crs: str, x: ArrayLike, y: ArrayLike) -> Float:
     x, y = np.asarray(x, np.float64), np.asarray(y, np.float64)
     step = _STEP / _system(crs)[1]
     with np.errstate(invalid="ignore"):  # places beyond the projection are infinitely far away
-        along_x = (_space(crs, x + step, y) - _space(crs, x - step, y)) / (2 * step)
-        along_y = (_space(crs, x, y + step) - _space(crs, x, y - step)) / (2 * step)
+        around = _space(crs, np.stack([x + step, x - step, x, x]), np.stack([y, y, y + step, y - step]))
+        along_x, along_y = (around[:, 0] - around[:, 1]) / (2 * step), (around[:, 2] - around[:, 3]) / (2 * step)
         xx, xy, yy = (along_x**2).sum(0), (along_x * along_y).sum(0), (along_y**2).sum(0)
         area = np.sqrt(xx * yy - xy**2)
         root = np.sqrt(xx + yy + 2 * area)

@@ -9,6 +9,7 @@ import errno
 import os
 import re
 import shutil
+import sys
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -105,6 +106,7 @@ class Folder(Storage):
                     drafts[path] = open(path + ending, "wb")  # noqa: PTH123, SIM115
                     drafts[path].write(data)
                     drafts[path].flush()
+                    _begin_saving(drafts[path])
             for path, draft in drafts.items():
                 with _writing(path), draft:
                     os.fsync(draft.fileno())
@@ -284,6 +286,13 @@ def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
     entries = list(objects.items())
     for first in range(0, len(entries), _OPEN_FILES):
         storage.put_together(dict(entries[first : first + _OPEN_FILES]))
+
+
+def _begin_saving(file: BinaryIO) -> None:
+    """Have Linux write a file to the disk now, so that all files of a block are on their way before the first wait."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # a mere hint
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def _tag(about: Any) -> Tag:

@@ -104,5 +104,8 @@ def _scaled(error: Float, scale: Float, per_pixel: Float, *, axis: int) -> Float
 
 def _sized(chip: NDArray[np.uint16], scale: Float, *, axis: int, pixel: float, crs: str) -> NDArray[np.uint16]:
     """Side of a chip [m], round on maps that are nearly true."""
-    side = ground.rounded(scale, crs, ground.NOMINAL)[2 * axis] * pixel
+    # Where the extremes round to the same, so does all between them.
+    ends = ground.rounded(np.stack([scale.min((1, 2)), scale.max((1, 2))], 1), crs, ground.NOMINAL)
+    even = np.array_equal(ends[:, 0], ends[:, 1])
+    side = (ends[:, :1] if even else ground.rounded(scale, crs, ground.NOMINAL))[2 * axis] * pixel
     return np.asarray(np.minimum(np.rint(chip * side), _LARGEST), np.uint16)
