@@ -8,6 +8,7 @@ streamline, by fourth-order Runge-Kutta steps that are far shorter than anything
 Coordinates are metres of a UTM zone, y (northing) before x (easting); vy and dy are positive *north*. Years have 365 d.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -29,6 +30,7 @@ _EPOCH = np.datetime64("2020-01-01", "ns")
 _SEASON_DAYS = 365.25  # the season follows the sun, not the 365-day year of the velocity unit
 _SPRING, _SPRING_WIDTH, _SPRING_RISE = 0.42, 20 / 365.25, 0.5  # early June, 20 d, half of the mean speed
 _WAVE, _WAVE_PHASE = 0.25, 0.30
+_BULGES = ((0.007, 2.3, 0.1), (0.003, 4.9, 0.6))  # size, waves along the scene, phase
 
 
 def days(time: Any) -> Floats:
@@ -137,22 +139,18 @@ class Glacier:
         """Position along the scene, 0 at its western edge, 1 at its eastern."""
         return np.asarray((np.asarray(x, np.float64) - self.top_left[1]) / self.extent[1])
 
-    def _centre(self, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Northing of the centre line and its slope."""
-        (height, width), (amount, phase) = self.extent, self._bend
-        u = self.along(x)
-        y = self.top_left[0] - height * (0.375 + 0.26 * u - amount * np.sin(2 * np.pi * (u / 0.9 + phase)))
-        slope = -height / width * (0.26 - amount * 2 * np.pi / 0.9 * np.cos(2 * np.pi * (u / 0.9 + phase)))
-        return y, slope
+    def _centre(self, x: ArrayLike) -> Floats:
+        """Northing of the centre line."""
+        (amount, phase), u = self._bend, self.along(x)
+        return self.top_left[0] - self.extent[0] * (0.375 + 0.26 * u - amount * np.sin(2 * np.pi * (u / 0.9 + phase)))
 
-    def _half_width(self, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Half width of the tongue and its slope: a taper, with bulges where the valley is wider."""
-        (height, width), u = self.extent, self.along(x)
-        size, slope = 0.232 - 0.05 * u, np.full(u.shape, -0.05)
-        for amount, waves, phase in ((0.007, 2.3, 0.1), (0.003, 4.9, 0.6)):
+    def _half_width(self, x: ArrayLike) -> Floats:
+        """Half width of the tongue: a taper, with bulges where the valley is wider."""
+        u = self.along(x)
+        size = 0.232 - 0.05 * u
+        for amount, waves, phase in _BULGES:
             size = size + amount * np.sin(2 * np.pi * (waves * u + phase))
-            slope = slope + amount * 2 * np.pi * waves * np.cos(2 * np.pi * (waves * u + phase))
-        return height * size, height / width * slope
+        return self.extent[0] * size
 
     def front(self, n: Floats) -> Floats:
         """Easting of the front on the streamline n: a rounded lobe."""
@@ -166,33 +164,45 @@ class Glacier:
 
     def across(self, y: ArrayLike, x: ArrayLike) -> Floats:
         """Position across the tongue, -1 … 1 on the ice; a particle keeps it for ever."""
-        return np.asarray((np.asarray(y, np.float64) - self._centre(x)[0]) / self._half_width(x)[0])
+        return np.asarray((np.asarray(y, np.float64) - self._centre(x)) / self._half_width(x))
 
     def centre_line(self, fraction: ArrayLike) -> tuple[Floats, Floats]:
         """y, x on the centre line; fraction 0 = western edge of the scene, 1 = front."""
         west = self.top_left[1]
         x = west + np.asarray(fraction, np.float64) * (self.front(np.zeros(())) - west)
-        return self._centre(x)[0], x
+        return self._centre(x), x
 
     def margin(self, y: ArrayLike, x: ArrayLike) -> Floats:
         """Distance to the edge of the ice [m], positive on the ice, negative off it (first-order estimate)."""
         y, x = np.asarray(y, np.float64), np.asarray(x, np.float64)
         n = self.across(y, x)
-        side = (1 - np.abs(n)) * self._half_width(x)[0] / np.sqrt(1 + self._slope(x, np.sign(n)) ** 2)
+        side = (1 - np.abs(n)) * self._half_width(x) / np.sqrt(1 + self._slope(x, np.sign(n)) ** 2)
         return np.asarray(np.minimum(np.minimum(side, self.front(n) - x), x - self.head))
 
     # Motion ---------------------------------------------------------------------------------------------------------
 
     def rate(self, x: Floats, n: Floats) -> Floats:
         """dx per year of τ on the streamline n [m]."""
-        side = np.clip(1 - n**4, 0, None) ** 1.5
-        ahead = np.clip(self.front(n) - x, 0, None)
-        fade = -np.expm1(-ahead / (0.2 * self.extent[1]))
-        return np.asarray(self.speed * side * fade / np.sqrt(1 + self._slope(x, n) ** 2))
+        return self._rate_along(n)(x)
+
+    def _rate_along(self, n: Floats) -> Callable[[Floats], Floats]:
+        """`rate` as a function of x; what depends on the streamline alone is computed once."""
+        fastest, front = self.speed * np.clip(1 - n**4, 0, None) ** 1.5, self.front(n)
+
+        def rate(x: Floats) -> Floats:
+            fade = -np.expm1(-np.clip(front - x, 0, None) / (0.2 * self.extent[1]))
+            return np.asarray(fastest * fade / np.sqrt(1 + self._slope(x, n) ** 2))
+
+        return rate
 
     def _slope(self, x: Floats, n: Floats) -> Floats:
         """dy/dx of the streamline n."""
-        return np.asarray(self._centre(x)[1] + n * self._half_width(x)[1])
+        (height, width), (amount, phase), u = self.extent, self._bend, self.along(x)
+        centre = -height / width * (0.26 - amount * 2 * np.pi / 0.9 * np.cos(2 * np.pi * (u / 0.9 + phase)))
+        widening = np.full(u.shape, -0.05)
+        for amount, waves, phase in _BULGES:
+            widening = widening + amount * 2 * np.pi * waves * np.cos(2 * np.pi * (waves * u + phase))
+        return np.asarray(centre + n * (height / width * widening))
 
     def steady(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
         """The steady map V: vy, vx [m per 365 d], positive north and east; 0 off the ice."""
@@ -220,9 +230,9 @@ class Glacier:
         tau, y, x = np.broadcast_arrays(*(np.asarray(a, np.float64) for a in (tau, y, x)))
         n, ice = self.across(y, x), self.margin(y, x) > 0
         steps = self._steps(tau) * refine
-        h, end = tau / steps, x
+        h, end, rate = tau / steps, x, self._rate_along(n)
         for _ in range(steps):
-            end = self._ahead(h, end, n)
+            end = _ahead(h, end, rate)
         return np.where(ice, self._northing(end, n) - y, 0.0), np.where(ice, end - x, 0.0)
 
     def advance_often(self, tau: Floats, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
@@ -250,11 +260,11 @@ class Glacier:
         y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
         n, ice = self.across(y, x), self.margin(y, x) > 0
         times = np.linspace(0, float(tau.max()), self._steps(tau) + 1)
-        ends = [x]
+        ends, rate = [x], self._rate_along(n)
         for _ in times[1:]:
-            ends.append(self._ahead(times[1], ends[-1], n))
+            ends.append(_ahead(times[1], ends[-1], rate))
         end = np.stack(ends)
-        vx = self.rate(end, n)
+        vx = rate(end)
         path = CubicHermiteSpline(times, [self._northing(end, n) - y, end - x], [vx * self._slope(end, n), vx], axis=1)
         dy, dx = np.where(ice, path(tau), 0.0)
         return dy, dx
@@ -264,18 +274,9 @@ class Glacier:
         reach = float(np.abs(tau).max(initial=0.0)) * self.speed
         return max(1, int(np.ceil(reach / (0.01 * self.extent[1]))))
 
-    def _ahead(self, h: ArrayLike, x: Floats, n: Floats) -> Floats:
-        """Easting after one step h of τ on the streamline n (Runge-Kutta, fourth order)."""
-        h = np.asarray(h)
-        k1 = self.rate(x, n)
-        k2 = self.rate(x + h / 2 * k1, n)
-        k3 = self.rate(x + h / 2 * k2, n)
-        k4 = self.rate(x + h * k3, n)
-        return np.asarray(x + h / 6 * (k1 + 2 * k2 + 2 * k3 + k4))
-
     def _northing(self, x: Floats, n: Floats) -> Floats:
         """Where the streamline n crosses this easting."""
-        return np.asarray(self._centre(x)[0] + n * self._half_width(x)[0])
+        return np.asarray(self._centre(x) + n * self._half_width(x))
 
     def velocity(self, t: Any, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
         """Velocity at one instant: vy, vx [m per 365 d], positive north and east."""
@@ -343,7 +344,7 @@ class Glacier:
     def _lake(self) -> tuple[tuple[float, float], tuple[float, float]]:
         height, width = self.extent
         x = self.top_left[1] + 0.945 * width
-        return (float(self._centre(x)[0]), x), (0.05 * height, 0.022 * width)
+        return (float(self._centre(x)), x), (0.05 * height, 0.022 * width)
 
     def outline(self) -> gpd.GeoDataFrame:
         """The outline of the ice in the glacier's coordinate system, with the columns of an RGI 6 file.
@@ -355,8 +356,8 @@ class Glacier:
         sides = []
         for edge in (1.0, -1.0):
             x = np.linspace(self.head, float(self.front(np.asarray(edge))), 400)[:-1]
-            sides.append(np.stack([x, self._centre(x)[0] + edge * self._half_width(x)[0]], axis=1))
-        front = np.stack([front_x, self._centre(front_x)[0] + n * self._half_width(front_x)[0]], axis=1)
+            sides.append(np.stack([x, self._centre(x) + edge * self._half_width(x)], axis=1))
+        front = np.stack([front_x, self._centre(front_x) + n * self._half_width(front_x)], axis=1)
         polygon = shapely.Polygon(np.concatenate([sides[0], front, sides[1][::-1]]))
         centre = gpd.GeoSeries([polygon.centroid], crs=self.crs).to_crs("EPSG:4326").iloc[0]
         columns = {
@@ -383,6 +384,16 @@ class Glacier:
         ground = box.difference(shapely.union_all([self.outline().geometry.iloc[0], lake]).buffer(rim))
         parts = [p for p in getattr(ground, "geoms", [ground]) if p.area > 0]
         return gpd.GeoDataFrame({"class": ["rock"] * len(parts)}, geometry=parts, crs=self.crs)
+
+
+def _ahead(h: ArrayLike, x: Floats, rate: Callable[[Floats], Floats]) -> Floats:
+    """Easting after one step h of τ along a streamline (Runge-Kutta, fourth order)."""
+    h = np.asarray(h)
+    k1 = rate(x)
+    k2 = rate(x + h / 2 * k1)
+    k3 = rate(x + h / 2 * k2)
+    k4 = rate(x + h * k3)
+    return np.asarray(x + h / 6 * (k1 + 2 * k2 + 2 * k3 + k4))
 
 
 def _span(t1: Any, t2: Any) -> Floats:

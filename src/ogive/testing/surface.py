@@ -85,9 +85,9 @@ class Surface:
         sun : (float, float)
             Azimuth (from north, clockwise) and elevation [degrees].
         """
-        y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
         # One pixel of the finer sensor is shared by ice and rock, so that the edge is a ramp and not a staircase.
         share = np.clip(0.5 + self.glacier.margin(y, x) / _GROUND_STEP, 0, 1)
+        y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
         near, off = share > 0, share < 1
         rock, snowy = self._rock(time, sun)
         reflectance, snow = np.zeros(y.shape), np.zeros(y.shape, bool)
