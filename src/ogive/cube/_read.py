@@ -19,6 +19,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any, Protocol
@@ -438,9 +439,15 @@ def _epsg(geobox: GeoBox) -> int | None:
     return None if geobox.crs is None else geobox.crs.epsg
 
 
+@lru_cache(64)
+def _outline(geobox: GeoBox) -> Any:
+    """In degrees. That takes longer than to read a small window, and the scenes of a tile share it."""
+    return geobox.geographic_extent
+
+
 def _item(asset: Asset) -> pystac.Item:
     """A minimal STAC item of one asset, all that the loaders need."""
-    box = asset.geobox.geographic_extent
+    box = _outline(asset.geobox)
     item = pystac.Item(
         id=asset.scene, geometry=box.json, bbox=list(box.boundingbox), properties={},
         datetime=_EPOCH, stac_extensions=["https://stac-extensions.github.io/projection/v2.0.0/schema.json"],
