@@ -22,7 +22,7 @@ from ogive import cli, flags, options, store
 from ogive.store._append import pair_names
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from support.servers import range_server
+from support.servers import remote_range_server
 
 SPEC = WorldSpec(
     size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=0, start="2022-06-25", end="2022-08-10",
@@ -218,12 +218,12 @@ def test_nothing_but_missing_files(desk: Desk) -> None:
 def test_a_404(desk: Desk) -> None:
     folder = desk.world.items_file.parent
     paths = [f"/{Path(i.assets['nir'].href).relative_to(folder)}" for i in desk.items]
-    with range_server(folder, missing=paths[1:2]) as server:
+    with remote_range_server(folder, missing=paths[1:2]) as server:
         for item in desk.items:
             for asset in item.assets.values():
                 asset.href = f"{server.url}/{Path(asset.href).relative_to(folder)}"
         desk.refuse(desk.items[1].id, f"{server.url}{paths[1]}", "404", code=1, unreadable="fail")
-        assert 404 in server.statuses(paths[1])
+    assert 404 in server.statuses(paths[1])
 
 
 @pytest.mark.parametrize("field", ["proj:transform", "proj:shape", "proj:code"])

@@ -29,7 +29,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.readers import FakeReader
 from ogive.testing.scenes import World, make_world
 from support import ROOT
-from support.servers import range_server
+from support.servers import range_server, remote_range_server
 
 SOURCE = Path(og.__file__).parent
 SPEC = WorldSpec(
@@ -373,7 +373,7 @@ def test_planted_secrets_are_found_nowhere(
     for chatty in ("matplotlib", "numba", "PIL"):  # thousands of lines on fonts and bytecode; they see no address
         caplog.set_level(logging.INFO, chatty)
     caplog.set_level(logging.DEBUG, "urllib3.connectionpool")
-    with range_server(folder, missing=missing) as server, caplog.at_level(logging.DEBUG):
+    with remote_range_server(folder, missing=sorted(missing)) as server, caplog.at_level(logging.DEBUG):
         items = [item.full_copy() for item in world.items]
         for item in items:
             for asset in item.assets.values():

@@ -22,7 +22,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from ogive.testing.stores import contents
 from support.runs import plain_report
-from support.servers import range_server, stac_server
+from support.servers import remote_range_server, stac_server
 
 SPEC = WorldSpec(
     size_km=(1.6, 2.0), n_sentinel2=7, n_landsat=0, start="2022-06-25", end="2022-08-10",
@@ -446,7 +446,7 @@ def test_over_http_the_bytes_are_the_same(
     make: Callable[..., run.RunConfig], world: World, finished: Path, tmp_path: Path
 ) -> None:
     folder = world.items_file.parent
-    with range_server(folder) as files:
+    with remote_range_server(folder) as files:
         remote = [item.full_copy() for item in world.items]
         for item in remote:
             for asset in item.assets.values():
@@ -458,7 +458,7 @@ def test_over_http_the_bytes_are_the_same(
             }  # fmt: skip
             result = run.run(make(search=search), progress=False)
             assert any(r.path.endswith("/search") and r.status == 200 for r in api.requests)
-        assert sum(r.status == 206 for r in files.requests) >= 10
+    assert sum(r.status == 206 for r in files.requests) >= 10
     assert contents(result.matches) == contents(finished / run.MATCHES)
     assert chunks(result.velocity) == chunks(finished / run.VELOCITY)
     assert result.series is not None
