@@ -21,7 +21,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.testing.readers import FakeReader
-from support import DATA, programs
+from support import DATA, once, programs
 from support.items import GRID, make_item
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
@@ -35,6 +35,10 @@ settings.load_profile("ogive")
 
 # By default Python looks for garbage after every 700 objects, which takes a twentieth of the tests' time.
 gc.set_threshold(50_000)
+
+# Idle workers and schedulers would look at their own threads and clocks a hundred times a second.
+os.environ |= {"DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False", "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "1s"}
+dask.config.refresh()
 
 # For the processes that tests start: what they are given may come from tests/support.
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")]))
@@ -94,6 +98,13 @@ def scratch_folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def common_folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> None:
+    """For `support.once`. Each worker of xdist has a folder of its own within that of the run."""
+    own = tmp_path_factory.getbasetemp()
+    os.environ[once.FOLDER] = str(own.parent if hasattr(request.config, "workerinput") else own)
+
+
 @pytest.fixture(scope="session")
 def data() -> Path:
     """The folder of real data."""
@@ -114,13 +125,10 @@ def texture() -> Callable[[Any, Any], Any]:
     phase, size = rng.uniform(0, 2 * np.pi, 60), rng.uniform(0.3, 1, 60)
 
     def value(y: Any, x: Any) -> Any:
-        total = np.zeros(np.broadcast_shapes(np.shape(y), np.shape(x)))
-        for (down, right), p, s in zip(wave, phase, size, strict=True):
-            # The cosine of a sum, from those of a column and a row: many times faster than one for each pixel.
-            a, b = down * np.asarray(y) + p, right * np.asarray(x)
-            total += s * np.cos(a) * np.cos(b)
-            total -= s * np.sin(a) * np.sin(b)
-        return 0.3 + 0.01 * total
+        # The cosine of a sum, from those of a column and a row: many times faster than one for each pixel.
+        a, b = np.asarray(y)[..., None] * wave[:, 0] + phase, np.asarray(x)[..., None] * wave[:, 1]
+        terms = ((size * np.cos(a), -size * np.sin(a)), (np.cos(b), np.sin(b)))
+        return 0.3 + 0.01 * np.einsum("...k,...k", *(np.concatenate(term, -1) for term in terms))
 
     return value
 

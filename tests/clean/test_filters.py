@@ -21,7 +21,7 @@ from ogive.clean.filters import (
 from ogive.errors import ParameterError
 from ogive.kernels import NCC
 from ogive.kernels import _neighbours as neighbours
-from ogive.testing.pairs import truth_pair
+from support.matching import cached_pair
 from support.velocities import noisy_flow
 
 ANY_PEAK = {"min_correlation": 0.0, "max_peak_ratio": 1.0}
@@ -147,7 +147,7 @@ def test_a_verdict_takes_fields_of_any_layout():
 @pytest.fixture(scope="module")
 def cloudy():
     """Truth case P5: its two images as float32, its displacement."""
-    pair = truth_pair("P5")
+    pair = cached_pair("P5")
     return pair.image1.astype(np.float32), pair.image2.astype(np.float32), pair.displacement
 
 

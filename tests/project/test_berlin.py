@@ -68,10 +68,11 @@ def phase_correlation(a: NDArray[np.float32], b: NDArray[np.float32]) -> tuple[f
     taper = np.hanning(len(a))[:, None] * np.hanning(len(a))
     spectrum = np.fft.fft2((b - b.mean()) * taper) * np.conj(np.fft.fft2((a - a.mean()) * taper))
     spectrum /= np.maximum(np.abs(spectrum), 1e-9)
-    frequency, trial = np.fft.fftfreq(len(a)), np.arange(-300, 301) / 100
-    wave = np.exp(2j * np.pi * np.outer(trial, frequency))
-    row, column = np.unravel_index((wave @ spectrum @ wave.T).real.argmax(), (trial.size,) * 2)
-    return float(trial[row]), float(trial[column])
+    peak = np.zeros(2)
+    for offsets in (np.arange(-30, 31) / 10, np.arange(-10, 11) / 100):
+        down, right = (np.exp(2j * np.pi * np.outer(at + offsets, np.fft.fftfreq(len(a)))) for at in peak)
+        peak += offsets[[*divmod((down @ spectrum @ right.T).real.argmax(), offsets.size)]]
+    return float(peak[0]), float(peak[1])
 
 
 @pytest.mark.slow

@@ -168,7 +168,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str
     def run(name: str) -> Any:
         notebook = nbformat.read(PATHS[name], as_version=4)
         folder = tmp_path_factory.mktemp("notebook")
-        prepare(folder, shared_sample(tmp_path_factory))
+        prepare(folder, shared_sample())
         for cell in code(notebook):
             cell.source = cell.source.replace("%load_ext ogive.view.patience", "")  # a kernel loads it only once
             cell.source = cell.source.replace('"earth-search"', "og.sample().catalog")
@@ -270,7 +270,7 @@ def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], 
 
 @pytest.mark.slow
 def test_the_page_runs_as_written(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    sample, folder = shared_sample(tmp_path_factory), tmp_path_factory.mktemp("page")
+    sample, folder = shared_sample(), tmp_path_factory.mktemp("page")
     prepare(folder, sample)
     monkeypatch.chdir(folder)
     monkeypatch.setattr(og, "search", functools.partial(og.search, source=sample.catalog))

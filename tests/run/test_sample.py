@@ -23,7 +23,7 @@ from support.sample import shared_sample
 
 @pytest.mark.slow
 def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
-    folder = shutil.copytree(shared_sample(tmp_path_factory).folder, tmp_path / "moved [1]")
+    folder = shutil.copytree(shared_sample().folder, tmp_path / "moved [1]")
     run_file = folder / "run.yaml"
     run_file.write_text(run_file.read_text().replace("ogive sample:", "Mine:"))
     result = CliRunner().invoke(cli.app, ["sample", str(folder)], catch_exceptions=False)

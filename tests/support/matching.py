@@ -1,6 +1,5 @@
 """What tests of kernels share: matches of whole images, errors where the truth is known, tiles and their bits."""
 
-import functools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -13,10 +12,12 @@ from ogive.testing.flow_scores import prepared
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene
 
+from . import once
+
 F = np.float32
 Answers = dict[str, NDArray[Any]]
-cached_pair = functools.cache(truth_pair)
-"""Truth pairs, of which each takes three seconds to make, once for all files of tests in a process."""
+cached_pair = once.shared(truth_pair)
+"""Each takes seconds to make."""
 
 
 def match(kernel: Any, one: Any, two: Any, valid1: Any = None, valid2: Any = None) -> Answers:

@@ -37,9 +37,9 @@ def _pixels(scene: str, y: NDArray[np.float64], x: NDArray[np.float64]) -> NDArr
     rng = np.random.default_rng(3)
     wave, phase = rng.uniform(0.004, 0.1, (40, 2)) * rng.choice([-1, 1], (40, 2)), rng.uniform(0, 6.28, 40)
     # The cosine of a sum, from those of a column and a row: many times faster than one for each pixel.
-    angles = ((w[0] * (y - 0.5 * day) + p, w[1] * (x + 0.6 * day)) for w, p in zip(wave, phase, strict=True))
-    waves = (np.cos(a) * np.cos(b) - np.sin(a) * np.sin(b) for a, b in angles)
-    dn = 3000 + 100 * sum(waves) + 20 * np.cos(0.05 * x + 0.04 * y + day)
+    a, b = wave[:, 0] * (y - 0.5 * day) + phase, wave[:, 1] * (x.T + 0.6 * day)
+    waves = np.einsum("yk,xk->yx", np.hstack([np.cos(a), -np.sin(a)]), np.hstack([np.cos(b), np.sin(b)]))
+    dn = 3000 + 100 * waves + 20 * np.cos(0.05 * x + 0.04 * y + day)
     return np.where(x > WEST, np.nan, dn) if "half" in scene else np.asarray(dn)
 
 

@@ -1,10 +1,11 @@
-"""The sample, rendered once for all tests of a process."""
-
-import pytest
+"""The sample, rendered once for all tests."""
 
 from ogive.run.sample import Sample, sample
 
+from . import once
 
-def shared_sample(folders: pytest.TempPathFactory) -> Sample:
+
+def shared_sample() -> Sample:
     """Tests that write into its folder take a copy."""
-    return sample(folders.getbasetemp() / "sample", progress=False)
+    with once.place("sample") as folder:
+        return sample(folder, progress=False)

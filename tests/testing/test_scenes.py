@@ -151,15 +151,16 @@ def test_decorrelation_grows_with_time():
 
 
 @pytest.mark.slow
-def test_same_seed_same_bytes(world, tmp_path):
-    again = make_world(tmp_path / "a", TINY, seed=3)
+def test_same_seed_same_bytes(tmp_path):
+    spec = replace(TINY, size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=2)
+    world, again = (make_world(tmp_path / name, spec, seed=3) for name in ("first", "again"))
     assert digest(again) == digest(world)
     assert again.misregistration == world.misregistration
     for a, b in zip(again.items, world.items, strict=True):
         assert a.id == b.id
         assert a.properties == b.properties
     assert again.outlines.read_bytes() == world.outlines.read_bytes()
-    other = digest(make_world(tmp_path / "b", TINY, seed=4))
+    other = digest(make_world(tmp_path / "other", spec, seed=4))
     assert not set(other.values()) & set(digest(world).values())
 
 
