@@ -52,7 +52,7 @@ def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Pa
     assert (first, second) == (["4.0", "0"], ["4.0", "1"])  # the second process compiles nothing
     before = set((tmp_path / "kept").rglob("*twice*.nbc"))
     called = copied / "invert" / "_median.py"
-    called.write_text(called.read_text().replace("upper: float = values[half]", "upper: float = values[half] + 100"))
+    called.write_text(called.read_text().replace("return pivot", "return pivot + 100"))
     assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "0"]
     # Under a name of its own, so that no index ever leads to the old code; which does not pile up.
     after = set((tmp_path / "kept").rglob("*twice*.nbc"))

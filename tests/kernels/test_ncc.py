@@ -93,9 +93,11 @@ def test_a_long_row_is_cut_into_strips_without_a_seam(monkeypatch) -> None:
 
 def test_for_other_chips_and_steps_nothing_is_compiled_anew() -> None:
     """Blocks of 8 px, then of 7, then of 5."""
+    signatures = []
     for chip, step in ((16, 8), (21, 7), (15, 5)):
         compare(NCC(chip, 2, step, "none", backend="numba"), seed=0, holes=0.01)
-    assert len(_ncc_numba.match.signatures) == 1
+        signatures.append(len(_ncc_numba.match.signatures))
+    assert 0 < signatures[0] == signatures[-1]
 
 
 @pytest.mark.parametrize("geometry", [(16, 8, 3), (16, 12, 4), (6, 2, 2), (5, 3, 2)], ids=str)
