@@ -30,7 +30,7 @@ from support.servers import free_ports
 if TYPE_CHECKING:
     from playwright.sync_api import ConsoleMessage, Page, Route
 
-_NAMES = ("chromium", "chromium-browser", "google-chrome")
+_NAMES = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
 _FLAGS = ("--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--force-color-profile=srgb")
 """Needed by root, without a screen, in containers; the last for pictures that are alike everywhere."""
 _ELSEWHERE = re.compile(r"^https?://(?!127\.0\.0\.1[:/])")
