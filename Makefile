@@ -23,7 +23,7 @@ READERS := .readers
 PYENV_ROOT ?= $(HOME)/.pyenv
 npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel error
 
-.PHONY: demo yahtse hub proxy azurite lock readers test suite compiled quick check style types versions docs fix clean bench bench-series gpu chaos memory scale
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series gpu chaos memory scale
 
 # The versions that CI has tested, in deploy/versions.txt: those of the image, too.
 $(VENV)/.installed: EXTRAS := test,docs,interop
@@ -65,11 +65,11 @@ $(AZURITE): $(VENV)/.installed
 readers: $(READERS)/.installed  ## programs of others that must open what ogive writes
 
 $(READERS)/.installed: tests/support/readers.txt $(VENV)/.installed
-	$(PYTHON) -m venv --clear $(READERS)/cf
-	$(BIN)/uv pip install --quiet --python $(READERS)/cf/bin/python -r $< || $(READERS)/cf/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	$(PYTHON) -m venv --clear --without-pip $(READERS)/cf
+	$(BIN)/uv pip install --quiet --python $(READERS)/cf/bin/python -r $< || $(BIN)/python -m pip --python $(READERS)/cf install --quiet --disable-pip-version-check -r $<
 	# GDAL reads Zarr 3 from 3.11 on, and rasterio brings that to Python 3.12 and later.
 	for python in python3.14 python3.13 python3.12 $(wildcard $(PYENV_ROOT)/versions/3.1[2-9]*/bin/python); do \
-	  $$python -m venv --clear $(READERS)/gdal 2>/dev/null && $(READERS)/gdal/bin/python -m pip install --quiet --disable-pip-version-check --no-compile "rasterio>=1.5" && break; \
+	  $$python -m venv --clear --without-pip $(READERS)/gdal 2>/dev/null && $(BIN)/python -m pip --python $(READERS)/gdal install --quiet --disable-pip-version-check --no-compile "rasterio>=1.5" && break; \
 	done || echo "GDAL 3.12 is not tried: no Python 3.12 or later was found"
 	$(npm) --prefix $(READERS) --ignore-scripts zarrita@0.7.7
 	touch $@
@@ -80,9 +80,16 @@ test quick compiled: export OMP_WAIT_POLICY := passive
 
 test: $(VENV)/.installed  ## everything: style, types, doctests, docs, tests, wheel, ratios of speed
 	# Checks, compiling and downloads wait for different things, so they share the time.
-	$(MAKE) --jobs 4 --output-sync=target style compiled proxy azurite readers
+	$(MAKE) --jobs 4 --output-sync=target compiled style azurite readers proxy bytecode
 	$(MAKE) --jobs 2 types suite
 	$(BIN)/python benchmarks/short.py
+
+long:  ## the same with every case of the tests that try a few of many: hours
+	OGIVE_LONG=1 $(MAKE) test
+
+# Else each process of the suite would write the same bytecode. What is wrong with a test, the suite says.
+bytecode: $(VENV)/.torch
+	-$(BIN)/python -m pytest --collect-only -qq >/dev/null
 
 suite: $(VENV)/.torch
 	$(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
@@ -105,7 +112,7 @@ style: $(VENV)/.torch
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python .ci/audit.py
 
-versions: $(VENV)/.installed  ## the lowest and the newest versions of all packages; `make test` does it with a quick kernel
+versions: $(VENV)/.installed  ## the lowest and the newest versions of all packages; `make test` has a short version
 	OGIVE_LONG=1 $(BIN)/python -m pytest tests/project/test_wheel.py
 
 bench: EXTRAS := bench

@@ -106,7 +106,7 @@ def tables(quick: bool) -> Iterator[Table]:
     table, work = tasks(quick)
     yield table
     short = [SHARE * s for s in seconds]
-    counts, workers = ((50, 200), 8) if quick else ((1000, 10_000, 100_000), 64)
+    counts, workers = ((200,), 8) if quick else ((1000, 10_000, 100_000), 64)
     if not quick:
         yield runs(counts[:1], workers, short, log=scale_run.LOG_LENGTH)[0]
     table, run = runs(counts, workers, short, log=scale_run.SHORT_LOG)

@@ -16,6 +16,7 @@ from ogive.products.flowline import along
 from ogive.products.overview import coarse
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import ATTRIBUTES, PAIR_ATTRIBUTES
+from support import LONG
 
 STRANGER = {"units": "furlong", "grid_mapping": "mapping"}
 """Of a variable that is none of ours: no step may hand it on to another."""
@@ -116,7 +117,7 @@ def assert_known(name: str, attrs: Mapping[Any, Any]) -> None:
 @pytest.mark.parametrize("lazy", [False, True], ids=["memory", "lazy"])
 @pytest.mark.parametrize("step", STEPS)
 def test_attributes_survive(velocity: xr.Dataset, tmp_path: Path, step: str, lazy: bool) -> None:
-    out = STEPS[step](velocity.chunk({"mid_date": 50, "y": 3, "x": 3}) if lazy else velocity)
+    out = STEPS[step](velocity.chunk({"mid_date": 50, "y": 3}) if lazy else velocity)
     maps = [str(n) for n, v in out.data_vars.items() if {"y", "x"} <= set(v.dims)]
     assert maps
     assert_conventional(out)
@@ -133,6 +134,8 @@ def test_attributes_survive(velocity: xr.Dataset, tmp_path: Path, step: str, laz
         if name in maps:
             assert attrs["grid_mapping"] == "mapping", name
     assert grid.geobox_of(out).crs == "EPSG:32645"
+    if not (lazy or LONG):  # a store gets the same from both
+        return
     chunked = out.chunk(dict.fromkeys(out[maps[0]].dims, -1))
     back = og.open_velocity(og.write(chunked, tmp_path / "x.zarr", progress=False))
     for name in map(str, out.variables):

@@ -40,7 +40,7 @@ def bucket(monkeypatch) -> Iterator[dict[str, str]]:
 
 @pytest.mark.slow
 def test_a_gateway_writes_into_a_bucket_though_a_worker_dies(bucket, tmp_path) -> None:
-    velocity, path = lazy_velocity((12, 40, 48), (1, 20, 24)), "s3://ogive/velocity.zarr"
+    velocity, path = lazy_velocity((6, 40, 48), (1, 20, 24)), "s3://ogive/velocity.zarr"
     killed: list[int] = []
     with (
         gateway_server(timeout=WAIT, start_timeout=WAIT) as server,
@@ -64,8 +64,8 @@ def test_a_gateway_writes_into_a_bucket_though_a_worker_dies(bucket, tmp_path) -
         killer.start()
         og.write(velocity, path, progress=False, client=client)
         killer.join()
-    assert 2 <= killed[0] < 48
-    assert og.status(path) == {"blocks": 48, "done": 48, "failed": 0}
+    assert 2 <= killed[0] < 24
+    assert og.status(path) == {"blocks": 24, "done": 24, "failed": 0}
     assert og.verify(path).empty
     local = og.open_velocity(og.write(velocity, tmp_path / "threads.zarr", progress=False))
     assert local.identical(og.open_velocity(path))

@@ -347,9 +347,7 @@ def windows_of(o, step=5.0, length=30.0):
 SETTINGS = list(itertools.product(["1", "1accelnotnull"], [None, "mz_score", "median_angle"]))
 SIZES = ["100", "500", "2000"]
 # Each setting with one cube, or with all.
-CASES = [
-    (size, *setting) for k, setting in enumerate(SETTINGS) for size in (SIZES if LONG else [SIZES[(k + k // 3) % 3]])
-]
+CASES = [(size, *setting) for k, setting in enumerate(SETTINGS) for size in (SIZES if LONG else [SIZES[k % 2]])]
 
 
 @pytest.mark.slow

@@ -23,6 +23,7 @@ from ogive.kernels import FlowNet, HornSchunck, _flow_volume, _flow_weights
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.flow_scores import figures, prepared
 from ogive.testing.textures import fractal_scene
+from support import long
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
 
@@ -59,7 +60,7 @@ def test_shear_and_stretch() -> None:
 
 # Measured over eight seeds: docs/flow.md.
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "rmse"), [("easy", 0.06), ("glacier", 0.15), ("annual", 0.25)])
+@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), *long(("easy", 0.06), ("annual", 0.25))])
 def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     pairs = [flow_pair(level, seed, 192) for seed in (1, 2)]
     score, start = (figures(kernel(search=6), pairs) for kernel in (FlowNet, HornSchunck))

@@ -31,6 +31,7 @@ from ogive.kernels import (
 from ogive.kernels.ncc import MIN_COMMON
 from ogive.testing.textures import fractal_scene
 from ogive.track.blocks import OUTPUTS, outputs
+from support import LONG
 from support.backends import GpuCodeOnCpu
 from support.matching import Answers, match
 
@@ -60,6 +61,13 @@ SUBJECTS: dict[str, Callable[[], Any]] = {
 CELLS = (3, 4)
 
 
+COSTLY = ("registered raft", "registered flow_net", "registered hs_reference", "reference")
+"""Each match of these takes as long as those of all others together."""
+costly_in_long_runs = pytest.mark.parametrize(
+    "kernel", [name for name in SUBJECTS if LONG or name not in COSTLY], indirect=True
+)
+
+
 @pytest.fixture(params=list(SUBJECTS))
 def kernel(request: pytest.FixtureRequest) -> Any:
     return SUBJECTS[request.param]()
@@ -70,11 +78,12 @@ def scene() -> Callable[..., NDArray[np.float32]]:
     """Texture, correlated over a few pixels, at any position: `scene(shape, dy, dx)` is displaced by (dy, dx)."""
     surface = fractal_scene(200, seed=3)
 
-    def sample(shape: tuple[int, int], dy: float = 0.0, dx: float = 0.0) -> NDArray[np.float32]:
+    @functools.cache
+    def sampled(shape: tuple[int, int], dy: float = 0.0, dx: float = 0.0) -> NDArray[np.float32]:
         y, x = np.arange(shape[0]) - dy, np.arange(shape[1]) - dx
         return (0.4 + 0.05 * surface(y[:, None], x)).astype(np.float32)
 
-    return sample
+    return lambda *place: sampled(*place).copy()
 
 
 @pytest.fixture(scope="session")
@@ -123,6 +132,7 @@ def test_it_is_a_kernel_with_the_outputs_that_blocks_expect(kernel, found) -> No
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_a_whole_pixel_shift_is_found_exactly(kernel) -> None:
     for dy, dx in ((2, -3), (0, 3)):
         result = match(kernel, *white(kernel, dy, dx))
@@ -142,6 +152,7 @@ def test_a_sub_pixel_shift_is_found(kernel, found) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -155,6 +166,7 @@ def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) ->
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_swapping_the_images_negates_the_displacement(kernel, scene, found) -> None:
     shape = shape_of(kernel)
     there, back = found(kernel, 1.3, -0.6), match(kernel, scene(shape, 1.3, -0.6), scene(shape))
@@ -165,6 +177,7 @@ def test_swapping_the_images_negates_the_displacement(kernel, scene, found) -> N
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -179,6 +192,7 @@ def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
     image = scene(shape_of(kernel))
     every = np.ones(image.shape, bool)
@@ -196,6 +210,7 @@ def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_what_lies_under_the_mask_has_no_influence(kernel, scene) -> None:
     shape = shape_of(kernel, (5, 6))
     rng = np.random.default_rng(2)
@@ -215,6 +230,7 @@ def test_what_lies_under_the_mask_has_no_influence(kernel, scene) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -229,6 +245,7 @@ def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> N
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene) -> None:
     shape = shape_of(kernel)
     for dy, dx in ((kernel.search, 0), (-1, -kernel.search - 1)):
@@ -261,6 +278,7 @@ def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> None:
     least = 2 * kernel.halo() + kernel.step
     one, two = scene((least, least)), scene((least, least), 1, 2)
@@ -274,6 +292,7 @@ def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> N
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
     cells = (CELLS[0] + 2, CELLS[1] + 2)
     shape, s = shape_of(kernel, cells), kernel.step
@@ -287,6 +306,7 @@ def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
 
 
 @pytest.mark.slow
+@costly_in_long_runs
 def test_two_threads_give_the_same_bits_and_leave_their_input_alone(kernel, scene) -> None:
     shape = shape_of(kernel)
     images, valid = [scene(shape), scene(shape, 1, 1)], np.random.default_rng(6).random(shape) > 0.01

@@ -30,7 +30,7 @@ from support.matching import cached_pair, match
 
 NVRTC_PLATFORMS = ("linux", "win32")
 """There is no wheel of the compiler for others."""
-ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120) if LONG else (75, 120)
+ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120) if LONG else (75,)
 """From Turing to Blackwell."""
 
 

@@ -20,6 +20,7 @@ from ogive.kernels._raft_lookup import CELL, RADIUS, SEEN, SPACINGS
 from ogive.testing.flow_pairs import flow_pair
 from ogive.testing.flow_scores import figures
 from ogive.testing.textures import fractal_scene
+from support import long
 from support.matching import match_all as match
 from support.matching import share_of_same_tiles
 
@@ -177,7 +178,7 @@ def test_the_network_turns_with_the_images(motion) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", [4, 16])
+@pytest.mark.parametrize("step", [4, *long(16)])
 def test_translation(step) -> None:
     surface, (y, x) = fractal_scene(160, seed=4), np.mgrid[:160, :160].astype(float)
     images = surface(y, x), surface(y - 1.37, x + 2.62)
@@ -192,7 +193,7 @@ def test_translation(step) -> None:
 
 # Measured over eight seeds of 256 px: docs/flow.md.
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "alone", "finished"), [("easy", 0.25, 0.1), ("annual", 0.6, 0.4)])
+@pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), *long(("easy", 0.25, 0.1))])
 def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:
     pairs = [flow_pair(level, 1, 160)]
     plain, best = figures(ALONE, pairs), figures(Raft(search=6), pairs)

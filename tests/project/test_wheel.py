@@ -10,15 +10,17 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from support import ROOT
+from support import LONG, ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
@@ -37,10 +39,10 @@ QUICK = {
     "run/test_report.py": "test_values",
     "store/test_store.py": "exact_to_the_microsecond or without_a_single_match",
 }
-"""Tests that ask much of other packages and little of the machine: file -> which."""
+"""Tests that ask much of other packages and little of the machine, for `make versions`: file -> which."""
 
 KERNELS = {"quick": "og.kernels.OrientationCorrelation(chip=16, step=8)", "long": "og.NCC(chip=16, search=4, step=8)"}
-"""To compile the default kernel takes a minute and a half."""
+"""To compile the default kernel takes half a minute."""
 
 SMOKE = """
 import sys
@@ -142,6 +144,13 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return found
 
 
+@pytest.fixture
+def home() -> Iterator[Path]:
+    """For an environment, on the disk of this one: there uv links packages, which it would copy into memory."""
+    with tempfile.TemporaryDirectory(dir=ROOT, prefix=".venv-") as folder:
+        yield Path(folder, "venv")
+
+
 @pytest.mark.slow
 def test_wheel_holds_everything(wheel: Path) -> None:
     names = set(zipfile.ZipFile(wheel).namelist())
@@ -166,9 +175,9 @@ def test_wheel_holds_everything(wheel: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("versions", ["newest", "lowest"])
 def test_wheel_works_in_an_empty_environment(
-    wheel: Path, tmp_path: Path, versions: str, capsys: pytest.CaptureFixture[str]
+    wheel: Path, home: Path, tmp_path: Path, versions: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    home, elsewhere = tmp_path / "venv", tmp_path / "elsewhere"
+    elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     python, tool = home / "bin" / "python", uv()
     source = newest_python() if versions == "newest" else sys.executable
@@ -185,11 +194,13 @@ def test_wheel_works_in_an_empty_environment(
     else:
         call(source, "-m", "venv", home, cwd=elsewhere)
         call(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages, cwd=elsewhere)
-    kernel = KERNELS["long" if os.environ.get("OGIVE_LONG") else "quick"]
+    kernel = KERNELS["long" if LONG else "quick"]
     assert "valid" in call(python, "-c", SMOKE.replace("KERNEL", kernel), cwd=elsewhere)
     command = home / "bin" / "ogive"
     assert "Glacier velocity" in call(command, "--help", cwd=elsewhere)
     assert "source: earth-search" in (elsewhere / "run.yaml").read_text()
+    if not LONG:
+        return
     chosen = " or ".join(f"({Path(file).name} and ({which}))" for file, which in QUICK.items())
     # stackstac holds pandas below 3, and is not installed here.
     which = [*(ROOT / "tests" / file for file in QUICK), "-k", f"({chosen}) and not stackstac"]

@@ -59,7 +59,7 @@ def at_once(requests) -> int:
 @pytest.fixture
 def scheduler(fresh_workers):
     """Workers in processes of their own, and this process as their client."""
-    with cluster.connect("local", workers=3, threads=2, dashboard_address="127.0.0.1:0") as client:
+    with cluster.connect("local", workers=2, threads=3, dashboard_address="127.0.0.1:0") as client:
         yield client
 
 

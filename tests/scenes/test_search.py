@@ -22,7 +22,7 @@ from ogive import catalog, limits
 from ogive.errors import ItemError, ParameterError, SearchError
 from ogive.scenes.local import write_items
 from ogive.scenes.search import scene_table, search
-from support import DATA
+from support import DATA, long
 from support.servers import range_server, stac_server
 
 S2 = DATA / "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
@@ -97,12 +97,10 @@ def places(recorded, tmp_path_factory):
 @pytest.mark.parametrize(
     "query",
     [
-        {"aoi": AREA},
         {"aoi": AREA, "datetime": "2023-03/2023-09", "max_cloud": 60},
         {"aoi": AREA, "datetime": "2022-09-01/..", "sensor": "sentinel-2-l1c", "limit": 7},
-        {"aoi": None, "datetime": "2023", "sensor": "sentinel-2"},
+        *long({"aoi": AREA}, {"aoi": None, "datetime": "2023", "sensor": "sentinel-2"}),
     ],
-    ids=["area", "dates and cloud", "limit", "year"],
 )
 def test_every_source_gives_the_same_items(query, recorded, api, places):
     expected = search(source=recorded, **query)

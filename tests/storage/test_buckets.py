@@ -15,6 +15,7 @@ import ogive as og
 from ogive.errors import StoreError
 from ogive.storage import _lock, storage_of
 from ogive.testing.stores import COMPUTED, contents, lazy_velocity
+from support import long
 from support.azure import ACCOUNT, azure_container
 from support.buckets import bucket_server
 from support.google import google_bucket
@@ -43,6 +44,10 @@ def google():
 def bucket(request):
     """Every service that the documents promise; they differ in what tells the versions of an object apart."""
     return request.getfixturevalue(request.param)
+
+
+alike_everywhere = pytest.mark.parametrize("bucket", ["s3", *long("google", "azure")], indirect=True)
+"""For what only reads, writes, lists and deletes; locks are tried with every service."""
 
 
 @pytest.fixture(autouse=True)
@@ -115,6 +120,7 @@ def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> 
 
 
 @pytest.mark.slow
+@alike_everywhere
 def test_damage_is_found_and_mended(bucket) -> None:
     url = f"{bucket}/damaged/v.zarr"
     write(url)
@@ -155,6 +161,7 @@ def test_what_is_not_ours_is_never_touched(bucket) -> None:
 
 
 @pytest.mark.slow
+@alike_everywhere
 def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
     with pytest.raises(StoreError, match="does not exist"):
         og.open_velocity(f"{bucket}/nowhere/v.zarr")
@@ -213,6 +220,7 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
 
 
 @pytest.mark.slow
+@alike_everywhere
 def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
     url = f"{bucket}/killed/v.zarr"
     ledger = storage_of(url + ".ledger")

@@ -389,7 +389,7 @@ whole, after = contents(path), og.open_velocity(path).compute()
 draw = random.Random(7)
 # The last steps change what readers see: many of these; few of the blocks.
 chosen = range(1, count + 1) if os.environ.get("OGIVE_LONG") else sorted(
-    {{1, 2, 3, 4, count, count - 1, count - 2, count - 3, count - 5, *draw.sample(range(5, count), 5)}})
+    {{1, 2, count, count - 1, count - 3, count - 5, draw.randrange(5, count)}})
 sizes = []
 for number in chosen:
     path = fresh()

@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from typing import TypeVar
 
 ROOT = Path(__file__).parents[2]
 """The top of the source tree."""
@@ -11,3 +12,9 @@ DATA = Path(os.environ.get("OGIVE_DATA", ROOT.parent / "shared" / "data")).resol
 """The folder of real data; where there is none, the tests of them are skipped."""
 LONG = bool(os.environ.get("OGIVE_LONG"))
 """Tests that try some of many cases try all of them."""
+Case = TypeVar("Case")
+
+
+def long(*cases: Case) -> tuple[Case, ...]:
+    """Further cases of a test, which only `make long` tries: `[usual, *long(rarer, rarest)]`."""
+    return cases if LONG else ()

@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive.errors import ParameterError
 from ogive.track.blocks import OUTPUTS, map_overlapping, plan
+from support import LONG, long
 
 KERNELS = [
     og.NCC(chip=16, search=3, step=8),
@@ -62,7 +63,7 @@ def loaded(moving):
 
 @pytest.mark.slow
 @settings(max_examples=20)
-@given(kernel=st.sampled_from(KERNELS), tile=st.integers(2, 33), batch=st.integers(1, 4))
+@given(kernel=st.sampled_from(KERNELS), tile=st.integers(2 if LONG else 9, 33), batch=st.integers(1, 4))
 def test_any_tiling_gives_the_same_bits(loaded, whole, kernel, tile, batch) -> None:
     expected = whole(kernel)
     assert np.isfinite(expected["dx"]).mean() > 0.3
@@ -87,7 +88,7 @@ def test_a_dask_cube_goes_through_overlap_and_gives_the_same_bits(moving, whole,
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("kernel", "dates"), [(og.kernels.HornSchunck(search=3), 3), (og.kernels.FlowNet(search=3), 2)], ids=["hs", "net"]
+    ("kernel", "dates"), [(og.kernels.HornSchunck(search=3), 3), *long((og.kernels.FlowNet(search=3), 2))]
 )
 def test_several_bands_give_the_same_bits_in_any_tiling_and_in_dask(loaded, kernel, dates) -> None:
     cube = loaded.isel(time=slice(dates))

@@ -16,6 +16,7 @@ from ogive.invert import AdaptiveOptions, invert
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate import against_truth, gps, nmad, pairs_hold_out, stakes, static_ground, summary
 from ogive.validate._hold_out import draw
+from support import long
 
 
 @pytest.mark.slow
@@ -236,7 +237,7 @@ def short_stakes(cube, truth, count=400):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["500", "2000", "fast", "out25"])
+@pytest.mark.parametrize("name", ["500", "fast", "out25", *long("2000")])
 def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold(name):
     cube, truth = velocity_cube(name)
     series, table = invert(cube), short_stakes(cube, truth)

@@ -26,7 +26,7 @@ PAUSE = 0.004
 
 def killed_drivers(short: bool, seed: int) -> Row:
     """`kill -9` at a random moment from before the template until after the last block; then the same line again."""
-    folders, buckets = (5, 1) if short else (180, 20)
+    folders, buckets = (3, 1) if short else (180, 20)
     found: list[list[str]] = []
     start = time.perf_counter()
     for count, server in ((folders, nullcontext("")), (buckets, bucket_server())):

@@ -43,7 +43,7 @@ def mounts() -> bool:
 
 def full_disks(short: bool, seed: int) -> Row:
     """A file system that is full after a random number of bytes: a tmpfs, or where none may be mounted a file limit."""
-    count = 8 if short else 200
+    count = 4 if short else 200
     start = time.perf_counter()
     with tempfile.TemporaryDirectory() as folder:
         if mounts():

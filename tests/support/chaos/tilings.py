@@ -33,7 +33,7 @@ KERNELS = (
 
 def random_tilings(short: bool, seed: int) -> Row:
     """Matching and inversion, cut up at random; every fifth matching goes through a store."""
-    count = 10 if short else 1000
+    count = 5 if short else 1000
     draw = random.Random(seed)
     items = [_item(number) for number in range(4)]
     whole = [_matched(items, kernel, 1000, 100, 1) for kernel in KERNELS]

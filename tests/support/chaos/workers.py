@@ -54,7 +54,7 @@ def kill_workers_often(folder: str, count: int, seed: int) -> list[list[str]]:
     dask.config.set({"distributed.worker.multiprocessing-method": "forkserver"})
     dask.config.set({"distributed.deploy.lost-worker-timeout": "600s"})
     context: Any = get_mp_context()  # type: ignore[no-untyped-call]
-    context.set_forkserver_preload(["distributed", "support.chaos.workers"])
+    context.set_forkserver_preload(["support.loaded", "support.chaos.workers"])
     draw, log = random.Random(seed), Path(folder, "log")
     whole_path = Path(folder, "whole.zarr")
     write(paced_velocity(log, 0.01), whole_path, progress=False)
