@@ -77,7 +77,7 @@ def table(size: int, share: float) -> Table:
             ):
                 figures = process.submit(measured, remote, reach, count, folder / f"{name}.zarr", part).result()
             figures |= {fetching.FETCHED: fetching.times_fetched(server, items)} if part == 1 else {}
-            rows.append(Row(name, figures, [Limit("peak GB", high=2.0)]))
+            rows.append(Row(name, figures, [Limit("peak GB", high=min(2.0, round(figures["explain GB"], 2)))]))
     return Table("A full tile", f"{size} x {size} px over HTTP, chip 32, R 8, step 12, one thread, CPU time.", rows)
 
 

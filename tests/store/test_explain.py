@@ -270,3 +270,13 @@ def test_what_is_not_lazy_is_refused(lazy) -> None:
     for ds in (velocity.isel(mid_date=[0], y=[0], x=[0]).compute(), xr.Dataset(), velocity.drop_vars("vx")):
         with pytest.raises(ParameterError, match="lazy result of track"):
             og.explain(ds)
+
+
+@pytest.mark.parametrize(("block", "kept", "region", "peak"), [(0.315, 0.469, 5, 1.84), (0.111, 0.649, 3, 1.91)])
+def test_the_bound_holds_what_forty_pairs_of_a_full_tile_take(block, kept, region, peak) -> None:
+    """Peaks of `benchmarks/full_tile.py` [GB], which takes half an hour."""
+    cost = MODULE.Explanation(
+        blocks=450, pairs=40, read_gigabytes=7.0, write_gigabytes=1.4, block_gigabytes=block, kept_gigabytes=kept,
+        region=region, ahead_gigabytes=MODULE.AHEAD,
+    )  # fmt: skip
+    assert peak <= cost.worker_gigabytes <= 2

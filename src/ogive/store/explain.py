@@ -35,6 +35,8 @@ USUAL_WORKER, MANY_SCENES = 2.0, 100
 smaller regions would fetch tens of gigabytes more."""
 AHEAD = 0.4
 """Memory of the threads that read ahead [GB], at most: rows of tiles as they come and decoded, and GDAL's caches."""
+HOLES = 0.3
+"""Memory between kept pixels once others have replaced them, per memory kept: up to 0.23 after a full tile."""
 TASK, UNUSED = 0.01, 1.1
 """Memory of a block besides its arrays [GB], its graph and the buffers of the codecs; and memory taken from the system
 per memory in use, because an allocator cannot give back at once what was freed."""
@@ -96,7 +98,8 @@ class Explanation:
     @property
     def worker_gigabytes(self) -> float:
         """Upper bound of the memory of a process: `BASE`, a block for each of its threads, and pixels that it keeps."""
-        pixels = self.kept_gigabytes + self.ahead_gigabytes
+        are_replaced = self.blocks > self.region**2
+        pixels = (1 + HOLES * are_replaced) * self.kept_gigabytes + self.ahead_gigabytes
         return BASE + min(self.blocks, max(self.threads)) * self.block_gigabytes + pixels
 
     def _too_much(self) -> str:
@@ -112,8 +115,11 @@ class Explanation:
         halos = "" if self.amplification is None else f" (x {self.amplification:.2f} for halos)"
         one = f"{self.block_gigabytes:.2f} GB a block"
         one += f", {self.kept_gigabytes:.2f} GB of pixels for the next" if self.kept_gigabytes else ""
+        counts = ", ".join(
+            f"{n} {thing}{'s' * (n != 1)}" for n, thing in ((self.blocks, "block"), (self.pairs, "pair"))
+        )
         words = [
-            f"{self.blocks} blocks, {self.pairs} pairs{scenes}: {self.read_gigabytes:.2f} GB to read{halos}",
+            f"{counts}{scenes}: {self.read_gigabytes:.2f} GB to read{halos}",
             f"{self.write_gigabytes:.2f} GB to write before compression",
             f"{self.worker_gigabytes:.2f} GB per worker ({one}{self._too_much()})",
         ]
@@ -199,7 +205,8 @@ def _in_regions(cost: Explanation, job: dict[str, Any]) -> Explanation:
     if not isinstance(reader.loader if isinstance(reader, OwnReader) else reader, OdcReader):
         return cost
     layout, groups = job["blocks"], job["groups"]
-    spare = math.inf if cost.allowed_gigabytes is None else (cost.allowed_gigabytes - cost.worker_gigabytes) / 2
+    free = math.inf if cost.allowed_gigabytes is None else cost.allowed_gigabytes - cost.worker_gigabytes
+    spare = free / (2 + HOLES)  # reading ahead may take as much as is kept
     ahead = AHEAD if source.is_remote() else 0.0
     if (cost.scenes or 0) <= MANY_SCENES:
         spare = min(spare, max(USUAL_WORKER - BASE - ahead - cost.block_gigabytes, MOST_KEPT / 2))
