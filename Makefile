@@ -69,7 +69,7 @@ $(READERS)/.installed: tests/support/readers.txt $(VENV)/.installed
 	$(BIN)/uv pip install --quiet --python $(READERS)/cf/bin/python -r $< || $(BIN)/python -m pip --python $(READERS)/cf install --quiet --disable-pip-version-check -r $<
 	# GDAL reads Zarr 3 from 3.11 on, and rasterio brings that to Python 3.12 and later.
 	for python in python3.14 python3.13 python3.12 $(wildcard $(PYENV_ROOT)/versions/3.1[2-9]*/bin/python); do \
-	  $$python -m venv --clear --without-pip $(READERS)/gdal 2>/dev/null && $(BIN)/python -m pip --python $(READERS)/gdal install --quiet --disable-pip-version-check --no-compile "rasterio>=1.5" && break; \
+	  $$python -m venv --clear $(READERS)/gdal 2>/dev/null && $(READERS)/gdal/bin/python -m pip install --quiet --disable-pip-version-check --no-compile "rasterio>=1.5" && break; \
 	done || echo "GDAL 3.12 is not tried: no Python 3.12 or later was found"
 	$(npm) --prefix $(READERS) --ignore-scripts zarrita@0.7.7
 	touch $@
