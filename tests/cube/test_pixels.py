@@ -62,15 +62,16 @@ def windows(grid: GeoBox) -> list[GeoBox]:
 
 
 @pytest.mark.parametrize("parts", [1, 2, 3])
-@pytest.mark.parametrize("most", [0, 2**20, 2**28])
-def test_pixels_are_those_of_the_loader(asset: Asset, parts: int, most: int) -> None:
-    with _memory.of_run(f"same {most} {parts}", Kept(most, margins=WHOLE)):
-        for window in windows(GRID.zoom_out(1 / parts)):
-            loaded = odc.stac.load(
-                [_item(asset)], bands=["data"], geobox=window, dtype="float32", nodata=float("nan"), groupby="id",
-                resampling="nearest", fail_on_error=True,
-            )["data"].values[0]  # fmt: skip
-            np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), loaded)
+def test_pixels_are_those_of_the_loader(asset: Asset, parts: int) -> None:
+    how = {"dtype": "float32", "nodata": float("nan"), "groupby": "id", "resampling": "nearest", "fail_on_error": True}
+    expected = [
+        (window, odc.stac.load([_item(asset)], bands=["data"], geobox=window, **how)["data"].values[0])
+        for window in windows(GRID.zoom_out(1 / parts))
+    ]
+    for most in (0, 2**20, 2**28):
+        with _memory.of_run(f"same {most} {parts}", Kept(most, margins=WHOLE)):
+            for window, loaded in expected:
+                np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), loaded)
 
 
 def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:

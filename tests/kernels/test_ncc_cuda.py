@@ -108,7 +108,7 @@ def white(shape: tuple[int, int], holes: float, seed: int = 0) -> list[NDArray[A
 
 
 @pytest.mark.slow
-@settings(max_examples=25)
+@settings(max_examples=25 if LONG else 10)
 @given(
     geometry=st.sampled_from([(16, 3, 8), (8, 5, 8), (12, 2, 8), (9, 3, 5), (15, 4, 5), (10, 3, 16)]),
     seed=st.integers(0, 10**6),

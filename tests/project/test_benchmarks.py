@@ -15,12 +15,13 @@ TABLES = ["Speed", "From files to a store", "Over HTTP", "Bytes of years", "Peer
           "Whole chain", "Accuracy", "Peak locking", "Margin", "Ensemble correlation", "Small areas"]  # fmt: skip
 PEERS = {"cv2": "OpenCV", "skimage": "scikit-image", "openpiv": "OpenPIV"}
 RATIO = "x OpenCV"
+TRACKING = "import runpy, sys; sys.path.insert(0, sys.argv.pop(1)); runpy.run_module('tracking', run_name='__main__')"
+SHARED_PAIRS = "import ogive.testing.pairs as p, support.matching as m; p.truth_pair = m.cached_pair\n"
 
 
 def compared(*arguments: Any) -> tuple[int | None, str]:
     """Exit status and words of the program where it reads what it measured before."""
-    text = "import runpy, sys; sys.path.insert(0, sys.argv.pop(1)); runpy.run_module('tracking', run_name='__main__')"
-    program = programs.Program(text, FOLDER, "--read", *arguments)
+    program = programs.Program(TRACKING, FOLDER, "--read", *arguments)
     return program.wait(), program.stdout
 
 
@@ -37,7 +38,7 @@ def altered(folder: Path, name: str, factor: float) -> Path:
 @pytest.mark.slow
 def test_a_quick_run_fills_every_table(tmp_path) -> None:
     file = tmp_path / "figures.json"
-    printed = programs.script(FOLDER / "tracking.py", "--quick", "--json", file)
+    printed = programs.run(SHARED_PAIRS + TRACKING, FOLDER, "--quick", "--json", file)
     figures = json.loads(file.read_text())
     tables = {table["title"]: table["rows"] for table in figures["tables"]}
     assert list(tables) == TABLES

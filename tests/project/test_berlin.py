@@ -68,9 +68,14 @@ def phase_correlation(a: NDArray[np.float32], b: NDArray[np.float32]) -> tuple[f
     taper = np.hanning(len(a))[:, None] * np.hanning(len(a))
     spectrum = np.fft.fft2((b - b.mean()) * taper) * np.conj(np.fft.fft2((a - a.mean()) * taper))
     spectrum /= np.maximum(np.abs(spectrum), 1e-9)
+    return peak_of(spectrum)
+
+
+def peak_of(spectrum: NDArray[np.complex128]) -> tuple[float, float]:
+    """Where the Fourier sum is largest within 3 px: first to a fifth of a pixel, then to a hundredth."""
     peak = np.zeros(2)
-    for offsets in (np.arange(-30, 31) / 10, np.arange(-10, 11) / 100):
-        down, right = (np.exp(2j * np.pi * np.outer(at + offsets, np.fft.fftfreq(len(a)))) for at in peak)
+    for offsets in (np.arange(-15, 16) / 5, np.arange(-15, 16) / 100):
+        down, right = (np.exp(2j * np.pi * np.outer(at + offsets, np.fft.fftfreq(WINDOW))) for at in peak)
         peak += offsets[[*divmod((down @ spectrum @ right.T).real.argmax(), offsets.size)]]
     return float(peak[0]), float(peak[1])
 
@@ -103,15 +108,12 @@ def plain_correlation(image1, image2, valid1, valid2):
     """The published estimator as a matching function: cross-correlation of equal 256 px windows, no taper, no norm."""
     ny, nx = ((n - 2 * MARGIN) // (WINDOW // 2) for n in image1.shape)
     dy, dx = np.full((2, ny, nx), np.nan)
-    trial = np.arange(-150, 151) / 50
-    wave = np.exp(2j * np.pi * np.outer(trial, np.fft.fftfreq(WINDOW)))
     for i, j in np.ndindex(ny, nx):
         cut = np.s_[i * WINDOW // 2 : i * WINDOW // 2 + WINDOW, j * WINDOW // 2 : j * WINDOW // 2 + WINDOW]
         if valid1[cut].all() and valid2[cut].all():
             spectrum = np.fft.fft2(image2[cut]) * np.conj(np.fft.fft2(image1[cut]))
             spectrum[0, 0] = 0
-            row, column = np.unravel_index((wave @ spectrum @ wave.T).real.argmax(), (trial.size,) * 2)
-            dy[i, j], dx[i, j] = trial[row], trial[column]
+            dy[i, j], dx[i, j] = peak_of(spectrum)
     return dy, dx
 
 

@@ -45,7 +45,7 @@ def sensor(world, name):
 
 def digest(world):
     files = sorted(Path(world.catalog).parent.rglob("*.tif"))
-    assert len(files) == 20
+    assert len(files) == 2 * len(world.items)
     return {f.parent.name + f.name: hashlib.sha256(f.read_bytes()).hexdigest() for f in files}
 
 
