@@ -93,7 +93,7 @@ def beside_ticoi(names: Sequence[str], repeats: int) -> Table:
             if number == 0:
                 cases.ticoi(path, one, pixels[:1], *USUAL)  # compiles
             peers = {setting: cases.ticoi(path, one, pixels, *setting) for setting in SETTINGS}
-            rows.append(_compared(one, name, pixels, peers, repeats))
+            rows.append(_compared(one, name, pixels, peers, repeats, path))
     about = (
         "TICOI 0.1.2: filter + load + invert + interpolate, 30-day windows every 5 days, with coefficient 100, "
         "'1accelnotnull' and mz_score unless said otherwise. adaptive x, ticoi x: how many times faster these methods "
@@ -104,7 +104,7 @@ def beside_ticoi(names: Sequence[str], repeats: int) -> Table:
     return Table("Beside TICOI", about, rows)
 
 
-def _compared(one: cases.Case, name: str, pixels: Any, peers: Any, repeats: int) -> Row:
+def _compared(one: cases.Case, name: str, pixels: Any, peers: Any, repeats: int, path: Path) -> Row:
     """One row of `beside_ticoi`."""
     usual, unfiltered = peers[USUAL], peers[USUAL[0], USUAL[1], None]
     edges, part = usual.edges, one.part(pixels)
@@ -112,7 +112,11 @@ def _compared(one: cases.Case, name: str, pixels: Any, peers: Any, repeats: int)
     true = one.true(at_noon, pixels)
     where = np.isfinite(np.stack([peer.series["vx"] for peer in peers.values()])).all(axis=0)
     # Speeds from all pixels, because a call has a cost of its own; scores from those of the peer.
-    adaptive, _ = cases.timed(lambda: estimate(METHODS["adaptive"], everything, at_noon), repeats)
+    # In turns, because the speed of a shared machine drifts by a third within minutes.
+    adaptive = partial(estimate, METHODS["adaptive"], everything, at_noon)
+    ratios = [
+        cases.ticoi(path, one, pixels, *USUAL).seconds / cases.timed(adaptive, 1)[0] for _ in range(2 * repeats - 1)
+    ]
     quick = [TicoiOptions(coef=USUAL[0], regu=USUAL[1], delete_outliers=f, error_propagation=False) for f in
              (USUAL[2], None)]  # fmt: skip
     banded = [cases.timed(partial(estimate, TICOI, everything, edges, o), repeats)[0] for o in quick]
@@ -124,7 +128,7 @@ def _compared(one: cases.Case, name: str, pixels: Any, peers: Any, repeats: int)
     best = min(errors.values())
     figures = {
         "TICOI ms/px": usual.seconds * 1e3,
-        "adaptive x": usual.seconds / adaptive * one.pixels,
+        "adaptive x": float(np.median(ratios)) * one.pixels,
         "ticoi x": usual.seconds / banded[0] * one.pixels,
         "x, no filter": unfiltered.seconds / banded[1] * one.pixels,
         "adaptive RMSE": own["RMSE"],
