@@ -1,6 +1,7 @@
 """Exports are read back with other readers: GDAL (rasterio), xarray, pandas."""
 
 import tracemalloc
+from collections.abc import Callable
 from pathlib import Path
 
 import dask
@@ -25,7 +26,7 @@ from ogive import export, flags, grid
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive
 from ogive.track import ATTRIBUTES
-from support import DATA
+from support import DATA, programs
 
 # Edges off the round numbers, as in real cubes: a reader that mixes up centres and edges is caught.
 BOX = GeoBox((23, 31), Affine(120, 0, 700_072.5, 0, -120, 3_399_967.5), "EPSG:32646")
@@ -494,11 +495,16 @@ STREAMS = [WRITERS[1], WRITERS[2], WRITERS[4]]
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), STREAMS)
-def test_cubes_pass_through_in_blocks(
-    tmp_path: Path, write: object, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Memory stays well below one variable of the cube."""
-    assert callable(write)
+def test_cubes_pass_through_in_blocks(tmp_path: Path, write: Callable[..., object], name: str) -> None:
+    """Memory stays well below one variable of the cube. In a process of its own: here garbage is collected late."""
+    program = "import runpy, sys; print(runpy.run_path(sys.argv[1])['peak_of_export'](*sys.argv[2:]))"
+    assert 0 < float(programs.run(program, __file__, write.__name__, name, folder=tmp_path)) < 0.8
+    assert (tmp_path / name).exists()
+
+
+def peak_of_export(function: str, name: str) -> float:
+    """Memory that an export into the current folder takes, in variables of its cube."""
+    write = getattr(export, function)
     pairs, size = 20, 640
     box = GeoBox((size, size), BOX.affine, BOX.crs)
 
@@ -525,19 +531,10 @@ def test_cubes_pass_through_in_blocks(
             "acquisition_date_img2": ("mid_date", dates + np.timedelta64(1, "D")),
         },
     )
-    monkeypatch.setattr(_itslive, "_BLOCK_BYTES", 4 * pairs * 130**2)
-    monkeypatch.setattr(_itslive, "_CHUNK", (20000, 128, 128))  # tracing thousands of chunks takes long
-    write(data.isel(y=slice(40), x=slice(40)), tmp_path / f"warm_{name}")  # imports and caches
-
-    def peak(path: Path) -> int:
-        with dask.config.set(scheduler="synchronous"):
-            tracemalloc.start()
-            write(data, path)
-            used = tracemalloc.get_traced_memory()[1]
-            tracemalloc.stop()
-        assert path.exists()
-        return used
-
-    # Now and then a table of the interpreter grows by megabytes, but not twice running.
-    most = 0.8 * pairs * size**2 * 4
-    assert peak(tmp_path / name) < most or peak(tmp_path / f"again_{name}") < most
+    _itslive._BLOCK_BYTES = 4 * pairs * 130**2
+    _itslive._CHUNK = (20000, 128, 128)  # tracing thousands of chunks takes long
+    write(data.isel(y=slice(40), x=slice(40)), Path(f"warm_{name}"))  # imports and caches
+    with dask.config.set(scheduler="synchronous"):
+        tracemalloc.start()
+        write(data, Path(name))
+    return tracemalloc.get_traced_memory()[1] / (pairs * size**2 * 4)
