@@ -14,6 +14,7 @@ from ogive.testing.velocity_cubes import velocity_cube
 from ogive.view.maps import reasons
 
 
+@pytest.mark.slow
 def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: pytest.MonkeyPatch) -> None:
     velocity, _ = velocity_cube("100")
     expected = map_at(velocity, ["vx", "vy", "v"])

@@ -27,6 +27,7 @@ def region(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_what_is_drawn_follows_the_view(region: Path) -> None:
     leaflet = AreaMap("test", "500px")
     outlines = Outlines(region, leaflet)

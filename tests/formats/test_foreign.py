@@ -433,6 +433,7 @@ def test_real_ticoi_series(data: Path) -> None:
 
 
 @pytest.mark.parametrize(("unit", "factor"), [("m year-1", 1), ("m/d", 365)])
+@pytest.mark.slow
 def test_ticoi_series_of_either_order_and_unit(tmp_path: Path, unit: str, factor: float) -> None:
     rng = np.random.default_rng(1)
     values = rng.normal(0, 10, (4, 9, 7)).astype(np.float32)
@@ -533,6 +534,7 @@ def test_generic_layout_comes_back(tmp_path: Path, suffix: str) -> None:
     np.testing.assert_array_equal(back["acquisition_date_img2"], velocity["acquisition_date_img2"])
 
 
+@pytest.mark.slow
 def test_an_exported_series_comes_back(tmp_path: Path) -> None:
     velocity, _ = velocity_cube("100")
     series = og.invert(velocity.isel(y=slice(0, 3), x=slice(0, 2)), every="90D")

@@ -273,6 +273,7 @@ def test_the_reference_loses_what_the_robust_one_keeps() -> None:
     assert robust < 0.2 < reference
 
 
+@pytest.mark.slow
 def test_pairs_are_the_same_every_time_and_move_as_they_say() -> None:
     pair, again = (flow_pair("easy", 3, 96) for _ in range(2))
     np.testing.assert_array_equal(pair.image2, again.image2)

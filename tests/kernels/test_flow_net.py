@@ -36,6 +36,7 @@ F = np.float32
 
 
 @pytest.mark.parametrize("step", [4, 16])
+@pytest.mark.slow
 def test_translation(step) -> None:
     found = match(FlowNet(search=6, step=step), *moved((160, 160), lambda y, x: (1.37 + 0 * y, -2.62 + 0 * x)))
     n = 24 // step + 1
@@ -46,6 +47,7 @@ def test_translation(step) -> None:
         assert abs(np.mean(found[name][inner]) - truth) < 0.02
 
 
+@pytest.mark.slow
 def test_shear_and_stretch() -> None:
     def field(y: Any, x: Any) -> Any:
         return 0.02 * (y - 90) - 0.01 * (x - 90), 0.03 * (y - 90) + 0.01 * (x - 90)

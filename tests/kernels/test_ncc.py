@@ -146,6 +146,7 @@ def surfaces(data: Path) -> dict[str, tuple[dict[str, Any], dict[str, NDArray[An
 
 
 @pytest.mark.real
+@pytest.mark.slow
 def test_numba_finds_the_peaks_of_surfaces_made_with_opencv(data) -> None:
     """The same 27, through a whole match; OpenCV's windows lack the last row and column of displacements."""
     inside = 0

@@ -269,6 +269,7 @@ def run(name: str, *args: Any, threads: int = 4, shared: int = 0) -> None:
     Cpu(code=LINES).launch(name, (1, 1, 1), threads, args, shared)
 
 
+@pytest.mark.slow
 def test_threads_meet_at_barriers() -> None:
     x = Cpu().put(np.zeros(4, np.float32))
     run("mirror", x, 4, shared=16)
@@ -304,6 +305,7 @@ def test_a_kernel_that_breaks_a_rule_is_found(name, message) -> None:
     assert x.tolist() == [4] * 4
 
 
+@pytest.mark.slow
 def test_a_source_that_is_no_code_is_refused() -> None:
     with pytest.raises(OgiveError, match=r"(?s)the compiler refuses the source .*y"):
         compiled(kernels_of({"wrong": "y[k] = n;"}))

@@ -35,6 +35,7 @@ def test_error_on_a_winding_stream(name, chip, rmse) -> None:
 
 
 @pytest.mark.real
+@pytest.mark.slow
 def test_error_on_alpine_texture(data) -> None:
     image = data / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif"
     pair = truth_pair("P4", image=image)

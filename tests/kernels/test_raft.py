@@ -205,6 +205,7 @@ def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:
     assert plain["rank"] > 0.1 or level == "easy"
 
 
+@pytest.mark.slow
 def test_a_tile_with_its_halo_has_the_bits_of_the_whole(twice) -> None:
     """Wider than a square of the network, so that cells come to lie elsewhere in it."""
     assert 0.5 < share_of_same_tiles(twice, 20, 1.2, [((1, 2), 3), ((17, 0), 3), ((5, 11), 9)]) < 1

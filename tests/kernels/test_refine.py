@@ -235,6 +235,7 @@ def test_the_surface_through_the_neighbours_is_exact_on_a_quadratic_and_takes_ou
     assert np.isnan(got[1]).all()
 
 
+@pytest.mark.slow
 def test_what_noise_of_overlapping_chips_looks_like_is_as_the_error_model_says() -> None:
     """White noise seen by squares a fourth of their width apart: its variances, by simulation of all 25."""
     rng, step, n = np.random.default_rng(0), 4, 3000

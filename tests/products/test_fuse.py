@@ -154,6 +154,7 @@ def test_means_and_nearest_as_by_hand(seed: int, right: int, down: int, size: in
     np.testing.assert_allclose(out, expected, rtol=1e-5, atol=1e-4)
 
 
+@pytest.mark.slow
 def test_the_same_bits_for_any_tiling() -> None:
     x, y = pyproj.Transformer.from_crs(32606, 3413, always_xy=True).transform(500_000, 6_785_300)
     box = GeoBox((8, 9), Affine(350, 0, x - 1000, 0, -350, y + 1000), "EPSG:3413")

@@ -119,6 +119,7 @@ def test_ticoi_opens_ours_as_an_itslive_cube(suffix: str, store: Path, velocity:
 
 
 @pytest.mark.real
+@pytest.mark.slow
 def test_errors_of_speed_are_those_of_itslive(data: Path) -> None:
     """Theirs are whole metres a year, and of rounded components, which shows where hardly anything moves."""
     path, cells = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr", {"y": slice(10, 20), "x": slice(20, 30)}

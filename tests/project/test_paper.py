@@ -412,6 +412,7 @@ def test_scores_over_the_ice(tmp_path) -> None:
     assert np.isnan(og.validate.map_scores(maps["HS"], maps["RAFT"] * np.nan)["rmse"])
 
 
+@pytest.mark.slow
 def test_the_figure_of_two_methods(tmp_path) -> None:
     path, maps = study(tmp_path)
     table = og.validate.stake_table(path, maps)

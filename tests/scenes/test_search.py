@@ -397,6 +397,7 @@ def test_table_of_no_scenes_has_the_columns():
 
 @settings(deadline=None, derandomize=True, max_examples=50)
 @given(west=st.floats(-170, 170), south=st.floats(-85, 84), part=st.floats(0.0, 1.0))
+@pytest.mark.slow
 def test_overlap_is_a_share_of_area(west, south, part):
     item = make(1)
     item.geometry = shapely.geometry.mapping(shapely.box(west, south, west + 1, south + 1))

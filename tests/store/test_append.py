@@ -284,6 +284,7 @@ def torn(velocity: xr.Dataset) -> xr.Dataset:
     return velocity.assign(vx=velocity["vx"].copy(data=data))
 
 
+@pytest.mark.slow
 def test_blocks_that_fail_leave_the_store_as_it_was(path, whole, monkeypatch) -> None:
     monkeypatch.setenv("TORN", "yes")
     before = og.open_velocity(path).compute()

@@ -255,6 +255,7 @@ def test_a_series_of_a_lazy_velocity_can_be_calibrated_with_a_client_open(lazy) 
     assert cost.block_gigabytes > matching.block_gigabytes
 
 
+@pytest.mark.slow
 def test_nothing_is_begun_on_workers_too_small_for_a_block(lazy, tmp_path) -> None:
     velocity, reader = lazy()
     with og.cluster.connect("local", workers=1, processes=False, memory_limit="250MB", silence_logs=50) as client:

@@ -173,6 +173,7 @@ def test_quick_look_has_no_errors(moving) -> None:
     assert np.isnan(velocity["vx_error_px"].values).all()
 
 
+@pytest.mark.slow
 def test_affine_gives_strain_rates_of_a_field_that_stretches(texture, moving) -> None:
     cube, _ = moving(dates=("2021-07-01", "2021-07-11"))
     pairs = og.make_pairs(cube)
