@@ -307,7 +307,7 @@ def test_a_kernel_that_breaks_a_rule_is_found(name, message) -> None:
 
 @pytest.mark.slow
 def test_a_source_that_is_no_code_is_refused() -> None:
-    with pytest.raises(OgiveError, match=r"(?s)the compiler refuses the source .*y"):
+    with pytest.raises(OgiveError, match=r"(?s)the compiler refuses the source .*error: [^\n]*\by\b"):
         compiled(kernels_of({"wrong": "y[k] = n;"}))
 
 

@@ -22,7 +22,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-from ogive.errors import OgiveError
+from ogive.errors import OgiveError, Quoted
 from ogive.kernels import _gpu_source
 from ogive.kernels._gpu_device import typed
 
@@ -144,5 +144,7 @@ def compiled(source: str) -> ctypes.CDLL:
         code.write_text("\n".join(['#include "cuda_shim.h"', source, *(f"LAUNCHER({name})" for name in kernels)]))
         done = subprocess.run([compiler, *FLAGS, "-o", library, code], capture_output=True, text=True, check=False)
         if done.returncode:
-            raise OgiveError("CUDA on the CPU", rule="the compiler refuses the source", value=done.stderr[:2000])
+            raise OgiveError(
+                "CUDA on the CPU", rule="the compiler refuses the source", value=Quoted(done.stderr[:2000])
+            )
         return ctypes.CDLL(str(library))
