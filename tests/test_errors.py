@@ -4,8 +4,11 @@ import pickle
 import shlex
 from typing import Any
 
+import numpy as np
 import pytest
+import rasterio
 
+import ogive as og
 from ogive._trust import understood
 from ogive.errors import OgiveError, ParameterError, ReadError, command
 
@@ -43,6 +46,39 @@ def test_what_a_library_says_is_cut() -> None:
         float(PASTED)
     assert "ValueError: could not convert" in str(caught.value)
     assert len(str(caught.value)) < 400
+
+
+@pytest.mark.parametrize("depth", [0, 6, 20])
+def test_folders_do_not_crowd_out_what_a_library_says(tmp_path, depth) -> None:
+    folder = tmp_path.joinpath(*["surges of 2019"] * depth)
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "ice.gpkg").write_text("no outline")
+    with pytest.raises(OgiveError, match=r"ice\.gpkg' not recognized as being in a supported file format"):
+        og.search(folder / "ice.gpkg", source=folder)
+
+
+@pytest.mark.parametrize(
+    ("path", "kept"),
+    [
+        ("https://archive.org" + "/tiles" * 40 + "/B08.tif", "https://archive.org/.../B08.tif"),
+        ("C:" + r"\My Documents" * 20 + r"\B08.tif", r"C:/...\B08.tif"),
+        ("/data/tiles/32/B08.tif", "/data/tiles/32/B08.tif"),
+    ],
+)
+def test_host_and_file_stay_of_a_long_path(path, kept) -> None:
+    error = OgiveError("scene", value=OSError(f"{path} is not {path}"))
+    assert str(error) == f"scene (found {kept} is not {kept})"
+
+
+def test_a_reason_that_rasterio_leaves_to_the_traceback_is_told(tmp_path) -> None:
+    path = tmp_path / "ice_2020-07-01.tif"
+    place = {"crs": "EPSG:32632", "transform": rasterio.Affine(10, 0, 6e5, 0, -10, 5e6)}
+    with rasterio.open(path, "w", width=64, height=64, count=1, dtype="uint16", **place) as file:
+        file.write(np.ones((1, 64, 64), np.uint16))
+    path.write_bytes(path.read_bytes()[:2000])
+    with pytest.raises(OgiveError, match="TIFFReadEncodedStrip") as caught:
+        og.local_items(tmp_path)
+    assert "previous exception" not in str(caught.value)
 
 
 def test_a_fix_is_never_cut() -> None:

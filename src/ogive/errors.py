@@ -8,6 +8,7 @@ A message quotes what was given only in part: whoever pastes an outline must not
 because its commands are copied into a shell.
 """
 
+import re
 import reprlib
 import shlex
 from collections.abc import Iterator, Mapping
@@ -20,6 +21,9 @@ QUOTED, ENTRIES = 200, 5
 _RULE, _OWN = 600, 2000
 """The most characters of a rule, which may list what can be chosen, and of a message of ours inside another one."""
 _FIX = ". Fix: "
+_SEE_CAUSE = " See previous exception for details."
+"""How rasterio ends a message whose reason only a traceback shows."""
+_FOLDERS = re.compile(r"""(?<!/)(?:[/\\][^/\\'":\n]*[^/\\'":\s]){2,}(?=[/\\])""")
 _short = reprlib.Repr()
 _short.maxstring = _short.maxother = _short.maxlong = QUOTED
 _short.maxlist = _short.maxtuple = _short.maxset = _short.maxfrozenset = _short.maxdict = ENTRIES
@@ -41,6 +45,9 @@ def quoted(value: Any) -> str:
     """
     if isinstance(value, Quoted):
         return value
+    if isinstance(value, Exception) and not isinstance(value, OgiveError):
+        behind = value.__cause__ if str(value).endswith(_SEE_CAUSE) else None
+        return diagnosis(f"{value} {behind}" if behind else str(value))
     if isinstance(value, list | tuple | set | frozenset | Mapping) and len(value) > ENTRIES:
         first = [_short.repr(entry) for entry in islice(value, ENTRIES)]
         if isinstance(value, Mapping):
@@ -51,6 +58,20 @@ def quoted(value: Any) -> str:
     text = _short.repr(value) if isinstance(value, list | tuple | set | frozenset | dict) else str(value)
     # A message of ours has been cut already, and its end is the fix.
     return _cut(text, _OWN if _FIX in text[:_OWN] else QUOTED)
+
+
+def diagnosis(text: str) -> str:
+    """What a library says, quoted. Where that is too long, folders go first: they would crowd out the reason.
+
+    Examples
+    --------
+    >>> diagnosis(f"'{'/my data' * 30}/ice.gpkg' is no database")
+    "'/.../ice.gpkg' is no database"
+    """
+    text = text.replace(_SEE_CAUSE, "")
+    if len(text) > QUOTED and _FIX not in text:
+        text = _FOLDERS.sub("/...", _cut(text, _OWN))
+    return quoted(text)
 
 
 def listed(names: Any) -> str:

@@ -37,7 +37,7 @@ from rasterio.vrt import WarpedVRT
 from .. import options
 from .._affine import joined, placed
 from .._trust import assert_image, without_secrets
-from ..errors import GridError, Quoted, ReadError, quoted
+from ..errors import GridError, Quoted, ReadError, diagnosis, quoted
 from ..scenes._access import AWS, PAY, Sign, s3_settings, unpaid
 from ..scenes._endpoints import buckets
 from ..scenes._limits import TOLD, Limit
@@ -338,7 +338,7 @@ def _failure(error: Exception, asset: Asset, window: GeoBox, sign: Sign | None) 
     cause = ": ".join(causes)
     return ReadError(
         f"scene {asset.scene}", rule="its pixels must be readable",
-        value=Quoted(f"{quoted(asset.url)}, window {_text(window)}: {type(error).__name__}: {quoted(cause)}"),
+        value=Quoted(f"{quoted(asset.url)}, window {_text(window)}: {type(error).__name__}: {diagnosis(cause)}"),
         fix="check the address, the file and the access rights, then run the same line again",
         scene=asset.scene, url=asset.url, window=_text(window), permanent=_final(cause, asset, sign is not None),
     )  # fmt: skip
