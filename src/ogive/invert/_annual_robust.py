@@ -20,7 +20,7 @@ from ._observations import Arrays
 from ._pixel import collect, fit_cell, part_of
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read
 from ._shared import link
-from ._walk import unseen_part
+from ._unseen import unseen_part
 from .screening import MISSING
 
 Float = NDArray[np.float64]

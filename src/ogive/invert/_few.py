@@ -25,7 +25,7 @@ from ._observations import Observations, Screening
 from ._pixel import ENOUGH
 from ._screen import reasons_of
 from ._series import speed
-from ._walk import MEMORY_DAYS
+from ._unseen import MEMORY_DAYS
 
 Float = NDArray[np.float64]
 Answers = dict[str, NDArray[Any]]

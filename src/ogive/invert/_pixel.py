@@ -17,7 +17,8 @@ from ._cell import JIT, SCREENED, TOO_FEW, Cell, Fitted, Network, Tuning
 from ._median import clear, filled, median
 from ._observations import Arrays, Observations
 from ._shared import share, signs, unseen
-from ._walk import MEMORY_DAYS, fit, kept_scale, residuals
+from ._unseen import MEMORY_DAYS
+from ._walk import fit, kept_scale, residuals
 from .screening import Screened, displacement_sigma
 
 Float = NDArray[np.float64]

@@ -49,7 +49,7 @@ from ._radar import by_component
 from ._season import JULIAN_YEAR, OMEGA, harmonic, season
 from ._series import COMMON, in_time, of_pixel, speed
 from ._shared import variances
-from ._walk import add_unseen
+from ._unseen import add_unseen
 from .screening import Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
