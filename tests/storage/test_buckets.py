@@ -13,12 +13,12 @@ from obstore.store import from_url
 
 import ogive as og
 from ogive.errors import StoreError
-from ogive.storage import _lock, storage_of
+from ogive.storage import _lock, _objects, storage_of
 from ogive.testing.stores import COMPUTED, contents, lazy_velocity
 from support import long
 from support.azure import ACCOUNT, azure_container
 from support.buckets import bucket_server
-from support.google import google_bucket
+from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
 
 
@@ -71,6 +71,29 @@ def test_a_bucket_holds_the_same_bytes_as_a_folder(bucket, tmp_path) -> None:
     COMPUTED.clear()
     write(url)
     assert COMPUTED == []
+
+
+@pytest.mark.slow
+def test_blocks_share_their_connections(google, monkeypatch) -> None:
+    """Both to the store that they read and to the one that they write. Each new one costs a handshake and a login."""
+    source = og.open_velocity(write(f"{google}/shared/source.zarr"))
+    monkeypatch.setattr(_objects, "CONNECTIONS", 1)
+    accept, connections, so_far = _GoogleHandler.setup, [], []
+    monkeypatch.setattr(_GoogleHandler, "setup", lambda self: (connections.append(self), accept(self)))
+    copy = write(f"{google}/shared/copy.zarr", source, workers=1, watch=lambda _: so_far.append(len(connections)))
+    later_blocks = len(so_far[2:])
+    assert later_blocks == 7
+    # Mostly none: now and then a request comes before the last one has given its connection back.
+    assert np.count_nonzero(np.diff(so_far[1:])) < later_blocks - 1, so_far
+    xr.testing.assert_equal(og.open_velocity(copy), source)
+
+
+@pytest.mark.slow
+def test_the_next_run_goes_by_the_settings_of_its_own_time() -> None:
+    """The same address, and another server behind it."""
+    for _ in range(2):
+        with google_bucket() as url:
+            assert og.verify(write(f"{url}/v.zarr")).empty
 
 
 @pytest.mark.slow

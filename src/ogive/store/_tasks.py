@@ -15,6 +15,7 @@ import numpy as np
 import xarray as xr
 from dask.highlevelgraph import HighLevelGraph
 from dask.optimization import cull
+from zarr.storage import ObjectStore
 
 from .. import options
 from .._notes import noting
@@ -27,7 +28,7 @@ from ..errors import StoreError
 from ..storage import storage_of
 from ..storage._ledger import NEXT, PRESENT, Blocks, Books, Plan, accepted, digests, key_of
 from ..storage._lock import block_lock
-from ..storage._objects import Storage, UnwritableError, put_all
+from ..storage._objects import Storage, UnwritableError, is_url, put_all
 from ..track.blocks import Windows
 from ._graph import values_of
 from ._growth import grown
@@ -133,6 +134,8 @@ def _scenes_read(graph: Mapping[Any, Any]) -> dict[int, frozenset[int]]:
 class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
     """Packs the scenes of a batch once for all its blocks: that takes longer than the rest of a task.
 
+    A process unpacks a store in a bucket once per run, because each copy would connect and log in anew.
+
     Parameters
     ----------
     file : binary file
@@ -150,6 +153,8 @@ class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
 
     def reducer_override(self, value: Any) -> Any:
         """How something is packed that is no plain value."""
+        if isinstance(value, ObjectStore):
+            return _unpacked_store, (cloudpickle.dumps(value), self._run)
         if not isinstance(value, Windows) or not isinstance(innermost(value.image), SceneStack):
             return super().reducer_override(value)
         times = self._times.get(id(value))
@@ -164,6 +169,17 @@ def unpacked_scenes(data: bytes, run: str) -> Windows:
     """The scenes of a batch, the same object for all its blocks that a process computes."""
     scenes: Windows = cloudpickle.loads(zlib.decompress(data))
     return scenes
+
+
+@lru_cache(16)
+def _unpacked_store(data: bytes, run: str) -> Any:
+    return cloudpickle.loads(data)
+
+
+@lru_cache(4)
+def _books_in_bucket(url: str, run: str) -> Books:
+    """The blocks of a run share their connections and their login; the next run reads the environment again."""
+    return Books(storage_of(url))
 
 
 def alone(array: da.Array) -> da.Array:
@@ -218,7 +234,7 @@ def run_block(
     kept : int
         Pairs that the store had before it was extended.
     run : str
-        What the tasks of one run have in common; they share a memory of scenes.
+        What the tasks of one run have in common; they share a memory of scenes, and connections.
     pixels : Kept, optional
         How many decoded pixels may stay in it.
     """
@@ -235,8 +251,8 @@ def run_block(
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
         row |= failed(error)
     try:
-        target = storage_of(path)
-        books = Books(target)
+        is_shared = run and isinstance(path, str) and is_url(path)
+        books = _books_in_bucket(path, run) if is_shared else Books(storage_of(path))
         with block_lock(books.place):
             plan = _plan_of(books, job, kept)
             # 2. The last block of a store that is extended has old pairs, too: they are read back.
@@ -255,7 +271,7 @@ def run_block(
                     books.put_row(row | {"status": "growing", "kept": either})
                     del row["kept"]
                 # 3. The objects, and then the row that says so.
-                put_all(target, objects)
+                put_all(books.target, objects)
                 row["objects"] = checksums
             elif row["status"] == "done":
                 row["objects"] = {}  # variables of fewer dimensions lie in the first blocks alone
