@@ -86,7 +86,7 @@ def write_file(path: Path, pixels: NDArray[Any], box: GeoBox) -> None:
         file.write(pixels, 1)
 
 
-def stored(items: Sequence[pystac.Item], path: Path) -> None:
+def stored(items: Sequence[pystac.Item], path: str | Path) -> None:
     """All pairs of neighbours in time, in one thread."""
     cube = og.open_cube(items)
     og.write(og.track(cube, og.make_pairs(cube), KERNEL), path, workers=1, progress=False)
