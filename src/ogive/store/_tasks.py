@@ -176,6 +176,12 @@ def _unpacked_store(data: bytes, run: str) -> Any:
     return cloudpickle.loads(data)
 
 
+def _books(path: str | Storage, run: str) -> Books:
+    if run and isinstance(path, str) and is_url(path):
+        return _books_in_bucket(path, run)
+    return Books(storage_of(path))
+
+
 @lru_cache(4)
 def _books_in_bucket(url: str, run: str) -> Books:
     """The blocks of a run share their connections and their login; the next run reads the environment again."""
@@ -251,8 +257,7 @@ def run_block(
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
         row |= failed(error)
     try:
-        is_shared = run and isinstance(path, str) and is_url(path)
-        books = _books_in_bucket(path, run) if is_shared else Books(storage_of(path))
+        books = _books(path, run)
         with block_lock(books.place):
             plan = _plan_of(books, job, kept)
             # 2. The last block of a store that is extended has old pairs, too: they are read back.
