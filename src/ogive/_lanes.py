@@ -25,6 +25,9 @@ from numpy.typing import DTypeLike, NDArray
 _FEATURES = codegen.get_host_cpu_features() if config.CPU_FEATURES is None else config.CPU_FEATURES  # type: ignore[attr-defined]
 WIDTH = 16 if "+avx512f" in _FEATURES else 8
 """Lanes of a vector: one register of AVX-512 or AVX2, two of NEON."""
+_HAS_AVX2 = "+avx2" in _FEATURES or config.CPU_NAME in ("x86-64-v3", "x86-64-v4")  # type: ignore[attr-defined]
+_PERMUTE = "llvm.x86.avx512.permvar.sf.512" if WIDTH == 16 else "llvm.x86.avx2.permps" if _HAS_AVX2 else ""
+"""The instruction that reorders lanes of float32, if there is one; within loops LLVM does not find it by itself."""
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
@@ -305,6 +308,20 @@ def some(call: _Call) -> Any:
 def lane(call: _Call) -> Any:
     """`lane(values, k)`: one of them."""
     return call.builder.extract_element(*call.values)
+
+
+@_operation(lambda values, order: values)
+def permuted(call: _Call) -> Any:
+    """`permuted(values, order)`: in each lane the one that `order` names, modulo `WIDTH`."""
+    builder, (values, order), whole = call.builder, call.values, ir.VectorType(_INT, WIDTH)
+    order = builder.and_(builder.fptosi(order, whole), whole([WIDTH - 1] * WIDTH))
+    if _PERMUTE and call.result == _SINGLE:
+        kind = ir.FunctionType(values.type, [values.type, whole])
+        return builder.call(cgutils.get_or_insert_function(builder.module, kind, _PERMUTE), [values, order])
+    out = values.type(None)
+    for k in map(_INT, range(WIDTH)):
+        out = builder.insert_element(out, builder.extract_element(values, builder.extract_element(order, k)), k)
+    return out
 
 
 @_operation(lambda values: types.float64)

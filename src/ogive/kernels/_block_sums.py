@@ -18,9 +18,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._compiled import njit
-from .._lanes import LEAN, WIDTH, filled, fused, lane, like, load, roomy, single, some, store, where
+from .._lanes import LEAN, WIDTH, filled, fused, lane, like, load, numbers, permuted, roomy, single, some, store, where
 from ._geometry import Geometry
 from ._tables import columns_of
+
+_STAYS = -1
+"""In an order of lanes: this one keeps its value."""
 
 
 class Product(NamedTuple):
@@ -171,31 +174,41 @@ def _make_blocks(sums: Any, row: Any, place: Any, shape: Any, waiting: Any) -> A
             _sum_first(first.square, small, load(second.square, 0), ring, to)
         else:
             _sum_second(load(first.square, 0), second.square, shape, queue.spare, ring, to)
+        # The blocks on the rim join the queue together, as far as it has room.
+        order = single(_STAYS)
         for k in range(WIDTH):
             if lane(on_rim, k):
-                _copy_lane(first.square, k, queue.first, waiting, small)
-                _copy_lane(second.square, k, queue.second, waiting, large)
-                queue.places[waiting] = to + k
+                order, queue.places[waiting] = where(numbers() == waiting, k, order), to + k
                 waiting += 1
-                if waiting == WIDTH:
-                    _serve(queue, waiting, shape, ring)
-                    waiting = 0
+            if waiting == WIDTH or (k == WIDTH - 1 and some(order > _STAYS)):
+                _copy_lanes(first.square, order, queue.first, np.int64(0), small)
+                _copy_lanes(second.square, order, queue.second, np.int64(0), large)
+                order = single(_STAYS)
+            if waiting == WIDTH:
+                _serve(queue, waiting, shape, ring)
+                waiting = 0
     return waiting
 
 
 @njit(**LEAN)
 def _serve(queue: Any, waiting: Any, shape: Any, ring: Any) -> Any:
-    """Multiply the blocks that wait, and put their sums into the ring."""
+    """Multiply the blocks that wait, and put their sums into the ring, those of one vector together."""
     if waiting:
         _multiply(queue.first, queue.second, shape, queue.spare, np.int64(0))
+    order = single(_STAYS)
     for k in range(waiting):
-        _copy_lane(queue.spare, k, ring, queue.places[k], ring.shape[4])
+        vector = queue.places[k] // WIDTH
+        order = where(numbers() == queue.places[k] % WIDTH, k, order)
+        if k == waiting - 1 or queue.places[k + 1] // WIDTH != vector:
+            _copy_lanes(queue.spare, order, ring, vector * WIDTH, ring.shape[4])
+            order = single(_STAYS)
 
 
 @njit(**LEAN)
-def _copy_lane(source: Any, at: Any, target: Any, to: Any, vectors: Any) -> Any:
-    for k in range(vectors):
-        target.flat[to + k * WIDTH] = source.flat[at + k * WIDTH]
+def _copy_lanes(source: Any, order: Any, target: Any, to: Any, vectors: Any) -> Any:
+    """Give each lane of the target the one of the source that `order` names: one lane costs as much as all."""
+    for at in range(0, vectors * WIDTH, WIDTH):
+        store(target, to + at, where(order > _STAYS, permuted(load(source, at), order), load(target, to + at)))
 
 
 @njit(**LEAN)

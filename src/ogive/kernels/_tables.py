@@ -17,13 +17,26 @@ FAINT = 0.25
 """Range of a chip per its brightness below which products in float32 put a peak a thousandth of a pixel off."""
 
 
-def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
-    """A copy with 0 where the image is not valid; as masks come in runs, this is faster than `np.where`."""
-    out = roomy(image.shape, blank=False)
-    out[:] = image
-    if not valid.all():
-        np.copyto(out, 0, where=np.logical_not(valid))
-    return out
+def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
+    """A copy with 0 where the image is not valid or not finite, and the pixels that are both.
+
+    Examples
+    --------
+    >>> [part.tolist() for part in zeroed(np.array([[1, np.nan, 3, -np.inf]], "f4"), np.arange(4)[None] != 2)]
+    [[[1.0, 0.0, 0.0, 0.0]], [[True, False, False, False]]]
+    """
+    out, usable = roomy(image.shape, blank=False), np.empty(image.shape, np.bool_)
+    usable[:] = valid
+    _zero(np.require(image, np.float32, "CW").ravel(), usable.ravel(), out.ravel())
+    return out, usable
+
+
+@njit(**LEAN)
+def _zero(image: Any, usable: Any, out: Any) -> Any:
+    for k in range(image.size):
+        value = image[k]
+        is_usable = usable[k] & (abs(value) < np.float32(np.inf))
+        usable[k], out[k] = is_usable, value if is_usable else np.float32(0)
 
 
 def phases(planes: NDArray[np.float32], valid: NDArray[np.bool_], step: int) -> NDArray[np.float32]:

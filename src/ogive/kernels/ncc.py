@@ -186,8 +186,7 @@ class NCC(KernelBase):
         """
         about = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
         check_window(image, self.halo(), self.step, about)
-        valid = valid & np.isfinite(image)
-        clean = zeroed(image, valid)
+        clean, valid = zeroed(image, valid)
         filtered = self._filtered(self.enhance, clean, valid)
         fine = prepare(*filtered) if self.refine != "quadric" else None
         searched = filtered if fine is None else (fine.image, filtered[1])
