@@ -60,6 +60,17 @@ def redact(record: logging.LogRecord) -> bool:
     return True
 
 
+def is_http(href: str) -> bool:
+    """Whether an address is one of a web server, which takes no keys of a cloud.
+
+    Examples
+    --------
+    >>> is_http("https://bucket.s3.amazonaws.com/a.tif"), is_http("s3://bucket/a.tif")
+    (True, False)
+    """
+    return href.lower().startswith(("http://", "https://"))
+
+
 def is_web(href: str) -> bool:
     """Whether an address lies elsewhere and not on this machine.
 

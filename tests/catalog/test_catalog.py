@@ -3,6 +3,7 @@
 import math
 import re
 import shutil
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import geopandas as gpd
@@ -26,6 +27,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 from ogive.testing.stores import lazy_velocity
 from support import DATA, ROOT
+from support.servers import remote_range_server
 
 
 def make(
@@ -403,8 +405,10 @@ def test_an_own_archive_is_searched_by_name(own, tmp_path):
     assert [item.id for item in items] == [item.id for item in world.items]
 
 
-def test_a_mosaic_is_read_by_region_and_year(tmp_path):
-    folder = tmp_path / "annual" / "cog"
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_mosaic_is_read_by_region_and_year(tmp_path, is_remote, monkeypatch):
+    monkeypatch.setattr("boto3.Session", lambda **_: pytest.fail("a public file needs no keys"))
+    folder = tmp_path / "s3.amazonaws.com" / "annual" / "cog"
     folder.mkdir(parents=True)
     profile = {"driver": "GTiff", "height": 3, "width": 4, "count": 1, "dtype": "float32", "nodata": -32767}
     profile |= {"crs": "EPSG:32632", "transform": Affine(120, 0, 600000, 0, -120, 5100000)}
@@ -413,9 +417,11 @@ def test_a_mosaic_is_read_by_region_and_year(tmp_path):
     for factor, name in enumerate(("vx", "vy", "v"), 1):
         with rasterio.open(folder / f"ITS_LIVE_velocity_120m_RGI11A_2021_v02_{name}.tif", "w", **profile) as file:
             file.write(np.where(values < 0, values, values * factor), 1)
-    opened = og.catalog("products", itslive_mosaics=tmp_path, itslive_year=2021)
-    mosaic = opened["itslive-annual"].read()
-    assert mosaic["vy"].chunks is not None
+    with remote_range_server(tmp_path) if is_remote else nullcontext() as server:
+        place = f"{server.url if is_remote else tmp_path}/s3.amazonaws.com"
+        mosaic = og.catalog("products", itslive_mosaics=place, itslive_year=2021)["itslive-annual"].read()
+        assert mosaic["vy"].chunks is not None
+        mosaic = mosaic.compute()
     assert geobox_of(mosaic) == GeoBox((3, 4), profile["transform"], "EPSG:32632")
     expected = np.where(values < 0, np.nan, values * 2)
     np.testing.assert_array_equal(mosaic["vy"].values, expected)

@@ -4,11 +4,13 @@ import contextlib
 import logging
 import pickle
 import re
+import shutil
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import boto3
 import numpy as np
 import odc.stac
 import pytest
@@ -636,6 +638,25 @@ def test_every_request_for_a_jpeg_2000_is_made_as_asked(reader, tmp_path, monkey
             values = pool.submit(read, reader, asset, grid[window], "cubic", sign).result()
         assert {r.headers.get("x-amz-request-payer") for r in server.requests} == {"requester"}
     np.testing.assert_array_equal(values, pixels[window])
+
+
+@pytest.mark.parametrize("has_keys", [False, True])
+@pytest.mark.usefixtures("aws")
+@both
+def test_only_scenes_in_buckets_look_for_keys(scenes, reader, has_keys, tmp_path, monkeypatch) -> None:
+    """A session of boto3 takes longer than a read, and seconds where it finds no keys."""
+    local, window, sessions, session = scenes["sentinel"], SENTINEL[:50, :50], [], boto3.Session
+    (tmp_path / "cogs.s3.amazonaws.com").mkdir()
+    shutil.copy(local.href, tmp_path / "cogs.s3.amazonaws.com" / "a.tif")
+    monkeypatch.setattr(boto3, "Session", lambda **how: sessions.append(how) or session(**how))
+    with range_server(tmp_path) as server, monkeypatch.context() as patch:
+        for name in () if has_keys else ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+            patch.delenv(name)
+        remote = Asset("a", f"{server.url}/cogs.s3.amazonaws.com/a.tif", SENTINEL)
+        np.testing.assert_array_equal(*(read(reader, asset, window, "cubic") for asset in (local, remote)))
+    assert sessions == []
+    read(OdcReader(), Asset("a", "s3://scenes/sentinel.tif", SENTINEL), window, "cubic")
+    assert sessions
 
 
 @pytest.mark.usefixtures("aws")

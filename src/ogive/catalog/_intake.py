@@ -19,6 +19,7 @@ from intake.readers.entry import Catalog
 from intake.readers.readers import BaseReader
 
 from .. import grid
+from .._addresses import is_http
 from .._text import plain_yaml, read_yaml_file
 from .._trust import assert_image, check_href, understood
 from ..errors import ParameterError, SearchError, listed
@@ -306,6 +307,8 @@ class Mosaic(BaseReader):  # type: ignore[misc]
         bands = {}
         for name in variables:
             href = check_href(f"{data.url}_{name}.tif", f"mosaic {data.url}")
+            # By GDAL's own name for it, or rasterio would look for keys of AWS at every opening.
+            href = f"/vsicurl/{href}" if is_http(href) else href
             assert_image(href)
             # One file with one band is one array.
             band = cast(xr.DataArray, rioxarray.open_rasterio(href, chunks={}, masked=True))

@@ -30,6 +30,7 @@ from xarray.core import indexing
 
 from .. import grid as grids
 from .. import ground
+from .._affine import joined
 from .._notes import note
 from .._steps import counted
 from .._trust import check_href, is_web, understood
@@ -100,8 +101,9 @@ class SceneStack(BackendArray):
         shape = tuple(n for axis in axes for n in axis.shape)
         if 0 in shape:
             return np.empty(shape, self.dtype)
-        y, x = rows.min(), columns.min()
-        window = self.geobox[y : rows.max() + 1, x : columns.max() + 1]
+        y, x = int(rows.min()), int(columns.min())
+        corner = joined(self.geobox.affine, Affine.translation(x, y))  # as slicing the grid, and several times sooner
+        window = GeoBox((int(rows.max()) + 1 - y, int(columns.max()) + 1 - x), corner, self.geobox.crs)
         if _memory.kept()[1].ahead:
             self._read_ahead(times, bands, window)
             return np.broadcast_to(self.dtype.type(0), shape)

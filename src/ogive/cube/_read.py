@@ -31,10 +31,13 @@ import rasterio
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.enums import Resampling
+from rasterio.env import get_gdal_config
 from rasterio.errors import NotGeoreferencedWarning, RasterioError
+from rasterio.session import DummySession
 from rasterio.vrt import WarpedVRT
 
 from .. import options
+from .._addresses import is_http
 from .._affine import joined, placed
 from .._trust import assert_image, without_secrets
 from ..errors import GridError, Quoted, ReadError, diagnosis, quoted
@@ -304,10 +307,24 @@ def _pause(asset: Asset, attempt: int) -> None:
 @contextmanager
 def signed_for(asset: Asset, sign: Sign | None, attempt: int = 1) -> Iterator[Asset]:
     """The asset with a readable address, and GDAL told how to read it: in attempt 0 by what it remembers."""
+    signed = replace(asset, href=asset.href if sign is None else sign(asset.href), name=asset.href)
+    limit: Limit | None = getattr(sign, "limit", None)
+    gdal = dict(GDAL_OPTIONS)
+    if "://" in signed.href or signed.href.startswith("/vsi"):
+        counted = {} if limit is None else TOLD  # requests, which the limit must know
+        gdal |= _patience(attempt) | _keyless(signed.href) | s3_settings() | getattr(sign, "settings", {}) | counted
+    # Given no session, rasterio makes one of boto3 wherever keys of AWS are set, which takes longer than most reads.
+    with nullcontext() if limit is None else limit.connection(), rasterio.Env(session=DummySession(), **gdal):
+        yield signed
+
+
+def _patience(attempt: int) -> dict[str, str]:
+    """GDAL's options for how long it waits for a server, and what it remembers of it."""
     settings = options.current()
     # A slow archive is given its time: by the last attempts, and by all while anything comes.
     silence = min(HASTE, settings.timeout) if attempt < min(2, settings.attempts) else settings.timeout
-    http = {
+    return {
+        **({"CPL_VSIL_CURL_NON_CACHED": ""} if attempt == 0 else {}),
         "GDAL_HTTP_TIMEOUT": str(10 * settings.timeout),
         "GDAL_HTTP_LOW_SPEED_TIME": str(math.ceil(silence)),
         "GDAL_HTTP_CONNECTTIMEOUT": str(min(20.0, settings.timeout)),
@@ -315,16 +332,16 @@ def signed_for(asset: Asset, sign: Sign | None, attempt: int = 1) -> Iterator[As
         "GDAL_HTTP_MAX_RETRY": str(2 * (settings.attempts - 1)),
         "GDAL_HTTP_RETRY_DELAY": str(settings.backoff / 5),
     }
-    if attempt == 0:
-        http["CPL_VSIL_CURL_NON_CACHED"] = ""
-    signed = replace(asset, href=asset.href if sign is None else sign(asset.href), name=asset.href)
-    limit: Limit | None = getattr(sign, "limit", None)
-    counted = {} if limit is None else TOLD  # requests, which the limit must know
-    with (
-        nullcontext() if limit is None else limit.connection(),
-        rasterio.Env(**{**GDAL_OPTIONS, **http, **s3_settings(), **getattr(sign, "settings", {}), **counted}),
-    ):
-        yield signed
+
+
+def _keyless(href: str) -> dict[str, str]:
+    """What keeps rasterio from looking for keys for a web address at amazonaws.com, such as those of Earth Search.
+
+    GDAL would not send them, and without any, boto3 waits for a service of Amazon's machines at every opening. rasterio
+    asks only whether the option is there; its value stays, because other threads may see it.
+    """
+    option = "AWS_NO_SIGN_REQUEST"
+    return {option: get_gdal_config(option, normalize=False) or "NO"} if is_http(href) else {}
 
 
 def _failure(error: Exception, asset: Asset, window: GeoBox, sign: Sign | None) -> ReadError:
