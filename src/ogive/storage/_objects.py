@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, BinaryIO, Protocol
+from typing import Any, Protocol
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, PreconditionError
@@ -27,6 +27,7 @@ from . import _keys as _store_keys
 
 _OPEN_FILES = 14
 """Files that a thread writes together: those of a block. macOS allows a process 256."""
+_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
 CONNECTIONS = 16
 """Objects that are read from or written to a bucket at the same time."""
 Tag = dict[str, str]
@@ -96,29 +97,30 @@ class Folder(Storage):
 
     def put_together(self, objects: Mapping[str, bytes]) -> None:
         """Write under other names, wait until all is on the disk, rename. One wait mostly serves all files."""
-        # Paths as texts: for the many small objects of a block, pathlib would take as long as the system.
-        ending, drafts = f".{uuid.uuid4().hex}.partial", dict[str, BinaryIO]()
+        # Texts and descriptors: for the small objects of a block, paths and files would take as long as the system.
+        ending, path, drafts = f".{uuid.uuid4().hex}.partial", self.name, dict[str, int]()
         try:
-            for key, data in objects.items():
-                with _writing(path := f"{self.path}/{key}"):
-                    if not os.path.isdir(folder := path.rpartition("/")[0]):  # noqa: PTH112
-                        Path(folder).mkdir(parents=True, exist_ok=True)
-                    drafts[path] = open(path + ending, "wb")  # noqa: PTH123, SIM115
-                    drafts[path].write(data)
-                    drafts[path].flush()
-                    _begin_saving(drafts[path])
-            for path, draft in drafts.items():
-                with _writing(path), draft:
-                    os.fsync(draft.fileno())
+            try:
+                for key, data in objects.items():
+                    path = f"{self.name}/{key}"
+                    drafts[path] = _created(path + ending)
+                    left = memoryview(data)
+                    while left:
+                        left = left[os.write(drafts[path], left) :]
+                for descriptor in drafts.values():
+                    _begin_saving(descriptor)
+                for path in drafts:
+                    _wait_for_disk(drafts[path])
+            finally:
+                _close(drafts.values())
             for path in drafts:
-                with _writing(path):
-                    os.replace(path + ending, path)  # noqa: PTH105
-        except BaseException:
-            for draft in drafts.values():
-                with suppress(OSError):  # on a full disk, closing tries to write once more
-                    draft.close()
+                os.replace(path + ending, path)  # noqa: PTH105
+        except BaseException as error:
+            for draft in drafts:
                 with suppress(OSError):
-                    Path(draft.name).unlink()
+                    Path(draft + ending).unlink()
+            if isinstance(error, OSError):
+                raise _unwritable(path, error) from error
             raise
 
     def delete(self, key: str) -> None:
@@ -288,11 +290,32 @@ def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
         storage.put_together(dict(entries[first : first + _OPEN_FILES]))
 
 
-def _begin_saving(file: BinaryIO) -> None:
+def _created(path: str) -> int:
+    """The descriptor of a new file, whose folder is made if it is missing."""
+    try:
+        return os.open(path, _NEW_FILE, 0o666)
+    except FileNotFoundError:
+        os.makedirs(path.rpartition("/")[0], exist_ok=True)  # noqa: PTH103
+        return os.open(path, _NEW_FILE, 0o666)
+
+
+def _begin_saving(descriptor: int) -> None:
     """Have Linux write a file to the disk now, so that all files of a block are on their way before the first wait."""
     if sys.platform == "linux":
         with suppress(OSError):  # a mere hint
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def _wait_for_disk(descriptor: int) -> None:
+    """Until the bytes of a file are safe, and its length; its times do not matter."""
+    getattr(os, "fdatasync", os.fsync)(descriptor)
+
+
+def _close(descriptors: Iterable[int]) -> None:
+    """Errors are passed over: the wait for the disk has told them, or another is on its way."""
+    for descriptor in descriptors:
+        with suppress(OSError):
+            os.close(descriptor)
 
 
 def _tag(about: Any) -> Tag:
