@@ -19,9 +19,9 @@ def in_tiles_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
         return ds
     tiles = default_tiles(blocks.cells, blocks.step)
     fits = all(ds["vx"].variable.chunksizes.get(dim) == sizes for dim, sizes in stored.items())
-    if fits or len(set(tiles)) == 1 or blocks.tile not in tiles:
+    if fits or len(tiles) == 1 or blocks.tile not in tiles:
         return ds
-    (other,) = set(tiles) - {blocks.tile}
+    other = max(max(sizes) for sizes in stored.values())
     log.info("the store has other blocks than these pairs: track(..., tile=%d) continues it faster", other)
     return _cut(ds, stored)
 

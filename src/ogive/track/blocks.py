@@ -49,9 +49,9 @@ GPU_BATCH = 512
 """On a GPU, where a pair takes less time than a scene does to get there. Their answers take about 0.9 GB."""
 _TILE_PIXELS = 1024
 """Pixels along a tile's side: read amplification 1.2 with a halo of 50, a few seconds of matching."""
-_FEW_PAIRS, _WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = 4, 1536, 16
-"""NCC matches so few pairs of a tile in about the time that it takes to plan and write them. They get wider tiles,
-which take no more memory than a full batch, where enough of these are left to keep the cores of a machine busy."""
+_WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = {1: 1920, 4: 1536}, 9
+"""For at most so many pairs. Planning and writing a block cost the same for one pair as for a batch, so NCC gives few
+pairs wider tiles, which take about the memory of a batch, where enough are left for the cores of a machine."""
 
 
 @dataclass(frozen=True)
@@ -147,16 +147,22 @@ def on_gpu(kernel: Kernel | None) -> bool:
     return isinstance(kernel, NCC) and kernel.backend == "cupy"
 
 
-def default_tiles(cells: tuple[int, int], step: int) -> tuple[int, int]:
-    """Cells along a block's side where nobody names them: as a rule, and for few pairs.
+def default_tile(cells: tuple[int, int], step: int, pairs: int = BATCH) -> int:
+    """Cells along a block's side where nobody names them, for so many pairs of NCC.
 
     Examples
     --------
-    >>> default_tiles((915, 915), 12), default_tiles((200, 200), 12)
-    ((64, 128), (64, 64))
+    >>> [default_tile((915, 915), 12, pairs) for pairs in (1, 2, 5)], default_tile((200, 200), 12, 1)
+    ([160, 128, 64], 64)
     """
-    usual, wide = (max(32, pixels // step // 32 * 32) for pixels in (_TILE_PIXELS, _WIDE_TILE_PIXELS))
-    return usual, wide if math.prod(-(-n // wide) for n in cells) >= _LEAST_WIDE_TILES else usual
+    widths = [*(pixels for most, pixels in _WIDE_TILE_PIXELS.items() if pairs <= most), _TILE_PIXELS]
+    *wide, usual = (max(32, pixels // step // 32 * 32) for pixels in widths)
+    return next((tile for tile in wide if math.prod(-(-n // tile) for n in cells) >= _LEAST_WIDE_TILES), usual)
+
+
+def default_tiles(cells: tuple[int, int], step: int) -> set[int]:
+    """Those of any number of pairs."""
+    return {default_tile(cells, step, pairs) for pairs in (*_WIDE_TILE_PIXELS, BATCH)}
 
 
 def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, batch: int | None = None) -> Blocks:
@@ -183,8 +189,7 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
             fix=f"use a chip of at most {min(height, width)} px, or a larger area",
         )  # fmt: skip
     if tile is None:
-        usual, wide = default_tiles(cells, kernel.step)
-        tile = wide if count <= _FEW_PAIRS and batch is None and isinstance(kernel, NCC) else usual
+        tile = default_tile(cells, kernel.step, count if batch is None and isinstance(kernel, NCC) else BATCH)
     if batch is None:
         batch = GPU_BATCH if on_gpu(kernel) else BATCH
     for name, value in (("tile", tile), ("batch", batch)):
