@@ -1,6 +1,7 @@
 """The sample: three pictures from one command, and no silence on the way."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -10,13 +11,15 @@ from queue import Queue
 from types import SimpleNamespace
 
 import numpy as np
+import psutil
 import pytest
 from numba.core import event
 from typer.testing import CliRunner
 
 import ogive as og
 from ogive import _steps, cli
-from ogive.errors import ParameterError
+from ogive import run as runs
+from ogive.errors import CancelledError, ParameterError
 from ogive.run import _second_core
 from support.sample import shared_sample
 
@@ -80,6 +83,27 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
         compile_something()
         raise KeyboardInterrupt
     assert [process.returncode is not None for process in started] == [True]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_series", [True, False])
+def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypatch, has_series):
+    config = runs.load(shared_sample().folder / "run.yaml")
+    config = config.model_copy(update={"output": str(tmp_path / "result"), **({} if has_series else {"invert": None})})
+    monkeypatch.setattr(_second_core, "CPU_COUNT", 2)
+    monkeypatch.setattr(_second_core, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
+
+    def helpers():
+        commands = psutil.process_iter(["ppid", "cmdline"])
+        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": _second_core._COMMAND}]
+
+    def before_the_first_block(*_):
+        compile_something()
+        raise CancelledError(f"{len(helpers())} helpers")
+
+    with pytest.raises(CancelledError, match=f"{has_series:d} helpers"):
+        runs.run(config, progress=False, watch=before_the_first_block)
+    assert helpers() == []
 
 
 @pytest.mark.slow

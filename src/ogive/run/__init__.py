@@ -34,6 +34,7 @@ from ..track import radar, track
 from ..track._metres import lengths_of
 from ..track.pairs import make_pairs
 from . import summary
+from ._second_core import compiling_ahead
 from .config import (
     MATCHES,
     SERIES,
@@ -228,7 +229,7 @@ def run(
     config, items = settled(config, kernel=kernel)
     _, matches = prepare(config, items=items, kernel=kernel)
     output.mkdir(exist_ok=True)
-    with client_of(config, client) as client:
+    with client_of(config, client) as client, nullcontext() if config.invert is None else compiling_ahead():
         log.info("%s", cost := explain(matches, client, workers=config.workers))
         how = {"client": client, "progress": progress, "workers": config.workers}
 

@@ -20,7 +20,6 @@ from ..invert import invert
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
-from ._second_core import compiling_ahead
 
 SPEC = WorldSpec(n_sentinel2=26, n_landsat=10, start="2021-09-01", end="2022-12-01")
 """Fifteen months with the change of the Sentinel-2 offset in the middle; about 50 pairs of 10 to 60 days."""
@@ -61,8 +60,7 @@ def demo(
         world = make_world(folder / "world", spec, seed=seed)
         (folder / "run.yaml").write_text(run_file(world))
         config = runs.load(folder / "run.yaml")
-        with compiling_ahead():
-            result = runs.run(config, client=client, progress=progress)
+        result = runs.run(config, client=client, progress=progress)
         return _scored(world, config, result)
 
 

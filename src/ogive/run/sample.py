@@ -13,7 +13,6 @@ from ..store import open_velocity
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import make_surface, make_world
-from ._second_core import compiling_ahead
 from .demo import pair_scores
 
 SPEC = WorldSpec(
@@ -74,7 +73,7 @@ class Sample:
 
     def run(self, *, progress: bool = True) -> runs.RunResult:
         """Do what `run.yaml` says: stores, `map.png`, `series.png` and `report.html` in `result/`."""
-        with announcing("reading run.yaml", progress), compiling_ahead():
+        with announcing("reading run.yaml", progress):
             result = runs.run(runs.load(self.folder / "run.yaml"), progress=False)
             errors = self.errors(open_velocity(result.velocity))
         return replace(result, tables={"Pairs against truth": errors, **result.tables})
