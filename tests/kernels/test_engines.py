@@ -21,7 +21,7 @@ from support.matching import match
 
 # Chips even, odd, one more and one less than a power of two; windows apart and overlapping; tiles cut and whole.
 DENSE = [NCC(chip=c, search=r, step=1) for c, r in ((9, 4), (65, 2), (31, 3), ((9, 15), 3))]
-SPARSE = [NCC(chip=c, search=r, step=s) for c, r, s in ((16, 12, 32), (8, 4, 16), (15, 5, 41), ((8, 16), 6, 32))]
+SPARSE = [NCC(chip=c, search=r, step=s) for c, r, s in ((16, 12, 64), (8, 4, 48), (15, 5, 55), ((8, 16), 6, 56))]
 
 
 def plain(kernel: NCC) -> NCC:
@@ -59,8 +59,8 @@ def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[n
     ("engine", "chip", "search", "step"),
     [
         ("dense", 31, 8, 1), ("dense", 9, 25, 1), ("blocks", 32, 8, 2), ("blocks", 31, 8, 3), ("blocks", 32, 8, 8),
-        ("blocks", (16, 32, 64), 25, 8), ("blocks", 32, 32, 16), ("blocks", 64, 32, 32), ("fft", 32, 16, 32),
-        ("fft", 32, 8, 64), ("fft", 64, 25, 48), ("fft", 16, 4, 32),
+        ("blocks", (16, 32, 64), 25, 8), ("blocks", 32, 32, 16), ("blocks", 64, 16, 32), ("blocks", 32, 16, 32),
+        ("blocks", 16, 4, 16), ("blocks", 32, 8, 48), ("fft", 32, 8, 96), ("fft", 64, 32, 48), ("fft", 16, 4, 64),
     ],
 )  # fmt: skip
 def test_the_engine_is_the_one_that_was_measured_to_be_the_fastest(engine, chip, search, step) -> None:
@@ -69,8 +69,8 @@ def test_the_engine_is_the_one_that_was_measured_to_be_the_fastest(engine, chip,
 
 def test_the_reason_is_told(caplog) -> None:
     with caplog.at_level(logging.DEBUG, "ogive"):
-        _search.engine_of(NCC(32, 16, 64)._geometry)
-    assert all(part in caplog.text for part in ("chip 32", "step 64", "search 16", ": fft "))
+        _search.engine_of(NCC(32, 16, 96)._geometry)
+    assert all(part in caplog.text for part in ("chip 32", "step 96", "search 16", ": fft "))
 
 
 # --- the same answer ---
@@ -173,7 +173,7 @@ def test_flat_and_constant_chips_have_no_correlation() -> None:
 @pytest.mark.parametrize(("chip", "step"), [(32, 12), (32, 10), (21, 5), (24, 12), (22, 20), (11, 11), (15, 7)])
 def test_chips_that_end_within_a_cell_agree_with_the_reference(chip: int, step: int, holes: float) -> None:
     kernel = plain(NCC(chip, 2, step))
-    assert _search.engine_of(kernel._geometry) == ("fft" if step in (11, 20) else "blocks")
+    assert _search.engine_of(kernel._geometry) == "blocks"
     images = windows(kernel, (2, 10), chip, holes)
     got, expected = (match(k, *images) for k in (kernel, replace(kernel, backend="reference")))
     np.testing.assert_array_equal(got["flag"], expected["flag"])

@@ -101,7 +101,7 @@ def engine_of(geometry: Geometry) -> str:
     """The engine that is the fastest for one chip size, by its parameters alone: "blocks", "dense" or "fft".
 
     The number of points plays no part, so that no tiling can change the engine, and with it the last bits. Times were
-    measured on one core with AVX-512 (chips of 32 and 64 px, steps of 8 to 64 px, searches of 8 to 32 px); they hold
+    measured on one core with AVX2 and with AVX-512 (chips and steps of 16 to 64 px, searches of 4 to 32 px); they hold
     within a third, and engines whose times are so close are equally good.
     """
     if geometry.step == 1:
@@ -109,8 +109,8 @@ def engine_of(geometry: Geometry) -> str:
     chip, step, terms = geometry.chips[-1], geometry.step, geometry.depth * (geometry.cuts.size - 1)
     displacements = (2 * geometry.search + 1) ** 2
     # Nanoseconds for a point: tables of all pixels; products of those under a chip; sums of blocks, and peaks.
-    blocks = 34.0 * step**2 + displacements * (0.035 * step * min(step, chip) + 0.1 * terms + 1)
-    transforms = 16 * (chip + 2 * geometry.search) ** 2
+    blocks = 9.5 * step**2 + displacements * (0.022 * min(step, chip) ** 2 + 0.7 * terms)
+    transforms = 15_000 + 16 * (chip + 2 * geometry.search) ** 2
     engine = "fft" if transforms < blocks else "blocks"
     log.debug(
         "chip %d, step %d, search %d: %s (about %.0f us a point by blocks, %.0f us by transforms)",
