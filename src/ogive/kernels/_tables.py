@@ -27,7 +27,7 @@ def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArra
     """
     out, usable = roomy(image.shape, blank=False), np.empty(image.shape, np.bool_)
     usable[:] = valid
-    _zero(np.require(image, np.float32, "CW").ravel(), usable.ravel(), out.ravel())
+    _zero(np.require(image, np.float32, ["C", "W"]).ravel(), usable.ravel(), out.ravel())
     return out, usable
 
 
