@@ -29,18 +29,18 @@ def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: A
     changed = 0  # the last row whose mask is not that of the row before; what is outside the window is masked
     for new in range(height + reach):
         # 1. A row comes in.
-        pixels, weights, count = ring[0, new % depth, reach:], ring[1, new % depth, reach:], np.int32(0)
+        pixels, weights = ring[0, new % depth, reach:], ring[1, new % depth, reach:]
         source, usable = image[min(new, height - 1)], valid[min(new, height - 1)]
-        for x in range(width):
-            ok = usable[x] & (new < height)
-            pixels[x], weights[x], count = source[x], ok, np.int32(count + ok)
         before, differs = valid[min(max(new - 1, 0), height - 1)], new == height
         for x in range(width):
             differs |= usable[x] != before[x]
         changed = new if differs else changed
-        if count < width:
-            for x in range(0, width, WIDTH):
-                store(pixels, x, where(load(weights, x) > 0, load(pixels, x), 0))
+        # One array in each loop, or the compiler takes one pixel at a time. The ring may have these weights already.
+        for x in range(width if changed > new - depth else 0):
+            weights[x] = usable[x] & (new < height)
+        for x in range(width):
+            value = source[x]
+            pixels[x] = value if weights[x] > 0 else np.float32(0)
         if new < reach:
             continue
         # 2. The means of the row in the middle. Weights stay as they are while all rows in reach have one mask.

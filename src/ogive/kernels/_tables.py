@@ -188,16 +188,29 @@ def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) ->
 
 def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
     """The pixels without a masked one in the square of that reach around them; beyond the image nothing is masked."""
-    # With valid pixels between the rows the image is one line, which NumPy shifts several times faster.
-    padded = np.ones((valid.shape[0], valid.shape[1] + reach), np.uint8)
-    padded[:, : valid.shape[1]] = valid
-    line = padded.ravel()
-    for pitch in (padded.shape[1], 1):
-        before = line.copy()
-        for shift in range(pitch, (reach + 1) * pitch, pitch):
-            line[shift:] &= before[:-shift]
-            line[:-shift] &= before[shift:]
-    return padded[:, : valid.shape[1]].view(np.bool_).copy()
+    out, line = roomy(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
+    _erode(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
+    return out
+
+
+@njit(**LEAN)
+def _erode(valid: Any, reach: Any, line: Any, out: Any) -> Any:
+    """Down the columns into `line`, whose ends stay valid; then along it."""
+    (height, width), middle = valid.shape, line[reach:]
+    for y in range(height):
+        own, kept = valid[y], out[y]
+        for x in range(width):
+            middle[x] = own[x]
+        for near in range(max(0, y - reach), min(height, y + reach + 1)):
+            other = valid[near]
+            for x in range(width):
+                middle[x] &= other[x]
+        for x in range(width):
+            kept[x] = line[x]
+        for shift in range(1, 2 * reach + 1):
+            other = line[shift:]
+            for x in range(width):
+                kept[x] &= other[x]
 
 
 def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:
