@@ -81,6 +81,33 @@ def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
     assert sum(decoded) == 700 * 900
 
 
+@pytest.mark.parametrize("parts", [1, 2])
+def test_what_no_neighbour_wants_is_not_kept(asset: Asset, decoded: list[int], parts: int, monkeypatch) -> None:
+    """Two blocks side by side, with a halo of 20 px."""
+    pieces, grid = _pixels.Pieces(), GRID.zoom_out(1 / parts)
+    monkeypatch.setattr(_pixels, "PIECES", pieces)
+    blocks = {(0, 300): grid[:, : 600 * parts], (560, 0): grid[:, 560 * parts :]}
+    expected = [OdcReader().read(asset, window, "nearest") for window in blocks.values()]
+    decoded.clear()
+    with _memory.of_run("spent", Kept(2**28)):
+        for (beside, window), pixels in zip(blocks.items(), expected, strict=True):
+            with _memory.around(((0, 0), (parts * beside[0], parts * beside[1])), shared=40 * parts):
+                np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), pixels)
+    assert sum(decoded) == 700 * 900
+    assert sum(piece.nbytes for piece in pieces._pieces.values()) == pieces._size == 2 * (700 * 900 - 512 * 512)
+
+
+def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
+    asked = []
+
+    def read(rows, columns):
+        asked.append((rows.start, rows.stop, columns.start, columns.stop))
+        return np.zeros((rows.stop - rows.start, columns.stop - columns.start), np.uint8)
+
+    _pixels.Pieces().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
+    assert asked == [(0, 1024, 0, 1024), (0, 512, 1024, 2048), (512, 1024, 1024, 2048), (1024, 1536, 0, 2048)]
+
+
 def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
     pieces = _pixels.Pieces()
     monkeypatch.setattr(_pixels, "PIECES", pieces)

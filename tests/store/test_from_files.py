@@ -5,12 +5,16 @@ import threading
 
 import numpy as np
 import pytest
+import rasterio
 import xarray as xr
+from affine import Affine
+from odc.geo.geobox import GeoBox
 from rasterio.env import get_gdal_config
 
 import ogive as og
 from ogive.cube import _ahead
 from ogive.errors import CancelledError
+from ogive.kernels import _ncc_cpu, _tables
 from ogive.store import _template
 from ogive.track import blocks
 from support.chaos.archive import scenes
@@ -27,6 +31,13 @@ def folder(tmp_path_factory):
 @pytest.fixture(scope="module")
 def items(folder):
     return scenes(folder, 3)
+
+
+def served(items, folder, server):
+    remote = [item.clone() for item in items]
+    for asset in (asset for item in remote for asset in item.assets.values()):
+        asset.href = asset.href.replace(str(folder), server.url)
+    return remote
 
 
 @pytest.mark.slow
@@ -73,13 +84,49 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
     monkeypatch.setattr(_ahead, "fill", noted)
     monkeypatch.setattr(og.NCC, "prepare", compiling)
     with remote_range_server(folder) as server:
-        remote = [item.clone() for item in items]
-        for asset in (asset for item in remote for asset in item.assets.values()):
-            asset.href = asset.href.replace(str(folder), server.url)
+        remote = served(items, folder, server)
         cube = og.open_cube(remote)
         og.write(og.track(cube, og.make_pairs(cube), KERNEL), tmp_path / "v.zarr", workers=1, progress=False)
     assert set(caches) == {min(cache, _ahead._SmallCache.MOST)}
     assert get_gdal_config("GDAL_CACHEMAX") == cache
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("tile", "batch"), [(19, None), (39, None), (19, 1)])
+def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
+    """With tiles of 39 cells the last ones are narrower than the halo."""
+    grid = GeoBox((1280, 1280), Affine(10, 0, 399960, 0, -10, 5200020), "EPSG:32632")
+    items = scenes(tmp_path, 3, grid, blocksize=256)
+    with remote_range_server(tmp_path) as server:
+        cube = og.open_cube(served(items, tmp_path, server))
+        kernel = og.NCC(chip=64, search=4, step=32, refine="quadric")
+        lazy = og.track(cube, og.make_pairs(cube), kernel, tile=tile, batch=batch)
+        og.write(lazy, tmp_path / "v.zarr", workers=1, progress=False)
+    ranges = [request.headers["Range"][6:].split("-") for request in server.requests if request.method == "GET"]
+    fetched, in_tiles = sum(int(last) + 1 - int(first) for first, last in ranges), 0
+    for item in items:
+        with rasterio.open(item.assets["nir"].href) as file:
+            in_tiles += sum(file.block_size(1, *place) for place, _ in file.block_windows(1))
+    # The rest is headers, requests that are rounded up, and the pixel that shows that the archive answers.
+    assert 1 <= fetched / in_tiles < 1.15
+
+
+@pytest.mark.slow
+def test_tables_are_made_once_for_a_scene_and_freed_before_its_last_refinement(items, monkeypatch) -> None:
+    cube, phases, refined, made, kept = og.open_cube(items), _tables.phases, _ncc_cpu._refined, [], []
+    scenes, prepare = [], og.NCC.prepare
+    monkeypatch.setattr(og.NCC, "prepare", lambda *given: scenes.append(prepare(*given)) or scenes[-1])
+    monkeypatch.setattr(_tables, "phases", lambda *given: made.append(1) or phases(*given))
+
+    def noted(*given) -> None:
+        kept.append(["phased" in vars(scene.search) for scene in scenes])
+        refined(*given)
+
+    monkeypatch.setattr(_ncc_cpu, "_refined", noted)
+    pairs = og.make_pairs(cube).query("i2 == i1 + 1")
+    og.track(cube, pairs, og.NCC(chip=16, search=4, backend="numba"), tile=999)["vx"].compute()
+    assert len(made) == 3
+    assert kept == [[False, True], [False, False, False]]
 
 
 def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:

@@ -28,12 +28,18 @@ class Kept:
         How far the region reaches beyond the window that is read.
     ahead : bool
         Nothing is wanted now: what the region wants is to be read by other threads.
+    is_awaited : bool
+        Nothing can be matched before the window is there, so it comes ahead of its region, for a further request.
+    shared : int, optional
+        Only a rim of so many pixels is wanted again of the window that is read. Default: all of it.
     """
 
     most: int = 0
     side: int = 1
     margins: Margins = ((0, 0), (0, 0))
     ahead: bool = False
+    is_awaited: bool = False
+    shared: int | None = None
 
 
 NOTHING = Kept()
@@ -62,9 +68,9 @@ def kept() -> tuple[str, Kept]:
 
 
 @contextmanager
-def around(margins: Margins, *, ahead: bool = False) -> Iterator[None]:
+def around(margins: Margins, *, ahead: bool = False, shared: int | None = None) -> Iterator[None]:
     """While a window is read: how far the region reaches beyond it, whose other blocks come next."""
-    token = _kept.set(replace(_kept.get(), margins=margins, ahead=ahead))
+    token = _kept.set(replace(_kept.get(), margins=margins, ahead=ahead, shared=shared))
     try:
         yield
     finally:

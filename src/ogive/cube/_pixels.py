@@ -32,7 +32,9 @@ PIECE = 256
 """Pixels along a side of what is kept or forgotten as one: of a tile at a region's edge few rows are wanted again."""
 _IDLE = 60.0
 """How long pieces outlive their last use [s]."""
+_NO_MARGINS = _memory.NOTHING.margins
 Place = tuple[int, int]
+Area = tuple[slice, slice]
 Read = Callable[[slice, slice], NDArray[Any]]
 Meaning = Callable[[NDArray[np.float32]], NDArray[Any]]
 """Makes of the numbers of a file what they stand for, pixel by pixel, and may overwrite them; NaN is no data."""
@@ -111,12 +113,19 @@ class Pieces:
         if event := self._announced.get(file):
             event.wait()
 
-    def fill(self, file: Any, region: tuple[slice, slice], unit: Place, most: int, read: Read) -> None:
-        """Read what is missing of a region, row by row; whoever wants some of it has it as soon as it is there."""
-        rows, columns = (range(side.start // PIECE, -(-side.stop // PIECE)) for side in region)
+    def fill(self, file: Any, region: Area, unit: Place, most: int, read: Read, first: Area | None = None) -> None:
+        """Read what is missing of a region: the part that is wanted `first`, then the rest row by row.
+
+        Whoever wants some of it has it as soon as it is there.
+        """
+        rows, columns = (_cover(side, PIECE) for side in region)
         _, mine, _ = self._claim(file, product(rows, columns), unit)
         self.begin(file)
-        lines = [list(units) for _, units in groupby(mine, key=itemgetter(0))]
+        urgent = [
+            at for at in mine if first and at[0] in _cover(first[0], unit[0]) and at[1] in _cover(first[1], unit[1])
+        ]
+        later = groupby((at for at in mine if at not in urgent), key=itemgetter(0))
+        lines = [urgent, *(list(units) for _, units in later)]
         try:
             while lines:
                 for part in _rectangles(lines[0]):
@@ -149,24 +158,23 @@ class Pieces:
             (max(0, side.start - before) // PIECE, -(-(side.stop + after) // PIECE))
             for side, (before, after) in zip((rows, columns), kept.margins, strict=True)
         ]
-        missing = {
-            (i, j)
-            for i in range(rows.start // PIECE, -(-rows.stop // PIECE))
-            for j in range(columns.start // PIECE, -(-columns.stop // PIECE))
-        }
+        missing = set(product(_cover(rows, PIECE), _cover(columns, PIECE)))
+        spent = set(product(*map(_inner, (rows, columns), kept.margins, [kept.shared] * 2)))
         while missing:
             # What is not there is read here, unless another thread is at it.
             found, mine, others = self._claim(file, missing, unit)
             try:
                 for part in _rectangles(mine):
                     found |= _read_part(part, unit, read)
-                    self._keep(file, found, region, kept.most)
+                    self._keep(file, {at: found[at] for at in found.keys() - spent}, region, kept.most)
             finally:
                 self._release(file, mine)
             pieces |= {place: found[place] for place in missing & found.keys()}
             missing -= found.keys()
             if missing and not mine:
                 others[0].wait()
+        with self._lock:
+            self._size -= sum(self._pieces.pop((file, at)).nbytes for at in spent if (file, at) in self._pieces)
         return pieces
 
     def _claim(
@@ -231,6 +239,19 @@ class Pieces:
             self._forget()
 
 
+def _cover(side: slice, length: int) -> range:
+    """Which parts of that length a row or column of pixels lies in."""
+    return range(side.start // length, -(-side.stop // length))
+
+
+def _inner(side: slice, margins: Place, shared: int | None) -> range:
+    """The pieces along a side of a window that nobody else wants; at the end of a region no neighbour follows."""
+    if shared is None:
+        return range(0)
+    before, after = (shared if margin else 0 for margin in margins)
+    return range(-(-(side.start + before) // PIECE), (side.stop - after) // PIECE)
+
+
 def _apart(piece: NDArray[Any]) -> NDArray[Any]:
     """A copy in pages of its own, which go back to the system with it; a view would keep all that was read.
 
@@ -272,7 +293,7 @@ def _read_part(part: tuple[Place, Place], unit: Place, read: Read) -> dict[Place
     return _cut(read(*area), area)
 
 
-def _cut(pixels: NDArray[Any], area: tuple[slice, slice]) -> dict[Place, NDArray[Any]]:
+def _cut(pixels: NDArray[Any], area: Area) -> dict[Place, NDArray[Any]]:
     """Pixels of whole units as pieces; at the ends of a file they are smaller."""
     top, left = (side.start // PIECE for side in area)
     return {
@@ -380,7 +401,8 @@ def pixels(
         )
         if kept.most:
             margins = [tuple(-(-n // place.parts) for n in side) for side in kept.margins]
-            kept = replace(kept, margins=cast(_memory.Margins, tuple(margins)))
+            shared = kept.shared and -(-kept.shared // place.parts) + 1  # the pixel on the edge may be cut
+            kept = replace(kept, margins=cast(_memory.Margins, tuple(margins)), shared=shared)
             stored = _pasted(PIECES.under((run, name), rows, columns, layout.unit, kept, source.read), rows, columns)
         else:
             stored = source.read(rows, columns)
@@ -409,14 +431,9 @@ def fill(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> Non
         place = place_in(layout.geobox, window, resampling)
         if place is None:
             return
-        region = [
-            slice(max(0, (first - before) // place.parts), min(length, -(-(first + count + after) // place.parts)))
-            for first, count, (before, after), length in zip(
-                place[:2], window.shape, kept.margins, layout.geobox.shape, strict=True
-            )
-        ]
+        region, own = (place.under(window.shape, around, layout.geobox.shape) for around in (kept.margins, _NO_MARGINS))
         if all(side.stop > side.start for side in region):
-            PIECES.fill((run, name), (region[0], region[1]), layout.unit, kept.most, source.read)
+            PIECES.fill((run, name), region, layout.unit, kept.most, source.read, own if kept.is_awaited else None)
 
 
 class _Place(NamedTuple):
@@ -432,6 +449,14 @@ class _Place(NamedTuple):
             slice(max(0, -first), min(count, length * self.parts - first))
             for first, count, length in zip(self[:2], shape, file, strict=True)
         ]
+
+    def under(self, shape: Any, margins: _memory.Margins, file: Any) -> Area:
+        """The pixels of the file under the window and its margins."""
+        rows, columns = (
+            slice(max(0, (first - before) // self.parts), min(length, -(-(first + count + after) // self.parts)))
+            for first, count, (before, after), length in zip(self[:2], shape, margins, file, strict=True)
+        )
+        return rows, columns
 
 
 def place_in(file: GeoBox, window: GeoBox, resampling: str) -> _Place | None:

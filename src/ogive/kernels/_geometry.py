@@ -151,7 +151,7 @@ class Geometry:
         return rows, filled(columns)
 
 
-@dataclass(frozen=True)
+@dataclass
 class Scene:
     """One scene window, prepared for the search: filtered image (0 where masked), mask, and tables made when needed."""
 
@@ -159,6 +159,15 @@ class Scene:
     valid: NDArray[np.bool_]
     geometry: Geometry
     _tabled: dict[tuple[Geometry, int], _tables.Table] = field(default_factory=dict, init=False, repr=False)
+    is_last_pair: bool = field(default=False, init=False)
+    """No other pair will ask for its tables."""
+
+    def searched(self) -> None:
+        """After its last search, free the tables: the refinement then needs no further memory."""
+        if self.is_last_pair:
+            self._tabled.clear()
+            for name in ("phased", "invalid"):
+                vars(self).pop(name, None)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:

@@ -39,6 +39,8 @@ def match(pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None,
     # 2. Refinement, which gives errors and strain.
     chosen |= {name: np.full(shape, nan) for name in ("dy_error", "dx_error", *GRADIENT)}
     if fine is not None:
+        for scene in pairs[0]:
+            scene.searched()
         _refined(chosen, fine, g, rules)
     return chosen
 

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 from uuid import uuid4
@@ -121,10 +121,10 @@ class Runner:
         keeps_here = self._is_here and self._kept is not None
         with memory_reused() if keeps_here else nullcontext():
             try:
-                if todo and keeps_here:
+                if todo and self._is_here and self._kept is not None:
                     # To ask whether the archive answers takes as many round trips as to get the first pixels.
                     first = todo[rows_of(todo, self._side, 1)[0][0]]
-                    with of_run(self._run, self._kept):
+                    with of_run(self._run, replace(self._kept, is_awaited=True)):
                         read_first_pair(grid.ds, dict(zip(grid.dims, first, strict=True)))
                 if todo:
                     assert_readable(grid.ds, self.spread)

@@ -28,6 +28,7 @@ from ..cube import SceneStack, _memory, quality
 from ..cube._lost import assert_reached, innermost
 from ..errors import ParameterError, ReadError
 from ..kernels import NCC, Guided, Kernel, Multiband
+from ..kernels.ncc import Prepared
 
 OUTPUTS: dict[str, Any] = {
     "dy": np.float32,
@@ -342,6 +343,8 @@ def _block(
     first_pair = blocks.rows(int(b[0])).start
     ys, xs = blocks.window(0, int(y[0])), blocks.window(1, int(x[0]))
     margins = _margins(blocks, int(y[0]), int(x[0]))
+    # Without other batches, only the neighbours want any of these pixels: those under the halos of both.
+    shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
     last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
     shape = (len(rows), *((hi - lo - 2 * blocks.halo) // blocks.step for lo, hi in (ys, xs)))
     out = {name: np.empty(shape, dtype) for name, dtype in outputs(kernel).items()}
@@ -354,13 +357,16 @@ def _block(
         for scene in map(int, row.flat):
             if scene not in prepared:
                 if source is not None:
-                    with _memory.around(margins):
+                    with _memory.around(margins, shared=shared):
                         window = _readable(source, scene, ys, xs, unreadable)
                 else:
                     assert image is not None
                     assert mask is not None
                     window = image[scene], mask[scene]
                 prepared[scene] = None if window is None else kernel.prepare(window[0], quality.usable(window[1]))
+                del window
+            if last[scene] == k and isinstance(prepared[scene], Prepared):
+                prepared[scene].search.is_last_pair = True
         # 2. Match the pair, or the stack of pairs.
         pairs = [(prepared[int(first_scene)], prepared[int(second_scene)]) for first_scene, second_scene in row]
         if any(scene is None for pair in pairs for scene in pair):
@@ -386,8 +392,10 @@ def _block(
 def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
     """Have other threads fetch what the region of tile (y, x) wants of scenes on the network."""
     if isinstance(source, Windows) and _memory.kept()[1].most and source.is_remote():
-        with _memory.around(_margins(blocks, y, x), ahead=True):
-            source.ahead(scenes, blocks.window(0, y), blocks.window(1, x))
+        ys, xs, ((up, down), (left, right)) = blocks.window(0, y), blocks.window(1, x), _margins(blocks, y, x)
+        # A region is known by its corner. Windows end with the image, so the margins must, too.
+        with _memory.around(((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)), ahead=True):
+            source.ahead(scenes, ys, xs)
 
 
 def _margins(blocks: Blocks, y: int, x: int) -> _memory.Margins:
