@@ -131,7 +131,8 @@ def one_pair(setting: Setting, size: int) -> Table:
     writes, loops = [], []
     with scenes(setting, size) as (items, folder):
         for turn in range(setting.repeats):
-            writes.append(spent(partial(stored, items, folder / f"{turn}.zarr")))
+            # Twice, as `speed.least` does: during the loop a virtual machine takes back the memory that was freed.
+            writes += [spent(partial(stored, items, folder / f"{turn}-{k}.zarr")) for k in range(2)]
             if peers.HAS_OPENCV:
                 start = time.process_time()
                 peers.opencv_whole(arrays[0], arrays[1], corners, KERNEL.chips[0], KERNEL.search)

@@ -27,12 +27,12 @@ def tables(quick: bool) -> Iterator[report.Table]:
     pair, alpine = cases.cut(cases.pair_of("P1"), size), ("P4",) if cases.ALPINE.exists() else ()
     setting = speed.Setting(pair, repeats=1, most=16, turn=0) if quick else speed.Setting(pair, repeats=4)
     yield speed.ratios(replace(setting, repeats=1 if quick else 6))
-    yield from_files.one_pair(replace(setting, repeats=1 if quick else 3), 512 if quick else 5490)
+    yield from_files.one_pair(replace(setting, repeats=1 if quick else 4), 512 if quick else 5490)
     if quick:
         yield fetching.over_http(replace(setting, repeats=1), 256, latency=0.01)
         yield fetching.years(scale_paper.Assumptions(size=1024, years=1))
     else:
-        yield fetching.over_http(replace(setting, repeats=2), 5490)
+        yield fetching.over_http(replace(setting, repeats=3), 5490)
         yield fetching.years(scale_paper.Assumptions())
     yield accuracy.beside_peers(("P1",) if quick else ("P1", "P2"), setting)
     yield speed.scaling(setting, (256,) if quick else (256, 512, 1024, 2048, 3072))
