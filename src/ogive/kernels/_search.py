@@ -137,6 +137,7 @@ def search_stack(pairs: Sequence[Points], precise: bool) -> NDArray[np.float32]:
         arguments = [tile_of(points, slice(0, ny), columns, (0, 0), geometry.search, precise) for points in pairs]
         parts.append(np.empty((8, ny, columns.stop - columns.start), np.float32))
         _ncc_numba.match_stack(arguments, parts[-1])
+        del arguments  # before those of the next strip are made
     return np.concatenate(parts, axis=2)
 
 
@@ -152,6 +153,7 @@ def search_centred(points: Points, prior: NDArray[np.int64], limit: int, precise
         sums, tile = tile_of(points, rows, columns, offset, radius, precise)
         centres = in_vectors(prior[:, rows, columns] - np.array(tile.corner)[:, None, None])
         out[:, rows, columns] = _searched(sums, tile._replace(centres=centres, limit=limit), columns)
+        del sums  # before those of the next tile are made
     return out
 
 
