@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .._compiled import njit
-from .._lanes import LEAN
+from .._lanes import LEAN, WIDTH, larger, load, smaller, store
 
 PASSED, REJECTED, ALONE = 0, 1, 2
 """Verdicts: fits, or nothing to test; does not fit; passed because there are too few neighbours to ask."""
@@ -172,9 +172,15 @@ def _count(near: Any, count: Any) -> Any:
 @njit(**LEAN)
 def _exchange(low: Any, high: Any) -> Any:
     """Sort two rows, point by point."""
-    for x in range(low.size):
+    # In explicit vectors: within the loops of `_sort` the compiler cannot tell that two rows lie apart.
+    whole = low.size // WIDTH * WIDTH
+    for x in range(0, whole, WIDTH):
+        lows, highs = load(low, x), load(high, x)
+        store(low, x, smaller(highs, lows))
+        store(high, x, larger(highs, lows))
+    for x in range(whole, low.size):
         lower, higher = low[x], high[x]
-        low[x], high[x] = min(lower, higher), max(lower, higher)
+        low[x], high[x] = higher if higher < lower else lower, higher if higher > lower else lower
 
 
 @njit(**LEAN)
