@@ -11,9 +11,9 @@ from uuid import uuid4
 import xarray as xr
 
 from .. import options
+from .._heap import memory_reused
 from .._notes import warn_of
 from ..cluster._execute import execute
-from ..cluster._heap import memory_reused
 from ..cluster._rows import Rows, Task
 from ..cube._ahead import end
 from ..cube._memory import Kept, of_run

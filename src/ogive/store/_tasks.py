@@ -5,7 +5,6 @@ import sys
 import time
 import zlib
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import nullcontext
 from functools import lru_cache
 from typing import Any
 from uuid import uuid4
@@ -21,7 +20,6 @@ from zarr.storage import ObjectStore
 from .. import options
 from .._notes import noting
 from ..cluster._dispatch import SHARED
-from ..cluster._heap import memory_reused
 from ..cluster._rows import Task
 from ..cube import SceneStack, _memory
 from ..cube._lost import innermost
@@ -38,8 +36,6 @@ from ._template import encoded
 
 _CULLED_TOGETHER = 16
 """Blocks whose tasks are taken out of the whole graph at once: most of that time goes to its layers, not to tasks."""
-_NEXT_BLOCK = 1.0
-"""How long a worker keeps freed memory for another block [s]; one that Dask has paused for its memory then goes on."""
 
 
 class BlockGrid(Blocks):
@@ -254,8 +250,7 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        heap = nullcontext() if pixels is None else memory_reused(_NEXT_BLOCK)
-        with options.using(**settings), _memory.of_run(run, pixels), heap, noting() as notes:
+        with options.using(**settings), _memory.of_run(run, pixels), noting() as notes:
             values = dict(zip(keys, values_of(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row says why.
         row |= {"unreadable": notes} if notes else {}

@@ -23,6 +23,7 @@ from dask.array.overlap import overlap
 from numpy.typing import NDArray
 
 from .. import flags
+from .._heap import memory_reused
 from .._notes import note
 from ..cube import SceneStack, _memory, quality
 from ..cube._lost import assert_reached, innermost
@@ -53,6 +54,8 @@ _TILE_PIXELS = 1024
 _WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = {1: 1920, 4: 1536}, 9
 """For at most so many pairs. Planning and writing a block cost the same for one pair as for a batch, so NCC gives few
 pairs wider tiles, which take about the memory of a batch, where enough are left for the cores of a machine."""
+_NEXT_BLOCK = 1.0
+"""How long freed memory is kept for another block [s]; a worker that Dask has paused for its memory then goes on."""
 
 
 @dataclass(frozen=True)
@@ -325,6 +328,7 @@ def _overlapped(array: da.Array, blocks: Blocks, outside: float) -> da.Array:
     return whole
 
 
+@memory_reused(_NEXT_BLOCK)
 def _block(
     rows: NDArray[np.object_],
     b: NDArray[np.int64],

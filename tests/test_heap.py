@@ -11,7 +11,7 @@ PROGRAM = """
 import time
 from concurrent.futures import ThreadPoolExecutor
 import numpy as np, psutil
-from ogive.cluster._heap import memory_reused
+from ogive._heap import memory_reused
 
 def held():
     return (psutil.Process().memory_info().rss - start) // 2**20
