@@ -11,6 +11,7 @@ import platform
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 
 _TRIM_THRESHOLD, _TOP_PAD, _MMAP_THRESHOLD, _MMAP_MAX = -1, -2, -3, -4
 """Parameters of `mallopt`."""
@@ -62,6 +63,12 @@ class _Heap:
 _HEAP_OF_PROCESS = _Heap()
 
 
+@cache
+def _has_glibc() -> bool:
+    """Asked once: with another library, Python searches its own program for the answer."""
+    return platform.system() == "Linux" and platform.libc_ver()[0] == "glibc"
+
+
 def _set(parameters: Mapping[int, int]) -> None:
     libc = ctypes.CDLL(None)
     for parameter, value in parameters.items():
@@ -78,7 +85,7 @@ def memory_reused(linger: float = 0.0) -> Iterator[None]:
         How long after the end it is still kept, for a task that may follow [s].
     """
     tuning = {name: os.environ[name] for name in os.environ if name.startswith("MALLOC_") or name == "GLIBC_TUNABLES"}
-    if tuning not in ({}, _OF_DASK) or platform.system() != "Linux" or platform.libc_ver()[0] != "glibc":
+    if tuning not in ({}, _OF_DASK) or not _has_glibc():
         yield
         return
     _HEAP_OF_PROCESS.keep(_USUAL_IN_DASK if tuning else _USUAL)
