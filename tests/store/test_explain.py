@@ -273,7 +273,7 @@ def test_what_is_not_lazy_is_refused(lazy) -> None:
             og.explain(ds)
 
 
-@pytest.mark.parametrize(("block", "kept", "region", "peak"), [(0.315, 0.469, 5, 1.84), (0.111, 0.649, 3, 1.91)])
+@pytest.mark.parametrize(("block", "kept", "region", "peak"), [(0.315, 0.469, 5, 1.88), (0.111, 0.649, 3, 1.96)])
 def test_the_bound_holds_what_forty_pairs_of_a_full_tile_take(block, kept, region, peak) -> None:
     """Peaks of `benchmarks/full_tile.py` [GB], which takes half an hour."""
     cost = MODULE.Explanation(

@@ -33,7 +33,7 @@ MOST_KEPT = 1.5
 USUAL_WORKER, MANY_SCENES = 2.0, 100
 """Memory [GB] within which a process of one thread keeps its pixels, unless a job has more scenes than that: then
 smaller regions would fetch tens of gigabytes more."""
-AHEAD = 0.45
+AHEAD = 0.44
 """Memory of the threads that read ahead [GB], at most: rows of tiles as they come and decoded, and GDAL's caches."""
 HOLES = 0.3
 """Memory between kept pixels once others have replaced them, per memory kept: up to 0.23 after a full tile."""
