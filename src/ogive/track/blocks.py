@@ -12,7 +12,9 @@ tiling, give the same bits (tests/track/test_blocks.py).
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
+from functools import wraps
 from typing import Any
 from uuid import uuid4
 
@@ -328,7 +330,18 @@ def _overlapped(array: da.Array, blocks: Blocks, outside: float) -> da.Array:
     return whole
 
 
-@memory_reused(_NEXT_BLOCK)
+def _reusing_memory(block: Callable[..., dict[str, NDArray[Any]]]) -> Callable[..., dict[str, NDArray[Any]]]:
+    """For NCC alone: the arrays of phase correlation fit badly into kept memory, and outgrow what `memory` says."""
+
+    @wraps(block)
+    def run(*operands: Any, kernel: Kernel, **job: Any) -> dict[str, NDArray[Any]]:
+        with memory_reused(_NEXT_BLOCK) if isinstance(kernel, NCC) else nullcontext():
+            return block(*operands, kernel=kernel, **job)
+
+    return run
+
+
+@_reusing_memory
 def _block(
     rows: NDArray[np.object_],
     b: NDArray[np.int64],
