@@ -34,6 +34,7 @@ class _Heap:
         self._timer: threading.Timer | None = None
 
     def keep(self, usual: Mapping[int, int]) -> None:
+        """Count one more who wants it kept; `usual` is set again after the last."""
         with self._lock:
             self._users += 1
             if self._timer is not None:
@@ -43,6 +44,7 @@ class _Heap:
                 _set(_KEEPING)
 
     def release(self, after: float) -> None:
+        """Count one less; the last gives the memory back, after so many seconds."""
         with self._lock:
             self._users -= 1
             if after and not self._users:
