@@ -3,7 +3,7 @@
 Scans, drones and satellites that look aside are placed on the map less well than scenes of archives. Such a shift is
 larger than any search for the motion of ice, so it is found before: on images made coarse, by chips that are compared
 over a wide window, and again on finer ones round what was found. The shift of an image is the one on which most chips
-of stable ground agree.
+of stable ground agree, unless others agree on a much smaller one: the many may be sea ice then.
 """
 
 import logging
@@ -26,6 +26,7 @@ from ..errors import GridError, MaskError, ParameterError
 from ..kernels import NCC
 from ..scenes import _acquisitions, _assets, sensors
 from ..scenes._with_band import with_band
+from ._rigid import find_populations
 
 log = logging.getLogger("ogive")
 
@@ -92,7 +93,8 @@ def align(
                 still[item.id] = moved
                 break
         else:
-            log.warning("%s: its shift against %s cannot be told from stable ground; it stays", item.id, first.id)
+            text = "%s: its shift against %s cannot be told from stable ground; it stays. Name water or rock if %s"
+            log.warning(text, item.id, first.id, "something outside the outlines moves")
     return pystac.ItemCollection([still.get(item.id, item) for item in ordered], clone_items=False)
 
 
@@ -141,7 +143,8 @@ def _way_between(
     """How far an image has to go to the east and north [units of the map], from coarse images to fine ones."""
     east = north = 0.0
     for coarse, search in _levels(grid, reach):
-        found = _shift([partner, moved(item, east, north, grid)], coarse, search, outlines, band)
+        unmoved = (north / coarse.resolution.y, east / coarse.resolution.x)
+        found = _shift([partner, moved(item, east, north, grid)], coarse, search, outlines, band, unmoved)
         if found is None:
             return None
         east, north = east - found[1] * coarse.resolution.x, north - found[0] * coarse.resolution.y
@@ -170,9 +173,17 @@ def _levels(grid: GeoBox, reach: float) -> Iterator[tuple[GeoBox, int]]:
 
 
 def _shift(
-    pair: list[pystac.Item], grid: GeoBox, search: int, outlines: dict[str, Any], band: Any
+    pair: list[pystac.Item],
+    grid: GeoBox,
+    search: int,
+    outlines: dict[str, Any],
+    band: Any,
+    unmoved: tuple[float, float],
 ) -> tuple[float, float] | None:
-    """By how many pixels (down, right) the second image is displaced where the ground is stable."""
+    """By how many pixels (down, right) the second image is displaced where the ground is stable.
+
+    `unmoved` is the displacement that the ground has if the image was in the right place from the start.
+    """
     # 1. Both images, with room around for the chips at the border.
     kernel = NCC(chip=_CHIP, search=search, step=_STEP, refine="quadric", coarse=4 if search > 20 else 1)
     cube = open_cube(pair, band, grid=grid)
@@ -193,7 +204,15 @@ def _shift(
     except MaskError:
         return None
     known = stable & np.isfinite(found["dy"])
-    return agreed(np.stack([found["dy"][known], found["dx"][known]], 1), int(stable.sum()))
+    shifts = np.stack([found["dy"][known], found["dx"][known]], 1)
+    shift = agreed(shifts, int(stable.sum()))
+    if shift is None:
+        return None
+    # 3. Rock beside drifting sea ice is outvoted, but lies nearer to where the image was.
+    origin, majority = complex(*unmoved), complex(*shift)
+    populations = find_populations(shifts[:, 0] + 1j * shifts[:, 1] - origin, max(0.03, _LEAST / len(shifts)))
+    rivals = [p.centre for p in populations if abs(p.centre + origin - majority) > _SAME]
+    return None if rivals and abs(rivals[0]) < abs(majority - origin) / 2 else shift
 
 
 def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | None:

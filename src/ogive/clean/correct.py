@@ -3,9 +3,11 @@
 Two images are registered to each other only to a fraction of a pixel, and that offset is in every vector of the
 pair. Where the ground is stable the velocity must be zero, so its median there *is* the offset, and its scatter there
 is the error of one vector. The raw store is never changed: this is a function of what was read back from it.
+`find_stable_ground` makes a mask without outlines; `stable_ground` tests every mask, wherever it came from.
 """
 
 import zlib
+from functools import partial
 
 import dask.array as da
 import numpy as np
@@ -14,9 +16,13 @@ from numpy.typing import NDArray
 
 from .. import grid, ground
 from .._labels import ATTRIBUTES, labelled, of_map
+from ..cube import masks
 from ..errors import MaskError, ParameterError
 from ..provenance import record
 from ..track._pair_error import modelled_error as modelled_error
+from ._doubt import Ground, check_ground, warn_of_drift, warn_of_ground
+from ._find_ground import find_stable_ground as find_stable_ground
+from ._rigid import largest_offsets
 from ._sunlight import NMAD as NMAD
 from ._sunlight import sunlight as sunlight
 
@@ -26,6 +32,8 @@ CLIP = 3.0
 """Vectors beyond so many robust sigmas are not stable ground: mismatches, snow, shadows."""
 ROUNDS = 10
 """Most rounds of clipping; two or three are enough where the mask is right."""
+FLOOR = 0.1
+"""Smallest error of a displacement with pixels of 10 m [m]: a hundredth of a pixel."""
 PAIRS_AT_ONCE = 64
 """Pairs whose stable vectors are in memory together: 64 x 20 000 x 3 x 4 B = 15 MB."""
 
@@ -38,23 +46,34 @@ _SCALED = "; scaled to the scatter of stable ground, with the error of the shift
 
 
 def stable_ground(
-    velocity: xr.Dataset, mask: xr.DataArray, *, min_count: int = 50, max_count: int = 20_000, floor: float = 0.1
+    velocity: xr.Dataset,
+    mask: xr.DataArray,
+    *,
+    min_count: int = 50,
+    max_count: int = 20_000,
+    floor: float | None = None,
+    max_offset: float | None = None,
 ) -> xr.Dataset:
     """Subtract the median velocity of stable ground from every pair, and take the errors from its scatter.
+
+    A pair whose stable ground is too small or doubtful stays uncorrected, and a warning counts such pairs.
 
     Parameters
     ----------
     velocity : xr.Dataset
         dims (mid_date, y, x), with `vx_error`, `vy_error` on mid_date.
     mask : xr.DataArray
-        bool (y, x) on the grid of the velocity, True on stable ground (`ogive.masks.stable`).
+        bool (y, x) on the grid of the velocity, True on stable ground (`ogive.masks.stable`, `find_stable_ground`).
     min_count : int
         Fewer valid stable vectors give no shift. 50: the median is then known to 0.2 of the error of one vector.
     max_count : int
         Most stable vectors used for a pair. If there are more, every k-th of them in raster order is used; they
         overlap anyway. 20 000: bounds the memory, and the median to 0.01 of the error of one vector.
-    floor : float
-        Smallest error, as a displacement between the two images [m]. 0.1: a hundredth of a 10 m pixel.
+    floor : float, optional
+        Smallest error, as a displacement between the two images [m]. Default: a hundredth of a pixel.
+    max_offset : float, optional
+        How far the scenes of a pair can lie apart [m]; a larger shift is motion. Default: 3 px and at least 30 m for
+        archives that place their scenes well; no limit for other images, Landsat 4 to 7, and products of others.
 
     Returns
     -------
@@ -74,13 +93,17 @@ def stable_ground(
     GridError
         The mask lies on another grid.
     ParameterError
-        The velocity has no errors to fall back on.
+        The velocity has no errors to fall back on, or `max_offset` is not positive.
 
     Notes
     -----
     Median and MAD are iterated with a cut at 3 robust sigmas in either component. The error of the median is
     1.2533 sigma / sqrt(n_eff); overlapping chips are not independent, so n_eff = n min(1, a / c), a = area of the cells
     behind one vector, c = area of a chip (`chip_size_width`).
+
+    Sea ice or a glacier in the mask shows as a second population of vectors. The rigid one nearest to zero is taken
+    for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the pair
+    stays uncorrected. A mask that drifts as a whole within `max_offset` shows only over several dates, as a warning.
 
     Examples
     --------
@@ -95,9 +118,19 @@ def stable_ground(
         if name not in velocity.variables:
             fix = "add the error of modelled_error(date_dt, resolution)"
             raise ParameterError("velocity", rule=f"needs {name!r} for pairs without stable ground", fix=fix)
+    if max_offset is not None and not max_offset > 0:
+        raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
+    # 1. The shift of each pair, and whether to believe it.
     points, area = _points(velocity, mask, max_count)
-    seen = _reduce(velocity, points, area=area, floor=floor)
-    stationary = seen["count"] >= min_count
+    pixel, pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
+    # Recorded apart, so that stores whose provenance has the default of 10 m pixels can be extended.
+    floor, floor_scale = (FLOOR, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
+    limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(pairs, max_offset / pixel)
+    seen = _reduce(velocity, points, limits, area=area, floor=floor * floor_scale, pixel=pixel)
+    enough = seen["count"] >= min_count
+    stationary = enough & (seen["ground"] < Ground.TOO_FAR)
+    warn_of_ground(seen["ground"].values.astype(int), enough.values, limits * pixel, min_count)
+    # 2. Subtract it.
     out = velocity.copy()
     for name in ("vx", "vy"):
         shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
@@ -125,10 +158,12 @@ def stable_ground(
         "flag_meanings": "no_correction stationary_ground",
     }
     out["stable_shift_flag"] = labelled(stationary.astype(np.uint8), basis)
+    warn_of_drift(out, pixel)
+    settings = {"min_count": min_count, "max_count": max_count, "floor": floor, "floor_scale": floor_scale}
+    checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
     return record(
-        out, "correct.stable_ground", min_count=min_count, max_count=max_count, floor=floor,
-        stable_cells=int(mask.sum()), mask_crc=zlib.crc32(np.ascontiguousarray(mask.values).tobytes()),
-    )  # fmt: skip
+        out, "correct.stable_ground", **settings, max_offset=max_offset, stable_cells=int(mask.sum()), mask_crc=checksum
+    )
 
 
 def stable_statistics(
@@ -229,28 +264,49 @@ def _points(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[d
     return points, step * cell
 
 
+def _checked_statistics(*arrays: Float, area: float, floor: float, pixel: float) -> Float:
+    """`stable_statistics` without the vectors that move, and the `Ground` as a tenth column.
+
+    The arrays are those of `stable_statistics`, and the largest offset of each pair [px].
+    """
+    vx, vy, error_x, error_y, chip, days, limits = arrays
+    table = stable_statistics(vx, vy, error_x, error_y, chip, days, area=area, floor=floor)
+    grounds = np.zeros(len(table))
+    for k, to_pixels in enumerate(days / grid.YEAR_DAYS / pixel):
+        vectors = (vx[k].astype(np.float64) + 1j * vy[k]) * to_pixels
+        valid = np.isfinite(vectors)
+        if not valid.any():
+            continue
+        shift, scatter = complex(*table[k, [0, 3]]) * to_pixels, table[k, [2, 5]].max() * to_pixels
+        grounds[k], still = check_ground(vectors[valid], shift, scatter, limits[k])
+        if still is not None:
+            members = (a[[k]][:, still.members(vectors)] for a in (vx, vy, error_x, error_y, chip))
+            x, y, sigma_x, sigma_y, side = members
+            table[k] = stable_statistics(x, y, sigma_x, sigma_y, side, days[[k]], area=area, floor=floor)[0]
+    return np.column_stack([table, grounds])
+
+
 def _reduce(
-    velocity: xr.Dataset, points: dict[str, xr.DataArray], *, area: float, floor: float
+    velocity: xr.Dataset, points: dict[str, xr.DataArray], limits: Float, *, area: float, floor: float, pixel: float
 ) -> dict[str, xr.DataArray]:
-    """`stable_statistics` of the pairs, read point by point from the blocks that hold stable ground."""
+    """`_checked_statistics` of the pairs, read point by point from the blocks that hold stable ground."""
     chip = velocity["chip_size_width"] if "chip_size_width" in velocity else xr.zeros_like(velocity["vx"], np.uint16)
     days = grid.pair_days(velocity)
     nothing = xr.full_like(velocity["vx"], np.nan)
     errors = [velocity.get(f"{name}_error_px", nothing) for name in ("vx", "vy")]
     used = (velocity["vx"], velocity["vy"], *errors, chip)
     arrays = [a.transpose("mid_date", "y", "x").isel(points) for a in used]
+    statistics = partial(_checked_statistics, area=area, floor=floor, pixel=pixel)
     if any(a.chunks is not None for a in arrays):
-        data = [a.chunk({"mid_date": PAIRS_AT_ONCE, "stable": -1}).data for a in arrays]
-        rows = days.chunk({"mid_date": PAIRS_AT_ONCE}).data
+        operands = [o for a in arrays for o in (a.chunk({"mid_date": PAIRS_AT_ONCE, "stable": -1}).data, "mn")]
+        operands += [o for a in (days.values, limits) for o in (da.from_array(a, PAIRS_AT_ONCE), "m")]
         table = da.blockwise(
-            stable_statistics, "mk", *(o for d in data for o in (d, "mn")), rows, "m",
-            area=area, floor=floor, concatenate=True, new_axes={"k": 9}, dtype=float, meta=np.empty((0, 0)),
-        ).compute()  # fmt: skip
+            statistics, "mk", *operands, concatenate=True, new_axes={"k": 10}, dtype=float, meta=np.empty((0, 0))
+        ).compute()
     else:
-        vx, vy, error_x, error_y, side = (a.values for a in arrays)
-        table = stable_statistics(vx, vy, error_x, error_y, side, days.values, area=area, floor=floor)
+        table = statistics(*(a.values for a in arrays), days.values, limits)
     names = [f"{v}_{what}" for v in ("vx", "vy") for what in ("shift", "shift_error", "error")]
-    names += ["count", "vx_scale", "vy_scale"]
+    names += ["count", "vx_scale", "vy_scale", "ground"]
     coords = {"mid_date": velocity["mid_date"]}
     return {name: xr.DataArray(table[:, k], coords, "mid_date") for k, name in enumerate(names)}
 

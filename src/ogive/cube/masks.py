@@ -23,7 +23,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import grid as grids
-from .. import ground
+from .. import ground, provenance
 from ..errors import MaskError, ParameterError
 from ..scenes.aoi import resolve_aoi
 from ._near import elevations, near, outlines_near
@@ -31,7 +31,9 @@ from ._near import elevations, near, outlines_near
 log = logging.getLogger("ogive")
 
 REFERENCE_CHIP = 320.0
-"""Side of a chip of 32 px of 10 m [m]: the default distance between ice and stable ground."""
+"""Side of a chip of 32 px of 10 m [m]: the default distance between ice and stable ground at such pixels."""
+REFERENCE_PIXEL = 10.0
+"""Pixel size [m] that is assumed where that of the images is not known."""
 
 
 def outlines(
@@ -134,7 +136,7 @@ def stable(
     rock: Any = None,
     water: Any = None,
     crs: Any = None,
-    buffer: float = REFERENCE_CHIP,
+    buffer: float | None = None,
     dem: Any = None,
     max_slope: float = 30.0,
 ) -> xr.DataArray:
@@ -147,10 +149,11 @@ def stable(
         Sources as in `outlines`; at least ice or rock. With rock, only rock counts as stable. There may be no water.
     crs : optional
         Coordinate system of sources that do not name their own.
-    buffer : float
-        Distance kept from the ice [m]. 320: one chip of 32 px of 10 m. Half of it keeps ice out of the chip, the
-        other half allows for ice that has advanced or was drawn too small. Water is buffered by half of it, because
-        shores are drawn better.
+    buffer : float, optional
+        Distance kept from the ice [m]. Default: half a chip of 32 px, which keeps ice out of the chip, and as much
+        again, up to 320 m in all, for ice that has advanced or was drawn too small. That is 1.6 m for pixels of 5 cm,
+        320 m for 10 to 20 m, 480 m for 30 m (`image_pixel`). Water is buffered by half of it, because shores are drawn
+        better.
     dem : optional
         Elevations as in `slope`. Ground steeper than `max_slope`, or without an elevation, is then not stable.
     max_slope : float
@@ -180,6 +183,9 @@ def stable(
         fix = "give ice=<outlines> (file, table or RGI id) or rock=<polygons>"
         raise ParameterError("stable", rule="ground is stable only in relation to ice or rock outlines", fix=fix)
     geobox = grids.geobox_of(grid)
+    if buffer is None:
+        chip = REFERENCE_CHIP * image_pixel(grid) / REFERENCE_PIXEL
+        buffer = max(chip / 2, min(chip, REFERENCE_CHIP))
     still = np.ones(tuple(geobox.shape), bool)
     if rock is not None:
         still &= outlines(rock, geobox, crs=crs).values
@@ -201,6 +207,28 @@ def stable(
     mask = _mask(still, geobox, "stable ground")
     mask.name = "stable"
     return mask
+
+
+def image_pixel(grid: xr.Dataset | xr.DataArray | GeoBox) -> float:
+    """Side of a pixel of the images behind a cube, a velocity or a series [m on the ground].
+
+    For products of others and bare grids, which do not record it: 10 m, or the size of a cell if that is smaller.
+
+    Examples
+    --------
+    >>> from affine import Affine
+    >>> [image_pixel(GeoBox((4, 4), Affine(n, 0, 600000, 0, -n, 5000000), "EPSG:32632")) for n in (0.5, 120)]
+    [0.5, 10.0]
+    """
+    geobox = grids.geobox_of(grid)
+    if not ground.is_map(geobox):
+        return REFERENCE_PIXEL
+    if isinstance(grid, xr.Dataset):
+        if size := provenance.pixel_size(grid):
+            return size * ground.metres_per_unit(geobox)
+        if "image" in grid:
+            return ground.pixel_size(geobox)
+    return min(ground.pixel_size(geobox), REFERENCE_PIXEL)
 
 
 def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
