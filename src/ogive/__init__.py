@@ -1,5 +1,7 @@
 """ogive: glacier velocity cubes and time series from satellite scene archives.
 
+`measure` does it all; its steps are
+
 search -> open_cube -> make_pairs -> track -> write -> open_velocity -> correct / filter -> invert -> write -> view
 """
 
@@ -20,12 +22,13 @@ if TYPE_CHECKING:
     from .cube.cover import scene_cover
     from .errors import OgiveError
     from .invert import Screening, invert, season
-    from .kernels import NCC
+    from .kernels import NCC, Multipass
     from .products import export
     from .products.flowline import along, flowline
     from .products.fuse import fuse, regrid
     from .products.mosaic import mosaic
     from .products.overview import overview
+    from .run.measure import measure
     from .run.sample import sample
     from .run.update import update
     from .scenes.local import local_items
@@ -49,11 +52,12 @@ _HOMES = {
     "cube.cover": "scene_cover",
     "errors": "OgiveError",
     "invert": "Screening invert season",
-    "kernels": "NCC",
+    "kernels": "Multipass NCC",
     "products.flowline": "along flowline",
     "products.fuse": "fuse regrid",
     "products.mosaic": "mosaic",
     "products.overview": "overview",
+    "run.measure": "measure",
     "run.sample": "sample",
     "run.update": "update",
     "scenes.local": "local_items",
@@ -123,6 +127,7 @@ _old_names.register()
 
 __all__ = [
     "NCC",
+    "Multipass",
     "OgiveError",
     "PairRules",
     "Screening",
@@ -145,6 +150,7 @@ __all__ = [
     "local_items",
     "make_pairs",
     "masks",
+    "measure",
     "mosaic",
     "open_cube",
     "open_velocity",

@@ -247,11 +247,14 @@ def explain(
     from .store.explain import explain as price
 
     config = runs.load(path)
-    cost = price(runs.prepare(config, check=False)[1], workers=config.workers, calibrate=calibrate)
+    cube, job = runs.prepare(config, check=False)
+    cost = price(job, workers=config.workers, calibrate=calibrate)
     if as_json:
         typer.echo(json.dumps({**asdict(cost), "worker_gigabytes": cost.worker_gigabytes}))
     else:
         console.print(str(cost))
+        if "rungs" in json.loads(job.attrs["provenance"])["pairs"] and not cube.encoding["choices"].survey.pairs:
+            console.print("These are the pairs for ice of unknown speed. A new run measures it first, and adapts them.")
 
 
 @app.command()
@@ -424,6 +427,7 @@ def finetune(
     kernel = config.make_kernel()
     if not isinstance(kernel, FlowNet):
         kernel = FlowNet()
+    config = config.model_copy(update={"pairs": {"days": runs.pair_rules({}).days} | config.pairs})
     cube, _ = runs.prepare(config, kernel=kernel)
     tuned = learn(
         cube, make_pairs(cube, runs.pair_rules(config.pairs)), output, weights=weights or kernel.weights,
@@ -456,6 +460,8 @@ def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground
     for name in names:
         if name in result.tables:
             _show(name, result.tables[name], False)
+    for topic, text in result.notes.items():
+        console.print(f"{topic}: {text}", markup=False, highlight=False)
     pictures = [result.report.parent / name for name in ("map.png", "series.png", "profile.png")]
     files = [("matches", result.matches), ("velocity", result.velocity), ("series", result.series),
              *(("figure", path) for path in pictures if path.exists()), ("report", result.report)]  # fmt: skip

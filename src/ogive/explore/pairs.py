@@ -7,9 +7,12 @@ import ipywidgets
 
 from ..errors import OgiveError
 from ..parameters import parameters
+from ..run._choices import Choices, chooses_pairs
+from ..run.config import as_begun
+from ..scenes.sensors import sensor_of
 from ..store.explain import explain
 from ..track import radar
-from ..track.pairs import PairRules, make_pairs
+from ..track.pairs import PairRules
 from ..view import pair_network
 from . import _areas
 from ._forms import label
@@ -23,6 +26,7 @@ _SUMMER = (("summer", "summer"),)
 _LONGEST = 1200
 """Days at the end of the slider, unless more are typed."""
 _CENTURY = 36525
+_ADAPTED = "<br>These are the pairs for ice of unknown speed. The run measures it first, and adapts them."
 
 
 class Pairs:
@@ -72,14 +76,23 @@ class Pairs:
             lines.append(line(label(caption, "190px", rule.help), named(control, caption)))
         self.shortest, self.longest = (self._day_field(end) for end in range(2))
         lines.insert(1, line(label("", "190px"), self.shortest, ipywidgets.HTML("to"), self.longest))
+        given = session.config is not None and "days" in session.config.pairs
+        self.automatic = ipywidgets.Checkbox(
+            not given, description="choose the days by the speed of the ice", indent=False
+        )
+        self.automatic.add_class("ogive-pairs-automatic").observe(self.changed, "value")
+        lines.insert(0, line(self.automatic))
         self.count = ipywidgets.HTML().add_class("ogive-pair-count")
         self.picture = _areas.Picture("network", height(90), "The pairs along the time axis")
         self.widget = columns([*lines, self.notice.widget], [self.count, self.picture.widget])
         self.widget.children[0].layout.flex = "0 1 440px"
         self._priced: list[Any] = []
+        self._remark = ""
         self._usual_days = PairRules().ranges()[0]
         session.observe(self.scenes_changed, "chosen")
         session.observe(self._outdate, "config")
+        for control in (self.controls["days"], self.shortest, self.longest) if self.automatic.value else ():
+            control.add_class("ogive-faded")
         self.scenes_changed()
 
     def _day_field(self, end: int) -> Any:
@@ -113,7 +126,8 @@ class Pairs:
         }
         defaults = PairRules()
         is_default = {k: getattr(defaults, k) == (tuple(v) if isinstance(v, list) else v) for k, v in rules.items()}
-        return {k: v for k, v in rules.items() if k == "days" or not is_default[k]}
+        is_default["days"] = self.automatic.value
+        return {k: v for k, v in rules.items() if not is_default[k]}
 
     @guarded
     def scenes_changed(self, _: Any = None) -> None:
@@ -139,16 +153,26 @@ class Pairs:
         self._pair()
 
     @guarded
-    def changed(self, _: Any = None) -> None:
-        """Follow a control."""
-        if self.session.chosen and not self._filling:
+    def changed(self, change: Any = None) -> None:
+        """Follow a control; days that the user sets are no longer chosen."""
+        if self._filling:
+            return
+        if change is not None and change["owner"] is self.controls["days"]:
+            self._filling = True
+            self.automatic.value = False
+            self._filling = False
+        for control in (self.controls["days"], self.shortest, self.longest):
+            (control.add_class if self.automatic.value else control.remove_class)("ogive-faded")
+        if self.session.chosen:
             self._pair()
 
     def _pair(self) -> None:
         self.session.configure(pairs=self.rules())
         items = chosen_items(self.session)
+        config = as_begun(self.session.config).for_sensors(sensor_of(item).name for item in items)
+        self._remark = _ADAPTED if chooses_pairs(config) else ""
         try:
-            pairs = make_pairs(items, **self.rules())
+            pairs = Choices().pairs(config, items)
         except OgiveError:
             self._drop("<b>No pair</b>")
             self.session.mark("pairs", "open", "These rules leave no pair. Loosen them, or tick more scenes.")
@@ -168,7 +192,7 @@ class Pairs:
 
     def _price(self) -> None:
         cost = html.escape(str(explain(prepared(self.session)[1])), quote=False)
-        self.count.value = f"<b>{len(self.session.pairs)} pairs.</b> {cost}"
+        self.count.value = f"<b>{len(self.session.pairs)} pairs.</b> {cost}{self._remark}"
         self._priced = self.session.settings(*MATCHING)
 
     def _outdate(self, _: Any) -> None:

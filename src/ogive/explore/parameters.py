@@ -10,7 +10,7 @@ from ..clean import filters
 from ..errors import OgiveError, PairError, ParameterError
 from ..grid import geobox_of
 from ..kernels import KERNELS, Custom, Kernel
-from ..run.config import CubeSection, InvertSection, RunConfig, StableSection
+from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
 from ..run.summary import FILTERS
 from ..store import open_velocity
 from ..track import described
@@ -27,6 +27,7 @@ READY = "its_live"
 """The choice that matches nothing: velocities that somebody has made."""
 OWN = "own function"
 _NAMES = {
+    "multipass": "cross-correlation that finds its own range",
     "ncc": "normalised cross-correlation",
     "speckle": "cross-correlation for radar",
     "orientation": "orientation correlation",
@@ -36,6 +37,7 @@ _NAMES = {
     "flow_net": "dense flow, corrected by a network",
     "raft": "RAFT, to compare with",
 }
+_NOT_FOR_RADAR = ("multipass", "ncc")
 _SET_BY_TRACK = ("prior",)
 _WHOLE = ("title", "stack", "unreadable", "points", "profile", "background")
 """Fields of the run file that are in no section, and in no other step."""
@@ -59,9 +61,10 @@ class Parameters:
     def __init__(self, session: Session, *, kernel: Any = None, cubes: Any = None, basemap: Any = None) -> None:
         self.session, self.notice, self.own, self.cubes = session, Notice(), kernel, cubes
         config = session.config
-        given = dict(config.kernel)
-        name = given.pop("name", "ncc")
-        options = [(_NAMES.get(key, key), key) for key in KERNELS]
+        given = {key: value for key, value in config.kernel.items() if key != "name"}
+        name = as_begun(config).kernel_name()
+        self._optical = name if name in _NOT_FOR_RADAR else "multipass"
+        options = [(_NAMES.get(key, key), key) for key in sorted(KERNELS, key=lambda key: key != "multipass")]
         options += [("a function of your own", OWN)] * (kernel is not None) + [("ITS_LIVE, ready-made", READY)]
         self.choice = ipywidgets.Dropdown(options=options, value=OWN if kernel is not None else name)
         named(self.choice, "Kernel").add_class("ogive-kernel").layout.margin = "2px 2px 2px 12px"
@@ -112,10 +115,12 @@ class Parameters:
         return accordion.add_class("ogive-parameters")
 
     def _follow_sensor(self, _: Any = None) -> None:
-        """A run takes `speckle` for `ncc` on radar scenes, so the form and the trial do, too."""
+        """A run takes `speckle` on radar scenes, so the form and the trial do, too."""
         if self.session.chosen and self.session.is_radar != self._was_radar:
             self._was_radar = self.session.is_radar
-            old, new = ("ncc", "speckle") if self._was_radar else ("speckle", "ncc")
+            if self.choice.value in _NOT_FOR_RADAR:
+                self._optical = self.choice.value
+            old, new = (self._optical, "speckle") if self._was_radar else ("speckle", self._optical)
             if self.choice.value == old:
                 self.given.setdefault(new, self.given.get(old, {}))
                 self.choice.value = new

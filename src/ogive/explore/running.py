@@ -169,7 +169,10 @@ class Running:
             }  # fmt: skip
             self.session.results, self._ran = config.output, settings
             self._mark()
-            self.notice.news(f"Done. Report: {_near(result.report)}")
+            remarks = [result.notes["Warning"]] if "Warning" in result.notes else []
+            remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []
+            remarks += [result.notes["Time series"]] if result.series is None and config.invert is not None else []
+            self.notice.news(" ".join(["Done.", *remarks, f"Report: {_near(result.report)}"]))
         finally:
             progress.draw()
             self._busy(False)

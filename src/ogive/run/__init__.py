@@ -4,11 +4,9 @@ Only the public functions of the package are called here, in the order in which 
 needs something else copies these lines.
 """
 
-import json
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,27 +15,33 @@ import pandas as pd
 import pystac
 import xarray as xr
 
-from .. import store
+from .. import provenance, store
 from .._steps import step
 from .._trust import understood, without_secrets
 from ..clean import correct, filters
 from ..clean.align import align
 from ..cluster import assert_room, connect
-from ..cube import masks, open_cube, usable_share
+from ..cube import open_cube, usable_share
 from ..errors import PairError, ParameterError, SearchError, command, listed
-from ..invert import invert
 from ..scenes import sensors
 from ..scenes.aoi import resolve_aoi
 from ..scenes.search import search
+from ..storage import storage_of
+from ..storage._ledger import is_store
 from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import lengths_of
-from ..track.pairs import make_pairs
-from . import summary
+from . import _reasons, summary
+from ._choices import Choices, choose, load_choices, save_choices
 from ._second_core import compiling_ahead
+from ._series import plan_series
+from ._stable import check_masks, find_ground, ice_mask, save_ground, stable_mask
+from ._survey import Survey, survey_speed
 from .config import (
+    CHOICES,
     MATCHES,
     SERIES,
+    STABLE,
     VELOCITY,
     CubeSection,
     InvertSection,
@@ -45,45 +49,19 @@ from .config import (
     SearchSection,
     Section,
     StableSection,
+    as_begun,
     load,
     pair_rules,
-)  # fmt: skip
+)
+from .result import RunResult
 
 log = logging.getLogger("ogive")
 
 __all__ = [
     "MATCHES", "SERIES", "VELOCITY", "CubeSection", "InvertSection", "RunConfig", "RunResult", "SearchSection",
-    "Section", "StableSection", "aligned", "apply_filters", "client_of", "correct_and_filter", "find", "ice_mask",
-    "keep", "load", "pair_rules", "prepare", "report", "run", "stable_mask", "without_empty",
+    "Section", "StableSection", "aligned", "apply_filters", "client_of", "correct_and_filter", "find", "find_ground",
+    "ice_mask", "keep", "load", "pair_rules", "prepare", "report", "run", "stable_mask", "without_empty",
 ]  # fmt: skip
-
-
-@dataclass(frozen=True)
-class RunResult:
-    """Where the results are, and the figures of the report.
-
-    Parameters
-    ----------
-    matches : Path
-        The raw matches; kept, so that corrections and filters never need the images again.
-    velocity : Path
-        The velocity cube: corrected for stable ground and filtered.
-    series : Path or None
-        The regular time series.
-    report : Path
-    tables : dict of DataFrame
-    """
-
-    matches: Path
-    velocity: Path
-    series: Path | None
-    report: Path
-    tables: dict[str, pd.DataFrame]
-
-    def to_json(self) -> str:
-        """For machines."""
-        tables = {n: json.loads(t.to_json(orient="records", date_format="iso")) for n, t in self.tables.items()}
-        return json.dumps({**vars(self), "tables": tables}, default=str)
 
 
 def prepare(
@@ -96,7 +74,8 @@ def prepare(
     config : RunConfig
     check : bool
         Look at every scene coarsely first, leave out those without a usable pixel, and refuse to start if too few are
-        left. This is the only step that reads pixels.
+        left; then measure the speed of the ice in a few pairs, to choose what the run file leaves open. Only this reads
+        pixels. Without it a new run gets the pairs for ice of unknown speed.
     items : pystac.ItemCollection, optional
         What `find` gave, if that was called before.
     kernel : Kernel or callable, optional
@@ -105,7 +84,7 @@ def prepare(
     Returns
     -------
     cube, velocity : xr.Dataset
-        Both lazy.
+        Both lazy. `cube.encoding["choices"]` holds what was chosen.
 
     Raises
     ------
@@ -114,7 +93,6 @@ def prepare(
     """
     query, part = config.search, config.cube
     config, items = settled(config, items, kernel)
-    matcher = config.make_kernel() if kernel is None else kernel
     items = aligned(config, items) if check else items
     area = None if query.aoi is None else resolve_aoi(query.aoi, query.outlines)
     # An AOI needs room around it for stable ground; without one the scenes' common area has that already.
@@ -128,30 +106,38 @@ def prepare(
                 fix="widen the dates, or look at the masks",
             )  # fmt: skip
         cube = without_empty(cube, share)
-    pairs = pairs_of(config, cube, check=check)
+
+    def survey(candidates: pd.DataFrame) -> Survey:
+        return survey_speed(items, cube, candidates, share, part) if check else Survey()
+
+    choices = load_choices(config.output) or choose(config, cube, kernel, survey)
+    pairs = pairs_of(config, cube, check=check, choices=choices)
+    matcher = choices.kernel(config) if kernel is None else kernel
     lengths = lengths_of(Path(config.output) / MATCHES)
     velocity = track(cube, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths)
     # What follows the matching is tried on the lazy cube: a wrong filter or mask must not show up hours later.
-    stable_mask(config, velocity)
-    filtered = apply_filters(config, velocity)
-    if config.invert is not None:
-        invert(filtered, **dict(config.invert))
+    check_masks(config, velocity)
+    plan_series(config, apply_filters(config, velocity))
+    cube.encoding["choices"] = choices
     return cube, velocity
 
 
 def settled(
     config: RunConfig, items: pystac.ItemCollection | None = None, kernel: Any = None
 ) -> tuple[RunConfig, pystac.ItemCollection]:
-    """A run with the defaults of its sensors, and its scenes; parameters as in `prepare`."""
+    """A run with the defaults of its sensors and of its beginning, and its scenes; parameters as in `prepare`."""
+    config = as_begun(config)
     if kernel is None:
-        config.for_sensors([config.search.sensor or ""]).make_kernel()  # a wrong one is refused before any search
+        config.make_kernel()  # a wrong one is refused before any search
     items = find(config) if items is None else items
     return config.for_sensors(sensors.sensor_of(item).name for item in items), items
 
 
-def pairs_of(config: RunConfig, cube: xr.Dataset, *, check: bool = True) -> pd.DataFrame:
-    """The pairs of a run; with `check`, less those of radar that melt has spoilt."""
-    pairs, ground = make_pairs(cube, pair_rules(config.pairs)), config.stable
+def pairs_of(
+    config: RunConfig, cube: xr.Dataset, *, check: bool = True, choices: Choices | None = None
+) -> pd.DataFrame:
+    """The pairs of a run; with `check`, less those of radar that melt has spoilt. Default: the saved `choices`."""
+    pairs, ground = (choices or load_choices(config.output) or Choices()).pairs(config, cube), config.stable
     if not check or not radar.is_radar(pairs["sensor"]):
         return pairs
     if ground.ice is None and ground.rock is None:
@@ -159,15 +145,15 @@ def pairs_of(config: RunConfig, cube: xr.Dataset, *, check: bool = True) -> pd.D
     return radar.without_melt(cube, pairs, ground.ice, crs=ground.crs, max_change=config.max_backscatter_change)
 
 
-def find(config: RunConfig) -> pystac.ItemCollection:
-    """The scenes of a run.
+def find(config: RunConfig, *, source: Any = None) -> pystac.ItemCollection:
+    """The scenes of a run, from its own source or from this one.
 
     Raises
     ------
     OgiveError
         See `search`; or all scenes are to be left out.
     """
-    query = dict(config.search)
+    query = dict(config.search) | ({} if source is None else {"source": source})
     left_out = set(query.pop("leave_out"))
     step("searching for scenes")
     scenes = search(**query)
@@ -181,7 +167,7 @@ def aligned(config: RunConfig, items: pystac.ItemCollection) -> pystac.ItemColle
     """The scenes of a run, images of one's own moved onto the others where the run names stable ground."""
     part = config.stable
     placed = all(sensors.sensor_of(item).well_placed for item in items)
-    if placed or len(items) < 2 or (part.ice is None and part.rock is None):
+    if placed or len(items) < 2 or not part.named:
         return items
     return align(items, ice=part.ice, rock=part.rock, water=part.water, crs=part.crs, band=config.cube.band)
 
@@ -200,7 +186,7 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
 
 def run(
     config: RunConfig, *, client: Any = None, progress: bool = True, kernel: Any = None,
-    watch: Callable[[str, dict[str, Any] | None], None] | None = None,
+    watch: Callable[[str, dict[str, Any] | None], None] | None = None, items: pystac.ItemCollection | None = None,
 ) -> RunResult:  # fmt: skip
     """Do the whole job; run it again after an interruption and it goes on where it was.
 
@@ -211,7 +197,7 @@ def run(
         Default: what `config.cluster` says.
     progress : bool
         Show progress bars on the terminal.
-    kernel
+    kernel, items
         As in `prepare`.
     watch : callable, optional
         As in `ogive.write`, with the path of the store as its first argument.
@@ -226,8 +212,9 @@ def run(
         raise ParameterError("output", rule="its parent folder must exist", value=str(output.parent), fix="make it")
     if output.exists() and not output.is_dir():
         raise ParameterError("output", rule="must be a folder", value=str(output), fix="choose another name")
-    config, items = settled(config, kernel=kernel)
-    _, matches = prepare(config, items=items, kernel=kernel)
+    config, items = settled(config, items, kernel)
+    cube, matches = prepare(config, items=items, kernel=kernel)
+    choices, begun = cube.encoding["choices"], is_store(storage_of(output / MATCHES))
     output.mkdir(exist_ok=True)
     with client_of(config, client) as client, nullcontext() if config.invert is None else compiling_ahead():
         log.info("%s", cost := explain(matches, client, workers=config.workers))
@@ -239,9 +226,14 @@ def run(
 
         try:
             assert_room(client, cost)
+            if not begun:
+                save_choices(choices, output)
+                (output / STABLE).unlink(missing_ok=True)
             step(f"reading and matching {matches.sizes['mid_date']} pairs")
             put(matches, MATCHES)
         finally:
+            if not (output / MATCHES).exists():
+                (output / CHOICES).unlink(missing_ok=True)
             if not any(output.iterdir()):
                 output.rmdir()
         if lost := store.status(output / MATCHES).get("unreadable"):
@@ -250,13 +242,28 @@ def run(
         keep(config, output)
         step("correcting and filtering")
         # Cheap next to matching: made anew whenever a mask, a filter or the inversion changes.
-        velocity = correct_and_filter(config, store.open_velocity(output / MATCHES))
-        put(velocity, VELOCITY, overwrite=True, resume=True)
-        if config.invert is not None:
+        raw = store.open_velocity(output / MATCHES)
+        keep_ground(config, raw)
+        put(correct_and_filter(config, raw), VELOCITY, overwrite=True, resume=True)
+        velocity = store.open_velocity(output / VELOCITY)
+        warn_if_uncorrected(config, velocity)
+        series, _ = plan_series(config, velocity)
+        if series is not None:
             step("computing the time series")
-            series = invert(store.open_velocity(output / VELOCITY), **dict(config.invert))
             put(series, SERIES, overwrite=True, resume=True)
         return report(output)
+
+
+def keep_ground(config: RunConfig, raw: xr.Dataset) -> None:
+    """Look for stable ground in the filtered matches, if the run names none, and keep it in the run's folder."""
+    if config.stable.finds:
+        save_ground(find_ground(apply_filters(config, raw), **config.stable.limits()), Path(config.output))
+
+
+def warn_if_uncorrected(config: RunConfig, velocity: xr.Dataset) -> None:
+    """Log that a run has no stable ground; `correct.stable_ground` itself names pairs with too little of it."""
+    if "stable_shift_flag" not in velocity and provenance.correction(velocity).state == "none":
+        log.warning("%s", _reasons.stable_ground(config, velocity))
 
 
 @contextmanager
@@ -300,14 +307,16 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
             config = RunConfig.model_validate_json((output / "run.json").read_text())
     except FileNotFoundError:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml") from None
+    config = as_begun(config.model_copy(update={"output": str(output)}))
     step("drawing figures and report")
     raw, velocity = (store.open_velocity(output / name) for name in (MATCHES, VELOCITY))
     # A series of an earlier run, before the section was taken out, is not part of this one.
-    wanted = config.invert is not None and (output / SERIES).exists()
+    wanted = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
     series = store.open_velocity(output / SERIES) if wanted else None
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable_mask(config, raw), ice_mask(config, raw))}
-    path = summary.write(output, config, raw, velocity, series, tables)
-    return RunResult(output / MATCHES, output / VELOCITY, output / SERIES if series is not None else None, path, tables)
+    notes = _reasons.list_reasons(config, raw, velocity, series)
+    path = summary.write(output, config, raw, velocity, series, tables, notes)
+    return RunResult(output / MATCHES, output / VELOCITY, output / SERIES if wanted else None, path, tables, notes)
 
 
 def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
@@ -338,18 +347,3 @@ def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
         with understood(f"filter {name}", ParameterError):
             velocity = getattr(filters, name)(velocity, **parameters)
     return velocity
-
-
-def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Stable ground on the velocity's grid, or None where the run names none."""
-    if config.stable.ice is None and config.stable.rock is None:
-        return None
-    return masks.stable(grid, **dict(config.stable))
-
-
-def ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Ice on the velocity's grid: the outlines, or without them everything that is not rock."""
-    part = config.stable
-    if part.ice is not None:
-        return masks.ice(part.ice, grid, crs=part.crs)
-    return None if part.rock is None else ~masks.outlines(part.rock, grid, crs=part.crs)

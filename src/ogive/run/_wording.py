@@ -27,8 +27,8 @@ ERRORS = (
     "equals the standard deviation for normal errors. Components x and y follow the axes of the map."
 )
 UNCORRECTED = (
-    "No stable ground was given, so co-registration offsets remain in the velocities and the errors are modelled, not "
-    "measured."
+    "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities and the errors "
+    "are modelled, not measured."
 )
 _SHARES = {
     "valid in all cells": ("Vectors, whole area", "every cell in every pair"),
@@ -117,6 +117,11 @@ _FLAGS = {
     flags.PRIOR_MISSING: "Warning only: no first guess, so the whole window was searched.",
     flags.NOT_COMPUTED: "This part of the run is unfinished.",
     flags.UNREADABLE: "An image of the pair could not be read.",
+}
+_KERNELS = {
+    "ncc": "normalised cross-correlation",
+    "multipass": "normalised cross-correlation in several passes (on reduced images for a first guess, then around it "
+    "and around zero, then on the deformed second image)",
 }
 _INVERSIONS = {
     "adaptive": "a robust fit whose smoothness adapts to each cell",
@@ -234,9 +239,11 @@ def method(config: RunConfig, raw: xr.Dataset, corrected: xr.Dataset, series: xr
 def _matching(config: RunConfig, raw: xr.Dataset) -> str:
     kernel, geobox = json.loads(raw.attrs["provenance"])["kernel"], grid.geobox_of(raw)
     pixel = ground.pixel_size(geobox) / kernel.get("step", 1)
-    name = "normalised cross-correlation" if kernel.get("name") == "ncc" else f"the method “{kernel.get('name')}”"
+    name = _KERNELS.get(kernel.get("name"), f"the method “{kernel.get('name')}”")
     labels = {"chip": "template size", "search": "search distance", "step": "grid spacing"}
-    sizes = ", ".join(f"{label} {kernel[key]} px" for key, label in labels.items() if kernel.get(key))
+    sizes = ", ".join(
+        f"{label} {' or '.join(map(str, np.ravel(kernel[key])))} px" for key, label in labels.items() if kernel.get(key)
+    )
     return (
         f"Images {_range(raw['date_dt'].values)} days apart, with pixels (px) of {pixel:.3g} m, were matched by {name}"
         + (f": {sizes}. " if sizes else ". ")

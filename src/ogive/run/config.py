@@ -4,6 +4,7 @@ It is data: it names no code, and every field has a line of help that `ogive ini
 """
 
 import datetime as dt
+import json
 import logging
 from collections.abc import Iterable
 from dataclasses import asdict, fields
@@ -16,7 +17,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_valida
 
 from .._trust import understood
 from ..errors import ParameterError, listed
-from ..kernels import KERNELS, Kernel
+from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes.aoi import read_aoi
 from ..scenes.sensors import radars
 from ..storage import storage_of
@@ -29,6 +30,10 @@ log = logging.getLogger("ogive")
 
 MATCHES, VELOCITY, SERIES = "matches.zarr", "velocity.zarr", "series.zarr"
 """The stores in a run's folder."""
+CHOICES, STABLE = "choices.json", "stable.npz"
+"""Beside them: what the run chose before matching, and the stable ground that it found."""
+_FIXED_BUFFER = 320.0
+"""`stable.buffer` of runs that were begun without `CHOICES` [m]."""
 
 
 class Section(BaseModel):
@@ -96,19 +101,36 @@ class CubeSection(Section):
 
 
 class StableSection(Section):
-    """Ground that does not move; without ice and rock no correction is made."""
+    """Ground that does not move; without ice and rock the run looks for it in the matches."""
 
     ice: str | None = Field(None, description="vector file of ice outlines")
     rock: str | None = Field(None, description="vector file of stable ground, instead of everything off the ice")
     water: str | None = Field(None, description="vector file of lakes and sea")
     crs: str | None = Field(None, description="coordinate system of files that name none")
-    buffer: float = Field(320.0, description="distance kept from the ice [m]")
+    buffer: float | None = Field(None, description="distance kept from the ice [m]; empty: 32 pixels, at most 320")
     dem: str | None = Field(None, description="raster of elevations [m]; ground steeper than max_slope is not stable")
     max_slope: float = Field(30.0, description="steepest ground that counts as stable [degrees]")
+    find: bool | None = Field(
+        None, description="without ice and rock, look for ground that stands still; empty: true; false: no correction"
+    )
+
+    @property
+    def named(self) -> bool:
+        """Whether outlines say where the ground is stable."""
+        return self.ice is not None or self.rock is not None
+
+    @property
+    def finds(self) -> bool:
+        """Whether the run looks for stable ground itself."""
+        return not self.named and self.find is not False
+
+    def limits(self) -> dict[str, Any]:
+        """The fields that also limit ground that is found."""
+        return self.model_dump(exclude={"ice", "rock", "find"})
 
 
 class InvertSection(Section):
-    """The time series; `invert: null` makes none, for a single pair."""
+    """The time series; `invert: null` makes none."""
 
     method: str = Field("adaptive", description="adaptive, annual or ticoi")
     every: str | None = Field(None, description="window as a pandas offset; default: that of the method")
@@ -121,9 +143,11 @@ class RunConfig(Section):
     output: str = Field("velocity", description="folder for stores and report")
     search: SearchSection = SearchSection()
     cube: CubeSection = CubeSection()
-    pairs: dict[str, Any] = Field(default_factory=dict, description="see ogive.PairRules")
+    pairs: dict[str, Any] = Field(
+        default_factory=dict, description="see ogive.PairRules; without days, the run chooses them"
+    )
     kernel: dict[str, Any] = Field(
-        default_factory=lambda: {"name": "ncc"}, description="name and parameters, see ogive.NCC, or the name alone"
+        default_factory=dict, description="name and parameters, or the name alone; see ogive.Multipass, ogive.NCC"
     )
     stack: str | None = Field(
         None,
@@ -188,6 +212,22 @@ class RunConfig(Section):
         pairs = {"days": list(radar.DAYS)} | self.pairs
         return self.model_copy(update={"kernel": kernel, "pairs": pairs, "filters": filters})
 
+    def kernel_name(self) -> Any:
+        """The kernel's name; without one `multipass`, or `ncc` where a stack or a parameter needs it.
+
+        Examples
+        --------
+        >>> [RunConfig(**given).kernel_name() for given in ({}, {"kernel": {"search": 8}}, {"stack": "30D"})]
+        ['multipass', 'ncc', 'ncc']
+        """
+        fits = set(self.kernel) <= {field.name for field in fields(Multipass)} and not self.stacks
+        return self.kernel.get("name", "multipass" if fits else "ncc")
+
+    @property
+    def stacks(self) -> bool:
+        """Whether the run file asks for stacks."""
+        return self.stack is not None and self.stack.lower() != "none"
+
     def make_kernel(self) -> Kernel:
         """The kernel with its parameters.
 
@@ -196,8 +236,7 @@ class RunConfig(Section):
         ParameterError
             Unknown kernel or parameter, or a value out of range.
         """
-        parameters = dict(self.kernel)
-        name = parameters.pop("name", "ncc")
+        name, parameters = self.kernel_name(), {key: value for key, value in self.kernel.items() if key != "name"}
         if not isinstance(name, str) or name not in KERNELS:
             raise ParameterError("kernel.name", rule=f"must be one of {', '.join(KERNELS)}", value=repr(name))
         accepted = [f.name for f in fields(KERNELS[name])]  # type: ignore[arg-type]
@@ -262,10 +301,30 @@ def _names() -> tuple[str, ...]:
 
 
 def as_begun(config: RunConfig) -> RunConfig:
-    """A run with the defaults of its sensor, as far as the run file or its matches tell that without a search."""
+    """A run with the defaults that it was begun with, as far as its file and its matches show them without a search.
+
+    These are those of its sensor. Matches without `CHOICES` beside them were begun by a version of ogive that chose
+    nothing: with `ncc`, pairs of 5 to 100 days, and stable ground from outlines only.
+    """
     matches = storage_of(Path(config.output) / MATCHES)
-    of_radar = is_store(matches) and attributes_of(matches).get("source") == radar.SOURCE
-    return config.for_sensors(radars() if of_radar else [config.search.sensor or ""])
+    begun = attributes_of(matches) if is_store(matches) else None
+    of_radar = begun is not None and begun.get("source") == radar.SOURCE
+    config = config.for_sensors(radars() if of_radar else [config.search.sensor or ""])
+    if begun is None or (Path(config.output) / CHOICES).exists():
+        return config
+    # The program of a session writes the stores alone; that version had neither this kernel nor rungs.
+    origin = json.loads(begun.get("provenance", "{}"))
+    if origin.get("kernel", {}).get("name") == "multipass" or "rungs" in origin.get("pairs", {}):
+        return config
+    stable = config.stable
+    fixed = {"find": bool(stable.find), "buffer": _FIXED_BUFFER if stable.buffer is None else stable.buffer}
+    return config.model_copy(
+        update={
+            "kernel": {"name": "ncc"} | config.kernel,
+            "pairs": {"days": list(PairRules().days)} | config.pairs,
+            "stable": stable.model_copy(update=fixed),
+        }
+    )
 
 
 def pair_rules(given: dict[str, Any]) -> PairRules:

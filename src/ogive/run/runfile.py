@@ -6,10 +6,12 @@ from typing import Any
 
 import yaml
 
-from ..kernels import KERNELS, Speckle
+from ..kernels import Multipass
 from ..track import radar
 from ..track.pairs import PairRules
 from .config import RunConfig, Section
+
+_DAYS = f"  # days: [10, 60]  # an example; empty: by the speed of the ice, for radar {list(radar.DAYS)}"
 
 
 def template() -> str:
@@ -26,20 +28,16 @@ def template() -> str:
         default = info.get_default(call_default_factory=True)
         if isinstance(default, Section):
             lines += ["", *_section(name, default, type(default).model_fields)]
-        elif name in ("pairs", "kernel"):
-            source = PairRules if name == "pairs" else KERNELS["ncc"]
-            lines += ["", f"{name}:  # {info.description}"] + (["  name: ncc"] if name == "kernel" else [])
-            lines += [_parameter(f.name, f.default) for f in fields(source)]  # type: ignore[arg-type]
+        elif name == "pairs":
+            lines += ["", f"{name}:  # {info.description}", _DAYS]
+            lines += [f"  {f.name}: {one_line(f.default)}" for f in fields(PairRules) if f.name != "days"]
+        elif name == "kernel":
+            # As comments: radar has another kernel, and a max_shift that is written down is never raised.
+            lines += ["", f"{name}:  # {info.description}", "  # name: multipass  # the default; for radar speckle"]
+            lines += [f"  # {f.name}: {one_line(f.default)}" for f in fields(Multipass)]
         else:
             lines += [f"{name}: {one_line(default)}  # {info.description}"]
     return "\n".join(lines) + "\n"
-
-
-def _parameter(name: str, default: Any) -> str:
-    """The line of a rule or of a kernel's parameter; a comment where the default depends on the sensor."""
-    for_radar = radar.DAYS if name == "days" else getattr(Speckle, name, default)
-    line = f"{name}: {one_line(default)}"
-    return f"  {line}" if for_radar == default else f"  # {line}  # the default; for radar {one_line(for_radar)}"
 
 
 def dump(config: RunConfig) -> str:

@@ -32,9 +32,6 @@ search:
   datetime: 2022-04/2022-09
   sensor: sentinel-2
   max_cloud: 40
-pairs:
-  days: [10, 60]
-kernel: {{name: ncc, chip: 24, search: 8, step: 8}}
 stable:
   ice: world/outlines.geojson
 invert:

@@ -9,6 +9,7 @@ from .._trust import without_secrets
 from ..ground import GROUND
 from ..kernels import KERNELS
 from ..track._metres import lengths_of
+from ._choices import Choices, chooses_pairs, load_choices
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, as_begun, pair_rules
 
 
@@ -87,19 +88,28 @@ def script(config: RunConfig | None = None, stores: Mapping[str, Any] | None = N
 
 def _shown(config: RunConfig | None, stores: Mapping[str, Any] | None) -> str:
     if config is not None:
-        return "series" if config.invert is not None else "velocity"
+        return "series" if _has_series(config) else "velocity"
     return next(iter(stores or {"series": ""}))
+
+
+def _has_series(config: RunConfig) -> bool:
+    """Whether the run makes a series; one that has reached its report without a series has too few pairs for it."""
+    output = Path(config.output)
+    return config.invert is not None and ((output / SERIES).exists() or not (output / "report.html").exists())
 
 
 def _run(config: RunConfig) -> tuple[list[str], list[str]]:
     """Imports and lines of a run, in the order of `run.run`."""
     query, part, ground = config.search, config.cube, config.stable
     rules = {k: v for k, v in vars(pair_rules(config.pairs)).items() if k in config.pairs}
+    choices = load_choices(config.output) or Choices()
     kernel = type(config.make_kernel())
     parameters = {k: v for k, v in config.kernel.items() if k != "name"}
+    if choices.kernel(config) != config.make_kernel():
+        parameters["max_shift"] = choices.max_shift
     search = {"datetime": None, **query.model_dump(exclude={"aoi", "leave_out"})}
     imports = ["from pathlib import Path", "from ogive.cube import usable_share", "from ogive.run import without_empty"]
-    home = "ogive" if kernel is KERNELS["ncc"] else kernel.__module__
+    home = "ogive" if kernel in (KERNELS["ncc"], KERNELS["multipass"]) else kernel.__module__
     imports.append(f"from {home} import {kernel.__name__}")
     how = {"workers": config.workers} if config.workers else {}
     lines = [f"folder = Path({_text(config.output)})", "folder.mkdir(exist_ok=True)"]
@@ -120,6 +130,10 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
     area = ", aoi=area" if query.aoi is not None else ""
     lengths = lengths_of(Path(config.output) / MATCHES)
     begun = f", lengths={_text(lengths)}" if lengths != GROUND else ""
+    pairing = _call("og.make_pairs", "cube", rules)
+    if chooses_pairs(config):
+        imports.append("from ogive.track.ladder import ladder_pairs")
+        pairing = f"ladder_pairs(cube, {[tuple(rung) for rung in choices.rungs]}, {_call('og.PairRules', '', rules)})"
     melt = []
     if kernel is KERNELS["speckle"]:
         imports.append("from ogive.track.radar import without_melt")
@@ -128,21 +142,28 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
     lines += [
         f"cube = {_call('og.open_cube', f'items, {part.band!r}{area}', grid)}",
         f"cube = without_empty(cube, usable_share(items, cube, {part.band!r}, sign={part.sign!r}))",
-        f"pairs = {_call('og.make_pairs', 'cube', rules)}",
+        f"pairs = {pairing}",
         *melt,
         f"kernel = {_call(kernel.__name__, '', parameters)}",
         f"matching = og.track(cube, pairs, kernel, stack={config.stack!r}, unreadable={config.unreadable!r}{begun})",
         f"og.write(matching, folder / {_text(MATCHES)}{write}",
         "", f"velocity = matches = og.open_velocity(folder / {_text(MATCHES)})",
     ]  # fmt: skip
-    if ground.ice is not None or ground.rock is not None:
-        known = {k: v for k, v in ground if k != "max_slope" or ground.dem is not None}
-        lines += [f"stable = {_call('og.masks.stable', 'matches', known)}",
-                  "velocity = og.correct.stable_ground(velocity, stable)"]  # fmt: skip
-    lines += [f"velocity = {_call(f'og.filters.{name}', 'velocity', given)}" for name, given in config.filters.items()]
+    known = {k: v for k, v in ground if k != "find" and (k != "max_slope" or ground.dem is not None)}
+    filtering = [
+        f"velocity = {_call(f'og.filters.{name}', 'velocity', given)}" for name, given in config.filters.items()
+    ]
+    if ground.named:
+        lines += [f"stable = {_call('og.masks.stable', 'matches', known)}"]
+        lines += ["velocity = og.correct.stable_ground(velocity, stable)"]
+    elif ground.finds:
+        imports.append("from ogive.run import find_ground")
+        lines += [*filtering, f"stable = {_call('find_ground', 'velocity', known)}"]
+        lines += ["velocity = og.correct.stable_ground(matches, stable) if stable.any() else matches"]
+    lines += filtering
     lines += [f"og.write(velocity, folder / {_text(VELOCITY)}, overwrite=True, resume=True{write if where else ')'}",
               f"velocity = og.open_velocity(folder / {_text(VELOCITY)})"]  # fmt: skip
-    if config.invert is not None:
+    if config.invert is not None and _has_series(config):
         lines += ["", f"og.write({_call('og.invert', 'velocity', dict(config.invert))}, folder / {_text(SERIES)}, "
                   f"overwrite=True, resume=True{write if where else ')'}",
                   f"series = og.open_velocity(folder / {_text(SERIES)})"]  # fmt: skip

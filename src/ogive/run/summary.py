@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 FILTERS = (
     "outliers",
     "local_median",
+    "patches",
     "agreement",
     "vector_median",
     "correlation",
@@ -154,9 +155,11 @@ def _median(values: "pd.Series[float]") -> float:
 
 def write(
     output: Path, config: "RunConfig", raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None,
-    found: dict[str, pd.DataFrame],
+    found: dict[str, pd.DataFrame], notes: dict[str, str] | None = None,
 ) -> Path:  # fmt: skip
     """Draw the figures, save map and series as PNG beside the report, and write the report.
+
+    `found` are the tables of `tables`, `notes` those of `RunResult`.
 
     Returns
     -------
@@ -165,6 +168,7 @@ def write(
     """
     from . import _figures  # loads matplotlib, which a run does not need until here
 
+    notes = notes or {}
     windows = None if series is None else _windows(series)
     mapped = series if series is not None and windows is not None and windows.valid else corrected
     outlines = _figures.ice_outlines(config)
@@ -192,6 +196,7 @@ def write(
     shares["map"] = float(speed["v"].notnull().mean())
     sections: dict[str, list[str | Exhibit]] = {
         "Surface speed": [*results, *profile],
+        "What was chosen, and why": [f"{topic}. {text}" for topic, text in notes.items() if topic != "Warning"],
         "Data and method": [*_wording.method(config, raw, corrected, series)],
         "Coverage": [
             _wording.VALID,
@@ -203,9 +208,12 @@ def write(
         "Accuracy": [_wording.ERRORS if "Stable ground" in found else _wording.UNCORRECTED, *exhibits.values()],
         "Image pairs": [*([_figures.pair_network(raw)] if len(pairs) > 1 else []), *listing],
     }
+    findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
+    if series is None and config.invert is not None and "Time series" in notes:
+        findings.append(notes["Time series"])
     return write_report(
         output / "report.html", title=config.title, tables={}, figures={}, sections=sections,
-        summary=_wording.findings(raw, shares, found.get("Stable ground"), windows),
+        summary=[f"Warning: {notes['Warning']}", *findings] if "Warning" in notes else findings,
         provenance={**json.loads(raw.attrs["provenance"]), "run": config.model_dump()},
     )  # fmt: skip
 

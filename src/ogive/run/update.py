@@ -16,6 +16,7 @@ from typing import Any
 
 import dask.array as da
 import numpy as np
+import pandas as pd
 import pystac
 import xarray as xr
 from affine import Affine
@@ -28,7 +29,6 @@ from .. import grid as grids
 from .._affine import joined
 from ..cube import open_cube, usable_share
 from ..errors import GridError, ParameterError, StoreError
-from ..invert import invert
 from ..kernels import Kernel
 from ..scenes import sensors
 from ..scenes._acquisitions import versions_of
@@ -42,8 +42,23 @@ from ..store._resume import noted, same_release
 from ..store._same import kernel_changes, step_changes
 from ..track import described, stack_of, track
 from ..track._metres import lengths_of
-from . import RunResult, aligned, client_of, correct_and_filter, find, keep, pairs_of, report, without_empty
-from .config import MATCHES, SERIES, VELOCITY, RunConfig, as_begun, load
+from ..track.ladder import candidate_pairs
+from . import (
+    RunResult,
+    aligned,
+    client_of,
+    correct_and_filter,
+    find,
+    keep,
+    keep_ground,
+    pairs_of,
+    report,
+    warn_if_uncorrected,
+    without_empty,
+)
+from ._choices import Choices, chooses_pairs, load_choices
+from ._series import plan_series
+from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun, load, pair_rules
 
 log = logging.getLogger("ogive")
 
@@ -80,8 +95,9 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
 
     Notes
     -----
-    Stable ground and filters look at one pair at a time, so old pairs keep their values. In the series, tiles without a
-    new vector keep theirs; windows that only other tiles need are GAP there.
+    Stable ground and filters look at one pair at a time, and ground that the run found stays as it is, so old
+    pairs keep their values. In the series, tiles without a new match keep theirs;
+    windows that only other tiles need are GAP there.
     """
     config = as_begun(_config(config))
     output = Path(config.output)
@@ -95,13 +111,18 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         how = {"client": client, "progress": progress, "workers": config.workers}
         _matches(config, output / MATCHES, how)
         keep(config, output)
+        if not (output / STABLE).exists():
+            keep_ground(config, store.open_velocity(output / MATCHES))
         _velocity(config, output, how)
-        if config.invert is not None:
-            _series(config, output, how)
+        velocity = store.open_velocity(output / VELOCITY)
+        warn_if_uncorrected(config, velocity)
+        planned, _ = plan_series(config, velocity)
+        if planned is not None:
+            _series(velocity, planned, output, how)
         if _outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
-    series = output / SERIES if config.invert is not None else None
+    series = output / SERIES if planned is not None else None
     return RunResult(output / MATCHES, output / VELOCITY, series, output / "report.html", {})
 
 
@@ -109,7 +130,7 @@ def _config(config: RunConfig | str | Path) -> RunConfig:
     if isinstance(config, RunConfig):
         return config
     path = Path(config)
-    return load(path / "run.json") if path.is_dir() else load(path)
+    return load(path / "run.json").model_copy(update={"output": str(path.resolve())}) if path.is_dir() else load(path)
 
 
 # --- matches ----------------------------------------------------------------------------------------------------------
@@ -119,7 +140,7 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     """Match the pairs that the store lacks."""
     interrupted = announced(path)
     stored = store.open_velocity(path, partial=True)
-    kernel = config.make_kernel()
+    kernel = (load_choices(config.output) or Choices()).kernel(config)
     if changes := kernel_changes(described(kernel), provenance.read(stored)["kernel"]):
         name, (ours, theirs) = min(changes.items())
         raise ParameterError(
@@ -131,6 +152,8 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     stored_pairs = pair_names(stored)
     cube = _cube(config, kernel, stored, stored_scenes=set(np.ravel(stored_pairs)))
     pairs = pairs_of(config, cube)
+    if chooses_pairs(config):
+        pairs = _with_begun(pairs, candidate_pairs(cube, pair_rules(config.pairs)), {*stored_pairs, *interrupted})
     row_of: dict[tuple[Any, ...], int] = {
         pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
     }
@@ -175,6 +198,15 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     for part in filter(None, parts):
         stored_count = sum(opened(path)[1].chunks[0])
         append(matched(part, stored_count), path, overwrite=True, **how)
+
+
+def _with_begun(pairs: pd.DataFrame, candidates: pd.DataFrame, begun: set[Any]) -> pd.DataFrame:
+    """Chosen pairs, and those of the store whose place on a rung a clearer scene has taken since."""
+    replaced = begun - set(zip(pairs["id1"], pairs["id2"], strict=True))
+    rows = [pair in replaced for pair in zip(candidates["id1"], candidates["id2"], strict=True)]
+    joined_pairs = pd.concat([pairs, candidates.loc[rows, pairs.columns]], ignore_index=True) if any(rows) else pairs
+    joined_pairs.attrs = pairs.attrs
+    return joined_pairs
 
 
 def _dates(stored: xr.Dataset) -> dict[str, np.datetime64]:
@@ -243,12 +275,10 @@ def _steps(ds: xr.Dataset) -> list[dict[str, Any]]:
 # --- series -----------------------------------------------------------------------------------------------------------
 
 
-def _series(config: RunConfig, output: Path, how: dict[str, Any]) -> None:
+def _series(velocity: xr.Dataset, series: xr.Dataset, output: Path, how: dict[str, Any]) -> None:
     """Invert the tiles that new pairs touch; all of them if windows or parameters are others than before."""
-    assert config.invert is not None
     _put_in_place(output)
-    velocity, path = store.open_velocity(output / VELOCITY), output / SERIES
-    series = invert(velocity, **dict(config.invert))
+    path = output / SERIES
     old = store.open_velocity(path) if _complete(path) else None
     added = None if old is None else _added(old, series)
     touched = _touched(velocity.isel(mid_date=slice(velocity.sizes["mid_date"] - added, None))) if added else None
@@ -280,8 +310,8 @@ def _added(old: xr.Dataset, series: xr.Dataset) -> int | None:
 
 
 def _touched(new: xr.Dataset) -> NDArray[np.bool_]:
-    """Tiles in which one of these pairs has a vector."""
-    seen = new["vx"].notnull().any("mid_date").data
+    """Tiles in which one of these pairs was matched: failed matches decide which baselines a cell drops."""
+    seen = (new["vx"].notnull() | flags.failed(new["flag"])).any("mid_date").data
     return np.asarray(seen.map_blocks(np.any, keepdims=True, chunks=[(1,) * n for n in seen.numblocks]).compute())
 
 

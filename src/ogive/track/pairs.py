@@ -119,7 +119,6 @@ CROSS_YEAR = PairRules(days=(200, 530), same_orbit=False, season="summer", years
 """Every scene of one summer with every scene of the next, whatever its orbit: pairs of 7 to 17 months."""
 
 
-@enough_memory("make_pairs")
 def make_pairs(
     scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item], rules: PairRules | None = None, **changes: Any
 ) -> pd.DataFrame:
@@ -156,13 +155,27 @@ def make_pairs(
     >>> make_pairs(table, days=(330, 400), same_orbit=False)[["id1", "id2", "date_dt"]].values.tolist()
     [['a', 'c', 370.0], ['b', 'c', 360.0]]
     """
-    # 1. The rules, and the scenes that may take part.
     usual_days = rules is None and "days" not in changes
     try:
         rules = replace(rules or PairRules(), **changes)
     except TypeError as error:
         fields = ", ".join(asdict(PairRules()))
         raise ParameterError("pair rules", rule=f"are {fields}", value=str(error).split("argument ")[-1]) from None
+    pairs = select_pairs(scenes, rules, usual_days=usual_days)
+    log.info("%s", pairs.attrs["report"])
+    return pairs
+
+
+@enough_memory("make_pairs")
+def select_pairs(
+    scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item],
+    rules: PairRules,
+    *,
+    usual_days: bool = False,
+    fix: str = "widen days, or allow other orbits",
+) -> pd.DataFrame:
+    """`make_pairs` without a line in the log; `usual_days` gives radar its own, `fix` is the advice for no pair."""
+    # 1. The scenes that may take part.
     scenes = scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
     table, rules = _table(scenes), replace(rules, season=rules.months(scenes))
     if usual_days and radar.is_radar(table["sensor"]):
@@ -178,7 +191,6 @@ def make_pairs(
         f"{_by_year(table, keep, rules)}; of {keep.size * (keep.size - 1) // 2} pairs {removed} removed"
     )
     if not i.size:
-        fix = "widen days, or allow other orbits"
         if radar.is_radar(table["sensor"]):
             fix = "widen days or dates; same_sensor=False pairs two satellites of one orbit"
         raise PairError("pairs", rule="no pair of scenes follows the rules", value=report, fix=fix)
@@ -209,7 +221,6 @@ def make_pairs(
         pairs["view"] = first["view"] + order
     pairs.insert(0, "pair_id", np.arange(len(pairs), dtype=np.int64))
     pairs.attrs |= {"rules": asdict(rules), "report": f"{report}; {len(pairs)} pairs"}
-    log.info("%s", pairs.attrs["report"])
     return pairs
 
 

@@ -1,0 +1,98 @@
+"""What a run chose and why, in sentences for its report, its log and its result."""
+
+import numpy as np
+import xarray as xr
+
+from .. import grid as grids
+from .. import ground, provenance, store
+from ..kernels import Multipass
+from ..track.ladder import ANNUAL, baselines
+from ._choices import Choices, chooses_pairs, load_choices
+from ._series import plan_series
+from ._stable import load_ground
+from .config import MATCHES, RunConfig
+from .report import format_value
+
+
+def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> dict[str, str]:
+    """The `notes` of a `RunResult`."""
+    choices = load_choices(config.output) or Choices()
+    warning = store.search_warning(f"{config.output}/{MATCHES}")
+    return {
+        **({"Warning": warning} if warning else {}),
+        "Matching": _matching(config, raw, choices),
+        "Pairs": _pairs(config, raw, choices),
+        "Stable ground": stable_ground(config, velocity),
+        "Time series": _series(config, velocity, series),
+    }
+
+
+def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
+    kernel, days = provenance.read(raw)["kernel"], raw["date_dt"].values
+    pixel = ground.pixel_size(grids.geobox_of(raw)) / kernel.get("step", 1)
+    if kernel.get("name") == "multipass":
+        matcher = Multipass(max_speed=kernel["max_speed"], max_shift=kernel["max_shift"])
+        ranges = [matcher.search_range(float(end), pixel) for end in (days.min(), days.max())]
+        text = "The kernel multipass finds the flow of each pair itself, within"
+    elif kernel.get("search"):
+        ranges, text = [kernel["search"]] * 2, f"The kernel {kernel.get('name')} searches a fixed range of"
+    else:
+        return f"The kernel {kernel.get('name')}, as the settings of the run specify."
+    ends = zip(ranges, (days.min(), days.max()), strict=True)
+    speeds = [f"{_rounded(reach * pixel * grids.YEAR_DAYS / end)} m/yr over {baselines([end])}" for reach, end in ends]
+    text += f" {' to '.join(dict.fromkeys(map(str, ranges)))} px: up to {', and '.join(dict.fromkeys(speeds))}."
+    if choices.max_shift == kernel.get("max_shift", 0) and "max_shift" not in config.kernel and choices.survey.fastest:
+        text += f" The range was widened to {choices.max_shift} px for ice of {_rounded(choices.survey.fastest)} m/yr."
+    return text
+
+
+def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
+    days, survey = raw["date_dt"].values, choices.survey
+    text = f"{days.size} pair{'s' * (days.size > 1)} of images {baselines(days)} apart"
+    if not chooses_pairs(config):
+        return f"{text}, by the settings of the run."
+    if days.size == 1:
+        return f"{text}, the only one that the scenes give."
+    if survey.fastest is None:
+        return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
+    seen = f"ice of up to about {_rounded(survey.fastest)} m/yr" if survey.fastest else "no fast ice"
+    longest = max(rung.longest for rung in choices.rungs if rung != ANNUAL)
+    if ANNUAL not in choices.rungs:
+        annual = "it saw no slow ice" if survey.slow_ice is False else "the ice would leave the search range"
+        annual = f"Pairs of a year were left out: {annual}."
+    elif days.max() < ANNUAL.shortest - 1:
+        annual = "No scenes lie a year apart."
+    else:
+        annual = f"Pairs of a year are for the slow ice that {'it saw' if survey.slow_ice else 'there may be'}."
+    return (
+        f"{text}. A survey of {survey.pairs} pair{'s' * (survey.pairs > 1)} on reduced images saw {seen}, so each "
+        f"scene is paired with a few others up to {longest:.0f} days later. {annual}"
+    )
+
+
+def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
+    """Where the stable ground of a run comes from, or why it has none."""
+    uncorrected = provenance.correction(velocity).sentence
+    if config.stable.named:
+        outlined = "ice" if config.stable.rock is None else "rock"
+        return f"It follows from the outlines of the {outlined}. {uncorrected}".strip()
+    mask = load_ground(config, velocity)
+    if mask is not None and mask.any():
+        return f"{mask.attrs['reason']} {uncorrected}".strip()
+    why = "The run does not look for stable ground (stable.find)." if mask is None else mask.attrs["reason"]
+    return (
+        f"The pairs are uncorrected: the offset between two images looks like flow. {why} "
+        "To correct them, name outlines in stable.ice or stable.rock."
+    )
+
+
+def _series(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset | None) -> str:
+    if series is None or config.invert is None:
+        return plan_series(config, velocity)[1] or "There is no time series yet: the run is not finished."
+    days, count = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D"), series.sizes["time"]
+    why = "the default of" if config.invert.every is None else "as specified, by"
+    return f"{count} window{'s' * (count > 1)} of {baselines(days)}, {why} the method “{series.attrs['method']}”."
+
+
+def _rounded(speed: float) -> str:
+    return format_value(float(f"{speed:.2g}"), digits=2)

@@ -1,0 +1,119 @@
+"""`measure`: a whole run in one call, from an area and dates to a map."""
+
+from collections.abc import Mapping
+from dataclasses import asdict
+from os import PathLike, fspath
+from pathlib import Path
+from typing import Any
+
+from shapely.geometry import mapping
+
+from .._steps import announcing
+from ..errors import ParameterError
+from ..kernels import KERNELS
+from ..scenes.aoi import resolve_aoi
+from ..track import described, matcher
+from ..track.pairs import PairRules
+from . import RunResult, find, run
+from .config import SearchSection, checked
+
+_IN_MEMORY = "items given in Python"
+"""Stands for the source in `run.json`."""
+
+
+def measure(
+    area: Any = None,
+    dates: Any = None,
+    *,
+    source: Any = None,
+    output: str | Path = "velocity",
+    client: Any = None,
+    progress: bool = True,
+    **settings: Any,
+) -> RunResult:
+    """Measure the ice velocity of an area: find scenes, choose pairs, track, correct, filter, and draw a map.
+
+    It does what `ogive run` does, and needs no speed. After an interruption, call it again and it continues.
+
+    Parameters
+    ----------
+    area : box, GeoJSON, path, geometry, GeoDataFrame, RGI id, or None
+        As in `search`; None: all that the scenes share.
+    dates : str, datetime or pair of them, optional
+        As in `search`: "2022-06/2022-10".
+    source : str, path or items, optional
+        As in `search`: an archive, a catalogue, a folder of images. Default: "earth-search".
+    output : path
+        Folder for the stores, the map and the report. Each area and period needs its own.
+    client : distributed.Client, optional
+    progress : bool
+        Name each step on standard error.
+    **settings
+        Any section or field of a run file, such as `stable={"ice": "rgi.gpkg"}`, `pairs={"days": (10, 60)}` or
+        `invert=None`, and any field of its section `search`, such as `sensor` or `max_cloud`. `kernel` also takes a
+        kernel or a function, and `pairs` takes `PairRules`.
+
+    Returns
+    -------
+    RunResult
+        `open_velocity()` and `open_series()` give the data. Printed, it lists what was chosen and why.
+
+    Raises
+    ------
+    OgiveError
+        A setting is unknown or wrong, or as of `ogive.run.run`.
+
+    Examples
+    --------
+    >>> result = measure((7.94, 46.39, 8.11, 46.57), "2022-07/2022-10", max_cloud=30)  # doctest: +SKIP
+    >>> result.open_series()["v"].median("time").plot()  # doctest: +SKIP
+    """
+    # 1. The section `search`, from three arguments and from keywords.
+    query = settings.pop("search", None) or {}
+    if not isinstance(query, Mapping):
+        fix = "for a search range write kernel={'name': 'ncc', 'search': 16}"
+        raise ParameterError("search", rule="is the section that finds scenes", value=repr(query), fix=fix)
+    query = {**query, **{name: settings.pop(name) for name in SearchSection.model_fields if name in settings}}
+    if isinstance(dates, list | tuple):
+        dates = [".." if end is None else end for end in dates]
+    arguments = {"aoi": area, "datetime": dates, "source": source}
+    query |= {name: value for name, value in arguments.items() if value is not None}
+    scenes = None
+    if not isinstance(query.get("source", ""), str | PathLike):
+        scenes, query["source"] = query["source"], _IN_MEMORY
+    outlines = query.get("outlines")
+    table_of_outlines = not isinstance(outlines, str | PathLike | None)
+    if query.get("aoi") is not None and (
+        table_of_outlines or not isinstance(query["aoi"], str | PathLike | list | tuple)
+    ):
+        query["aoi"] = mapping(resolve_aoi(query["aoi"], outlines))
+    if table_of_outlines:
+        del query["outlines"]
+
+    # 2. Objects become the plain data of a run file; only a kernel of one's own stays an object.
+    kernel = None
+    if isinstance(settings.get("pairs"), PairRules):
+        settings["pairs"] = asdict(settings["pairs"])
+    if type(settings.get("kernel")) in KERNELS.values():
+        settings["kernel"] = {"name": described(settings["kernel"])["name"], **asdict(settings["kernel"])}
+    elif not isinstance(settings.get("kernel"), str | Mapping | None):
+        kernel = matcher(settings["kernel"])
+        settings["kernel"] = described(kernel)
+    settings = {name: value for name, value in settings.items() if value is not None or name == "invert"}
+    content = _plain({**settings, "search": query, "output": Path(output).expanduser().resolve()})
+    config = checked(content, "measure", fix="use the names of a run file, which `ogive init` lists")
+
+    with announcing("measuring the ice velocity", progress):
+        items = None if scenes is None else find(config, source=scenes)
+        return run(config, client=client, progress=progress, kernel=kernel, items=items)
+
+
+def _plain(value: Any) -> Any:
+    """Settings as a run file holds them: lists, and paths as texts that hold in any working directory."""
+    if isinstance(value, Mapping):
+        return {name: _plain(part) for name, part in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(part) for part in value]
+    if isinstance(value, PathLike):
+        return fspath(Path(value).expanduser().absolute())
+    return value.item() if hasattr(value, "dtype") and value.shape == () else value
