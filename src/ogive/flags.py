@@ -25,7 +25,7 @@ AMBIGUOUS = 32
 NOT_REFINED = 64
 """Warning: the sub-pixel step failed, the whole-pixel peak is kept."""
 NEIGHBOURS = 128
-"""Too few neighbours agree (normalised displacement coherence)."""
+"""Too few neighbours agree: a small patch among failed or different vectors, or low displacement coherence."""
 OUTLIER = 256
 """Rejected by the local median test."""
 FEW_NEIGHBOURS = 512
@@ -141,6 +141,23 @@ def invalid(flag: Any) -> Any:
     [False, False, True]
     """
     return ((flag & np.uint16(0xFFFF & ~WARNINGS)) != 0) & ((flag & np.uint16(INTERPOLATED)) == 0)
+
+
+def failed(flag: Any) -> Any:
+    """True where a cell was matched and the match was rejected; not where it is masked, outside or without texture.
+
+    Parameters
+    ----------
+    flag : array of uint16, any shape
+
+    Examples
+    --------
+    >>> failed(np.array([0, LOW_CORRELATION, OUTLIER, NO_DATA, NO_DATA | RIM], np.uint16)).tolist()
+    [False, True, True, False, False]
+    """
+    rejected = np.uint16(RIM | LOW_CORRELATION | AMBIGUOUS | NEIGHBOURS | OUTLIER)
+    unmatched = np.uint16(OUTSIDE | NO_DATA | FLAT | NOT_COMPUTED)
+    return ((flag & rejected) != 0) & ((flag & unmatched) == 0)
 
 
 def first_reason(flag: Any) -> NDArray[np.uint16]:

@@ -1,5 +1,7 @@
 """Filters only add flags; the same bits for every chunking; tests against plain implementations; scores on truth."""
 
+from functools import partial
+
 import dask.array as da
 import numpy as np
 import pytest
@@ -8,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ogive import flags
+from ogive.clean._filtering import Step, rejections
 from ogive.clean.filters import (
     agreement,
     correlation,
@@ -233,8 +236,11 @@ def test_what_is_rejected_is_no_witness_in_the_next_round():
         counts.append(rejected.sum())
         dx[rejected] = np.nan
     assert counts[0] > counts[1] > 0
-    out = agreement(cube, tolerance=3.0, rounds=3)
-    np.testing.assert_array_equal((out["flag"].values & flags.NEIGHBOURS) != 0, expected)
+    dx, dy = (cube[name].values * years for name in ("vx", "vy"))
+    rounds = [Step(partial(neighbours.agreement, tolerance=3.0), flags.NEIGHBOURS)] * 3
+    np.testing.assert_array_equal(rejections(dy, dx, stride, steps=rounds) == flags.NEIGHBOURS, expected)
+    left = [int(agreement(cube, tolerance=3.0, rounds=n)["vx"].count()) for n in (1, 3)]
+    assert left[0] > left[1] > 0
 
 
 def test_overlapping_chips_do_not_vote_together():

@@ -1,36 +1,133 @@
 """What all filters share: tests run block by block with the neighbours they need, flags added, values replaced."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from functools import partial
+from typing import Any, NamedTuple
 
 import dask.array as da
 import numpy as np
 import xarray as xr
 from numpy.typing import DTypeLike, NDArray
 
-from .. import flags, grid, ground
+from .. import flags, grid
 from .._labels import flag_attributes, labelled
 from ..kernels import _neighbours as neighbours
+from ..provenance import record
+from ._patches import AREA, RIDGE, Links, on_ridge, on_slope, patch_halo, small_patches
+from ._scales import NOISE, TOLERANCE, USUAL_CHIP, Scales, chip_cells, scales_of
 
-Steps: TypeAlias = Sequence[tuple[Callable[..., NDArray[np.uint8]], int]]
-"""Tests of `(dy, dx, stride)` in their order, each with the flag of what it rejects."""
+
+class Step(NamedTuple):
+    """One test of vectors against their neighbours."""
+
+    test: Callable[..., NDArray[np.uint8]]
+    """Of `(dy, dx, stride)`."""
+    flag: int
+    """Of what it rejects."""
+    half: int = 2
+    """Strides that it looks far."""
+    spare: Callable[..., NDArray[np.bool_]] | None = None
+    """Of `(dy, dx, stride, rejected)`: the rejected vectors that stay."""
 
 
-def judged(velocity: xr.Dataset, steps: Steps, reach: int, max_stride: int) -> xr.Dataset:
-    """The dataset after these tests, which look `reach` strides far together."""
+class Plan(NamedTuple):
+    """What a filter does to each pair: the patch test, then the steps."""
+
+    scales: Scales
+    links: Links
+    steps: Sequence[Step] = ()
+    max_stride: int = 1
+    area: float = AREA
+
+    @property
+    def stride(self) -> int:
+        """Widest spacing of neighbours [cells]."""
+        widest = self.scales.widest
+        return self.max_stride if widest >= USUAL_CHIP else min(self.max_stride, max(1, round(widest / 2)))
+
+    @property
+    def halo(self) -> int:
+        """Cells around a vector on which its flags depend."""
+        strides = sum(step.half for step in self.steps) + RIDGE * bool(self.steps)
+        return patch_halo(self.scales.widest, self.area) + strides * self.stride
+
+
+def planned(
+    velocity: xr.Dataset, name: str, numbers: dict[str, Any], *lengths: str
+) -> tuple[xr.Dataset, Plan, dict[str, float]]:
+    """The velocity with a filter on record, its plan without steps, and its lengths [m], given or by default."""
+    scales, defaults = scales_of(velocity), {"noise": NOISE, "tolerance": TOLERANCE}
+    metres = {length: float(numbers.get(length, scales.metres(defaults[length]))) for length in lengths}
+    # What the user calls noise, or agreement, parts no patch.
+    links = scales.links(least=max(2 * numbers.get("noise", 0.0), numbers.get("tolerance", 0.0)))
+    # Under a key of their own, so that a store with other defaults on record can still be finished.
+    velocity = record(velocity, f"filters.{name}", **numbers, resolved=metres)
+    return velocity, Plan(scales, links, max_stride=numbers["max_stride"]), metres
+
+
+def median_test(velocity: xr.Dataset, name: str, test: Callable[..., Any], numbers: dict[str, Any]) -> xr.Dataset:
+    """The dataset after the patch test and one test against a median."""
+    velocity, plan, metres = planned(velocity, name, numbers, "noise")
+    half = numbers["window"] // 2
+    fits = partial(test, threshold=numbers["threshold"], **metres, half=half, few=numbers["min_neighbours"])
+    return judged(velocity, plan._replace(steps=[Step(fits, flags.OUTLIER, half)]))
+
+
+def agreement_step(plan: Plan, tolerance: float, share: float, few: int) -> Step:
+    """One round of the agreement test, which allows for shear."""
+    test = partial(neighbours.agreement, tolerance=tolerance, share=share, few=few)
+    return Step(test, flags.NEIGHBOURS, 2, partial(on_slope, tolerance=tolerance, share=share, shear=plan.links.shear))
+
+
+def judged(velocity: xr.Dataset, plan: Plan) -> xr.Dataset:
+    """The dataset after these tests."""
     dx, dy = _displacements(velocity)
-    arrays = [dy, dx, _strides(velocity, max_stride)]
-    return add(velocity, windows(rejections, arrays, reach * max_stride, np.uint16, steps=steps))
+    others = [flags.failed(velocity["flag"]), chip_cells(velocity, plan.scales)]
+    arrays = [dy, dx, *(array.broadcast_like(dy).transpose(*dy.dims) for array in others)]
+    return add(velocity, windows(_flags_of_pairs, arrays, plan.halo, np.uint16, plan=plan))
 
 
-def rejections(dy: NDArray[Any], dx: NDArray[Any], stride: NDArray[np.int64], *, steps: Steps) -> NDArray[np.uint16]:
+def _flags_of_pairs(*arrays: NDArray[Any], plan: Plan) -> NDArray[np.uint16]:
+    """Flag bits of a block (M, y, x), pair by pair."""
+    bits = np.zeros(arrays[0].shape, np.uint16)
+    for m, (dy, dx, failed, chip) in enumerate(zip(*arrays, strict=True)):
+        if np.isfinite(dy).any():
+            bits[m] = _flags_of_pair(dy, dx, failed, chip, plan)
+    return bits
+
+
+def _flags_of_pair(
+    dy: NDArray[Any], dx: NDArray[Any], failed: NDArray[np.bool_], chip: NDArray[Any], plan: Plan
+) -> NDArray[np.uint16]:
+    scales, valid = plan.scales, np.isfinite(dy) & np.isfinite(dx)
+    dy, dx = (np.ascontiguousarray(np.where(valid, d, np.nan), np.float64) for d in (dy, dx))
+    # 1. Chance matches go first: as witnesses they would widen every limit.
+    cells = np.clip(chip.astype(np.float64), scales.narrowest, scales.widest)
+    small = small_patches(dy, dx, failed, cells, plan.links, widest=scales.widest, area=plan.area)
+    dy[small] = dx[small] = np.nan
+    bits = small * np.uint16(flags.NEIGHBOURS)
+    if not plan.steps:
+        return bits
+    # 2. The tests, with neighbours half a chip apart.
+    stride = np.ascontiguousarray(np.round(np.maximum(chip, cells) / 2).clip(1, plan.stride), np.int64)
+    tested = rejections(dy, dx, stride, steps=plan.steps)
+    # 3. A narrow glacier is a minority in every window.
+    tested[on_ridge(dy, dx, stride, flags.invalid(tested), jump=scales.jump)] = 0
+    return np.asarray(bits | tested)
+
+
+def rejections(
+    dy: NDArray[Any], dx: NDArray[Any], stride: NDArray[np.int64], *, steps: Sequence[Step]
+) -> NDArray[np.uint16]:
     """Flag bits of the tests, one after the other on what the ones before have left."""
     dy, dx = dy.copy(), dx.copy()
     bits = np.zeros(dy.shape, np.uint16)
-    for test, flag in steps:
-        verdict = test(dy, dx, stride)
+    for step in steps:
+        verdict = step.test(dy, dx, stride)
         rejected = verdict == neighbours.REJECTED
-        bits[rejected] = flag
+        if step.spare is not None:
+            rejected &= ~step.spare(dy, dx, stride, rejected)
+        bits[rejected] = step.flag
         dy[rejected] = dx[rejected] = np.nan
     bits[verdict == neighbours.ALONE] = flags.FEW_NEIGHBOURS
     return bits
@@ -70,14 +167,6 @@ def _displacements(velocity: xr.Dataset) -> tuple[xr.DataArray, xr.DataArray]:
     years = (days / grid.YEAR_DAYS).astype(np.float64)
     dx, dy = ((velocity[name] * years).transpose("mid_date", "y", "x") for name in ("vx", "vy"))
     return dx, dy
-
-
-def _strides(velocity: xr.Dataset, max_stride: int) -> xr.DataArray:
-    if "chip_size_width" not in velocity:
-        return xr.ones_like(velocity["vx"], np.int64).transpose("mid_date", "y", "x")
-    cell = ground.pixel_size(grid.geobox_of(velocity))
-    stride = (velocity["chip_size_width"].fillna(0) / (2 * cell)).round().clip(1, max_stride)
-    return stride.astype(np.int64).transpose("mid_date", "y", "x")
 
 
 def replaced(velocity: xr.Dataset, where: Any, values: dict[str, Any]) -> xr.Dataset:

@@ -1,11 +1,11 @@
 """Filters: velocity in, velocity out. They only *add* flag bits; where a bit is not a warning, vx, vy, v become NaN.
 `fill` and `median`, which change values, are the exceptions.
 
-`outliers` is the filter to use: agreement of neighbours, then the normalised median test. On the truth case with light
-and cloud (chips of 32 px) it leaves 0.06 % of gross errors out of 1.5 %, for 2.8 % of the good vectors.
+Every filter that asks neighbours begins with `patches`, which removes chance matches, and spares narrow glaciers and
+shear margins. `local_median` is the default; `outliers` is stricter. Default thresholds follow the pixel (`_scales`).
 
-The science is in `kernels._neighbours`, pure functions on displacement fields. The lazy part adds as many cells around
-each block as the tests reach, so the bits do not depend on the chunks. The raw store keeps everything.
+The science is in `kernels._neighbours` and `_patches`, pure functions on displacement fields. The lazy part adds
+as many cells around each block as the tests reach, so the bits do not depend on the chunks.
 """
 
 from collections.abc import Callable
@@ -20,7 +20,9 @@ from .. import flags
 from ..errors import ParameterError
 from ..kernels import _neighbours as neighbours
 from ..provenance import record
-from ._filtering import add, judged, rejections, replaced, windows
+from . import _scales
+from ._filtering import Plan, Step, add, agreement_step, judged, median_test, planned, rejections, replaced, windows
+from ._patches import AREA
 
 Form = Literal["normalised", "mad"]
 THRESHOLDS: dict[Form, float] = {"normalised": 2.0, "mad": 4.0}
@@ -30,22 +32,62 @@ MEDIANS: dict[Form, Callable[..., NDArray[np.uint8]]] = {
     "mad": neighbours.mad,
 }
 TOLERANCE = 16.0
-"""Difference of displacements that still agree [m]: a fifth of a search of 8 px in a 10 m image."""
+"""The default `tolerance` in an image of 10 m [m]."""
 SHARE = 0.32
 """Least share of the vectors in a window that agree: 8 of 25."""
+
+
+def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = AREA) -> xr.Dataset:
+    """Flag chance matches: small patches of vectors among cells that failed or that move differently.
+
+    Cells side by side are of one patch if they differ by at most `jump`, or continue a smooth shear. A small patch
+    stays if it is the majority of the matched cells within one chip of it, so masks do not count against it.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        As for `local_median`.
+    jump : float, optional
+        Largest difference of displacements [m]. Default 0.75 px + 6 % of a cell; any, if the pixel is unknown.
+    chips : float
+        Least area of a patch [chips]. 3: a false peak is seen from one. A strip passes at 5/3 of this in length.
+
+    Returns
+    -------
+    xr.Dataset
+        The input with NEIGHBOURS added to `flag`. Lazy if the input is.
+
+    Raises
+    ------
+    ParameterError
+        A value that is not positive.
+
+    Examples
+    --------
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> velocity, _ = velocity_cube("100")
+    >>> velocity["vx"][0, 5, 5:7] = 5000.0
+    >>> flags.explain(patches(velocity, jump=20.0)["flag"].values[0, 5, 5])
+    ['neighbours_disagree']
+    """
+    numbers, scales = _checked(jump=jump, chips=chips), _scales.scales_of(velocity)
+    links = scales.links(jump)
+    resolved = {"jump": links.jump if np.isfinite(links.jump) else None}
+    velocity = record(velocity, "filters.patches", **numbers, resolved=resolved)
+    return judged(velocity, Plan(scales, links, area=chips))
 
 
 def outliers(
     velocity: xr.Dataset,
     *,
-    tolerance: float = TOLERANCE,
+    tolerance: float | None = None,
     share: float = SHARE,
     threshold: float = 2.0,
-    noise: float = 1.0,
+    noise: float | None = None,
     min_neighbours: int = 5,
     max_stride: int = 4,
 ) -> xr.Dataset:
-    """Flag wrong vectors: three rounds of `agreement`, then two of the normalised median test on what is left.
+    """Flag wrong vectors: `patches`, three rounds of `agreement`, then two of the normalised median test.
 
     Agreement takes what a cloud has shifted at random, which would spoil the medians; the median test takes what is
     only near the truth. A rejected vector is no witness in the next round.
@@ -79,16 +121,16 @@ def outliers(
     """
     numbers = _checked(tolerance=tolerance, share=share, threshold=threshold, noise=noise,
                        min_neighbours=min_neighbours, max_stride=max_stride)  # fmt: skip
-    agree = partial(neighbours.agreement, tolerance=tolerance, share=share, few=min_neighbours)
-    fits = partial(neighbours.normalised_median, threshold=threshold, noise=noise, few=min_neighbours)
-    steps = [(agree, flags.NEIGHBOURS)] * 3 + [(fits, flags.OUTLIER)] * 2
-    return judged(record(velocity, "filters.outliers", **numbers), steps, 2 * len(steps), max_stride)
+    velocity, plan, metres = planned(velocity, "outliers", numbers, "tolerance", "noise")
+    fits = partial(neighbours.normalised_median, threshold=threshold, noise=metres["noise"], few=min_neighbours)
+    steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * 3 + [Step(fits, flags.OUTLIER)] * 2
+    return judged(velocity, plan._replace(steps=steps))
 
 
 def agreement(
     velocity: xr.Dataset,
     *,
-    tolerance: float = TOLERANCE,
+    tolerance: float | None = None,
     share: float = SHARE,
     rounds: int = 3,
     min_neighbours: int = 5,
@@ -100,8 +142,8 @@ def agreement(
     ----------
     velocity : xr.Dataset
         As for `local_median`.
-    tolerance : float
-        Largest difference in each component between displacements that agree [m].
+    tolerance : float, optional
+        Largest difference in each component between displacements that agree, shear aside [m]. Default 1.6 px.
     share : float
         Least share of the valid vectors of the 5 x 5 window, the tested one included, that agree with it.
     rounds : int
@@ -129,9 +171,9 @@ def agreement(
     """
     numbers = _checked(tolerance=tolerance, share=share, rounds=rounds, min_neighbours=min_neighbours,
                        max_stride=max_stride)  # fmt: skip
-    agree = partial(neighbours.agreement, tolerance=tolerance, share=share, few=min_neighbours)
-    steps = [(agree, flags.NEIGHBOURS)] * rounds
-    return judged(record(velocity, "filters.agreement", **numbers), steps, 2 * rounds, max_stride)
+    velocity, plan, metres = planned(velocity, "agreement", numbers, "tolerance")
+    steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * rounds
+    return judged(velocity, plan._replace(steps=steps))
 
 
 def vector_median(
@@ -139,7 +181,7 @@ def vector_median(
     *,
     window: int = 5,
     threshold: float = 2.0,
-    noise: float = 1.0,
+    noise: float | None = None,
     min_neighbours: int = 5,
     max_stride: int = 4,
 ) -> xr.Dataset:
@@ -158,7 +200,7 @@ def vector_median(
     Returns
     -------
     xr.Dataset
-        The input with OUTLIER and FEW_NEIGHBOURS added to `flag`. Lazy if the input is.
+        The input with NEIGHBOURS, OUTLIER and FEW_NEIGHBOURS added to `flag`. Lazy if the input is.
 
     Raises
     ------
@@ -179,9 +221,7 @@ def vector_median(
     """
     numbers = _checked(window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours,
                        max_stride=max_stride)  # fmt: skip
-    half = window // 2
-    fits = partial(neighbours.vector_median, threshold=threshold, noise=noise, half=half, few=min_neighbours)
-    return judged(record(velocity, "filters.vector_median", **numbers), [(fits, flags.OUTLIER)], half, max_stride)
+    return median_test(velocity, "vector_median", neighbours.vector_median, numbers)
 
 
 def local_median(
@@ -190,11 +230,11 @@ def local_median(
     window: int = 5,
     form: Form = "normalised",
     threshold: float | None = None,
-    noise: float = 1.0,
+    noise: float | None = None,
     min_neighbours: int = 5,
     max_stride: int = 4,
 ) -> xr.Dataset:
-    """Flag vectors that do not fit their neighbours: the normalised median test.
+    """Flag vectors that do not fit their neighbours: `patches`, then the normalised median test.
 
     Parameters
     ----------
@@ -206,10 +246,10 @@ def local_median(
         `normalised`: |d - median| / (MAD + noise) > threshold. `mad`: |d - median| > max(threshold MAD, noise).
     threshold : float, optional
         Default 2 (normalised) or 4 (mad).
-    noise : float
-        Displacement between the images that is within the error of a match [m]. 1: 0.1 px of a 10 m image.
+    noise : float, optional
+        Displacement between the images that is within the error of a match [m]. Default 0.2 px: 2 m in a 10 m image.
     min_neighbours : int
-        With fewer valid neighbours the vector stays and is flagged FEW_NEIGHBOURS. 5: a median of less is one vote.
+        With fewer valid neighbours, a vector that `patches` has left stays and is flagged FEW_NEIGHBOURS.
     max_stride : int
         Widest spacing of neighbours [cells]. Overlapping chips see the same cloud edge and are wrong together, so
         neighbours are taken max(1, chip / 2 cells) apart. 4: a chip of 64 px with vectors every 8 px.
@@ -217,7 +257,7 @@ def local_median(
     Returns
     -------
     xr.Dataset
-        The input with OUTLIER and FEW_NEIGHBOURS added to `flag`. Lazy if the input is.
+        The input with NEIGHBOURS, OUTLIER and FEW_NEIGHBOURS added to `flag`. Lazy if the input is.
 
     Raises
     ------
@@ -241,10 +281,7 @@ def local_median(
     threshold = THRESHOLDS[form] if threshold is None else threshold
     numbers = _checked(window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours,
                        max_stride=max_stride)  # fmt: skip
-    half = window // 2
-    fits = partial(MEDIANS[form], threshold=threshold, noise=noise, half=half, few=min_neighbours)
-    velocity = record(velocity, "filters.local_median", form=form, **numbers)
-    return judged(velocity, [(fits, flags.OUTLIER)], half, max_stride)
+    return median_test(velocity, "local_median", MEDIANS[form], {"form": form, **numbers})
 
 
 def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
@@ -391,7 +428,8 @@ def _medians(vx: xr.DataArray, vy: xr.DataArray, reach: int, **options: Any) -> 
 
 
 def _checked(**parameters: Any) -> dict[str, Any]:
-    """The parameters, if each is in its range."""
+    """The parameters that are not None, if each is in its range."""
+    parameters = {name: value for name, value in parameters.items() if value is not None}
     for name, value in parameters.items():
         if name == "window" and (value < 3 or value % 2 == 0):
             raise ParameterError("window", rule="must be odd and at least 3", value=value, fix="use 5")
@@ -399,6 +437,8 @@ def _checked(**parameters: Any) -> dict[str, Any]:
             raise ParameterError("noise", rule="must not be negative [m]", value=value)
         if name == "share" and not 0 < value <= 1:
             raise ParameterError("share", rule="must lie in 0 ... 1", value=value)
+        if name == "chips" and not value < np.inf:
+            raise ParameterError("chips", rule="must be a finite area [chips]", value=value, fix="use 3")
         if name != "noise" and not value > 0:
             raise ParameterError(name, rule="must be positive", value=value)
     return parameters
@@ -443,4 +483,4 @@ def neighbour_test(
     """
     test = neighbours.normalised_median if scaled else neighbours.mad
     fits = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
-    return rejections(dy, dx, stride, steps=[(fits, flags.OUTLIER)])
+    return rejections(dy, dx, stride, steps=[Step(fits, flags.OUTLIER, half)])
