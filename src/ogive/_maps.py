@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from . import flags, grid
 from ._affine import placed
+from ._baselines import Baselines, baselines_of, outlasted_pairs
 from ._chunks import in_memory, uncut
 from ._labels import ATTRIBUTES
 from ._pace import at_cells, pace
@@ -53,7 +54,8 @@ def map_at(
 
     Velocities of a series are measured by the pace of the ice about them (`_pace`), so that cells with gaps at other
     times can be compared. Speed is the norm of the components, and of their medians if `when` is None: the median or
-    mean of magnitudes is biased high by noise. Values with an invalid flag are NaN.
+    mean of magnitudes is biased high by noise. Values with an invalid flag are NaN. A median of pairs leaves out those
+    whose baseline the surface does not outlast (`_baselines`).
 
     Parameters
     ----------
@@ -93,6 +95,7 @@ def map_at(
     plain = [source for source in sources if source not in adjusted.data_vars]
 
     def maps(part: xr.Dataset) -> xr.Dataset:
+        part = _lasting(part, time, baselines_of(part)) if time and {"vx", "vy"} & set(plain) else part
         return xr.Dataset({source: _one_map(part, source, time) for source in plain})
 
     computed = in_memory(dataset, time, maps) if time and plain else maps(dataset).compute()
@@ -113,7 +116,7 @@ def _without_gaps(dataset: xr.Dataset, time: str) -> xr.Dataset:
     """Medians of the components as if no cell had gaps."""
     cube = dataset[[name for name in ("vx", "vy", "flag") if name in dataset]].reset_coords(drop=True)
     cube = cube.drop_vars(time, errors="ignore").transpose(time, "y", "x")
-    pairs = time != "time"
+    pairs, baselines = time != "time", baselines_of(dataset)
     cube = cube.rename_dims({time: "time"}) if pairs else cube
     stride = ceil(sqrt(cube["vx"].size / _SAMPLE[time]))
     cube = cube.assign_coords(
@@ -122,12 +125,15 @@ def _without_gaps(dataset: xr.Dataset, time: str) -> xr.Dataset:
     sample = cube.thin(y=stride, x=stride)
     if pairs or sample["vx"].size <= _LOADED:
         sample = sample.compute()
+    sample = _lasting(sample, "time", baselines)
     sample = xr.Dataset({name: _valid(sample, name) for name in ("vx", "vy")})
     level = in_memory(sample, "time", lambda part: part.map(_median, time="time"))
     trusted = _above_noise(sample, level) if pairs else True
     # The first round makes medians comparable, by which the second knows the pace; a third changes nothing.
     for cells in (sample, sample if stride == 1 else cube):
-        level = in_memory(cells, "time", partial(_measured, tiles=pace(sample, level.where(trusted), pairs=pairs)))
+        tiles = pace(sample, level.where(trusted), pairs=pairs)
+        measured = partial(_measured, tiles=tiles, baselines=None if cells is sample else baselines)
+        level = in_memory(cells, "time", measured)
     return xr.Dataset({name: level[name].assign_attrs(dataset[name].attrs) for name in ("vx", "vy")})
 
 
@@ -138,8 +144,9 @@ def _above_noise(pairs: xr.Dataset, level: xr.Dataset) -> xr.DataArray:
     return (level["vx"] ** 2 + level["vy"] ** 2 > 4 * scatter) & (pairs["vx"].count("time") >= _LEAST_PAIRS)
 
 
-def _measured(part: xr.Dataset, tiles: NDArray[np.float32]) -> xr.Dataset:
+def _measured(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines | None) -> xr.Dataset:
     """Medians of velocities in units of the pace about them."""
+    part = _lasting(part, "time", baselines)
     return xr.Dataset({
         name: xr.apply_ufunc(
             _paced_median, _time_last(_valid(part, name), "time"), part["row"], part["column"], kwargs={"tiles": tiles},
@@ -165,6 +172,15 @@ def _paced_median(
 def _time_last(values: xr.DataArray, time: str) -> xr.DataArray:
     """Blocks with all times of a cell side by side in memory, where sorting is fastest."""
     return uncut(values.transpose(..., time), time)
+
+
+def _lasting(dataset: xr.Dataset, time: str, baselines: Baselines | None) -> xr.Dataset:
+    """Pairs without the vectors whose baseline the surface does not outlast; a series as it is."""
+    if baselines is None:
+        return dataset
+    cube = dataset.assign({name: uncut(dataset[name], time) for name in ("vx", "vy", "flag")})
+    kept = ~outlasted_pairs(cube, baselines, time)
+    return cube.assign({name: cube[name].where(kept) for name in ("vx", "vy")})
 
 
 def _valid(dataset: xr.Dataset, name: str) -> xr.DataArray:

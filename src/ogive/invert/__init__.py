@@ -15,15 +15,18 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
+from .. import flags, grid
+from .._baselines import Baselines, baselines_of
 from .._chunks import few_cells
 from .._labels import TIME
 from ..errors import ParameterError, enough_memory
 from ..ground import LENGTHS
+from ..provenance import correction_attributes
 from ._guide import guided
 from ._observations import Estimator, Method, Observations, Screening, Variable
 from ._pairs import by_pixel, days_of, error_of, operands, pairs_of
-from ._screen import screen
+from ._pixel import ENOUGH
+from ._screen import drop_outlasted, screen
 from ._windows import season, windows
 from .adaptive import ADAPTIVE, AdaptiveOptions
 from .annual import ANNUAL, AnnualOptions
@@ -73,6 +76,7 @@ def invert(
         Of the method; default its own, e.g. `AdaptiveOptions()`.
     screening : Screening, "default" or None
         Which pairs may enter at a pixel. "default": `Screening()`, or what belongs to the method; None lets all enter.
+        By default, pairs whose baseline mostly fails at a pixel stay out unless other pairs confirm them.
     guide : xr.Dataset, optional
         Series of a first pass on the same grid, for a second one in which each cell takes its smoothness and the phase
         of its season from the cells around, as the first pass found them there; only method "adaptive".
@@ -118,10 +122,16 @@ def invert(
     arrays = [velocity[name] for name in ("vx", "vy")] + [error_of(velocity, name) for name in ("vx_error", "vy_error")]
     arrays = [a.transpose("mid_date", ...) for a in arrays]
     lazy = any(a.chunks is not None for a in arrays[:2])
+    baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
+    if baselines is not None:
+        arrays.append(velocity["flag"].transpose(*arrays[0].dims))
     if guide is not None:
         arrays += guided(guide, velocity)
     fixed = (chosen, pairs, days_of(bounds), options, screening)
-    data = _lazy_block(arrays, fixed) if lazy else _block(*(a.values for a in arrays), fixed=fixed)
+    if lazy:
+        data: dict[str, Any] = _lazy_block(arrays, fixed, baselines)
+    else:
+        data = _block(*(a.values for a in arrays), fixed=fixed, baselines=baselines)
     spatial = ("y", "x")
     centre = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
     named = {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}
@@ -154,25 +164,52 @@ def invert(
         "parameters": json.dumps(parameters),
         "year_length_days": grid.YEAR_DAYS,
         **{name: velocity.attrs[name] for name in (LENGTHS,) if name in velocity.attrs},
+        **correction_attributes(velocity),
         "provenance": velocity.attrs.get("provenance", "{}"),
     }
     return series
 
 
 def _block(
-    vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any], *near: Any, fixed: tuple[Any, ...]
+    vx: NDArray[Any],
+    vy: NDArray[Any],
+    ex: NDArray[Any],
+    ey: NDArray[Any],
+    *more: Any,
+    fixed: tuple[Any, ...],
+    baselines: Baselines | None = None,
 ) -> dict[str, NDArray[Any]]:
-    """All variables of one block, from (N, y, x) velocities, and (y, x) kappa and season if there is a guide."""
+    """All variables of one block, from (N, y, x) velocities.
+
+    `more`: their flags if there are `baselines`, then (y, x) kappa and season if there is a guide.
+    """
     method, pairs, edges, options, screening = fixed
     height, width = vx.shape[1:]
+    near = more if baselines is None else more[1:]
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, near), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
-    observations = Observations(**velocities, **pairs, **guide)
-    out = method.estimate(observations, edges, options, screening)
+    dropped = np.zeros(0, np.bool_) if baselines is None else drop_outlasted(velocities, more[0], baselines)
+    out = method.estimate(Observations(**velocities, **pairs, **guide), edges, options, screening)
+    if baselines is not None and dropped.any():
+        out |= _as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()
     }
+
+
+def _as_screened(
+    out: dict[str, NDArray[Any]], dropped: NDArray[np.bool_], kept: NDArray[np.bool_], days: NDArray[np.float64]
+) -> dict[str, NDArray[Any]]:
+    """Counts, flags and `dt_max` of an answer, with the pairs (N, P) that were dropped before the estimator ran."""
+    count, cells = dropped.sum(0), dropped.any(0)
+    too_few = cells & (out["flag"] & flags.TOO_FEW_PAIRS != 0) & (out["n_pairs"] < ENOUGH)
+    flag = np.where(too_few, out["flag"] ^ flags.TOO_FEW_PAIRS | flags.SCREENED, out["flag"])
+    # There is a longest baseline only where none as long as the dropped ones has stayed.
+    whole = np.broadcast_to(np.rint(days)[:, None], dropped.shape)
+    longest, first = whole.max(0, where=kept, initial=0.0), whole.min(0, where=dropped, initial=np.inf)
+    dt_max = np.where(cells & (longest > 0) & (longest < first), np.fmin(longest, out["dt_max"]), out["dt_max"])
+    return {"n_pairs": out["n_pairs"] + count, "n_screened": out["n_screened"] + count, "flag": flag, "dt_max": dt_max}
 
 
 def memory(fixed: tuple[Any, ...], read: int) -> int:
@@ -188,14 +225,14 @@ def memory(fixed: tuple[Any, ...], read: int) -> int:
     return int(2 * read + 4 * answers)
 
 
-def _lazy_block(arrays: list[xr.DataArray], fixed: tuple[Any, ...]) -> dict[str, da.Array]:
+def _lazy_block(arrays: list[xr.DataArray], fixed: tuple[Any, ...], baselines: Baselines | None) -> dict[str, da.Array]:
     """One `_block` task for some cells, then one cheap task per variable and block that picks its array."""
     chunks = {
         str(name): sizes for name, sizes in (arrays[0].variable.chunksizes or arrays[1].variable.chunksizes).items()
     }
     chunks = few_cells({name: chunks[name] for name in ("y", "x")}, len(arrays[0]))
     blocks = da.blockwise(
-        _block, "yx", *operands(arrays, chunks), fixed=fixed, dtype=object, concatenate=True,
+        _block, "yx", *operands(arrays, chunks), fixed=fixed, baselines=baselines, dtype=object, concatenate=True,
         meta=np.empty((0, 0), object),
     )  # fmt: skip
     times = len(fixed[2])

@@ -127,7 +127,8 @@ class Screening(Options):
         dt_max of the ITS_LIVE composites, for each satellite group. A number [day] holds everywhere. None: any.
         Decorrelated means: pairs longer than `long` days are slower along the flow than the short ones, and moved less
         than these did on the days that they saw of the same interval, both by the factor `slowdown` and by `contrast`
-        standard errors.
+        standard errors. "auto" also leaves out, at any baseline, vectors that no other pair confirms where most pairs
+        of that baseline were matched and failed, as `flag` records.
     direction : "decorrelated", "always" or "never"
         Where pairs must flow within `angle` of the short ones. "decorrelated": at the pixels of "auto", because
         elsewhere the test costs up to 6 % in accuracy and wins nothing.

@@ -7,10 +7,11 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._baselines import Baselines, baselines_of, outlasted
 from ..errors import ParameterError
 from ._observations import Observations, Screening
 from ._pairs import by_pixel, error_of, operands, pairs_of
-from .screening import MEANINGS, check_groups, rules_of, screen_pixels
+from .screening import LONG_BASELINE, MEANINGS, check_groups, rules_of, screen_pixels
 
 _DEFAULT = Screening()
 
@@ -49,7 +50,10 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
     check_groups(screening, pairs["groups"])
     measured = [velocity["vx"], velocity["vy"], error_of(velocity, "vx_error"), error_of(velocity, "vy_error")]
     arrays = [array.transpose("mid_date", ...) for array in measured]
-    fixed = (pairs, screening)
+    baselines = baselines_of(velocity) if screening.dt_max == "auto" else None
+    if baselines is not None:
+        arrays.append(velocity["flag"].transpose(*arrays[0].dims))
+    fixed = (pairs, screening, baselines)
     data: Any
     if all(a.chunks is None for a in arrays[:2]):
         data = _block(*(a.values for a in arrays), fixed=fixed)
@@ -70,13 +74,24 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
 
 
 def _block(
-    vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any], *, fixed: tuple[dict[str, Any], Screening]
+    vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any], *flag: NDArray[Any], fixed: tuple[Any, ...]
 ) -> NDArray[np.uint8]:
-    """Reasons of one block, (N, y, x)."""
-    pairs, screening = fixed
+    """Reasons of one block, (N, y, x); with its flags, also by the baselines that fail."""
+    pairs, screening, baselines = fixed
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
-    observations = Observations(**velocities, **pairs)
-    return reasons_of(observations, screening).reshape(vx.shape)
+    dropped = drop_outlasted(velocities, flag[0], baselines) if flag else False
+    reasons = reasons_of(Observations(**velocities, **pairs), screening)
+    reasons[dropped] = LONG_BASELINE
+    return reasons.reshape(vx.shape)
+
+
+def drop_outlasted(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
+    """Replace `vx` (N, P) by one without the vectors whose baseline the surface does not outlast; returns these."""
+    vx, vy = velocities["vx"], velocities["vy"]
+    dropped = outlasted(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
+    if dropped.any():
+        velocities["vx"] = np.where(dropped, np.float32(np.nan), vx)
+    return dropped
 
 
 def reasons_of(observations: Observations, screening: Screening | None) -> NDArray[np.uint8]:

@@ -5,19 +5,21 @@ errors that pairs share and finds no season: that is what `invert` is for.
 """
 
 import itertools
-from typing import Any
+from numbers import Real
+from typing import Any, Literal
 
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
 from .. import grid
+from .._baselines import Baselines, baselines_of, outlasted
 from .._chunks import uncut
 from .._labels import RATE, labelled, of_map
 from .._maps import median_valid
 from ..clean.correct import NMAD
 from ..errors import ParameterError
-from ..provenance import record
+from ..provenance import correction_attributes, record
 
 METHODS = ("mean", "median", "weighted")
 _MAP = {"grid_mapping": "mapping"}
@@ -38,7 +40,9 @@ _AT_ONCE = 2**20
 """Vectors whose copies are in memory together: a median of them takes some 50 MB."""
 
 
-def mosaic(velocity: xr.Dataset, method: str = "mean") -> xr.Dataset:
+def mosaic(
+    velocity: xr.Dataset, method: str = "mean", *, dt_max: float | Literal["auto"] | None = "auto"
+) -> xr.Dataset:
     """The mean, median or weighted mean of all pairs, cell by cell; lazy if the velocity is.
 
     Components are averaged, never speeds: the mean of speeds is too large wherever there is noise.
@@ -50,6 +54,9 @@ def mosaic(velocity: xr.Dataset, method: str = "mean") -> xr.Dataset:
     method : {"mean", "median", "weighted"}
         `weighted`: each component by 1 / error², the error of the vector where it has one, else that of its pair; a
         vector without either has no part.
+    dt_max : "auto", float or None
+        Longest baseline [day]. "auto": where most pairs of a baseline were matched and failed, its vectors have no part
+        unless other pairs confirm them; they are chance, and would weigh most. None: all pairs.
 
     Returns
     -------
@@ -61,7 +68,7 @@ def mosaic(velocity: xr.Dataset, method: str = "mean") -> xr.Dataset:
     Raises
     ------
     ParameterError
-        An unknown method, no pairs, or no errors to weigh with.
+        An unknown method or `dt_max`, no pairs, or no errors to weigh with.
 
     Examples
     --------
@@ -73,14 +80,22 @@ def mosaic(velocity: xr.Dataset, method: str = "mean") -> xr.Dataset:
     """
     if method not in METHODS:
         raise ParameterError("method", rule=f"must be one of {', '.join(METHODS)}", value=repr(method))
+    if not (dt_max in ("auto", None) or (isinstance(dt_max, Real) and dt_max > 0)):
+        raise ParameterError("dt_max", rule="must be 'auto', a positive number of days, or None", value=repr(dt_max))
     if not velocity.sizes.get("mid_date"):
         raise ParameterError("velocity", rule="needs pairs along mid_date", value=dict(velocity.sizes))
     inputs: list[Any] = [velocity[name].transpose("y", "x", "mid_date") for name in ("vx", "vy")]
     inputs += [velocity[f"acquisition_date_img{k}"].variable for k in (1, 2)]
+    baselines = baselines_of(velocity) if dt_max == "auto" else None
+    if baselines is not None:
+        inputs.append(velocity["flag"].transpose("y", "x", "mid_date"))
+    elif dt_max not in ("auto", None):
+        inputs[0] = inputs[0].where(grid.pair_days(velocity).round() <= dt_max)
+    options = {"method": method, "baselines": baselines}
     if method == "weighted":
         inputs += [vector_errors(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
     results = xr.apply_ufunc(
-        _mosaic, *(uncut(array, "mid_date") for array in inputs), kwargs={"method": method}, dask="parallelized",
+        _mosaic, *(uncut(array, "mid_date") for array in inputs), kwargs=options, dask="parallelized",
         input_core_dims=[["mid_date"]] * len(inputs), output_core_dims=[()] * len(VARIABLES),
         output_dtypes=[dtype for dtype, _ in VARIABLES.values()],
     )  # fmt: skip
@@ -88,7 +103,8 @@ def mosaic(velocity: xr.Dataset, method: str = "mean") -> xr.Dataset:
     speed = labelled(np.hypot(maps["vx"], maps["vy"]), of_map("v"))
     out = xr.Dataset({"v": speed, **maps}).reset_coords(drop=True)
     out = out.assign_coords(grid.georeference(grid.geobox_of(velocity)))
-    return record(out.assign_attrs(velocity.attrs, kind="mosaic"), "mosaic", method=method)
+    out = out.assign_attrs({**velocity.attrs, **correction_attributes(velocity)}, kind="mosaic")
+    return record(out, "mosaic", method=method, dt_max=dt_max)
 
 
 def vector_errors(velocity: xr.Dataset, name: str) -> xr.DataArray:
@@ -108,8 +124,11 @@ def vector_errors(velocity: xr.Dataset, name: str) -> xr.DataArray:
     return own.where(np.isfinite(own), pair)
 
 
-def _mosaic(vx: Any, vy: Any, first: Any, last: Any, *errors: Any, method: str) -> tuple[NDArray[Any], ...]:
-    """All maps (y, x) of vectors (y, x, pairs), some cells at a time."""
+def _mosaic(
+    vx: Any, vy: Any, first: Any, last: Any, *more: Any, method: str, baselines: Baselines | None
+) -> tuple[NDArray[Any], ...]:
+    """All maps (y, x) of vectors (y, x, pairs), some cells at a time. `more`: flags with `baselines`, then errors."""
+    errors = more if baselines is None else more[1:]
     height, width, pairs = vx.shape
     maps = tuple(np.empty((height, width), dtype) for dtype, _ in VARIABLES.values())
     cells = max(1, _AT_ONCE // max(pairs, 1))
@@ -117,7 +136,10 @@ def _mosaic(vx: Any, vy: Any, first: Any, last: Any, *errors: Any, method: str) 
     for y, x in itertools.product(range(0, height, rows), range(0, width, columns)):
         at = (slice(y, y + rows), slice(x, x + columns))
         errors_there = [e[at] if e.ndim == 3 else e for e in errors]
-        parts = _cells(vx[at], vy[at], first, last, *errors_there, method=method)
+        kept = vx[at]
+        if baselines is not None:
+            kept = np.where(outlasted(kept, vy[at], more[0][at], baselines), np.nan, kept)
+        parts = _cells(kept, vy[at], first, last, *errors_there, method=method)
         for whole, part in zip(maps, parts, strict=True):
             whole[at] = part
     return maps

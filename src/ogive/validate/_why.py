@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from .. import flags, grid
 from .._affine import placed
+from .._baselines import baselines_of, outlasted_pairs
 from ..errors import ParameterError
 from ..invert import screening
 from ..invert._annual_itslive import LEAST
@@ -26,7 +27,7 @@ MANY = 0.3
 THIN = 3.0
 """Effective pairs below which hardly one confirms the other."""
 _LOWER = "add pairs, or lower min_pairs in the options of the inversion"
-_SCREEN = "screening=None lets all enter"
+_SCREEN = "add shorter pairs or widen the search where most matches fail; screening=None lets all enter"
 _DAY = np.timedelta64(86400 * 10**9, "ns")
 _NAMED = 3
 
@@ -175,7 +176,9 @@ def _cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
               "kappa", "residual", "stack_count", "date_dt", "time_bnds", "acquisition_date_img1",
               "acquisition_date_img2")  # fmt: skip
     present = [name for name in wanted if name in data.variables]
-    return data[present].isel(y=line, x=column).compute()
+    cell = data[present].isel(y=line, x=column).compute()
+    baselines = baselines_of(cell)
+    return cell if baselines is None else cell.assign(outlasted=outlasted_pairs(cell, baselines))
 
 
 def _listed(counts: dict[str, int]) -> str:
@@ -195,6 +198,12 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
     reasons = flags.tally(cell["flag"].values[missing] & ~np.uint16(flags.WARNINGS)) if "flag" in cell else {}
     if missing.any():
         text += f"; {_listed(reasons) if reasons else f'{missing.sum()} without a reason on record'}"
+    if "outlasted" in cell and (chance := valid & cell["outlasted"].values).any():
+        shortest = ((t2 - t1) / _DAY)[chance].min()
+        text += (
+            f"; series and mosaics leave out {chance.sum()} of the valid ones, of {shortest:.0f} d or more: the "
+            "surface does not outlast such a baseline here (most matches fail, and no other pair confirms these)"
+        )
     if "screened" in cell:
         bits = cell["screened"].values[valid]
         counts = {t.replace("_", " "): int(np.count_nonzero(bits & b)) for b, t in screening.MEANINGS.items()}

@@ -1,0 +1,134 @@
+"""Pairs whose baseline the surface does not outlast enter no series and no map; cloud and slow ice lose nothing."""
+
+import numpy as np
+import pytest
+import xarray as xr
+from affine import Affine
+from odc.geo.geobox import GeoBox
+
+import ogive as og
+from ogive import _maps, flags
+from ogive._baselines import baselines_of, outlasted_pairs
+from ogive.errors import ParameterError
+from ogive.invert import screen, screening
+from support.velocities import coordinates
+
+SUMMERS = np.add.outer([0, 365, 730], [0, 10, 20, 35, 50]).ravel()
+
+
+def velocity_of(speed, images=SUMMERS, *, lasts=100, success=0.1, chance=True, reason=flags.LOW_CORRELATION, slower=1):
+    """All pairs up to 420 days. Beyond `lasts` days a share `success` is valid: by chance, or with the true speed."""
+    rng, dims = np.random.default_rng(0), ("mid_date", "y", "x")
+    one, two = (np.asarray(images)[k] for k in np.triu_indices(len(images), 1))
+    one, two = one[two - one <= 420], two[two - one <= 420]
+    shape, days = (one.size, 8, 8), (two - one)[:, None, None]
+    long = np.broadcast_to(days > lasts, shape)
+    vx, vy = rng.normal(0, 1, (2, *shape)) * 365 / days
+    vx += np.where(long, slower, 1) * speed
+    if chance:
+        vx, vy = (np.where(long, rng.uniform(-160, 160, shape) * 365 / days, v) for v in (vx, vy))
+    missing = long & (rng.random(shape) > success)
+    maps = {name: (dims, np.where(missing, np.nan, v).astype(np.float32)) for name, v in (("vx", vx), ("vy", vy))}
+    errors = dict.fromkeys(("vx_error", "vy_error"), ("mid_date", 365 / days.ravel()))
+    t1, t2 = (np.datetime64("2021-07-20", "ns") + day * np.timedelta64(1, "D") for day in (one, two))
+    box = GeoBox(shape[1:], Affine(80, 0, 500000, 0, -80, 5000000), "EPSG:32632")
+    flag = (dims, (missing * reason).astype(np.uint16))
+    return xr.Dataset({**maps, **errors, "flag": flag}, {**coordinates(t1, t2, box), "days": ("mid_date", two - one)})
+
+
+def dropped(velocity):
+    return outlasted_pairs(velocity, baselines_of(velocity))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["adaptive", "annual", "ticoi"])
+def test_fast_ice_has_no_wrong_annual_mean(method):
+    velocity = velocity_of(900.0)
+    year = {"method": method, "every": ["2022-01-01", "2023-01-01"]}
+    assert og.invert(velocity, **year, screening=None)["vx"].notnull().any()
+    series = og.invert(velocity, **year)
+    # TICOI's estimator bridges the winter.
+    assert (abs(series["vx"] - 900) < 90).all() if method == "ticoi" else series["vx"].isnull().all()
+    np.testing.assert_array_equal(series["n_pairs"], velocity["vx"].count("mid_date"))
+    np.testing.assert_array_equal(series["n_screened"], velocity["vx"][velocity["days"] > 100].count("mid_date"))
+    assert (series["dt_max"].values[series["n_screened"].values > 0] == 50).all()
+
+
+@pytest.mark.parametrize(("images", "lasts"), [(SUMMERS, 100), (np.arange(0, 100, 10), 35), (np.arange(10), 3)])
+def test_a_mosaic_is_right_at_any_scale_of_baselines(images, lasts):
+    velocity = velocity_of(900.0 * 100 / lasts, images, lasts=lasts)
+    off = [
+        abs(og.mosaic(velocity, "weighted", dt_max=limit)["vx"] * lasts / 9e4 - 1) for limit in (None, "auto", lasts)
+    ]
+    assert (off[0] > 0.1).mean() > 0.5
+    assert (off[1] > 0.1).mean() < 0.03
+    assert (off[2] < 0.1).all()
+    assert not dropped(velocity)[velocity["days"] <= lasts].any()
+
+
+def test_masked_cells_are_no_failures():
+    assert not dropped(velocity_of(900.0, reason=flags.NO_DATA)).any()
+
+
+@pytest.mark.parametrize("speed", [0.0, 5.0, 30.0, 900.0])
+def test_true_vectors_stay_where_snow_spoils_most_long_pairs(speed):
+    velocity = velocity_of(speed, success=0.15, chance=False)
+    assert velocity["vx"][velocity["days"] > 100].count() > 300
+    assert not dropped(velocity).any()
+
+
+def test_an_annual_mean_well_below_the_summer_stays_if_pairs_agree_on_it():
+    velocity = velocity_of(300.0, success=0.3, chance=False, slower=0.6)
+    assert not dropped(velocity).any()
+
+
+def test_where_all_baselines_fail_a_vector_needs_a_second():
+    images = np.arange(0, 50, 5)
+    sea, cloudy = (velocity_of(900.0, images, lasts=0, success=0.06, chance=c) for c in (True, False))
+    assert dropped(sea).sum() > 0.75 * sea["vx"].count()
+    assert not dropped(cloudy).where(cloudy["vx"].count("mid_date") > 1, False).any()
+    series = og.invert(sea, every="10D")
+    emptied = (dropped(sea).sum("mid_date") == sea["vx"].count("mid_date")) & (sea["vx"].count("mid_date") > 1)
+    assert emptied.any()
+    assert (series["flag"].values[:, emptied.values] == flags.SCREENED).all()
+    # Three images of which one is overcast: the only good pair stays.
+    assert not dropped(velocity_of(900.0, [0, 10, 20], lasts=0, success=0.3, chance=False)).any()
+
+
+@pytest.mark.slow
+def test_chunks_and_selections_do_not_matter():
+    velocity = velocity_of(900.0)
+    lazy, cell = velocity.chunk(mid_date=7, y=3, x=5), {"y": [2], "x": [4, 5]}
+    for step in (lambda v: og.mosaic(v, "weighted"), og.invert, screen):
+        whole = step(velocity)
+        assert step(lazy)["vx"].chunks is not None
+        xr.testing.assert_equal(step(lazy).compute(), whole)
+        np.testing.assert_array_equal(step(velocity.isel(cell))["vx"], whole["vx"].isel(cell))
+    assert dropped(velocity).any()
+    np.testing.assert_array_equal(screen(velocity)["screened"] == screening.LONG_BASELINE, dropped(velocity))
+
+
+@pytest.mark.parametrize("adjust", [False, True])
+@pytest.mark.parametrize("sample", [2**22, 2000])
+def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample, monkeypatch):
+    monkeypatch.setitem(_maps._SAMPLE, "mid_date", sample)
+    velocity = velocity_of(900.0, success=0.2)
+    velocity = velocity.isel(mid_date=(velocity["days"] > 100) | (velocity["days"] == 50))
+    assert (velocity["vx"].median("mid_date") < 700).mean() > 0.9
+    for cube in (velocity, velocity.chunk(mid_date=9, y=4)):
+        assert abs(_maps.map_at(cube, ["v"], adjust_pairs=adjust)["v"] - 900).max() < 30
+
+
+def test_why_names_the_baseline():
+    velocity = velocity_of(900.0)
+    x, y, count = float(velocity.x[1]), float(velocity.y[1]), int(dropped(velocity)[:, 1, 1].sum())
+    assert count > 0
+    assert f"leave out {count} of the valid ones" in og.why(velocity, x, y)
+    assert "pairs above 50 d have lost the surface" in og.why(og.invert(velocity), x, y)
+    assert "leave out" not in og.why(velocity_of(900.0, chance=False), x, y)
+
+
+@pytest.mark.parametrize("limit", ["itslive", 0, -3.0, np.nan])
+def test_a_wrong_limit_is_named(limit):
+    with pytest.raises(ParameterError, match="dt_max"):
+        og.mosaic(velocity_of(900.0), dt_max=limit)
