@@ -29,6 +29,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
 from ogive.testing.stores import contents
+from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
 
 SPEC = WorldSpec(
@@ -211,14 +212,17 @@ def test_the_form_of_a_kernel_is_the_kernel(name: str) -> None:
     form = Form(KERNELS[name])
     assert KERNELS[name](**form.values()) == KERNELS[name]()
     assert form.changed() == {}
-    form.controls["search"].value = 9
-    assert form.changed() == {"search": 9}
-    assert KERNELS[name](**form.values()).search == 9  # type: ignore[attr-defined]
+    reach, value = ("max_shift", 99) if name == "multipass" else ("search", 9)
+    form.controls[reach].value = value
+    assert form.changed() == {reach: value}
+    assert getattr(KERNELS[name](**form.values()), reach) == value
 
 
 @pytest.mark.slow
 def test_parameters_reach_the_run_file(app: App) -> None:
     p, session = app.parameters, app.session
+    assert session.config.make_kernel() == og.Multipass()
+    p.choice.value = "ncc"
     ncc = p.form("ncc").controls
     ncc["chip"].value = "[24, 48]"
     ncc["refine"].value = "affine"
@@ -229,7 +233,7 @@ def test_parameters_reach_the_run_file(app: App) -> None:
     p.form("correlation").controls["minimum"].value = "0.55"
     p.filter_on["fill"].value = True
     assert session.config.filters == {"local_median": {}, "correlation": {"minimum": 0.55}, "fill": {}}
-    p.stable.controls["buffer"].value = 150.0
+    p.stable.controls["buffer"].value = "150"
     p.series.controls["every"].value = "20D"
     assert (session.config.stable.buffer, session.config.invert.every) == (150.0, "20D")
     p.series_on.value = False
@@ -263,8 +267,7 @@ def test_parameters_reach_the_run_file(app: App) -> None:
 def test_one_tile_is_tried_on_a_click(app: App) -> None:
     found(app)
     app.pairs.controls["days"].value = (10, 60)
-    form = app.parameters.form("ncc").controls
-    form["chip"].value, form["search"].value, form["refine"].value = "24", 6, "quadric"
+    assert app.parameters.kernel() == og.Multipass()
     trial = app.parameters.trial
     assert len(trial.pair.options) == len(app.session.pairs)
     trial.size.value = 8
@@ -280,10 +283,28 @@ def test_one_tile_is_tried_on_a_click(app: App) -> None:
 
 def test_days_are_typed_to_the_day() -> None:
     step = Pairs(Session())
+    assert "days" not in step.rules()
     step.shortest.value, step.longest.value = 351, 1473
     assert step.rules()["days"] == [351, 1473]
     step.controls["days"].value = (10, 60)
     assert (step.shortest.value, step.longest.value) == (10, 60)
+    step.automatic.value = True
+    assert "days" not in step.rules()
+
+
+@pytest.mark.slow
+def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> None:
+    images = write_images(tmp_path / "images", [0, 730], valley(40.0, banks=False))
+    app = App(run.RunConfig(search={"source": str(images)}, output=str(tmp_path / "result")))
+    app.scenes.search_button.click()
+    assert app.session.pairs["date_dt"].tolist() == [730]
+    app.running.start_button.click()
+    app.finish()
+    assert app.errors == []
+    assert set(app.session.stores) == {"matches", "velocity"}
+    assert "no time series" in app.running.notice.text
+    assert "uncorrected" in app.running.notice.text
+    assert "uncorrected" in og.view.explore(tmp_path / "result").steps["look"].map.title.value
 
 
 @pytest.mark.slow
@@ -300,7 +321,7 @@ def test_steps_built_late_catch_up_and_nothing_stays_stale(world: World) -> None
     pairs, parameters, running = (app.steps[name] for name in ("pairs", "parameters", "running"))
     assert len(parameters.trial.pair.options) == len(app.session.pairs)
     before = running.price.value
-    parameters.form("ncc").controls["step"].value = 4
+    parameters.form("multipass").controls["step"].value = 4
     assert "outdated" in running.price.value
     app.tabs.selected_index = 2
     assert str(og.explain(run.prepare(app.session.config, check=False)[1])) in pairs.count.value

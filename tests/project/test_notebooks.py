@@ -273,15 +273,17 @@ def test_the_page_runs_as_written(tmp_path_factory: pytest.TempPathFactory, monk
     sample, folder = shared_sample(), tmp_path_factory.mktemp("page")
     prepare(folder, sample)
     monkeypatch.chdir(folder)
-    monkeypatch.setattr(og, "search", functools.partial(og.search, source=sample.catalog))
+    for name in ("search", "measure"):
+        monkeypatch.setattr(og, name, functools.partial(getattr(og, name), source=sample.catalog))
     names: dict[str, Any] = {}
     exec("".join(re.findall(r"^```py\n(.*?)^```", PAGE.read_text(), re.M | re.S)), names)
-    assert {path.name for path in folder.glob("*.png")} == {"first.png", "speed.png", "series.png"}
+    assert {path.name for path in folder.glob("*.png")} == {"speed.png", "series.png"}
+    assert names["result"].map.exists()
     assert 0 < sample.errors(names["velocity"])["RMSE"].max() < 0.08
 
 
 def test_the_table_of_speeds_follows_its_rule() -> None:
-    rows = re.findall(r"^\| (\d+) \|.*, (\d+)\) \| (\d+) \|$", PAGE.read_text(), re.M)
+    rows = re.findall(r"^\| (\d+) \|.*, (\d+)\) \| (\d+) \|$", (PAGE.parent / "tracking.md").read_text(), re.M)
     assert len(rows) == 6
     assert all(int(search) == math.ceil(int(speed) * int(days) / 3650) + 3 for speed, days, search in rows)
 

@@ -186,7 +186,7 @@ def test_the_name_of_a_kernel_alone_is_enough(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("sections", "error", "named"),
     [
-        ({"kernel": {"name": "ncd"}}, ParameterError, "kernel.name: .*one of ncc"),
+        ({"kernel": {"name": "ncd"}}, ParameterError, "kernel.name: .*one of .*ncc"),
         ({"kernel": {"name": "ncc", "chips": 16}}, ParameterError, "'chips'"),
         ({"kernel": {"name": "ncc", "chip": 16, "search": 0}}, ParameterError, "search: .*whole number"),
         ({"kernel": {"name": "ncc", "chip": "large"}}, ParameterError, "chip: .*whole number"),
@@ -216,7 +216,7 @@ def test_a_wrong_setting_is_found_before_anything_is_written(
 def test_a_finished_run(finished: Path, world: World) -> None:
     assert {p.name for p in finished.iterdir()} == {
         "matches.zarr", "matches.zarr.ledger", "velocity.zarr", "velocity.zarr.ledger", "series.zarr",
-        "series.zarr.ledger", "run.json", "report.html", "map.png", "series.png", "pairs.csv",
+        "series.zarr.ledger", "run.json", "report.html", "map.png", "series.png", "pairs.csv", "choices.json",
     }  # fmt: skip
     for name in (run.MATCHES, run.VELOCITY, run.SERIES):
         count = store.status(finished / name)

@@ -68,5 +68,5 @@ def test_names_of_stores_become_names_of_python() -> None:
 
 
 def test_steep_ground_is_left_out_as_in_the_run() -> None:
-    config = RunConfig(stable={"rock": "rock.gpkg", "dem": "dem.tif", "max_slope": 12})
+    config = RunConfig(stable={"rock": "rock.gpkg", "dem": "dem.tif", "max_slope": 12, "buffer": 320})
     assert 'og.masks.stable(matches, rock="rock.gpkg", buffer=320.0, dem="dem.tif", max_slope=12.0)' in script(config)

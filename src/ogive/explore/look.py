@@ -28,7 +28,6 @@ from .._maps import locate, map_at
 from ..errors import OgiveError, ParameterError
 from ..products.flowline import flowline
 from ..products.fuse import regrid
-from ..provenance import correction
 from ..run.script import View
 from ..scenes.aoi import read_vector
 from ..validate._why import why
@@ -372,9 +371,8 @@ class Look:
             when, waiting = int(source.order[self.time.value]), self.when is None
             shown = layer(source.maps, self.layer.value, when=when, scale=self.scale.value)
             text = maps.time_text(source.full, when) + ", while the median is being computed …" * waiting
-        one_pair = self.when is not None and "mid_date" in source.full.dims
-        if uncorrected := correction(source.full.isel(mid_date=[self.when]) if one_pair else source.full).label:
-            text += f", {uncorrected}"
+        if shown.note and shown.note not in text:
+            text += f", {shown.note}"
         with self._silently():
             self.date.value = "" if self.when is None else str(source.dates[self.when])[:10]
         self.map.show(self._within_limits(shown), text, arrows=self.arrows.value)

@@ -5,6 +5,7 @@ needs something else copies these lines.
 """
 
 import logging
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from functools import partial
@@ -22,7 +23,7 @@ from ..clean import correct, filters
 from ..clean.align import align
 from ..cluster import assert_room, connect
 from ..cube import open_cube, usable_share
-from ..errors import PairError, ParameterError, SearchError, command, listed
+from ..errors import PairError, ParameterError, SearchError, StoreError, command, listed
 from ..scenes import sensors
 from ..scenes.aoi import resolve_aoi
 from ..scenes.search import search
@@ -56,6 +57,8 @@ from .config import (
 from .result import RunResult
 
 log = logging.getLogger("ogive")
+
+_OTHER_OUTPUT = "choose another output, or delete this folder to compute everything again"
 
 __all__ = [
     "MATCHES", "SERIES", "VELOCITY", "CubeSection", "InvertSection", "RunConfig", "RunResult", "SearchSection",
@@ -231,6 +234,10 @@ def run(
                 (output / STABLE).unlink(missing_ok=True)
             step(f"reading and matching {matches.sizes['mid_date']} pairs")
             put(matches, MATCHES)
+        except StoreError as error:
+            # A run never replaces its matches, so the advice of `write` does not apply.
+            error.args = (re.sub(r"choose another path, or pass overwrite=True[^,.]*", _OTHER_OUTPUT, str(error)),)
+            raise
         finally:
             if not (output / MATCHES).exists():
                 (output / CHOICES).unlink(missing_ok=True)
@@ -330,7 +337,9 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
         See `apply_filters`.
     """
     mask = stable_mask(config, velocity)
-    return apply_filters(config, velocity if mask is None else correct.stable_ground(velocity, mask))
+    if mask is not None:
+        velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
+    return apply_filters(config, velocity)
 
 
 def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

@@ -55,7 +55,7 @@ def speed_map(
             notes.append(f"Background: hillshade of {Path(raster).name}, lit from the upper left.")
         else:
             notes.append(f"Background: {Path(raster).name}.")
-    figure = view.speed_map(speed, outlines=outlines, background=under, title=maps.time_text(cube, None))
+    figure = view.speed_map(speed, outlines=outlines, background=under, title=maps.title_text(cube, None))
     maps.draw_places(figure.axes[0], points, config.profile)
     return Exhibit(title, _saved(figure, output / "map.png"), " ".join(notes))
 

@@ -19,7 +19,7 @@ from .config import STABLE, RunConfig
 def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     """Stable ground on the velocity's grid: of the outlines, or what the run found; None where there is neither."""
     if config.stable.named:
-        return masks.stable(grid, **config.stable.model_dump(exclude={"find"}))
+        return masks.stable(grid, ice=config.stable.ice, rock=config.stable.rock, **config.stable.limits())
     mask = load_ground(config, grid)
     return mask if mask is not None and mask.any() else None
 

@@ -110,6 +110,9 @@ class StableSection(Section):
     buffer: float | None = Field(None, description="distance kept from the ice [m]; empty: 32 pixels, at most 320")
     dem: str | None = Field(None, description="raster of elevations [m]; ground steeper than max_slope is not stable")
     max_slope: float = Field(30.0, description="steepest ground that counts as stable [degrees]")
+    max_offset: float | None = Field(
+        None, gt=0, description="largest offset between two images that is corrected [m]; empty: by the sensor"
+    )
     find: bool | None = Field(
         None, description="without ice and rock, look for ground that stands still; empty: true; false: no correction"
     )
@@ -125,8 +128,8 @@ class StableSection(Section):
         return not self.named and self.find is not False
 
     def limits(self) -> dict[str, Any]:
-        """The fields that also limit ground that is found."""
-        return self.model_dump(exclude={"ice", "rock", "find"})
+        """The parameters of `masks.stable` that also limit ground that is found."""
+        return self.model_dump(exclude={"ice", "rock", "find", "max_offset"})
 
 
 class InvertSection(Section):
@@ -171,7 +174,7 @@ class RunConfig(Section):
     @field_validator("kernel", mode="before")
     @classmethod
     def _named(cls, given: Any) -> Any:
-        return {"name": given} if isinstance(given, str) else given
+        return {"name": given} if isinstance(given, str) else {} if given is None else given
 
     @field_validator("filters", mode="before")
     @classmethod

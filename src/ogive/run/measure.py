@@ -62,11 +62,6 @@ def measure(
     ------
     OgiveError
         A setting is unknown or wrong, or as of `ogive.run.run`.
-
-    Examples
-    --------
-    >>> result = measure((7.94, 46.39, 8.11, 46.57), "2022-07/2022-10", max_cloud=30)  # doctest: +SKIP
-    >>> result.open_series()["v"].median("time").plot()  # doctest: +SKIP
     """
     # 1. The section `search`, from three arguments and from keywords.
     query = settings.pop("search", None) or {}

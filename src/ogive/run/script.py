@@ -149,17 +149,19 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
         f"og.write(matching, folder / {_text(MATCHES)}{write}",
         "", f"velocity = matches = og.open_velocity(folder / {_text(MATCHES)})",
     ]  # fmt: skip
-    known = {k: v for k, v in ground if k != "find" and (k != "max_slope" or ground.dem is not None)}
+    known = {"ice": ground.ice, "rock": ground.rock, **ground.limits()}
+    known = {k: v for k, v in known.items() if k != "max_slope" or ground.dem is not None}
+    corrected = _call("og.correct.stable_ground", "matches, stable", {"max_offset": ground.max_offset})
     filtering = [
         f"velocity = {_call(f'og.filters.{name}', 'velocity', given)}" for name, given in config.filters.items()
     ]
     if ground.named:
         lines += [f"stable = {_call('og.masks.stable', 'matches', known)}"]
-        lines += ["velocity = og.correct.stable_ground(velocity, stable)"]
+        lines += [f"velocity = {corrected}"]
     elif ground.finds:
         imports.append("from ogive.run import find_ground")
         lines += [*filtering, f"stable = {_call('find_ground', 'velocity', known)}"]
-        lines += ["velocity = og.correct.stable_ground(matches, stable) if stable.any() else matches"]
+        lines += [f"velocity = {corrected} if stable.any() else matches"]
     lines += filtering
     lines += [f"og.write(velocity, folder / {_text(VELOCITY)}, overwrite=True, resume=True{write if where else ')'}",
               f"velocity = og.open_velocity(folder / {_text(VELOCITY)})"]  # fmt: skip

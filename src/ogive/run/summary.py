@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 FILTERS = (
     "outliers",
     "local_median",
-    "patches",
     "agreement",
     "vector_median",
     "correlation",
     "speed_limit",
+    "patches",
     "fill",
     "median",
 )

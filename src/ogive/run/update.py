@@ -10,7 +10,8 @@ Every step looks at what is there: the next update goes on where a killed one st
 
 import json
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -249,7 +250,8 @@ def _velocity(config: RunConfig, output: Path, how: dict[str, Any]) -> None:
         stored = store.open_velocity(path)
         names = pair_names(stored)
         # What the steps record of themselves depends on masks and parameters, not on pairs: one pair tells it.
-        first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
+        with _without_log():
+            first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
         same = not step_changes(_steps(first_pair), _steps(stored))
         if same and not same_release(noted(Books(storage_of(path))), computation(first_pair)):
             log.info("%s: made by another version of ogive, and made anew with its series", path)
@@ -261,6 +263,20 @@ def _velocity(config: RunConfig, output: Path, how: dict[str, Any]) -> None:
         store.write(correct_and_filter(config, raw), path, **how, overwrite=True, resume=True)
     elif count < raw.sizes["mid_date"]:
         append(correct_and_filter(config, raw.isel(mid_date=slice(count, None))), path, overwrite=True, **how)
+
+
+@contextmanager
+def _without_log() -> Iterator[None]:
+    """For a trial whose warnings would be taken for those of the run."""
+
+    def nothing(_: logging.LogRecord) -> bool:
+        return False
+
+    log.addFilter(nothing)
+    try:
+        yield
+    finally:
+        log.removeFilter(nothing)
 
 
 def _complete(path: Path) -> bool:

@@ -86,7 +86,7 @@ def ladder_pairs(
     >>> " ".join(pairs["id1"] + pairs["id2"])
     'ab ad bc bd cd de'
     """
-    rules, ladder = rules or PairRules(), [Rung(low, high, int(count)) for low, high, count in rungs]
+    rules, ladder = rules or PairRules(), [Rung(float(low), float(high), int(count)) for low, high, count in rungs]
     rules = replace(rules, days=tuple((rung.shortest, rung.longest) for rung in ladder))
     scenes = scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
     every = candidate_pairs(scenes, rules)
