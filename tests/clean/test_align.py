@@ -103,3 +103,15 @@ def test_orthophotos_of_a_rock_glacier_over_seventy_years():
         assert known.mean() > 0.9
         assert np.abs(np.median(moved[:, known], 1)).max() < 0.05
         assert np.quantile(np.abs(moved[:, known]), 0.68) < 0.3
+
+
+@pytest.mark.slow
+def test_an_image_is_not_moved_by_the_drift_of_sea_ice(tmp_path, caplog):
+    ice = photographs(tmp_path, {2000: (0.0, 0.0), 2001: (0.0, 0.0)})
+    with rasterio.open(tmp_path / "2001-08-01.tif", "r+") as file:
+        image = file.read(1)
+        image[90:, 100:] = np.roll(image, 5, 0)[90:, 100:]
+        file.write(image, 1)
+    items = og.align(local_items(tmp_path), ice=ice)
+    assert [item.assets["pan"].extra_fields.get("ogive:shift") for item in items] == [None, None]
+    assert "it stays. Name water or rock" in caplog.text

@@ -139,14 +139,15 @@ def _find(
     if 3 * len(candidates) < usable.size:
         return refuse("no large part of the area moves as one by as little as the offset of two scenes")
     # 2. The cells on which they agree.
+    matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
     still = votes > 0.6 * valid[list(candidates)].sum(0)
     offsets = _measure_offsets(displacements, still)
     still &= ~_find_creep(displacements, offsets, days, still)
-    still = _shrink(still, valid.any(0), cell)
+    still = _shrink(still, matched, cell)
     offsets = _measure_offsets(displacements, still)
     measured = np.isfinite(offsets)
-    share = still.sum() / valid.any(0).sum()
+    share = still.sum() / matched.sum()
     if share < MIN_SHARE or not measured.any():
         return refuse("what may stand still is too small, or too near to moving ice")
     # 3. The test in time, else the evidence of single pairs.
@@ -228,7 +229,7 @@ def _lies_between(mask: Mask) -> Mask:
 def _shrink(still: Mask, valid: Mask, cell: float) -> Mask:
     """Without the cells near something that moves, and without specks. Gaps and single noisy cells do not move."""
     square = np.ones((3, 3), bool)
-    moving = ndimage.binary_opening(valid & ~still, square)
+    moving = valid & ndimage.binary_opening(~still, square)
     near = ndimage.maximum_filter(moving, 2 * max(1, round(HALF_CHIP / cell)) + 1)
     surrounded = ndimage.convolve(still.astype(np.uint8), square, mode="nearest") >= 5
     return np.asarray(still & surrounded & ~near)
@@ -252,7 +253,11 @@ def _find_creep(displacements: Complex, offsets: Complex, days: NDArray[np.float
     tested = still & (weight > 0)
     if not tested.any():
         return tested
-    # The fitted speed, times the baseline that gives it the noise of one match. Normal noise exceeds twice its median
-    # length in 6 % of the cells.
-    creep = np.abs(moment) / np.sqrt(np.where(tested, weight, 1.0))
-    return np.asarray(tested & (creep > max(2 * float(np.median(creep[tested])), 2 * NEGLIGIBLE)))
+    # The most common velocity: slow ice pulls a median aside. A quarter of the noise lies within 0.76 sigma.
+    rate = moment[tested] / weight[tested]
+    sample = rate[:: 1 + rate.size // 500]
+    common = sample[np.argmin(np.quantile(np.abs(sample[:, None] - sample), 0.25, axis=1))]
+    # Times the baseline that gives it the noise of one match, so that cells with few pairs can be compared.
+    creep = np.abs(rate - common) * np.sqrt(weight[tested])
+    tested[tested] = creep > max(3.5 * float(np.quantile(creep, 0.25)), 2 * NEGLIGIBLE)
+    return tested

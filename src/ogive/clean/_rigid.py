@@ -39,7 +39,7 @@ class Population(NamedTuple):
 
     def members(self, displacements: Complex) -> NDArray[np.bool_]:
         """Which of these belong to it, the tails of its noise included."""
-        return np.abs(displacements - self.centre) <= 1.5 * self.radius
+        return np.asarray(np.abs(displacements - self.centre) <= 1.5 * self.radius)
 
 
 def median(displacements: Complex) -> complex:

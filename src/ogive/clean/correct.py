@@ -277,7 +277,9 @@ def _checked_statistics(*arrays: Float, area: float, floor: float, pixel: float)
         valid = np.isfinite(vectors)
         if not valid.any():
             continue
-        shift, scatter = complex(*table[k, [0, 3]]) * to_pixels, table[k, [2, 5]].max() * to_pixels
+        shift = complex(*table[k, [0, 3]]) * to_pixels
+        # The error is the scatter, unless a given floor has raised it.
+        scatter = min(table[k, [2, 5]].max() * to_pixels, NMAD * np.median(np.abs(vectors[valid] - shift)))
         grounds[k], still = check_ground(vectors[valid], shift, scatter, limits[k])
         if still is not None:
             members = (a[[k]][:, still.members(vectors)] for a in (vx, vy, error_x, error_y, chip))

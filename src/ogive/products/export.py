@@ -3,9 +3,11 @@
 Every writer writes under a temporary name beside the target and renames at the end, so a failed or interrupted
 export leaves nothing that looks finished, and what was there before stays until the new file is complete. Cubes pass
 through block by block. Paths are local; copy the result to an object store with the tools of the store.
+Where pairs are not corrected by stable ground, the copy and the log say so.
 """
 
 import contextlib
+import logging
 import os
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +20,7 @@ import pyproj
 import rasterio
 import xarray as xr
 
-from .. import flags, grid
+from .. import flags, grid, provenance
 from .._maps import locate, map_at
 from .._maps import median_valid as median_valid
 from .._maps import time_dimension as time_dimension
@@ -30,6 +32,8 @@ from ..formats._velocity_maps import PERIOD
 from ..store._layout import completed, identity
 from . import _netcdf
 from ._netcdf import COMPRESSED, spans, write_netcdf
+
+log = logging.getLogger("ogive")
 
 
 @contextlib.contextmanager
@@ -61,6 +65,11 @@ def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
             shutil.rmtree(part)
         else:
             part.unlink(missing_ok=True)
+
+
+def _log_uncorrected(dataset: xr.Dataset, path: str | Path, when: int | None = None) -> None:
+    if sentence := provenance.correction(dataset, when).sentence:
+        log.warning("%s: %s", Path(path).name, sentence)
 
 
 def to_geotiff(
@@ -123,6 +132,7 @@ def to_geotiff(
         ) as out:
             kept = ("title", "institution", "provenance", "schema_version", "year_length_days")
             tags = {k: str(dataset.attrs[k]) for k in kept if k in dataset.attrs}
+            tags |= provenance.correction_attributes(dataset, when)
             out.update_tags(
                 **tags, **_period(dataset, when), composite="median over time" if when is None else f"position {when}"
             )
@@ -131,6 +141,7 @@ def to_geotiff(
                 out.set_band_description(band, name)
                 units = dataset[name].attrs.get("units") if name in dataset else None
                 out.set_band_unit(band, str(units or ("meter/year" if name.startswith("v") else "")))
+    _log_uncorrected(dataset, path, when)
     return Path(path)
 
 
@@ -177,9 +188,10 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool = False)
         The dataset has no coordinate system.
     """
     whole = completed(dataset)
-    out, encoding = _netcdf.layout(whole.assign_attrs(identity(whole)))
+    out, encoding = _netcdf.layout(whole.assign_attrs(identity(whole) | provenance.correction_attributes(dataset)))
     with replacing(path, overwrite=overwrite) as part:
         write_netcdf(out, encoding, part)
+    _log_uncorrected(dataset, path)
     return Path(path)
 
 
@@ -209,8 +221,10 @@ def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive",
         No pairs, a missing variable, or a sensor code that does not fit.
     """
     out, encoding = _itslive.layout(velocity, author)
+    out.attrs |= provenance.correction_attributes(velocity)
     with replacing(path, overwrite=overwrite) as part:
         _write_zarr(out, encoding, part)
+    _log_uncorrected(velocity, path)
     return Path(path)
 
 
@@ -242,6 +256,7 @@ def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", ov
     write = {".nc": write_netcdf, ".zarr": _write_zarr}[_suffix(path, ".nc", ".zarr")]
     out, encoding = _ticoi_layout.layout(dataset, author)
     out.attrs["history"] = _netcdf.history(dataset.attrs, "export.to_ticoi")
+    out.attrs |= provenance.correction_attributes(dataset)
     if write is write_netcdf:
         for name, code in encoding.items():
             chunks = code.pop("chunks", None)
@@ -249,6 +264,7 @@ def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", ov
                 code |= {"chunksizes": chunks, **COMPRESSED}
     with replacing(path, overwrite=overwrite) as part:
         write(out, encoding, part)
+    _log_uncorrected(dataset, path)
     return Path(path)
 
 
@@ -281,8 +297,9 @@ def to_points(
 
     Columns: `name` (named points only); `pair_id`, `acquisition_date_img1`, `acquisition_date_img2`, `mid_date` or
     `time`; `x`, `y` [m]; `lon`, `lat` [degree, WGS 84]; `vx`, `vy`, `v` and their errors [meter/year]; `count`;
-    `flag`. Those that the dataset lacks are left out. In CSV, a name that a spreadsheet would compute, as `=1+1`, has
-    an apostrophe in front; tables that ogive reads may have it.
+    `flag`. Those that the dataset lacks are left out. Where pairs are not corrected by stable ground, a last column
+    `correction` says so. In CSV, a name that a spreadsheet would compute, as `=1+1`, has an apostrophe in front; tables
+    that ogive reads may have it.
 
     Parameters
     ----------
@@ -319,6 +336,7 @@ def to_points(
                 table.to_csv(part, mode="a", header=i == 0, index=False, date_format="%Y-%m-%dT%H:%M:%S.%f")
         else:
             _write_parquet(part, tables)
+    _log_uncorrected(dataset, path)
     return Path(path)
 
 
@@ -326,7 +344,7 @@ def _table(block: xr.Dataset, whole: xr.Dataset, *, everything: bool) -> pd.Data
     """The rows of a block, or of named cells; only valid ones, unless everything is wanted."""
     dates = ("pair_id", "acquisition_date_img1", "acquisition_date_img2", "mid_date", "time")
     values = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "count", "flag")
-    used = [n for n in (*dates, *values) if n in block.variables]
+    used = [n for n in (*dates, *values, "stable_shift_flag") if n in block.variables]
     block = block[used].compute()
     dims = [d for d in ("name", "mid_date", "time", "y", "x") if d in block.dims]
     names = [*used, "y", "x", *(["name"] if "name" in dims else [])]
@@ -342,7 +360,11 @@ def _table(block: xr.Dataset, whole: xr.Dataset, *, everything: bool) -> pd.Data
     to_degrees = pyproj.Transformer.from_crs(str(grid.geobox_of(whole).crs), 4326, always_xy=True)
     lon, lat = to_degrees.transform(table["x"].to_numpy(), table["y"].to_numpy())
     table["lon"], table["lat"] = np.round(lon, 7), np.round(lat, 7)
-    order = ["name", *dates, "x", "y", "lon", "lat", *values]
+    if label := provenance.correction(whole).label:
+        by_pair = table.get("stable_shift_flag")
+        table["correction"] = label if by_pair is None else np.where(by_pair == 0, "uncorrected", "corrected")
+        table["correction"] = table["correction"].astype("string")  # also in a block without rows
+    order = ["name", *dates, "x", "y", "lon", "lat", *values, "correction"]
     return table[[n for n in order if n in table]]
 
 

@@ -117,6 +117,8 @@ def fuse(
         "schema_version": grid.SCHEMA_VERSION,
         "year_length_days": grid.YEAR_DAYS,
     }
+    if uncorrected := sum(provenance.correction(v).uncorrected for v in velocities):
+        out.attrs[provenance.UNCORRECTED_PAIRS] = f"{uncorrected} of {total}"
     origins = [provenance.read(v) for v in velocities]
     return provenance.record(out, "fuse", names=None if names is None else list(names), sources=origins)
 

@@ -63,6 +63,6 @@ def speed_animation(
             for k in order:
                 speed = map_at(velocity, ["v"], when=int(k))["v"].values
                 image.set_data(np.ma.masked_invalid(maps.visible(speed, norm)))
-                ax.set_title(maps.time_text(velocity, int(k)), fontsize=10)
+                ax.set_title(maps.title_text(velocity, int(k)), fontsize=10)
                 writer.grab_frame()
     return figure

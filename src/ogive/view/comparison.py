@@ -85,7 +85,7 @@ def comparison_map(
         speeds.append(speed)
         ground = single.draw_invalid(ax, box, np.isfinite(speed))
         picture = single.draw(ax, speed, box, cmap=style.SPEED_COLOURS, norm=norm)
-        ax.set_title(name, fontsize=10)
+        ax.set_title(single.title_text(maps[name], None, name), fontsize=10)
         if velocity is not first:
             text = f"RMSE to {next(iter(maps))}: {score['rmse']:.2f} {style.SPEED_UNIT}"
             ax.text(0.97, 0.97, text, transform=ax.transAxes, ha="right", va="top", fontsize=8, bbox=_BOX, zorder=8)

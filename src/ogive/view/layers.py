@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from PIL import Image
 
-from .. import grid
+from .. import grid, provenance
 from .._affine import placed
 from .._maps import map_at
 from ..errors import ParameterError
@@ -57,6 +57,8 @@ class Layer:
     norm : Normalize
     vectors : tuple of arrays (y, x), optional
         `vx`, `vy` for arrows.
+    note : str
+        To be shown with the map: "uncorrected", or how many pairs are; else empty.
     """
 
     name: str
@@ -66,6 +68,7 @@ class Layer:
     colours: str
     norm: Normalize
     vectors: tuple[NDArray[Any], NDArray[Any]] | None = None
+    note: str = ""
 
     @property
     def valid(self) -> NDArray[np.bool_]:
@@ -127,7 +130,8 @@ def layer(
         raise ParameterError("layer", rule=f"must be one of {', '.join((*LAYERS, 'flag'))}", value=repr(name))
     if name == "flag":
         shown, geobox = maps.reasons(dataset, when)
-        return Layer("flag", shown, geobox, "", "", Normalize(-0.5, len(maps.REASONS) - 0.5))
+        note = provenance.correction(dataset, when).label
+        return Layer("flag", shown, geobox, "", "", Normalize(-0.5, len(maps.REASONS) - 0.5), note=note)
     variable, colours, label = LAYERS[name]
     if name == "error":
         dataset = with_speed_error(dataset)
@@ -140,7 +144,8 @@ def layer(
         else style.plain_norm(values, limits, high=_HIGH[name])
     )
     arrows = (shown_maps["vx"].values, shown_maps["vy"].values) if vectors else None
-    return Layer(name, values, grid.geobox_of(shown_maps), label, colours, norm, arrows)
+    note = provenance.correction(dataset, when).label
+    return Layer(name, values, grid.geobox_of(shown_maps), label, colours, norm, arrows, note)
 
 
 def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = None) -> Layer:
@@ -177,7 +182,7 @@ def layer_map(
     if name == "flag":
         return maps.flag_map(dataset, when=when, title=title, path=path)
     shown = layer(dataset, name, when=when, scale=scale, limits=limits)
-    text = title if title is not None else maps.time_text(dataset, when)
+    text = maps.title_text(dataset, when, title)
     return style.save(maps.value_figure(shown.values, shown.geobox, shown.colours, shown.norm, shown.label, text), path)
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any, NamedTuple, cast
 
 import numpy as np
-import pandas as pd
 import shapely
 import xarray as xr
 from matplotlib.axes import Axes
@@ -24,11 +23,13 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid
+from .. import flags, grid, provenance
 from .._chunks import spans
 from .._maps import map_at, time_dimension
 from ..errors import GridError, MaskError, ParameterError
 from . import style
+from ._titles import time_text as time_text
+from ._titles import title_text as title_text
 
 ARROWS_ACROSS = 26
 """Flow arrows along the longer side of a map: dense enough for a tributary, sparse enough to see the speed."""
@@ -57,27 +58,6 @@ REASONS: list[tuple[str, str]] = [
 ]
 """What a pixel of a flag map can say, and its colour; `reasons` counts in this order."""
 REASON_RGB = np.round(255 * np.array([to_rgba(colour)[:3] for _, colour in REASONS])).astype(np.uint8)
-
-
-def time_text(dataset: xr.Dataset, when: int | None) -> str:
-    """What a map of `when` shows, in words: the pair, the window, or how many of them the median is of."""
-    time = time_dimension(dataset)
-    first, second = "acquisition_date_img1", "acquisition_date_img2"
-    pair = first in dataset.variables and second in dataset.variables
-    if time is None and not pair:
-        return ""
-    if when is None and time is not None and dataset.sizes[time] == 1:
-        when = 0
-    if when is None and time is not None:
-        what = "pairs" if time == "mid_date" else "time windows"
-        start, end = (first, second) if pair else (time, time)
-        begin, stop = pd.Timestamp(dataset[start].values.min()), pd.Timestamp(dataset[end].values.max())
-        return f"median of {dataset.sizes[time]} {what}, {begin:%Y-%m-%d} to {stop:%Y-%m-%d}"
-    shown = dataset.isel({time: when}) if time is not None else dataset
-    if pair:
-        begin, stop = pd.Timestamp(shown[first].item()), pd.Timestamp(shown[second].item())
-        return f"{begin:%Y-%m-%d} to {stop:%Y-%m-%d} ({(stop - begin) / pd.Timedelta(days=1):.0f} days)"
-    return f"{pd.Timestamp(shown[cast(str, time)].item()):%Y-%m-%d}"
 
 
 def flow_arrows(vx: NDArray[Any], vy: NDArray[Any], step: int) -> tuple[NDArray[Any], ...]:
@@ -183,7 +163,7 @@ def speed_map(
     background : xr.DataArray (y, x), optional
         Greyscale image in the same coordinate system, for example the median image or a hillshade.
     title : str, optional
-        Default: the dates shown.
+        Default: the dates shown. A second line says so where pairs are not corrected by stable ground.
     path : path, optional
         Save the figure there.
 
@@ -214,7 +194,7 @@ def speed_map(
     speed = maps["v"].values
     figure = value_figure(
         speed, grid.geobox_of(maps), style.SPEED_COLOURS, style.speed_norm(speed, scale, limits), style.SPEED_LABEL,
-        title if title is not None else time_text(velocity, when), outlines=outlines, background=background,
+        title_text(velocity, when, title), outlines=outlines, background=background,
         vectors=(maps["vx"].values, maps["vy"].values) if arrows else None,
     )  # fmt: skip
     return style.save(figure, path)
@@ -390,7 +370,7 @@ def flag_map(
     default = time_text(dataset, when)
     if when is None and time_dimension(dataset) is not None:
         default = default.replace("median", "most frequent state")
-    ax.set_title(title if title is not None else default, fontsize=10)
+    ax.set_title(title_text(dataset, when, default if title is None else title), fontsize=10)
     style.legend_below(figure, reason_patches(shown))
     style.decorate(ax, geobox, np.zeros(shown.shape, bool))
     return style.save(figure, path)
@@ -497,6 +477,9 @@ def difference_map(
     middle = float(np.median(valid)) if valid.size else np.nan
     spread = 1.4826 * float(np.median(np.abs(valid - middle))) if valid.size else np.nan
     text = f"median {middle:+.3g} {style.SPEED_UNIT}, NMAD {spread:.3g} {style.SPEED_UNIT}, n = {valid.size}"
+    for name, dataset in (("first", first), ("second", second)):
+        if label := provenance.correction(dataset, when).label:
+            text += f"\n{name}: {label}"
     limit, name = difference_limit(difference), "speed" if variable == "v" else variable
     figure = value_figure(
         difference, geobox, style.DIFFERENCE_COLOURS, Normalize(-limit, limit),

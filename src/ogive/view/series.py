@@ -16,14 +16,14 @@ from numpy.typing import NDArray
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
-from .. import flags, grid, ground
+from .. import flags, grid, ground, provenance
 from .._affine import placed
 from .._maps import locate, map_at, time_dimension
 from ..errors import ParameterError
 from ..invert._series import with_speed_error
 from ..products.flowline import sample_bilinear
 from . import style
-from .maps import time_text
+from ._titles import title_text
 
 _TRUTH, _STAKE = "#D55E00", "black"
 
@@ -97,6 +97,9 @@ def plot_series(
         ax.set_ylim(0, 1.08 * max(finite) if finite and max(finite) > 0 else 1.0)
         ax.set_title(f"{title}", fontsize=9, loc="left", parse_math=False)
         style.graph_axes(ax)
+    labels = {name: provenance.correction(source).label for name, source in sources.items()}
+    notes = [f"{name}: {label}" if len(labels) > 1 else label for name, label in labels.items() if label]
+    axes[0].set_title("; ".join(notes), fontsize=9, loc="right", parse_math=False)
     style.finish_panels(figure, axes, columns=6)
     return style.save(figure, path)
 
@@ -343,7 +346,7 @@ def speed_profile(
     ax.set_ylim(bottom=0)
     style.graph_axes(ax, "Distance along the line (km)", style.SPEED_LABEL)
     ax.legend(fontsize=8, frameon=False)
-    ax.set_title(title if title is not None else time_text(velocity, when), fontsize=10)
+    ax.set_title(title_text(velocity, when, title), fontsize=10)
     return style.save(figure, path), table
 
 

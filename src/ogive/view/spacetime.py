@@ -76,7 +76,7 @@ def hovmoller(
     what = "Change of speed" if anomaly else "Surface speed"
     maps.colour_bar(figure, ax, mesh, f"{what} ({style.SPEED_UNIT})", speed)
     default = "Speed through time" if not anomaly else "Difference from the median of each place"
-    ax.set_title(title if title is not None else default, fontsize=10)
+    ax.set_title(maps.title_text(velocity, None, default if title is None else title), fontsize=10)
     return style.save(figure, path)
 
 
