@@ -32,6 +32,8 @@ from ..storage._lock import block_lock, only_writer
 from ..storage._objects import Storage, is_url, put_all
 from ._first_read import OutOfReachError, assert_paid
 from ._opening import Once, open_store
+from ._overrun import NOTE as SEARCH_NOTE
+from ._overrun import repeat_warning, search_warning
 from ._reach import regained
 from ._resume import Job, existing, fingerprint, note, noted
 from ._running import Runner, Watch, blocks_failed
@@ -98,6 +100,10 @@ def write(
     Two computations are the same if they have the same scenes, pairs, parameters, coordinates and blocks, and the same
     functions, which are given the same values. What cannot be compared, after another release of a library for
     instance, is said in a warning.
+
+    Where an area of matches has failed, a few chips of it are searched again over a wide range. If the surface there
+    moves as one, and farther than the kernel has searched, a warning names a value that is enough; `search_warning`
+    returns it later.
     """
     assert_paid(ds)
     cost = assert_fits(ds, client, workers)
@@ -132,6 +138,9 @@ def write(
         if attributes_of(target).get(STATUS) != COMPLETE:
             still_ours()
             target.put(ROOT, books.root())
+            runner.check_range(books)
+        else:
+            repeat_warning(books)
     return str(path) if is_url(target.name) else Path(target.name)
 
 
@@ -236,7 +245,7 @@ def _prepare(target: Storage, job: Job) -> tuple[Plan, bool]:
 
 
 def _check_free(books: Books) -> None:
-    ours = (".json", ".zip", ".partial", ".lock", NOTE, NEXT.note)
+    ours = (".json", ".zip", ".partial", ".lock", NOTE, NEXT.note, SEARCH_NOTE)
     foreign = [k for k in books.place.objects() if not k.endswith(ours)]
     if foreign:
         raise StoreError(
@@ -275,4 +284,4 @@ def _remove(books: Books, plan: Plan) -> None:
     books.place.clear()
 
 
-__all__ = ["fingerprint", "ledger", "open_velocity", "status", "verify", "write"]
+__all__ = ["fingerprint", "ledger", "open_velocity", "search_warning", "status", "verify", "write"]

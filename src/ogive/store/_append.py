@@ -110,6 +110,7 @@ def _extend(ds: xr.Dataset, books: Books, runner: Runner, still_ours: Callable[[
         raise blocks_failed(name, failures, grid.count, left)
     # 4. Readers see all new pairs at once.
     publish(books, following)
+    runner.check_range(books)
 
 
 def announced(path: str | Path) -> list[tuple[Any, ...]]:

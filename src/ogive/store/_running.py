@@ -23,6 +23,7 @@ from ..storage._objects import Storage, UnwritableError
 from ..track._regions import rows_of
 from ._first_read import assert_readable
 from ._gpu import assert_card, needs
+from ._overrun import RangeCheck
 from ._reach import files_for
 from ._tasks import BlockGrid, failed, run_block
 from .explain import Explanation, read_first_pair
@@ -63,6 +64,8 @@ class Runner:
         self._processes = 1 if cost is None or client is None else len(cost.threads)
         self._is_here = client is None
         self._run = uuid4().hex
+        self._check: RangeCheck | None = None
+        self._suspects: dict[tuple[int, ...], list[dict[str, Any]]] = {}
         self._kept = None if cost is None or not cost.region else Kept(int(1e9 * cost.kept_gigabytes), self._side)
         self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._kept)
         self.spread = partial(
@@ -89,11 +92,15 @@ class Runner:
             The ledger, where it was read already.
         """
         # 1. What is left to do.
+        rows = books.rows() if rows is None else rows
         done, name = books.done(plan, rows), books.target.name
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
             log.info("%s: %d of %d blocks are done, %d to go", name, len(done), plan.count, len(todo))
+        self._check = RangeCheck.of(grid)
+        earlier = done & keys.keys()
+        self._suspects = {keys[row["block"]]: row.get("suspects", []) for row in rows if row["block"] in earlier}
         # 2. The blocks, in the order in which they end.
         failures = []
         with (
@@ -111,9 +118,15 @@ class Runner:
                     warn_of(lost)
                 if row["status"] != "done":
                     failures.append(row)
+                self._suspects[keys[key]] = row.get("suspects", [])
                 if self.watch is not None:
                     self.watch(row)
         return failures
+
+    def check_range(self, books: Books) -> None:
+        """After `compute`: warn if the ice has left the search range of the matches. Never raises."""
+        if self._check is not None:
+            self._check.warn(self._suspects, books, self.spread)
 
     @contextmanager
     def _reading(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]]) -> Iterator[None]:
@@ -136,10 +149,13 @@ class Runner:
 
     def _tasks(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]], plan: Plan) -> Iterator[Task] | Rows:
         """In the order of the ledger, or where blocks share pixels, region by region."""
-        if not self._side:
-            return grid.tasks(todo, plan.spans())
-        rows = rows_of(todo, self._side, self._processes)
-        return Rows(rows, grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans()))
+        rows = rows_of(todo, self._side, self._processes) if self._side else [list(todo)]
+        of_block = grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans())
+
+        def arguments(key: str) -> tuple[Any, ...]:
+            return of_block(key) if self._check is None else (*of_block(key), self._check.limits(todo[key]))
+
+        return Rows(rows, arguments) if self._side else ((key, arguments(key)) for key in todo)
 
 
 def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: str) -> StoreError:

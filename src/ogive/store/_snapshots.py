@@ -12,6 +12,7 @@ import cloudpickle
 from ..errors import StoreError
 from ..storage._icechunk import MAIN, Papers, Snapshot, Versions, branch_of, errors, overtaken, writing
 from ..storage._ledger import ROOT, Books, Plan, digest, is_done
+from ._overrun import repeat_warning
 from ._reach import regained
 from ._resume import Job, existing, note
 from ._running import Runner, blocks_failed
@@ -101,6 +102,7 @@ def write_snapshot(versions: Versions, job: Job, runner: Runner, still_ours: Cal
         reopen(main, present, lacking)
     saved = _saved(versions, job)
     if present is not None and saved is None:
+        repeat_warning(Books(main))
         return
     if saved is not None:
         job = job.like(saved)
@@ -113,6 +115,8 @@ def write_snapshot(versions: Versions, job: Job, runner: Runner, still_ours: Cal
     try:
         note(draft.books, job.made)
         failures = runner.compute(job.grid, plan, draft.books, body, still_ours, take=draft.take_and_save)
+        if not failures:
+            runner.check_range(draft.books)  # before the commit, after which the ledger cannot change
     except BaseException:
         with suppress(StoreError) if draft.done else nullcontext():
             draft.leave(created)

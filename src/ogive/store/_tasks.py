@@ -32,6 +32,7 @@ from ..storage._objects import Storage, UnwritableError, is_url, put_all
 from ..track.blocks import Windows
 from ._graph import values_of
 from ._growth import grown
+from ._suspects import Limits, find_suspects
 from ._template import encoded
 
 _CULLED_TOGETHER = 16
@@ -213,6 +214,7 @@ def run_block(
     key: str,
     blob: bytes,
     span: dict[str, list[int]],
+    limits: Limits | None = None,
     *,
     path: str | Storage,
     job: str,
@@ -231,6 +233,8 @@ def run_block(
         The graph of the block and its keys by variable, pickled.
     span : dict
         Where the block lies along each dimension: start and stop.
+    limits : Limits, optional
+        Of the search behind a block of matches; its row then says where the ice may have left them.
     path : str or Storage
         The store.
     job : str
@@ -254,6 +258,8 @@ def run_block(
             values = dict(zip(keys, values_of(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row says why.
         row |= {"unreadable": notes} if notes else {}
+        if limits is not None and (suspects := find_suspects(values, limits)):
+            row["suspects"] = suspects
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
         row |= failed(error)
     try:

@@ -22,6 +22,7 @@ from ..cube._read import OdcReader
 from ..errors import ParameterError
 from ..track import _regions
 from ..track import blocks as block_layer
+from ._range import search_range
 from ._tasks import alone
 
 inversion = import_module("ogive.invert")
@@ -77,6 +78,11 @@ class Explanation:
         no pixels.
     ahead_gigabytes : float
         Memory of the threads that fetch scenes of a network ahead.
+    fastest : tuple of float or None
+        Fastest measurable speed along an axis of the map [meter/year], where the search range ends: the longest and the
+        shortest pair. None: the kernel states no range.
+    has_prior : bool
+        `fastest` is then the largest difference from the prior.
     """
 
     blocks: int
@@ -94,6 +100,8 @@ class Explanation:
     kept_gigabytes: float = 0.0
     region: int = 0
     ahead_gigabytes: float = 0.0
+    fastest: tuple[float, float] | None = None
+    has_prior: bool = False
 
     @property
     def worker_gigabytes(self) -> float:
@@ -128,6 +136,10 @@ class Explanation:
         if self.precision is not None and self.days is not None:
             ends = [f"{p:.1f} m/yr over {d:.0f} days" for p, d in zip(self.precision, self.days, strict=True)]
             words.append("precision of one vector " + " to ".join(dict.fromkeys(ends)))
+        if self.fastest is not None and self.days is not None:
+            ends = [f"{v:.0f} m/yr over {d:.0f} days" for v, d in zip(self.fastest, self.days, strict=True)]
+            beyond = " more or less than the prior" * self.has_prior
+            words.append("fastest measurable speed " + " to ".join(dict.fromkeys(ends)) + beyond)
         return ", ".join(words)
 
 
@@ -142,6 +154,8 @@ def _memory(client: Any) -> float | None:
 
 def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, calibrate: bool = False) -> Explanation:
     """Count blocks, bytes, memory and, if asked to, minutes of a lazy velocity or series.
+
+    Of a velocity it also states the precision of a vector and the fastest speed that can be measured.
 
     Parameters
     ----------
@@ -183,8 +197,7 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
         layer = _layer(ds, function)
         if layer is None:
             continue
-        operands = [(name, index) for name, index in layer.indices if index is not None]
-        job = _arguments(ds, layer) | {"names": [n for n, _ in operands], "operands": [index for _, index in operands]}
+        job = _job(ds, layer)
         costs.append(price(ds, job))
         if calibrate:
             prepare(job)
@@ -256,6 +269,19 @@ def kernel_of(ds: xr.Dataset) -> Any:
     return None if layer is None else _arguments(ds, layer)["kernel"]
 
 
+def matching_of(ds: xr.Dataset) -> dict[str, Any] | None:
+    """Arguments and operands of the matching behind a lazy dataset; None where nothing is matched."""
+    layer = _layer(ds, block_layer._block)
+    return None if layer is None else _job(ds, layer)
+
+
+def pairs_of(ds: xr.Dataset, job: dict[str, Any], layer: int) -> Any:
+    """Positions in the cube of the scenes behind one layer of lazy matches, (pairs of its stack, 2)."""
+    blocks, name = job["blocks"], job["names"][0]
+    batch = (layer + blocks.offset) // blocks.batch
+    return get_sync(dict(ds["vx"].data.dask.layers[name]), (name, batch))[layer - blocks.rows(batch).start]
+
+
 def read_first_pair(ds: xr.Dataset, block: dict[str, int]) -> None:
     """Begin to fetch the scenes with which a block of lazy matches begins, if it is one that `track` has cut."""
     layer = _layer(ds, block_layer._block)
@@ -291,6 +317,12 @@ def _arguments(ds: xr.Dataset, layer: Any) -> dict[str, Any]:
     return {name: graph[value.key]() if hasattr(value, "key") else value for name, value in given}
 
 
+def _job(ds: xr.Dataset, layer: Any) -> dict[str, Any]:
+    """The arguments of a layer, with the `names` and the axes of its `operands`."""
+    operands = [(name, index) for name, index in layer.indices if index is not None]
+    return _arguments(ds, layer) | {"names": [n for n, _ in operands], "operands": [index for _, index in operands]}
+
+
 def _groups(ds: xr.Dataset, job: dict[str, Any]) -> list[Any]:
     """The pairs, batch by batch, as the first operand of the layer has them."""
     name = job["names"][0]
@@ -308,27 +340,30 @@ def _tracking(ds: xr.Dataset, job: dict[str, Any]) -> Explanation:
     ]
     batches = [groups[layout.rows(b)] for b in range(len(layout.chunks[0]))]
     windows = sum(np.unique(np.concatenate(batch)).size for batch in batches)
-    precision = spans = None
+    precision = spans = fastest = None
     if "date_dt" in ds:  # a series has none
-        days, error = ds["date_dt"].values, ds["vx_error"].values
+        days = ds["date_dt"].values
         longest, shortest = int(np.argmax(days)), int(np.argmin(days))
-        precision = (float(error[longest]), float(error[shortest]))
+        if "vx_error" in ds:
+            precision = (float(ds["vx_error"].values[longest]), float(ds["vx_error"].values[shortest]))
         spans = (float(days[longest]), float(days[shortest]))
+        if (searched := search_range(ds, kernel)) is not None:
+            fastest = (float(searched.speeds[longest]), float(searched.speeds[shortest]))
     return Explanation(
         blocks=layout.count, pairs=sum(len(group) for group in groups), scenes=np.unique(np.concatenate(groups)).size,
         read_gigabytes=block_layer.read_bytes(layout.bands) * windows * sides[0] * sides[1] / 1e9,
         write_gigabytes=_written(ds),
         block_gigabytes=TASK + UNUSED * block_layer.memory(layout, groups, kernel) / 1e9,
         amplification=sides[0] * sides[1] / (layout.cells[0] * layout.cells[1] * layout.step**2),
-        precision=precision, days=spans,
+        precision=precision, days=spans, fastest=fastest, has_prior=job["prior"] is not None,
     )  # fmt: skip
 
 
 def _series(ds: xr.Dataset, job: dict[str, Any]) -> Explanation:
     fixed, (_, ny, nx) = job["fixed"], ds["vx"].shape
     pairs = len(fixed[1]["t1"])
-    # Velocities always, errors where every vector has its own.
-    read = 4 * pairs * sum(len(index) == 3 for index in job["operands"])
+    # Velocities always, errors where every vector has its own, and flags, which have two bytes.
+    read = pairs * (4 * sum(len(index) == 3 for index in job["operands"]) - 2 * (job["baselines"] is not None))
     largest = max(ds.chunksizes["y"]) * max(ds.chunksizes["x"])
     return Explanation(
         blocks=ds["vx"].data.npartitions, pairs=pairs,

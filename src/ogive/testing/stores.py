@@ -94,12 +94,12 @@ def _noted(block: NDArray[np.float32], block_info: Any = None) -> NDArray[np.flo
 def contents(path: str | Path) -> dict[str, str]:
     """Every object of a store by its checksum, and every row of its ledger without time and memory taken.
 
-    Two stores with equal contents are byte-identical. The name of the job is left out: it says how values were asked
-    for, not what they are.
+    Two stores with equal contents are byte-identical. The name of the job and the suspects of a block are left out:
+    they say how values were asked for, not what they are.
     """
     target = storage_of(path)
     files = {key: digest(target.get(key)) for key in target.objects()}
-    same = {"seconds": 0, "peak_mb": 0, "job": ""}
+    same = {"seconds": 0, "peak_mb": 0, "job": "", "suspects": []}
     rows = {f"ledger {row['block']}": json.dumps({**row, **same}, sort_keys=True) for row in ledger(path)}
     if not files or not rows:
         raise AssertionError(f"{path} holds {len(files)} files and {len(rows)} ledger rows: nothing to compare")

@@ -1,0 +1,58 @@
+"""How far a kernel searches for each pair, in pixels and as a speed."""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import grid as grids
+from .. import ground
+from ..errors import GridError
+
+
+class SearchRange(NamedTuple):
+    """The largest displacement along an axis that is searched, for each pair; with a prior, counted from it."""
+
+    pixels: NDArray[np.float64]
+    days: NDArray[np.float64]
+    pixel_size: float
+    """[m]"""
+
+    @property
+    def speeds(self) -> NDArray[np.float64]:
+        """The same as velocities [meter/year]."""
+        return self.pixels * self.pixel_size * grids.YEAR_DAYS / self.days
+
+
+def sizes_itself(kernel: Any) -> bool:
+    """Whether the range of a kernel follows the baseline of each pair."""
+    return hasattr(kernel, "search_range")
+
+
+def search_range(ds: xr.Dataset, kernel: Any) -> SearchRange | None:
+    """The range of the kernel that matches a lazy velocity; None where it states none, or the pairs are gone."""
+    if "date_dt" not in ds or ds["date_dt"].ndim != 1 or not {"y", "x"} <= set(ds.dims):
+        return None
+    days = np.abs(ds["date_dt"].to_numpy().astype(np.float64))
+    pixel_size = _pixel_size(ds, kernel.step)
+    if pixel_size is None or not (days > 0).all():
+        return None
+    if sizes_itself(kernel):
+        baselines, inverse = np.unique(days, return_inverse=True)
+        pixels = np.array([kernel.search_range(float(baseline), pixel_size) for baseline in baselines])[inverse]
+    elif isinstance(getattr(kernel, "search", None), int | np.integer):
+        pixels = np.full(days.shape, kernel.search)
+    else:
+        return None
+    return SearchRange(pixels.astype(np.float64), days, pixel_size)
+
+
+def _pixel_size(ds: xr.Dataset, step: int) -> float | None:
+    """In the metres of the velocities; None where the user has taken the grid away."""
+    try:
+        cells = grids.geobox_of(ds)
+    except GridError:
+        return None
+    on_ground = ds.attrs.get(ground.LENGTHS) == ground.GROUND
+    return float(ground.pixel_size(cells) if on_ground else abs(cells.resolution.x)) / step
