@@ -117,12 +117,14 @@ def test_several_bands_are_refused_by_a_kernel_that_compares_one(moving) -> None
         plan(banded, 1, QUICK)
 
 
-def test_a_dask_cube_refuses_tiles_narrower_than_the_halo(moving) -> None:
-    cube, _ = moving()
+@pytest.mark.slow
+def test_a_dask_cube_takes_tiles_narrower_than_the_halo(loaded) -> None:
+    cube, kernel = loaded.isel(time=slice(2), y=slice(88), x=slice(72)), KERNELS[0]
     pairs = og.make_pairs(cube)
-    lazy = cube.chunk(y=100, x=100)
-    with pytest.raises(ParameterError, match="as wide as the halo"):
-        map_overlapping(lazy, groups(pairs), QUICK, plan(lazy, len(pairs), QUICK, 1, 1))
+    assert kernel.halo() > 4 * kernel.step
+    expected = run(cube, pairs, kernel, 1000, 1)
+    assert np.isfinite(expected["dx"]).mean() > 0.3
+    same_bits(run(cube.chunk(y=50, x=50), pairs, kernel, 4, 1), expected)
 
 
 def test_a_crop_with_its_halo_gives_the_same_bits(moving) -> None:

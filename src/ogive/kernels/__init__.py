@@ -19,6 +19,7 @@ from ._contract import Displacements, Guided, Kernel, KernelBase, Multiband
 from ._memory import Footprint
 from .flow import HornSchunck, HornSchunckReference
 from .flow_net import FlowNet
+from .multipass import Multipass
 from .ncc import GRADIENT, NCC
 from .orientation import OrientationCorrelation
 from .phase import PhaseCorrelation
@@ -87,6 +88,7 @@ class Custom(KernelBase):
 
 
 KERNELS: dict[str, Callable[..., Kernel]] = {
+    "multipass": Multipass,
     "ncc": NCC,
     "orientation": OrientationCorrelation,
     "phase": PhaseCorrelation,
@@ -112,6 +114,7 @@ __all__ = [
     "Kernel",
     "KernelBase",
     "Multiband",
+    "Multipass",
     "OrientationCorrelation",
     "PhaseCorrelation",
     "Raft",

@@ -83,6 +83,7 @@ def reach(chip: int, step: int) -> int:
 def refine(
     first: Scene, second: Scene, dy: NDArray[Any], dx: NDArray[Any], accepted: NDArray[np.bool_],
     chip: int | NDArray[np.integer[Any]], *, centre: float, step: int, mode: Mode = "translation", edge: int = 0,
+    only: NDArray[np.bool_] | None = None,
 ) -> dict[str, NDArray[Any]]:  # fmt: skip
     """Displacements refined on the images, with strain and errors.
 
@@ -106,6 +107,8 @@ def refine(
         in any mode where too few neighbours are known.
     edge : int
         Cells along the edge of the grid that only serve their neighbours: they are registered, but not corrected.
+    only : (ny, nx) bool, optional
+        The same holds for all cells but these.
 
     Returns
     -------
@@ -124,6 +127,8 @@ def refine(
     rooms = {width: _room(width, first.image.shape[1]) for width in widths}
     inner, error = np.zeros((ny, nx), np.bool_), np.full((2, ny, nx), np.nan)
     inner[edge : ny - edge, edge : nx - edge] = True
+    if only is not None:
+        inner &= only
     # 1. Every chip by itself. One that is going to be sheared gets another residual, so this one is spared.
     spared = {width: ~inner | _looks_sheared(dy, dx, width, step) for width in widths}
     for width in widths:

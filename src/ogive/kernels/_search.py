@@ -12,7 +12,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from .._lanes import WIDTH, in_vectors, roomy
+from .._lanes import WIDTH, filled, in_vectors, roomy
 from . import _ncc_numba
 from ._block_sums import Product, Sums, begin
 from ._geometry import Geometry, Scene
@@ -26,6 +26,8 @@ _CACHE_BYTES = 8_000_000
 make the blocks at their edges twice."""
 _TILE = (32, 64)
 """Points of a tile with a common window, before it is cut because its points want different ones."""
+_WORTH_CUTTING = 200_000
+"""Correlations of a tile that take about as long as setting up two smaller ones."""
 Kinds = NDArray[np.uint8]
 
 
@@ -184,7 +186,8 @@ def tiles(
         offset = offset.clip(radius - most, most - radius)
         height, width = inside.shape
         # Twice the radius is four times the products; a tile of few columns wastes lanes.
-        if radius > 2 * limit and max(height, width) > 4:
+        correlations = (height + 4) * filled(width + 4) * (2 * radius + 1) ** 2
+        if radius > 2 * limit and max(height, width) > 4 and correlations > _WORTH_CUTTING:
             if height >= width:
                 middle = rows.start + height // 2
                 todo += [(slice(rows.start, middle), columns), (slice(middle, rows.stop), columns)]

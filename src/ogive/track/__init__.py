@@ -22,7 +22,7 @@ from .._labels import ATTRIBUTES as ATTRIBUTES
 from .._labels import PAIR_ATTRIBUTES as PAIR_ATTRIBUTES
 from .._labels import of_map
 from ..errors import GridError, PairError, ParameterError
-from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Speckle
+from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
 from . import blocks as block_layer
 from . import radar
 from ._metres import in_metres, of_pairs
@@ -51,8 +51,8 @@ def track(
     pairs : pd.DataFrame
         From `make_pairs(cube)`.
     kernel : Kernel or callable, optional
-        Default `NCC()`, for radar `ogive.kernels.Speckle()`. A plain function is wrapped in
-        `ogive.kernels.Custom` with its defaults.
+        Default `NCC()`, for radar `ogive.kernels.Speckle()`. `Multipass()`, which runs use, finds its own search range.
+        A plain function is wrapped in `ogive.kernels.Custom` with its defaults.
     prior : xr.Dataset or (float, float), optional
         Velocity to search round [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
         numbers for everywhere. `NCC.search` is then the largest difference from it.
@@ -141,7 +141,12 @@ def track(
     if not 0 <= offset < blocks.batch:
         raise ParameterError("offset", rule=f"must lie in 0 ... {blocks.batch - 1}, below the batch", value=offset)
     blocks = replace(blocks, offset=offset)
-    arrays = block_layer.map_overlapping(cube, [scenes[row] for row in rows], kernel, blocks, around, unreadable)
+    ranges = None
+    if isinstance(kernel, Multipass):
+        pixel_size = ground.pixel_size(geobox)
+        ranges = np.array([kernel.search_range(days, pixel_size) for days in pairs["date_dt"]], np.int64)
+    groups = [scenes[row] for row in rows]
+    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, around, unreadable, ranges)
     # 4. Units, coordinates, and how it was made.
     settings: dict[str, Any] = {"unreadable": unreadable}
     if "band" in cube.dims:

@@ -21,7 +21,6 @@ from uuid import uuid4
 import dask.array as da
 import numpy as np
 import xarray as xr
-from dask.array.overlap import overlap
 from numpy.typing import NDArray
 
 from .. import flags
@@ -30,8 +29,9 @@ from .._notes import note
 from ..cube import SceneStack, _memory, quality
 from ..cube._lost import assert_reached, innermost
 from ..errors import ParameterError, ReadError
-from ..kernels import NCC, Guided, Kernel, Multiband
+from ..kernels import NCC, Guided, Kernel, Multiband, Multipass
 from ..kernels.ncc import Prepared
+from ._overlap import overlapped
 
 OUTPUTS: dict[str, Any] = {
     "dy": np.float32,
@@ -56,6 +56,9 @@ _TILE_PIXELS = 1024
 _WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = {1: 1920, 4: 1536}, 9
 """For at most so many pairs. Planning and writing a block cost the same for one pair as for a batch, so NCC gives few
 pairs wider tiles, which take about the memory of a batch, where enough are left for the cores of a machine."""
+_MULTIPASS_TILE_PIXELS, _MULTIPASS_WIDE_TILE_PIXELS = 1536, 2048
+"""For `Multipass`, whose halo is ten times as wide, and which keeps a fifth as much of each pixel of a scene. The wide
+ones are for up to four pairs."""
 _NEXT_BLOCK = 1.0
 """How long freed memory is kept for another block [s]; a worker that Dask has paused for its memory then goes on."""
 
@@ -150,7 +153,7 @@ class Blocks:
 
 def on_gpu(kernel: Kernel | None) -> bool:
     """Whether a kernel was told to match on a GPU."""
-    return isinstance(kernel, NCC) and kernel.backend == "cupy"
+    return isinstance(kernel, NCC | Multipass) and kernel.backend == "cupy"
 
 
 def default_tile(cells: tuple[int, int], step: int, pairs: int = BATCH) -> int:
@@ -194,10 +197,13 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
             value=f"chip={kernel.chip}, step={kernel.step}",
             fix=f"use a chip of at most {min(height, width)} px, or a larger area",
         )  # fmt: skip
+    if tile is None and isinstance(kernel, Multipass):
+        pixels = _MULTIPASS_WIDE_TILE_PIXELS if batch is None and count <= 4 else _MULTIPASS_TILE_PIXELS
+        tile = max(32, min(pixels // kernel.step // 32 * 32, 512))
     if tile is None:
         tile = default_tile(cells, kernel.step, count if batch is None and isinstance(kernel, NCC) else BATCH)
     if batch is None:
-        batch = GPU_BATCH if on_gpu(kernel) else BATCH
+        batch = GPU_BATCH if on_gpu(kernel) and isinstance(kernel, NCC) else BATCH
     for name, value in (("tile", tile), ("batch", batch)):
         if value < 1:
             raise ParameterError(name, rule="must be at least 1", value=value)
@@ -211,6 +217,7 @@ def map_overlapping(
     blocks: Blocks,
     prior: Prior | None = None,
     unreadable: str = "flag",
+    ranges: NDArray[np.int64] | None = None,
 ) -> dict[str, da.Array]:
     """Apply a matching kernel to every pair, or stack of pairs, and tile, lazily.
 
@@ -228,6 +235,8 @@ def map_overlapping(
         Displacements to search round.
     unreadable : {"flag", "fail"}
         What a scene does to the block that can never be read: flag its pairs, or end the block with the error.
+    ranges : (groups,) int64, optional
+        How far `Multipass` searches each pair [px]; by default as far as it can.
 
     Returns
     -------
@@ -244,14 +253,17 @@ def map_overlapping(
     arguments: list[Any] = [batches, "b", numbers[0], "b", numbers[1], "y", numbers[2], "x"]
     source: Any = Windows(image, mask)
     if image.chunks is not None:  # asking for .data would read a lazily indexed cube
-        source = None
+        source, tiles = None, tuple(tuple(n * blocks.step for n in cells) for cells in blocks.chunks[1:])
         for variable, outside in ((image, np.nan), (mask, quality.NO_DATA)):
-            arguments += [_overlapped(variable.data, blocks, outside), "tcyx" if variable.ndim == 4 else "tyx"]
+            arguments += [
+                overlapped(variable.data, tiles, blocks.halo, outside),
+                "tcyx" if variable.ndim == 4 else "tyx",
+            ]
     base = da.blockwise(
         # Dask would make a name from all pixels of a cube in memory.
         _block, "byx", *arguments, name=f"match-{uuid4().hex}", dtype=object, concatenate=True, align_arrays=False,
         adjust_chunks=dict(zip("byx", blocks.chunks, strict=True)), meta=np.empty((0, 0, 0), object),
-        source=source, kernel=kernel, blocks=blocks, prior=prior, unreadable=unreadable,
+        source=source, kernel=kernel, blocks=blocks, prior=prior, unreadable=unreadable, ranges=ranges,
     )  # fmt: skip
     return {name: pick(base, name, dtype) for name, dtype in outputs(kernel).items()}
 
@@ -308,34 +320,12 @@ class Windows:
                 _ = variable[(scene, ..., *inside)].values
 
 
-def _overlapped(array: da.Array, blocks: Blocks, outside: float) -> da.Array:
-    """The Dask cube re-cut into tiles, each with its halo from its neighbours."""
-    tiles = tuple(tuple(n * blocks.step for n in c) for c in blocks.chunks[1:])
-    smallest = min(min(c) for c in tiles)
-    if smallest < blocks.halo and any(len(c) > 1 for c in tiles):
-        raise ParameterError(
-            "tile", rule=f"every tile of a Dask cube must be at least as wide as the halo of {blocks.halo} px",
-            value=f"{smallest} px", fix="use another tile, or a cube that is not chunked",
-        )  # fmt: skip
-    other_axes = array.ndim - 2
-    array = array.rechunk((-1,) * other_axes + tiles)
-    # 1. Where one tile spans an axis it may be narrower than the halo: pad it ourselves, Dask would refuse.
-    spans_all = {other_axes + k: len(tiles[k]) == 1 for k in (0, 1)}
-    pad = [(0, 0)] * other_axes + [(blocks.halo, blocks.halo) if single else (0, 0) for single in spans_all.values()]
-    array = da.pad(array, pad, constant_values=outside).rechunk({k: -1 for k, single in spans_all.items() if single})
-    # 2. Elsewhere neighbours exchange their rims.
-    depth = dict.fromkeys(range(other_axes), 0) | {k: 0 if single else blocks.halo for k, single in spans_all.items()}
-    boundary = {axis: outside if axis in spans_all else "none" for axis in range(array.ndim)}
-    whole: da.Array = overlap(array, depth=depth, boundary=boundary, allow_rechunk=False)
-    return whole
-
-
 def _reusing_memory(block: Callable[..., dict[str, NDArray[Any]]]) -> Callable[..., dict[str, NDArray[Any]]]:
     """For NCC alone: the arrays of phase correlation fit badly into kept memory, and outgrow what `memory` says."""
 
     @wraps(block)
     def run(*operands: Any, kernel: Kernel, **job: Any) -> dict[str, NDArray[Any]]:
-        with memory_reused(_NEXT_BLOCK) if isinstance(kernel, NCC) else nullcontext():
+        with memory_reused(_NEXT_BLOCK) if isinstance(kernel, NCC | Multipass) else nullcontext():
             return block(*operands, kernel=kernel, **job)
 
     return run
@@ -355,6 +345,7 @@ def _block(
     blocks: Blocks,
     prior: Prior | None,
     unreadable: str,
+    ranges: NDArray[np.int64] | None = None,
 ) -> dict[str, NDArray[Any]]:
     """All pairs of one block: the body of the task."""
     first_pair = blocks.rows(int(b[0])).start
@@ -365,7 +356,7 @@ def _block(
     last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
     shape = (len(rows), *((hi - lo - 2 * blocks.halo) // blocks.step for lo, hi in (ys, xs)))
     out = {name: np.empty(shape, dtype) for name, dtype in outputs(kernel).items()}
-    outside = _leaves_image(blocks, ys, xs)
+    outside = _leaves_image(blocks, ys, xs, max(kernel.chips) if isinstance(kernel, Multipass) else blocks.halo)
     begin_reading(source, last, blocks, int(y[0]), int(x[0]))
     prepared: dict[int, Any] = {}
     result: Mapping[str, Any]
@@ -380,7 +371,7 @@ def _block(
                     assert image is not None
                     assert mask is not None
                     window = image[scene], mask[scene]
-                prepared[scene] = None if window is None else kernel.prepare(window[0], quality.usable(window[1]))
+                prepared[scene] = None if window is None else _prepare(kernel, *window, origin=(ys[0], xs[0]))
                 del window
             if last[scene] == k and isinstance(prepared[scene], Prepared):
                 prepared[scene].search.is_last_pair = True
@@ -395,6 +386,9 @@ def _block(
             assert isinstance(kernel, Guided)
             around = prior.window(first_pair + k, int(y[0]) * blocks.tile, int(x[0]) * blocks.tile, shape[1:])
             result = kernel.match(*pairs[0], around)
+        elif ranges is not None:
+            assert isinstance(kernel, Multipass)
+            result = kernel.match(*pairs[0], int(ranges[first_pair + k]))
         else:
             result = kernel.match(*pairs[0])
         # 3. Keep the answers, and only those scenes that a later pair needs.
@@ -404,6 +398,13 @@ def _block(
         for scene in {int(s) for s in row.flat if last[int(s)] == k}:
             del prepared[scene]
     return out
+
+
+def _prepare(kernel: Kernel, image: NDArray[np.float32], mask: NDArray[np.uint8], origin: tuple[int, int]) -> Any:
+    """A window, ready to be matched; `Multipass` anchors its reduced pixels to the cube."""
+    if isinstance(kernel, Multipass):
+        return kernel.prepare(image, quality.usable(mask), origin)
+    return kernel.prepare(image, quality.usable(mask))
 
 
 def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
@@ -437,12 +438,12 @@ def _readable(source: Callable[..., Any], scene: int, ys: Any, xs: Any, unreadab
         return None
 
 
-def _leaves_image(blocks: Blocks, ys: tuple[int, int], xs: tuple[int, int]) -> NDArray[np.bool_]:
-    """Cells whose chip, search window or filter reach leaves the image."""
+def _leaves_image(blocks: Blocks, ys: tuple[int, int], xs: tuple[int, int], reach: int) -> NDArray[np.bool_]:
+    """Cells that lie within `reach` pixels of the image's edge: their chip or search window may leave it."""
     axes = []
     for (first, last), n in ((ys, blocks.cells[0]), (xs, blocks.cells[1])):
-        start = np.arange(first, last - 2 * blocks.halo, blocks.step)
-        axes.append((start < 0) | (start + blocks.step + 2 * blocks.halo > n * blocks.step))
+        start = np.arange(first + blocks.halo, last - blocks.halo, blocks.step)
+        axes.append((start < reach) | (start + blocks.step + reach > n * blocks.step))
     return axes[0][:, None] | axes[1][None, :]
 
 

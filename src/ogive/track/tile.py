@@ -1,5 +1,6 @@
 """Try parameters on one tile before a run: the vectors of a few cells, as the run would compute them."""
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +13,7 @@ from .. import grid as grids
 from .._affine import placed
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
+from ..kernels.multipass import COARSE_CELL, Multipass
 from . import matcher, pair_error, track
 
 
@@ -83,10 +85,11 @@ def try_tile(
     # 1. The cells round the point (`inner`), and a window of the cube (`outer`) that is wider by as many cells as the
     # kernel looks beyond its own: what is computed is then what a run computes.
     spare = -(-kernel.halo() // step)
+    anchor = math.lcm(step, COARSE_CELL) // step if isinstance(kernel, Multipass) else 1
     inner, outer = [], []
     for at, count in zip((row, column), whole.shape, strict=True):
         first = min(max(0, int(at) - cells // 2), max(0, count - cells))
-        start, stop = max(0, first - spare), min(count, first + cells + spare)
+        start, stop = max(0, first - spare) // anchor * anchor, min(count, first + cells + spare)
         inner.append(slice(first - start, min(count, first + cells) - start))
         outer.append(slice(start * step, stop * step))
     # 2. Match them, in a window of the cube.

@@ -1,0 +1,259 @@
+"""The passes of `Multipass` over one pair of windows.
+
+    guide ──► rigid chips ──► larger chips ──► deformed image ──► sharp margins ──► refinement
+    reduced   around the      where those      gaps, shear and    one-sided chips   each cell once,
+    images    guide           are weak         curved flow                          with its error
+
+A single peak proves nothing: unrelated chips give one, too, and so do all chips that overlap them. What counts as a
+match is decided by patches (`_evidence`). Thresholds are in pixels and correlations, so they hold for any pixel size.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .. import flags
+from . import _deform, _guide, _plan
+from ._contract import Displacements
+from ._deform import widened
+from ._lattice import (
+    QUALITY,
+    Cells,
+    Engine,
+    Field,
+    Image,
+    Lattice,
+    Matches,
+    Refined,
+    Search,
+    refine_cells,
+    search_cells,
+)
+from ._margins import find_margins, settle_margins
+from ._patches import in_patches
+from ._plan import Plan
+
+NAN = np.float32(np.nan)
+GUIDED, UNGUIDED = 4, 8
+"""Range of the search around the guide, and around zero where there is no guide [px]."""
+EVIDENCE, LARGE_EVIDENCE, REST_EVIDENCE = 8.0, 10.0, 5.0
+"""Least sum of `_evidence` of a patch: with the smallest chip, a larger one, and on the deformed image, where only
+cells beside known ones are asked. Unrelated images of ice, cloud, fields and noise reach 5.7, 6.1 and 4.0."""
+JUMP, SMOOTH_JUMP = 1.5, 0.75
+"""Most that neighbours of one patch differ [px]: with the smallest chip, a shear of 0.19; where the field is smooth."""
+MIN_CORRELATION, LARGE_CORRELATION, REST_CORRELATION = 0.2, 0.12, 0.3
+"""Lower peaks are rejected. Chance correlations fall with the width of the chip; the second match has no patch to
+prove itself by, so it needs what one unrelated chip in a hundred reaches."""
+WEAK, WEAK_RATIO = 0.4, 0.8
+"""A larger chip is tried below this correlation, twice what chance gives, or above this ratio of the second peak."""
+APART = 3.0
+"""A larger chip that differs by more from a valid smaller one [px] has matched other ground, and does not replace it."""
+CENTRED = 0.6
+"""The middle of a larger chip must correlate at least by this share of the whole, or the match belongs to its rim."""
+SHEARED = 1.0
+"""Displacement between the middle and a corner of a chip from which it is matched again, deformed [px]."""
+CURVED, LEAST_CURVED = 0.35, 0.05
+"""The same for what a chip smooths away: per noise-to-signal ratio of the chip, and at least [px]."""
+REPLACING = 0.5
+"""Least correlation with which a second match replaces a first: below it, the deformation is mostly noise."""
+UNSETTLED = 0.2
+"""Share of what the second match changed that goes into its error: a deformation that was off is not exact now."""
+
+
+class Window(NamedTuple):
+    """A scene window, prepared: filtered as asked, high-passed, and reduced."""
+
+    image: Image
+    highpassed: Image
+    levels: tuple[_guide.Level, ...]
+
+
+class Job(NamedTuple):
+    """What all passes share."""
+
+    engine: Engine
+    pair: Sequence[Window]
+    lattice: Lattice
+    plan: Plan
+    output: tuple[slice, slice]
+    """The cells that are asked for."""
+
+    @property
+    def images(self) -> list[Image]:
+        """Image 1 and 2."""
+        return [window.image for window in self.pair]
+
+    @property
+    def highpassed(self) -> list[Image]:
+        """The same with a mean of 0, whatever the filter."""
+        return [window.highpassed for window in self.pair]
+
+    def within(self, margin: int) -> Cells:
+        """The cells of the output, and so many around."""
+        cells = np.zeros(self.lattice.shape, np.bool_)
+        cells[tuple(slice(span.start - margin, span.stop + margin) for span in self.output)] = True
+        return cells
+
+
+class Rigid(NamedTuple):
+    """Matches of chips on the images as they are."""
+
+    matches: Matches
+    chips: NDArray[np.int64]
+    weak: Cells
+    """Where the smallest chip has failed, or nearly."""
+
+
+class Deformed(NamedTuple):
+    """The second match."""
+
+    image: Image
+    guide: Field
+    """By which image 2 was moved back."""
+    rest: Matches
+    taken: Cells
+    """Where it is better than the first."""
+
+
+def match(job: Job, search: int) -> Displacements:
+    """Displacements of up to `search` [px] at the cells of the output."""
+    plan = job.plan
+    rigid = _match_rigid(job, search)
+    margins = find_margins(
+        job.highpassed, job.lattice, rigid.matches.field, plan, job.within(plan.refined + 3 * plan.stride)
+    )
+    deformed = _match_deformed(job, rigid)
+    second_field = _deform.composed(deformed.guide, deformed.rest.field, plan.cell)
+    own = np.where(deformed.taken, second_field, rigid.matches.field)
+    beside, across = settle_margins(job.highpassed, job.lattice, own, margins, plan, job.within(plan.stride))
+    output = job.within(0)
+    is_deformed = output & deformed.taken & ~beside & ~across
+    # Each cell names the cell whose chip it takes: itself, or one beside a sharp margin.
+    rows, columns = np.indices(job.lattice.shape)[:, *job.output] + (margins.source * beside)[:, *job.output]
+    is_rigid = np.zeros_like(output)
+    is_rigid[rows[~is_deformed[job.output]], columns[~is_deformed[job.output]]] = True
+    first = _refine_rigid(job, rigid, is_rigid, witnesses=rigid.matches.valid & ~margins.beside)
+    second = _refine_deformed(job, deformed, is_deformed)
+
+    def chosen(of_rigid: NDArray[np.generic], of_deformed: NDArray[np.generic]) -> NDArray[np.generic]:
+        return np.where(is_deformed[job.output], of_deformed[..., *job.output], of_rigid[..., rows, columns])
+
+    field, error, corr = map(chosen, first, second)
+    _, flag, quality = map(chosen, rigid.matches, deformed.rest)
+    chips = chosen(rigid.chips, np.full_like(rigid.chips, plan.chips[0]))
+    return _answers(Matches(field, flag, quality).without(across[job.output], flags.AMBIGUOUS), error, corr, chips)
+
+
+def _match_rigid(job: Job, search: int) -> Rigid:
+    """Chips around the guide: the smallest, then larger ones where it is weak."""
+    plan, lattice, chip = job.plan, job.lattice, job.plan.chips[0]
+    area = job.within(plan.searched)
+    near, far = _guide.measure_guide(job.engine, [w.levels for w in job.pair], lattice, area, chip, search)
+    # 1. The smallest chip.
+    peaks = _search_around(job, chip, area, np.where(np.isfinite(near), near, far))
+    sparse = min(1.0, chip / (_plan.NEIGHBOURS * plan.stride * plan.cell)) ** 2
+    needed = EVIDENCE * max(0.5, sparse * max(1.0, 32 / chip))
+    kept = in_patches(peaks.field, _evidence(peaks, chip) / needed, jump=JUMP, reach=_plan.PATCH, stride=plan.stride)
+    matches = peaks.without(peaks.quality[0] < MIN_CORRELATION, flags.LOW_CORRELATION).without(~kept, flags.NEIGHBOURS)
+    chips = np.full(lattice.shape, chip)
+    # 2. Larger chips. Strong peaks of the smallest vouch for their neighbours.
+    is_open = area & ~((peaks.quality[0] >= WEAK) & (peaks.quality[2] < WEAK_RATIO)) & (peaks.quality[3] > 0)
+    weak = is_open.copy()
+    for large in plan.chips[1:]:
+        stride = plan.large_stride(large)
+        wanted = area & widened(weak, stride)
+        larger = _search_around(job, large, wanted, np.where(np.isfinite(far), far, near))
+        both = peaks.updated(wanted, larger)
+        weight = _evidence(both, large) / LARGE_EVIDENCE
+        kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
+        larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
+        middle = _deform.fit(*job.highpassed, lattice, larger.field, chip)
+        taken = middle > np.maximum(MIN_CORRELATION / 2, CENTRED * larger.quality[0])
+        taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
+        matches, chips[taken] = matches.updated(taken, larger), large
+        is_open &= ~taken
+    return Rigid(matches, chips, weak | ~matches.valid)
+
+
+def _search_around(job: Job, chip: int, wanted: Cells, guide: Field) -> Matches:
+    guided = np.isfinite(guide[0])
+    centre = np.rint(np.where(guided, guide, 0)).astype(np.int64)
+    wanted = wanted & _has_data(job)
+    searches = Search(wanted & guided, GUIDED, centre), Search(wanted & ~guided, UNGUIDED, centre)
+    return search_cells(job.engine, job.images, job.lattice, chip, *searches)
+
+
+def _has_data(job: Job) -> Cells:
+    """Cells within the rows and columns in which image 1 has pixels: beyond them, nothing needs to be cut out."""
+    (y, x), (ny, nx), step = job.lattice.corner, job.lattice.shape, job.lattice.step
+    valid = job.pair[0].image.valid
+    assert valid is not None
+    rows = valid.any(1)[y : y + ny * step].reshape(ny, step).any(1)
+    return np.asarray(rows[:, None] & valid.any(0)[x : x + nx * step].reshape(nx, step).any(1))
+
+
+def _evidence(matches: Matches, chip: int) -> NDArray[np.float32]:
+    """What a vector adds to its patch: by how much its peak stands above the second one.
+
+    Unlike the peak itself, that hardly depends on the texture. What any chip of this width shows is taken off, and no
+    vector counts for more than half a unit, so that a few chips on one bright feature prove nothing.
+    """
+    corr, _, ratio, _ = matches.quality
+    return np.asarray(np.nan_to_num((corr * (1 - ratio) - np.float32(0.64 / chip)).clip(0, 0.5)), np.float32)
+
+
+def _match_deformed(job: Job, rigid: Rigid) -> Deformed:
+    """Move image 2 back by the smoothed first match, and search what is left: beside gaps, and where chips deform."""
+    plan, stride, chip, first = job.plan, job.plan.stride, job.plan.chips[0], rigid.matches
+    guide = _deform.smoothed(_deform.without_spikes(_deform.filled(first.field, _plan.FILL, stride), stride), stride)
+    # 1. Where a rigid chip does not do.
+    corr = first.quality[0].clip(0.01, 1)
+    corners = np.stack([np.roll(guide, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - guide
+    half = chip / (2 * stride * plan.cell)
+    sheared = half * np.abs(corners).max((0, 1)) > SHEARED
+    smoothing = half**2 / 3 * np.abs(corners.mean(0)).max(0)
+    curved = smoothing > np.maximum(LEAST_CURVED, CURVED * np.sqrt((1 - corr) / corr))
+    wanted = widened(first.valid, _plan.GROW * stride) & (rigid.weak | sheared | curved) & _has_data(job)
+    # 2. The rest, there and at the neighbours that the refinement asks.
+    asked = job.within(plan.matched_again) & widened(wanted, plan.witnesses(chip))
+    image = _deform.deform(job.images[1], job.lattice, guide, widened(asked, plan.deformed_around))
+    centre = np.zeros((2, *job.lattice.shape), np.int64)
+    rest = search_cells(job.engine, (job.images[0], image), job.lattice, chip, Search(asked, _plan.REST, centre))
+    both = first._replace(field=0 * first.field).updated(asked, rest)
+    weight = _evidence(both, chip) / REST_EVIDENCE
+    kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.REST_PATCH, stride=stride)
+    rest = rest.without(~kept | (rest.quality[0] < REST_CORRELATION), flags.NEIGHBOURS)
+    # Peaks lie on whole pixels, so one that is a little lower may be the better match.
+    worse = first.valid & (rest.quality[0] < np.maximum(REPLACING, corr - 0.05))
+    return Deformed(image, guide, rest, wanted & rest.valid & ~worse)
+
+
+def _refine_rigid(job: Job, rigid: Rigid, cells: Cells, witnesses: Cells) -> Refined:
+    cells = cells & rigid.matches.valid
+    around = np.any([widened(cells & (rigid.chips == c), job.plan.witnesses(c)) for c in job.plan.chips], axis=0)
+    start = np.where(around, rigid.matches.field, NAN)
+    return refine_cells(job.images, job.lattice, start, rigid.chips, cells, witnesses)
+
+
+def _refine_deformed(job: Job, deformed: Deformed, cells: Cells) -> Refined:
+    chip, rest = job.plan.chips[0], deformed.rest
+    start = np.where(widened(cells, job.plan.witnesses(chip)), rest.field, NAN)
+    pair, chips = (job.images[0], deformed.image), np.full(job.lattice.shape, chip)
+    field, error, corr = refine_cells(pair, job.lattice, start, chips, cells, rest.valid)
+    error = np.sqrt(error**2 + (np.float32(UNSETTLED) * field) ** 2)
+    return Refined(_deform.composed(deformed.guide, field, job.plan.cell), error, corr)
+
+
+def _answers(matches: Matches, error: Field, refined_corr: Field, chips: NDArray[np.int64]) -> Displacements:
+    """As `NCC.match` has them."""
+    valid, flag = matches.valid, matches.flag & ~np.uint16(flags.NOT_REFINED)
+    flag[valid & np.isnan(error[0])] |= flags.NOT_REFINED
+    flag[~valid & (flag == 0)] = flags.RIM  # the second match ended beyond the deformation
+    answers = dict(zip(QUALITY, matches.quality, strict=True))
+    answers["corr"] = np.where(np.isfinite(refined_corr), refined_corr, answers["corr"])
+    answers["dy"], answers["dx"] = np.where(valid, matches.field, NAN)
+    answers["dy_error"], answers["dx_error"] = np.where(valid & np.isfinite(error), error, NAN)
+    answers["chip"] = np.where(flag & (flags.NO_DATA | flags.FLAT), 0, chips).astype(np.uint16)
+    return answers | {"flag": flag}

@@ -1,0 +1,151 @@
+"""Multi-pass cross-correlation: a search that sizes itself, for those who do not know the speed."""
+
+import math
+from dataclasses import dataclass
+from functools import partial
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..errors import ParameterError
+from ..grid import YEAR_DAYS
+from . import _guide, _memory, _ncc_cpu, _ncc_cupy, _passes, enhance
+from ._contract import Displacements, KernelBase
+from ._geometry import Geometry, check_window
+from ._gpu_device import Device
+from ._lattice import Engine, Image, Lattice, bounding_box
+from ._plan import Plan
+from ._tables import zeroed
+from .ncc import NCC
+
+COARSE_CELL = _guide.FACTORS[-1] * _guide.STEP
+"""Side of the largest cells of the first pass [px]; they are counted from the cube's first pixel."""
+
+
+@dataclass(frozen=True)
+class Multipass(KernelBase):
+    """Cross-correlation that finds its own search range, and matches again on the deformed image.
+
+    Parameters
+    ----------
+    chip : int or tuple of int
+        Width of the square chip cut from image 1 [px]. Of several, a larger one is taken where the smaller ones fail,
+        as under thin cloud and on weak texture.
+    step : int
+        Grid step between vectors [px]; the output cell.
+    max_speed : float
+        The first pass searches as far as ice of this speed moves between the images [meter/year]. 20 000 is more than
+        the fastest outlet glaciers do.
+    max_shift : int
+        But no farther than this, in each direction [px]. Blocks are read with so many pixels more on each side.
+    enhance : str
+        Pre-filter, a name in `ogive.enhance.FILTERS`.
+    backend : {"auto", "numba", "cupy", "reference"}
+        Where whole pixels are searched; "auto" takes the GPU where one works. The other steps run on the CPU.
+
+    Raises
+    ------
+    ParameterError
+        A value out of range, or chip and step of different parity.
+    """
+
+    chip: int | tuple[int, ...] = (32, 64)
+    step: int = 8
+    max_speed: float = 20_000.0
+    max_shift: int = 192
+    enhance: str = "high_pass"
+    backend: str = "auto"
+
+    def __post_init__(self) -> None:
+        # NCC has the same rules for these four, and turns the list of a run file into a tuple.
+        plain = NCC(chip=self.chip, step=self.step, enhance=self.enhance, backend=self.backend)
+        object.__setattr__(self, "chip", plain.chip)
+        if (
+            isinstance(self.max_speed, bool)
+            or not isinstance(self.max_speed, int | float | np.number)
+            or not self.max_speed > 0
+        ):
+            rule = "must be a positive speed [m/yr]"
+            raise ParameterError("max_speed", rule=rule, value=self.max_speed, fix="leave it out")
+        if not isinstance(self.max_shift, int | np.integer) or self.max_shift < _guide.NEAR:
+            rule = f"must be a whole number of pixels, at least {_guide.NEAR}"
+            raise ParameterError("max_shift", rule=rule, value=self.max_shift, fix="leave it out")
+
+    @property
+    def chips(self) -> tuple[int, ...]:
+        """All chip widths [px]."""
+        return self.chip if isinstance(self.chip, tuple) else (self.chip,)
+
+    def search_range(self, days: float, pixel_size: float) -> int:
+        """Largest displacement that is searched between images so many days apart, in each direction [px].
+
+        Examples
+        --------
+        >>> [Multipass().search_range(days, pixel_size=10.0) for days in (2, 10, 365)]
+        [32, 55, 192]
+        """
+        pixels = self.max_speed * days / YEAR_DAYS / pixel_size
+        return max(_guide.NEAR, math.ceil(min(pixels, self.max_shift)))
+
+    def halo(self) -> int:
+        """Pixels needed beyond the output cells: the search, and the neighbours that each pass asks."""
+        pixels = self._plan.pixels + self.max_shift + max(enhance.get(n).halo for n in (self.enhance, "high_pass"))
+        return -(-pixels // self.step) * self.step
+
+    def prepare(
+        self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
+    ) -> _passes.Window:
+        """Filter and reduce one window (h, w), whose first pixel is (y, x) = `origin` of its cube.
+
+        Raises
+        ------
+        ParameterError
+            The window is smaller than one cell with its halo.
+        """
+        check_window(image, self.halo(), self.step, f"chip {self.chip} and max_shift {self.max_shift}")
+        highpassed = _filtered("high_pass", image, valid)
+        filtered = highpassed if self.enhance == "high_pass" else _filtered(self.enhance, image, valid)
+        return _passes.Window(filtered, highpassed, _guide.reduce_window(highpassed, origin))
+
+    def match(self, first: _passes.Window, second: _passes.Window, search: int | None = None) -> Displacements:
+        """Displacements of the cells between two prepared windows, as `NCC.match` gives them.
+
+        `search` is the range of the first pass [px], from `search_range`; by default `max_shift`.
+        """
+        plan, (ny, nx) = self._plan, self.cells(first.image.pixels)
+        # Of the working cells within a cell of the output, one shares its middle.
+        every, (start, corner) = self.step // plan.cell, divmod(self.halo() + (self.step - plan.cell) // 2, plan.cell)
+        rows, columns = ((n - corner) // plan.cell for n in first.image.pixels.shape)
+        output = slice(start, start + (ny - 1) * every + 1, every), slice(start, start + (nx - 1) * every + 1, every)
+        lattice = Lattice((corner, corner), plan.cell, (rows, columns))
+        job = _passes.Job(self._engine(), (first, second), lattice, plan, output)
+        return _passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
+
+    def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
+        """Upper bound of the memory of one block of so many cells."""
+        pixels = math.prod(n * self.step + 2 * self.halo() for n in cells)
+        return _memory.Footprint(scene=7 * pixels, prepare=_memory.PREPARE * pixels, match=60 * pixels)
+
+    @property
+    def _plan(self) -> Plan:
+        return Plan(self.chips, self.step)
+
+    def _engine(self) -> Engine:
+        suits = all(_ncc_cupy.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)
+        if self.backend == "cupy" or (self.backend == "auto" and suits and _ncc_cupy.available()):
+            return partial(_ncc_cupy.match, fine=None, device=self._device())
+        return partial(_ncc_cpu.match, fine=None, slow=self.backend == "reference")
+
+    def _device(self) -> Device | None:
+        """Where the code for GPUs runs; None: the current device of CuPy."""
+        return None
+
+
+def _filtered(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Image:
+    """A window after a pre-filter. Around a small area most of it is empty, and is left alone."""
+    pixels, usable = np.zeros(image.shape, np.float32), np.zeros(image.shape, np.bool_)
+    if valid.any():
+        prefilter, (rows, columns) = enhance.get(name), bounding_box(valid)
+        box = tuple(slice(max(0, span.start - prefilter.halo), span.stop + prefilter.halo) for span in (rows, columns))
+        pixels[box], usable[box] = prefilter.apply(*zeroed(image[box], valid[box]))
+    return Image(pixels, usable)
