@@ -1,0 +1,113 @@
+"""The default chain of a run file on real pairs, beside plain NCC and autoRIFT; prints a Markdown table.
+
+OGIVE_DATA       the folder of real data (default ../shared/data)
+AUTORIFT_PYTHON  a Python with conda-forge's autorift: micromamba create -p DIR -c conda-forge autorift, then
+                 DIR/bin/python. Without it the peer's columns are left out.
+"""
+
+import argparse
+import logging
+import os
+import sys
+import tempfile
+from collections.abc import Callable
+from functools import cache, partial
+from pathlib import Path
+
+import numpy as np
+from real_pairs_methods import AutoRift, Map, default_chain, plain_ncc
+from real_pairs_scenes import CLOUDY, ICE_STREAM, LONG, YAHTSE, Pair, write_sites
+from real_pairs_scores import Figures, Scorer, Tracker
+
+DEFAULT, PLAIN = "default chain", "`NCC()`, `local_median`"
+TURNS = 3
+"""Timings of each tracker, in turns; the best counts."""
+PICTURED = {
+    "Yahtse, 16 days": YAHTSE,
+    "Ice Stream D, 2 years": ICE_STREAM[1],
+    "Perito Moreno, 72 days": LONG[1],
+    "Perito Moreno, cloud": CLOUDY[0],
+}
+
+
+def peers(python: str, cache_folder: Path) -> dict[str, AutoRift]:
+    """autoRIFT with its own defaults, and with the chips and grid that ITS_LIVE uses for Landsat."""
+    return {
+        "autoRIFT": AutoRift(python, cache_folder),
+        "autoRIFT, chips 16 to 64": AutoRift(python, cache_folder, chips=(16, 32, 64), spacing=8),
+    }
+
+
+def time_pair(methods: dict[str, Callable[..., Map]], folder: Path) -> dict[str, Figures]:
+    """CPU time of each tracker for the pair of Yahtse, never from a cache, and the vectors that it has looked for."""
+    timed = {name: partial(m, again=True) if isinstance(m, AutoRift) else m for name, m in methods.items()}
+    turns = [{name: method(YAHTSE, folder) for name, method in timed.items()} for _ in range(TURNS)]
+    seconds = {name: min(turn[name].seconds for turn in turns) for name in methods}
+    return {
+        name: {
+            "Yahtse: grid points": turns[0][name].shifts.size,
+            "Yahtse: CPU time [s]": seconds[name],
+            "CPU time of the default chain / this": seconds[DEFAULT] / seconds[name],
+        }
+        for name in methods
+    }
+
+
+def to_markdown(columns: dict[str, Figures]) -> str:
+    """A row for each figure, a column for each tracker."""
+    lines = [["", *columns], ["---", *["--:"] * len(columns)]]
+    for row in columns[DEFAULT]:
+        digits = 3 if row.endswith("[px]") else 0 if row.endswith("points") else 1 if row.endswith("[%]") else 2
+        lines.append([row, *(f"{figures[row]:.{digits}f}" for figures in columns.values())])
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def save_picture(trackers: dict[str, Tracker], scorer: Scorer, path: Path) -> None:
+    """The displacements of some pairs side by side, with the reference; grey: no vector."""
+    from matplotlib import colormaps
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(3.6 * (len(trackers) + 1), 2.8 * len(PICTURED)), layout="constrained")
+    colours = colormaps["viridis"].with_extremes(bad="0.85", over="red")
+    for axes, (title, pair) in zip(figure.subplots(len(PICTURED), len(trackers) + 1), PICTURED.items(), strict=True):
+        maps = {name: track(pair).shifts for name, track in trackers.items()} | {"reference": scorer.reference(pair)}
+        top = 1.25 * np.nanpercentile(np.abs(maps["reference"]), 99.5)
+        for panel, (name, shifts) in zip(axes, maps.items(), strict=True):
+            image = panel.imshow(np.abs(shifts), cmap=colours, vmin=0, vmax=top, interpolation="nearest")
+            panel.set(xticks=[], yticks=[], title=name.replace("`", ""))
+        axes[0].set_ylabel(title)
+        figure.colorbar(image, ax=axes, label="displacement [px]", extend="max", pad=0.01)
+    figure.savefig(path, dpi=100)
+
+
+def main() -> str | None:
+    """Track, score and print; returns what is wrong."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    kept = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ogive" / "autorift"
+    parser.add_argument("--cache", type=Path, default=kept, help="folder for the peer's results (default: %(default)s)")
+    parser.add_argument("--picture", type=Path, help="save maps of some pairs side by side, as this PNG file")
+    arguments = parser.parse_args()
+    data, python = Path(os.environ.get("OGIVE_DATA", "../shared/data")), os.environ.get("AUTORIFT_PYTHON")
+    if not (data / "imagery").is_dir():
+        return f"No real data in {data}: set OGIVE_DATA to their folder."
+    logging.getLogger("ogive").setLevel(logging.ERROR)  # every pair would say that it has no stable ground
+    methods: dict[str, Callable[[Pair, Path], Map]] = {DEFAULT: default_chain, PLAIN: plain_ncc}
+    if python:
+        methods |= peers(python, arguments.cache)
+        print(f"The peer is autoRIFT {AutoRift(python, arguments.cache).version()}.\n", flush=True)
+    else:
+        print("autoRIFT is left out: set AUTORIFT_PYTHON to a Python that has it.\n", flush=True)
+    with tempfile.TemporaryDirectory(prefix="ogive-bench-") as name:
+        folder = Path(name)
+        scorer = Scorer(folder, write_sites(data, folder))
+        trackers = {name: cache(partial(method, folder=folder)) for name, method in methods.items()}
+        scores = {name: scorer.score(track) for name, track in trackers.items()}
+        times = time_pair(methods, folder)
+        print(to_markdown({name: scores[name] | times[name] for name in methods}))
+        if arguments.picture:
+            save_picture(trackers, scorer, arguments.picture)
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,55 @@
+"""autoRIFT on pairs of GeoTIFFs. Runs in the Python of the peer, which has no ogive.
+
+Reads a JSON list of jobs from standard input. Each names two `files`, `chips` and `spacing` [px], and the `output`: an
+.npz file with the displacements `dx`, `dy` [px, y down] of its grid, CPU `seconds` from files to arrays, and `version`.
+"""
+
+import json
+import sys
+import time
+
+import autoRIFT
+import cv2
+import numpy as np
+from osgeo import gdal
+
+OVERSAMPLING = {16: 16, 32: 32, 64: 64}
+"""Steps per pixel of the peak of each chip size, as ITS_LIVE has them for optical images."""
+
+
+def track(files, chips, spacing, centre):
+    """Displacements at every `spacing`-th pixel from `centre` on, which counts the edges of pixels."""
+    tracker = autoRIFT.autoRIFT()
+    tracker.I1, tracker.I2 = (gdal.Open(name).ReadAsArray().astype(np.float32) for name in files)
+    # A chip of even width is centred on the far edge of the pixel that the grid names.
+    height, width = tracker.I1.shape
+    tracker.yGrid, tracker.xGrid = np.mgrid[centre - 1 : height : spacing, centre - 1 : width : spacing]
+    shape = tracker.xGrid.shape
+    has_data = np.minimum(tracker.I1, tracker.I2)[tracker.yGrid, tracker.xGrid] > 0
+    tracker.SearchLimitX = np.where(has_data, tracker.SearchLimitX, 0)
+    tracker.SearchLimitY = np.where(has_data, tracker.SearchLimitY, 0)
+    tracker.ChipSize0X, tracker.ChipSizeMinX, tracker.ChipSizeMaxX = min(chips), min(chips), max(chips)
+    tracker.GridSpacingX, tracker.OverSampleRatio = spacing, OVERSAMPLING
+    # Its first, sparse search needs five points along a side at the largest chip, or it returns nothing at all.
+    points = min(shape) * min(chips) // max(chips) - 2
+    fitting = points // (5 * max(1, min(chips) // spacing))
+    tracker.sparseSearchSampleRate = int(np.clip(fitting, 1, tracker.sparseSearchSampleRate))
+    tracker.preprocess_filt_hps()
+    tracker.uniform_data_type()
+    tracker.runAutorift()
+    return tracker.Dx, -tracker.Dy
+
+
+def main():
+    """Do the jobs on one thread."""
+    cv2.setNumThreads(1)
+    # autoRIFT 1.5 uses aliases that NumPy 1.24 has removed.
+    vars(np).update({kind.__name__: kind for kind in (bool, int) if kind.__name__ not in vars(np)})
+    for job in json.load(sys.stdin):
+        start = time.process_time()
+        dx, dy = track(job["files"], job["chips"], job["spacing"], job["centre"])
+        np.savez(job["output"], dx=dx, dy=dy, seconds=time.process_time() - start, version=autoRIFT.__version__)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,69 @@
+"""The default chain of a run file on real pairs, scored as `make bench-pairs` does it, without the peer."""
+
+import importlib
+import sys
+from collections.abc import Callable, Iterator
+from functools import cache, partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+
+from support import ROOT
+
+pytestmark = [pytest.mark.real, pytest.mark.slow]
+
+
+@pytest.fixture(scope="module")
+def bench(data: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
+    """The benchmark's modules, its scorer, and the default chain, which tracks each pair once."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(ROOT / "benchmarks")
+        main, scenes = map(importlib.import_module, ("real_pairs", "real_pairs_scenes"))
+        folder = tmp_path_factory.mktemp("pairs")
+        scorer = main.Scorer(folder, scenes.write_sites(data, folder))
+        yield SimpleNamespace(
+            main=main, scenes=scenes, scorer=scorer, track=cache(partial(main.default_chain, folder=folder))
+        )
+    for name in [name for name in sys.modules if name.startswith("real_pairs")]:
+        del sys.modules[name]
+
+
+def test_fast_ice_beside_a_shear_margin(bench: SimpleNamespace) -> None:
+    assert bench.scorer.ice_stream(bench.track)["Ice Stream D: right [%]"] >= 75
+
+
+def test_the_fastest_ice_of_yahtse_has_vectors(bench: SimpleNamespace) -> None:
+    assert bench.scorer.yahtse(bench.track)["Yahtse, tongue: valid [%]"] >= 84
+
+
+def test_water_has_no_vectors_and_rock_stands_still(bench: SimpleNamespace) -> None:
+    figures = bench.scorer.yahtse(bench.track)
+    assert figures["Yahtse, fjord: valid [%]"] <= 1
+    assert figures["Yahtse, rock: scatter [px]"] <= 0.085
+
+
+@pytest.mark.parametrize(("name", "right", "wrong"), [("long", 96, 0.8), ("cloudy", 62, 0.5)])
+def test_long_and_cloudy_pairs_of_perito_moreno(bench: SimpleNamespace, name: str, right: float, wrong: float) -> None:
+    figures = bench.scorer.perito_moreno(bench.track, name, getattr(bench.scenes, name.upper()))
+    assert figures[f"Perito Moreno, {name}: right [%]"] >= right
+    assert figures[f"Perito Moreno, {name}: wrong [%]"] <= wrong
+
+
+def test_a_triangle_of_clear_pairs_closes(bench: SimpleNamespace) -> None:
+    assert bench.scorer.closure(bench.track)["Perito Moreno, clear: closure [px]"] <= 0.06
+
+
+def test_the_scores_distinguish_right_from_wrong(bench: SimpleNamespace) -> None:
+    def shifted(pixels: float) -> Callable[..., object]:
+        return lambda pair: bench.main.Map(bench.scorer.reference(pair)[::4, ::4] + pixels, 4, 0.0)
+
+    columns = {
+        name: bench.scorer.ice_stream(shifted(pixels))
+        for name, pixels in ((bench.main.DEFAULT, 1.0), ("off", 10.0), ("empty", np.nan))
+    }
+    (covered, none), (right, wrong), nothing = (list(figures.values()) for figures in columns.values())
+    assert covered > 75
+    assert (none, right, wrong, nothing) == (0, 0, covered, [0, 0])
+    assert bench.main.to_markdown(columns).splitlines()[-1] == f"| Ice Stream D: wrong [%] | 0.0 | {wrong:.1f} | 0.0 |"
