@@ -7,7 +7,7 @@ import xarray as xr
 import ogive as og
 from ogive.clean import _find_ground
 from ogive.clean.correct import find_stable_ground, stable_ground
-from ogive.errors import ParameterError
+from ogive.errors import MaskError, ParameterError
 from support import ROOT
 from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, matches, scatter, shifts
 
@@ -74,6 +74,9 @@ def test_pairs_without_vectors_and_no_pairs():
     cloudy = velocity.assign(vx=velocity["vx"].where(velocity["date_dt"] > 25))
     assert find_stable_ground(cloudy).values[~GLACIER].mean() > 0.7
     assert "no pair has 50 vectors" in find_stable_ground(velocity.assign(vx=velocity["vx"] * np.nan)).attrs["reason"]
+    shelf = matches(np.full(SHAPE, 0.1))
+    with pytest.raises(MaskError, match="the whole area moves as one"):
+        stable_ground(shelf, find_stable_ground(shelf))
     with pytest.raises(ParameterError, match="needs pairs"):
         find_stable_ground(velocity.isel(mid_date=0))
 

@@ -202,7 +202,7 @@ def _doubt(displacements: Complex, still: Mask, population: Population, others: 
     """Why one pair does not show that a population stands still; "" if it does."""
     offset = abs(population.centre)
     # A larger surface must lie much further from zero than a smaller one to be ruled out.
-    if any(abs(o.centre) < (4 if o.share > population.share else 1.5) * max(offset, USUAL_OFFSET) for o in others):
+    if any(abs(o.centre) < max((4 if o.share > population.share else 1.5) * offset, 2 * USUAL_OFFSET) for o in others):
         return "two parts of the area each move as one, and either could be the ground"
     moving = ndimage.binary_opening(np.abs(displacements - population.centre) > MOVING, np.ones((3, 3), bool))
     if moving.sum() < MIN_CELLS:

@@ -255,6 +255,9 @@ def _points(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[d
     """The stable cells to use, and the area behind each [m2]. They depend on the mask only, not on chunks."""
     grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by="ogive.masks.stable(velocity)")
     iy, ix = np.nonzero(mask.values)
+    if iy.size == 0 and "reason" in mask.attrs:
+        fix = "give outlines to ogive.masks.stable, or leave the pairs uncorrected where not mask.any()"
+        raise MaskError("mask", rule="must hold stable ground", value=mask.attrs["reason"], fix=fix)
     if iy.size == 0:
         rule = "a mask that covers everything leaves no stable ground"
         raise MaskError("mask", rule=rule, value=f"0 of {mask.size} cells", fix="use other outlines or less buffer")
