@@ -253,7 +253,8 @@ def explain(
         typer.echo(json.dumps({**asdict(cost), "worker_gigabytes": cost.worker_gigabytes}))
     else:
         console.print(str(cost))
-        if "rungs" in json.loads(job.attrs["provenance"])["pairs"] and not cube.encoding["choices"].survey.pairs:
+        chosen = "rungs" in json.loads(job.attrs["provenance"])["pairs"] and job.sizes["mid_date"] > 1
+        if chosen and not cube.encoding["choices"].survey.pairs:
             console.print("These are the pairs for ice of unknown speed. A new run measures it first, and adapts them.")
 
 

@@ -34,7 +34,7 @@ SPEC = WorldSpec(
     wedge=False,
 )  # fmt: skip
 LARGE, SMALL = {"width": 1440, "height": 900}, {"width": 1024, "height": 700}
-SETTINGS = {"chip": "24", "search": "6", "step": "4"}
+SETTINGS = {"chip": "24", "step": "4"}
 """Of the matching, as typed; the rest is left as it is."""
 pytestmark = pytest.mark.slow
 
@@ -142,7 +142,7 @@ def try_tile(seen: Watched) -> None:
     press(seen, ".ogive-trial-map .leaflet-container")
     drawn(seen, ".ogive-tile")
     inspect(seen, "parameters")
-    enter(seen, "search", "7")
+    enter(seen, "max shift", "96")
     seen.page.get_by_text("This tile is outdated").wait_for()
     seen.page.get_by_role("button", name="Time series").press("Enter")
     seen.page.get_by_label("make a time series").wait_for()

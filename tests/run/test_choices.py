@@ -145,6 +145,13 @@ def test_chosen_pairs_stay_within_a_fixed_search_and_given_ones_stay(tmp_path: P
         assert baselines(tmp_path, pairs={"days": [15, 25]}) == [20, 20]
 
 
+@pytest.mark.slow
+def test_the_survey_reads_with_either_loader(tmp_path: Path) -> None:
+    write_images(tmp_path / "images", DAYS, [(slice(100, 400), 3000.0)], shape=(512, 512))
+    cube, _ = run.prepare(config_of(tmp_path, cube={"loader": "stackstac"}))
+    assert cube.encoding["choices"].survey.fastest == pytest.approx(3000, rel=0.1)
+
+
 def test_an_unknown_speed_gets_both_and_very_fast_ice_daily_pairs() -> None:
     candidates = pd.DataFrame({"date_dt": [1.0, 5.0, 20.0, 60.0, 365.0]})
     assert ANNUAL in _choices.choose_rungs(candidates, None, None)

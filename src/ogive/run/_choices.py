@@ -93,11 +93,15 @@ def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[p
     if not (automatic or adjustable):
         return Choices()
     days = None if automatic else select_pairs(cube, rules)["date_dt"]
+
+    def within_range(longest: float) -> bool:
+        return not adjustable or bool(kernel.max_speed * longest / grids.YEAR_DAYS / pixel <= kernel.max_shift)
+
+    if days is not None and within_range(days.max()):
+        return Choices()
     candidates = candidate_pairs(cube, rules)
-    if days is not None or len(candidates) == 1:
-        longest = (candidates["date_dt"] if days is None else days).max()
-        if not adjustable or kernel.max_speed * longest / grids.YEAR_DAYS / pixel <= kernel.max_shift:
-            return Choices()
+    if len(candidates) == 1 and within_range(candidates["date_dt"].max()):
+        return Choices()
     measured = survey(candidates)
     daily = None if measured.fastest is None else measured.fastest / grids.YEAR_DAYS / pixel
     rungs = choose_rungs(candidates, daily, measured.slow_ice, getattr(kernel, "search", None))

@@ -1,12 +1,13 @@
 """What a run chose and why, in sentences for its report, its log and its result."""
 
 import numpy as np
+import pandas as pd
 import xarray as xr
 
 from .. import grid as grids
 from .. import ground, provenance, store
 from ..kernels import Multipass
-from ..track.ladder import ANNUAL, baselines
+from ..track.ladder import ANNUAL, baselines, on_rung
 from ._choices import Choices, chooses_pairs, load_choices
 from ._series import plan_series
 from ._stable import load_ground
@@ -53,6 +54,8 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
         return f"{text}, by the settings of the run."
     if days.size == 1:
         return f"{text}, the only one that the scenes give."
+    if not any(on_rung(pd.DataFrame({"date_dt": days}), rung).any() for rung in choices.rungs):
+        return f"{text}. No scenes lie a usual time apart, so each is paired with the next."
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
     seen = f"ice of up to about {_rounded(survey.fastest)} m/yr" if survey.fastest else "no fast ice"

@@ -1,5 +1,6 @@
 """`measure`: a whole run in one call, from an area and dates to a map."""
 
+import os
 from collections.abc import Mapping
 from dataclasses import asdict
 from os import PathLike, fspath
@@ -15,6 +16,7 @@ from ..scenes.aoi import resolve_aoi
 from ..track import described, matcher
 from ..track.pairs import PairRules
 from . import RunResult, find, run
+from ._said import PATHS
 from .config import SearchSection, checked
 
 _IN_MEMORY = "items given in Python"
@@ -96,6 +98,12 @@ def measure(
         settings["kernel"] = described(kernel)
     settings = {name: value for name, value in settings.items() if value is not None or name == "invert"}
     content = _plain({**settings, "search": query, "output": Path(output).expanduser().resolve()})
+    for section, names in PATHS.items():
+        part = content.get(section) if section else content
+        for name in names if isinstance(part, dict) else ():
+            # `update` reads these from the run's folder, in any working directory. A text that is no file is a name.
+            if isinstance(part.get(name), str) and os.path.exists(os.path.expanduser(part[name])):  # noqa: PTH110, PTH111
+                part[name] = _plain(Path(part[name]))
     config = checked(content, "measure", fix="use the names of a run file, which `ogive init` lists")
 
     with announcing("measuring the ice velocity", progress):
