@@ -69,6 +69,14 @@ def test_many_dates_show_ground_beside_which_nothing_moves_fast():
     assert mask.values[GLACIER].mean() < 0.05
 
 
+def test_pairs_that_are_too_short_to_show_slow_ice_do_not_outvote_the_long_ones():
+    velocity = matches(VALLEY / 12, (0.3, -0.2j, 0.3j, -0.1))
+    assert not find_stable_ground(velocity.isel(mid_date=velocity["date_dt"].values < 25)).any()
+    mask = find_stable_ground(velocity)
+    assert mask.values[~GLACIER].mean() > 0.7
+    assert mask.values[GLACIER].mean() < 0.05
+
+
 def test_pairs_without_vectors_and_no_pairs():
     velocity = matches(VALLEY, scatter(6))
     cloudy = velocity.assign(vx=velocity["vx"].where(velocity["date_dt"] > 25))

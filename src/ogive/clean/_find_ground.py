@@ -35,6 +35,7 @@ USUAL_OFFSET, LARGE_OFFSET = 0.5, 2.0
 """Largest offsets believed without a test in time [px]: of ground beside flowing ice, and on both sides of it."""
 NEGLIGIBLE = 0.05
 """Motion over a baseline that a match does not resolve [px]."""
+_NO_FLOW = "the whole area moves as one, which ice can do as well as misplaced scenes"
 
 
 class _Candidate(NamedTuple):
@@ -138,7 +139,10 @@ def _find(
     candidates = {k: c for k in usable if (c := _find_candidate(displacements[k], cell)) is not None}
     if 3 * len(candidates) < usable.size:
         return refuse("no large part of the area moves as one by as little as the offset of two scenes")
-    # 2. The cells on which they agree.
+    # 2. The cells on which they agree. Pairs that are too short to show the flow that longer ones show abstain.
+    if with_flow := [days[k] for k, c in candidates.items() if c.doubt != _NO_FLOW]:
+        shortest = 0.8 * float(np.median(with_flow))
+        candidates = {k: c for k, c in candidates.items() if c.doubt != _NO_FLOW or days[k] >= shortest}
     matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
     still = votes > 0.6 * valid[list(candidates)].sum(0)
@@ -206,7 +210,7 @@ def _doubt(displacements: Complex, still: Mask, population: Population, others: 
         return "two parts of the area each move as one, and either could be the ground"
     moving = ndimage.binary_opening(np.abs(displacements - population.centre) > MOVING, np.ones((3, 3), bool))
     if moving.sum() < MIN_CELLS:
-        return "the whole area moves as one, which ice can do as well as misplaced scenes"
+        return _NO_FLOW
     if offset <= LARGE_OFFSET and _lies_between(still)[moving].mean() >= 0.5:
         return ""
     slower = np.count_nonzero(np.abs(displacements[~population.members(displacements)]) < offset / 2)
