@@ -14,6 +14,8 @@ from .subpixel import JIT
 
 PIXELS = _refine_scene.TAPS + 3
 """Pixels around a displaced one that its deformed value depends on."""
+_ONE_END = 16
+"""A line with one known end counts like one so many times as long: hardly at all beside one with two."""
 
 
 def widened(cells: Cells, reach: int) -> Cells:
@@ -21,24 +23,58 @@ def widened(cells: Cells, reach: int) -> Cells:
     return ~eroded(~cells, reach)
 
 
-def filled(field: Field, rounds: int, stride: int = 1) -> Field:
-    """The field grown into its gaps, a cell in each round: the mean of the eight around, as far as they are known.
+def filled(field: Field, reach: int, stride: int = 1) -> Field:
+    """The field continued into its gaps, along rows, columns and diagonals, as far as `reach` neighbours.
+
+    Between two known cells it is linear, as across a shear margin, and short lines count most. Where no line has two
+    ends, the nearest values are kept up.
 
     Examples
     --------
-    >>> field = np.full((2, 3, 5), np.nan, np.float32)
-    >>> field[:, 1, [0, 4]] = 1, 3
-    >>> filled(field, 2)[0, 1].tolist()
-    [1.0, 1.0, 2.0, 3.0, 3.0]
+    >>> field = np.full((2, 1, 8), np.nan, np.float32)
+    >>> field[:, 0, [0, 3]] = 1, 4
+    >>> filled(field, 2)[0, 0].tolist()
+    [1.0, 2.0, 3.0, 4.0, 4.0, 4.0, nan, nan]
     """
-    for _ in range(rounds):
-        field = _averaged(field, np.isnan(field[0]), stride)
-    return field
+    out, known = field.copy(), np.isfinite(field[0])
+    _fill(np.ascontiguousarray(field), widened(known, reach * stride) & ~known, reach, stride, out)
+    return out
+
+
+@njit(**JIT)
+def _fill(field: Any, gaps: Any, reach: Any, stride: Any, out: Any) -> Any:
+    for i in range(gaps.shape[0]):
+        for j in range(gaps.shape[1]):
+            if not gaps[i, j]:
+                continue
+            total = dy = dx = 0.0
+            for down, right in ((0, 1), (1, 0), (1, 1), (1, -1)):
+                before, y0, x0 = _nearest(field, i, j, -down * stride, -right * stride, reach)
+                after, y1, x1 = _nearest(field, i, j, down * stride, right * stride, reach)
+                if before + after:
+                    share = before / (before + after) if before and after else min(after, 1.0)
+                    length = (before + after) * (1 if before and after else _ONE_END)
+                    weight = 1.0 / (length**2 * (abs(down) + abs(right))) ** 2
+                    total, dy, dx = total + weight, dy + weight * (y0 + share * (y1 - y0)), dx + weight * (x0 + share * (x1 - x0))
+            if total > 0:
+                out[0, i, j], out[1, i, j] = dy / total, dx / total
+
+
+@njit(**JIT)
+def _nearest(field: Any, i: Any, j: Any, down: Any, right: Any, reach: Any) -> Any:
+    """Steps to the first vector in a direction, and that vector; zeros where there is none."""
+    for count in range(1, reach + 1):
+        y, x = i + count * down, j + count * right
+        if 0 <= y < field.shape[1] and 0 <= x < field.shape[2] and not math.isnan(field[0, y, x]):
+            return count, float(field[0, y, x]), float(field[1, y, x])
+    return 0, 0.0, 0.0
 
 
 def smoothed(field: Field, stride: int = 1) -> Field:
     """Weighted means of 3 x 3 cells; gaps take no part, and stay."""
-    return _averaged(field, np.isfinite(field[0]), stride)
+    out = field.copy()
+    _average(np.ascontiguousarray(field), stride, out)
+    return out
 
 
 def without_spikes(field: Field, stride: int = 1) -> Field:
@@ -56,18 +92,12 @@ def without_spikes(field: Field, stride: int = 1) -> Field:
     return field
 
 
-def _averaged(field: Field, cells: Cells, stride: int) -> Field:
-    out = field.copy()
-    _average(np.ascontiguousarray(field), cells, stride, out)
-    return out
-
-
 @njit(**JIT)
-def _average(field: Any, cells: Any, stride: Any, out: Any) -> Any:
-    ny, nx = cells.shape
+def _average(field: Any, stride: Any, out: Any) -> Any:
+    _, ny, nx = field.shape
     for i in range(stride, ny - stride):
         for j in range(stride, nx - stride):
-            if not cells[i, j]:
+            if math.isnan(field[0, i, j]):
                 continue
             total = dy = dx = 0.0
             for k in range(-1, 2):
@@ -76,8 +106,7 @@ def _average(field: Any, cells: Any, stride: Any, out: Any) -> Any:
                     if not math.isnan(v):
                         weight = (2 - abs(k)) * (2 - abs(m))
                         total, dy, dx = total + weight, dy + weight * v, dx + weight * u
-            if total > 0:
-                out[0, i, j], out[1, i, j] = dy / total, dx / total
+            out[0, i, j], out[1, i, j] = dy / total, dx / total
 
 
 def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:

@@ -36,7 +36,7 @@ from ._patches import in_patches
 from ._plan import Plan
 
 NAN = np.float32(np.nan)
-GUIDED, UNGUIDED = 4, 8
+GUIDED, UNGUIDED = 5, 8
 """Range of the search around the guide, and around zero where there is no guide [px]."""
 EVIDENCE, LARGE_EVIDENCE, REST_EVIDENCE = 8.0, 10.0, 5.0
 """Least sum of `_evidence` of a patch: with the smallest chip, a larger one, and on the deformed image, where only

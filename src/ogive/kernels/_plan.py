@@ -13,10 +13,10 @@ NEIGHBOURS = 4
 """Neighbours lie a quarter of the smallest chip apart; on finer grids, so many along a chip."""
 PATCH, LARGE_PATCH, REST_PATCH = 6, 8, 3
 """Neighbours to each side that a patch is followed for: with the smallest chip, a larger one, on the deformed image."""
-GROW = 3
-"""Neighbours by which the second match may go beyond the first: a gap of a chip and a half is closed from its sides."""
-FILL = GROW + 3
-"""The same for the deformation, which has to hold under the chips of those cells."""
+GROW = 4
+"""Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
+FILL = 2 * GROW
+"""The same for the deformation, which has to span such a gap."""
 REST = 4
 """Range of the search on the deformed image [px]."""
 MARGIN = 5
