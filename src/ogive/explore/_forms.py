@@ -98,7 +98,7 @@ def row(parameter: Parameter, widget: Any) -> ipywidgets.HBox:
         [
             label(parameter.name, "125px"),
             widget,
-            ipywidgets.HTML(unit, layout={"width": "64px"}),
+            ipywidgets.HTML(unit, layout={"width": "76px"}),
             ipywidgets.HTML(explanation, layout={"flex": "1 1 0"}),
         ],
         layout={"align_items": "center"},

@@ -77,9 +77,7 @@ class Pairs:
         self.shortest, self.longest = (self._day_field(end) for end in range(2))
         lines.insert(1, line(label("", "190px"), self.shortest, ipywidgets.HTML("to"), self.longest))
         given = session.config is not None and "days" in session.config.pairs
-        self.automatic = ipywidgets.Checkbox(
-            not given, description="choose the days by the speed of the ice", indent=False
-        )
+        self.automatic = ipywidgets.Checkbox(not given, description="days follow the speed of the ice", indent=False)
         self.automatic.add_class("ogive-pairs-automatic").observe(self.changed, "value")
         lines.insert(0, line(self.automatic))
         self.count = ipywidgets.HTML().add_class("ogive-pair-count")

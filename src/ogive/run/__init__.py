@@ -239,7 +239,7 @@ def run(
             error.args = (re.sub(r"choose another path, or pass overwrite=True[^,.]*", _OTHER_OUTPUT, str(error)),)
             raise
         finally:
-            if not (output / MATCHES).exists():
+            if not (begun or is_store(storage_of(output / MATCHES))):
                 (output / CHOICES).unlink(missing_ok=True)
             if not any(output.iterdir()):
                 output.rmdir()
