@@ -102,7 +102,7 @@ def _unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.int64]
     hopeless = (bad @ up_to >= np.maximum(FAILURES, 2 * (good @ up_to)))[:, number] & present
     cells = np.flatnonzero(hopeless.any(1) & (good.sum(1) <= FEW))
     dropped[cells] |= hopeless[cells] & _alone(vectors[cells], valid[cells], precision)
-    return dropped
+    return np.asarray(dropped)
 
 
 def _confirmed(

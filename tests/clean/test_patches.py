@@ -121,6 +121,15 @@ def test_ice_that_slides_past_rock_survives(name, degrees):
     assert after[4:-4, 4:-4].all()
 
 
+@pytest.mark.parametrize("name", ["local_median", "outliers", "vector_median"])
+def test_a_calving_front_keeps_its_fastest_corner_and_loses_a_spike(name):
+    ice = (abs(X) < 8) & (Y < 10)
+    shift = np.where(ice, 15j + 2.5j * np.exp(-((X + 7.5) ** 2 + (Y - 9.5) ** 2) / 16), np.where(Y < 0, 0, np.nan))
+    shift[10, 30] += 0.9
+    after = kept(name, velocity_of(shift))
+    assert np.argwhere(ice & ~after).tolist() == [[10, 30]]
+
+
 @EVERY_FILTER
 @pytest.mark.parametrize("degrees", [0, 20, 45])
 @pytest.mark.parametrize("profile", ["ramp", "tanh", "parabola"])

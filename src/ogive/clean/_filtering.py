@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import starmap
 from typing import Any, NamedTuple
 
 import dask.array as da
@@ -13,7 +14,7 @@ from .. import flags, grid
 from .._labels import flag_attributes, labelled
 from ..kernels import _neighbours as neighbours
 from ..provenance import record
-from ._patches import AREA, RIDGE, Links, on_ridge, on_slope, patch_halo, small_patches
+from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, patch_halo, small_patches
 from ._scales import NOISE, TOLERANCE, USUAL_CHIP, Scales, chip_cells, scales_of
 
 
@@ -48,7 +49,7 @@ class Plan(NamedTuple):
     @property
     def halo(self) -> int:
         """Cells around a vector on which its flags depend."""
-        strides = sum(step.half for step in self.steps) + RIDGE * bool(self.steps)
+        strides = max(sum(step.half for step in self.steps), RIDGE) if self.steps else 0
         return patch_halo(self.scales.widest, self.area) + strides * self.stride
 
 
@@ -111,7 +112,8 @@ def _flags_of_pair(
     # 2. The tests, with neighbours half a chip apart.
     stride = np.ascontiguousarray(np.round(np.maximum(chip, cells) / 2).clip(1, plan.stride), np.int64)
     tested = rejections(dy, dx, stride, steps=plan.steps)
-    # 3. A narrow glacier is a minority in every window.
+    # 3. A narrow glacier is a minority in every window, and so is fast ice at its edge.
+    tested[on_fast_ice(dy, dx, stride, flags.invalid(tested), bend=scales.jump)] = 0
     tested[on_ridge(dy, dx, stride, flags.invalid(tested), jump=scales.jump)] = 0
     return np.asarray(bits | tested)
 
@@ -122,7 +124,8 @@ def rejections(
     """Flag bits of the tests, one after the other on what the ones before have left."""
     dy, dx = dy.copy(), dx.copy()
     bits = np.zeros(dy.shape, np.uint16)
-    for step in steps:
+    # Tasks that an earlier version has pickled hold plain tuples.
+    for step in starmap(Step, steps):
         verdict = step.test(dy, dx, stride)
         rejected = verdict == neighbours.REJECTED
         if step.spare is not None:

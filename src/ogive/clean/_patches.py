@@ -4,7 +4,7 @@ Overlapping chips repeat one false peak, so chance matches come in patches of ab
 Ice moves in far larger patches. `small_patches` rejects by that size.
 
 The tests of `_neighbours` compare a vector with a window of two chips, in which a narrow glacier is a minority and a
-shear margin agrees with nothing. `on_ridge` and `on_slope` recognise these among the vectors that a test has rejected.
+shear margin agrees with nothing. `on_ridge`, `on_fast_ice` and `on_slope` recognise such ice among the rejected.
 
 Fields are float64 with NaN where there is no vector; limits are in their unit, lengths in cells.
 """
@@ -24,6 +24,9 @@ LENGTH = 5 / 3
 """A patch also passes by its length [chips for each chip of `AREA`], however narrow. This bounds the halo."""
 RIDGE = 6
 """Least length of a ridge [strides]: three chips, which cannot have seen the same feature."""
+DEFORMATION, WITNESSES = 0.15, 4
+"""Part of their length by which vectors of fast ice differ within a chip, and how many neighbours must be that near.
+4 of 24: what a corner of the ice has."""
 _WHOLE = 2**20
 """The area of one chip. Sums of integers are the same in any order, so for any tiling."""
 
@@ -192,6 +195,40 @@ def _keep_ridges(dy: Any, dx: Any, stride: Any, jump: Any, room: Any, ridge: Any
                             top, bottom, left, last = min(top, j), max(bottom, j), min(left, i), max(last, i)
                 long = max(bottom - top, last - left) >= RIDGE * step
             ridge[row, column] = long
+
+
+def on_fast_ice(dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask, *, bend: float) -> Mask:
+    """Those of the rejected vectors that continue fast ice smoothly: at its front, or where it slides past rock.
+
+    Ice deforms in proportion to its displacement. Such a vector is within `DEFORMATION` of its length from `WITNESSES`
+    of its 24 neighbours, and within `bend` of a straight line with two cells of its row, and two of its column.
+    It is no spike between cells that agree with each other. Ice is fast where that deformation exceeds `bend`.
+
+    Examples
+    --------
+    >>> d = np.where(np.indices((7, 7))[1] < 4, 20.0, 0.0); d[3, 0] = 22.0
+    >>> on_fast_ice(d, d, np.ones((7, 7), np.int64), d > 0, bend=0.5)[3].tolist()
+    [False, True, True, True, False, False, False]
+    """
+    rows, columns = np.nonzero(rejected)
+    step, own = stride[rows, columns], dx[rows, columns] + 1j * dy[rows, columns]
+
+    def at(down: Any, right: Any) -> NDArray[np.complex128]:
+        y, x = rows + down, columns + right
+        inside = (y >= 0) & (y < dy.shape[0]) & (x >= 0) & (x < dy.shape[1])
+        return np.where(inside, dx[y * inside, x * inside] + 1j * dy[y * inside, x * inside], np.nan)
+
+    down, right = np.indices((5, 5)).reshape(2, 25, 1) - 2
+    fast = (abs(at(down * step, right * step) - own) <= DEFORMATION * abs(own)).sum(0) > WITNESSES
+    fast &= DEFORMATION * abs(own) >= bend
+    line, spike = np.arange(-2, 3)[:, None], np.ones(rows.size, np.bool_)
+    for cells in (at(line, 0), at(0, line)):
+        bent = abs(np.diff(cells, 2, axis=0))
+        fast &= (bent <= bend).any(0)
+        spike &= (bent[1] > bend) & (abs(cells[3] - cells[1]) <= bend)
+    spared = np.zeros(rejected.shape, np.bool_)
+    spared[rows, columns] = fast & ~spike
+    return spared
 
 
 def on_slope(

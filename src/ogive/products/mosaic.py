@@ -5,7 +5,6 @@ errors that pairs share and finds no season: that is what `invert` is for.
 """
 
 import itertools
-from numbers import Real
 from typing import Any, Literal
 
 import numpy as np
@@ -80,7 +79,7 @@ def mosaic(
     """
     if method not in METHODS:
         raise ParameterError("method", rule=f"must be one of {', '.join(METHODS)}", value=repr(method))
-    if not (dt_max in ("auto", None) or (isinstance(dt_max, Real) and dt_max > 0)):
+    if not (dt_max in ("auto", None) or (isinstance(dt_max, int | float | np.number) and dt_max > 0)):
         raise ParameterError("dt_max", rule="must be 'auto', a positive number of days, or None", value=repr(dt_max))
     if not velocity.sizes.get("mid_date"):
         raise ParameterError("velocity", rule="needs pairs along mid_date", value=dict(velocity.sizes))
