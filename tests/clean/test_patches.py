@@ -78,6 +78,13 @@ def test_a_new_surface_keeps_no_vector_and_the_old_one_beside_it_all(options):
         assert after[:, column > 224].sum() >= 0.99 * before[:, column > 224].sum() > 0
 
 
+def test_ice_beyond_the_search_is_a_gap():
+    first = texture(1)
+    velocity = matched(first, np.roll(first, 14, 1), og.NCC(search=8))
+    assert velocity["vx"].notnull().mean() > 0.03
+    assert not kept("local_median", velocity).any()
+
+
 @EVERY_FILTER
 @pytest.mark.parametrize("side", [1, 4])
 def test_an_island_goes_among_failed_cells_and_stays_among_masked_ones(name, side):

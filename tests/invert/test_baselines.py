@@ -1,6 +1,7 @@
 """Pairs whose baseline the surface does not outlast enter no series and no map; cloud and slow ice lose nothing."""
 
 import numpy as np
+import pandas as pd
 import pytest
 import xarray as xr
 from affine import Affine
@@ -126,6 +127,18 @@ def test_why_names_the_baseline():
     assert f"leave out {count} of the valid ones" in og.why(velocity, x, y)
     assert "pairs above 50 d have lost the surface" in og.why(og.invert(velocity), x, y)
     assert "leave out" not in og.why(velocity_of(900.0, chance=False), x, y)
+
+
+def test_a_stake_is_not_compared_with_chance_matches():
+    velocity = velocity_of(900.0)
+    places = {"x": velocity.x.values, "y": velocity.y.values, "name": list("abcdefgh")}
+    table = pd.DataFrame({**places, "t1": "2021-10-01", "t2": "2022-07-01", "v": 900.0})
+    compared = [
+        og.validate.stakes(og.invert(velocity, screening=rule), table, velocity=velocity, cells=1)["modelled"]
+        for rule in (None, "default")
+    ]
+    assert (compared[0] < 500).any()
+    assert compared[1].isna().all()
 
 
 @pytest.mark.parametrize("limit", ["itslive", 0, -3.0, np.nan])
