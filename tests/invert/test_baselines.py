@@ -132,7 +132,7 @@ def test_why_names_the_baseline():
 def test_a_stake_is_not_compared_with_chance_matches():
     velocity = velocity_of(900.0)
     places = {"x": velocity.x.values, "y": velocity.y.values, "name": list("abcdefgh")}
-    table = pd.DataFrame({**places, "t1": "2021-10-01", "t2": "2022-07-01", "v": 900.0})
+    table = pd.DataFrame({**places, "t1": "2022-01-01", "t2": "2023-01-01", "v": 900.0})
     compared = [
         og.validate.stakes(og.invert(velocity, screening=rule), table, velocity=velocity, cells=1)["modelled"]
         for rule in (None, "default")
