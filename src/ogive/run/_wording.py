@@ -263,6 +263,7 @@ def _cleaning(velocity: xr.Dataset) -> str:
     for step in json.loads(velocity.attrs["provenance"]).get("steps", []):
         kind, _, name = step.pop("step").partition(".")
         if kind == "filters":
+            step |= step.pop("resolved", {})  # defaults that follow the pixel size
             settings = ", ".join(f"{key} = {value}" for key, value in step.items())
             filters.append(f"{name} ({settings})".replace("_", " "))
     return f"{text} " + (f"Filters, in order: {'; '.join(filters)}." if filters else "No filter was applied.")
