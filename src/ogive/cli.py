@@ -271,10 +271,9 @@ def run(path: RunFile, as_json: Json = False) -> None:
 @app.command()
 def update(path: RunFile, as_json: Json = False) -> None:
     """Extend a finished run by the scenes that have come since; only new pairs are matched."""
-    from . import run as runs
     from .run.update import update as extend
 
-    _finish(extend(runs.load(path), progress=not as_json), as_json)
+    _finish(extend(path, progress=not as_json), as_json)
 
 
 @app.command()
@@ -425,9 +424,7 @@ def finetune(
     from .learn.finetune import finetune as learn
 
     config = runs.load(path)
-    kernel = config.make_kernel()
-    if not isinstance(kernel, FlowNet):
-        kernel = FlowNet()
+    kernel = named if isinstance(named := config.make_kernel(), FlowNet) else FlowNet()
     config = config.model_copy(update={"pairs": {"days": runs.pair_rules({}).days} | config.pairs})
     cube, _ = runs.prepare(config, kernel=kernel)
     tuned = learn(
