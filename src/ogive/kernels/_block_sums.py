@@ -81,6 +81,8 @@ class Sums(NamedTuple):
     """Room for the positions of what is added up."""
     chips: NDArray[np.float32]
     """(products, displacements, WIDTH): the result, for one vector of points."""
+    any_window: bool = False
+    """The window depends on the other points of the tile, so the order of no sum may depend on the window."""
 
 
 def shapes(geometry: Geometry, radius: int, nx: int, products: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
@@ -167,7 +169,7 @@ def _make_blocks(sums: Any, row: Any, place: Any, shape: Any, waiting: Any) -> A
             at_hand, valid_2 = (plane, power_2), _cut(second, plane, power_2, corner, window, vector)
         to = (((p * vectors + vector) * along + column) * depth + y % depth) * displacements * WIDTH
         on_rim = valid_1 * valid_2 * (large - valid_2 if power_1 else small - valid_1)
-        if power_1 * power_2 or not some(on_rim == 0):
+        if (power_2 and (power_1 or sums.any_window)) or not some(on_rim == 0):
             _multiply(first.square, second.square, shape, ring, to)
             continue
         if power_1:

@@ -84,7 +84,7 @@ def _searched(pairs: Pairs, g: Geometry, search: Pass, least: float, slow: bool)
     elif search.centre is None and not search.precise:
         peaks = _search.search_window(asked[0])
     else:
-        peaks = _search.search_centred(asked[0], centre, search.limit, search.precise)
+        peaks = _search.search_centred(asked[0], search.centre, search.limit, search.precise)
     # CLEAN < MASKED < EMPTY: a cell is empty where all pairs are.
     return np.min(kinds, axis=0), peaks
 

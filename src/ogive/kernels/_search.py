@@ -28,6 +28,8 @@ _TILE = (32, 64)
 """Points of a tile with a common window, before it is cut because its points want different ones."""
 _WORTH_CUTTING = 200_000
 """Correlations of a tile that take about as long as setting up two smaller ones."""
+_FAR_APART = 24
+"""Priors that differ by more are searched in windows of their own [px]."""
 Kinds = NDArray[np.uint8]
 
 
@@ -95,7 +97,7 @@ def search_window(points: Points) -> NDArray[np.float32]:
     if masked.any():
         # The six sums of masked points are left to the blocks, in tiles, so that the other points cost nothing more.
         rest = replace(points, kind=np.where(masked, kind, np.uint8(EMPTY)))
-        np.copyto(peaks, search_centred(rest, np.zeros((2, *kind.shape), np.int64), geometry.search), where=masked)
+        np.copyto(peaks, search_centred(rest, None, geometry.search), where=masked)
     return peaks
 
 
@@ -143,20 +145,51 @@ def search_stack(pairs: Sequence[Points], precise: bool) -> NDArray[np.float32]:
     return np.concatenate(parts, axis=2)
 
 
-def search_centred(points: Points, prior: NDArray[np.int64], limit: int, precise: bool = False) -> NDArray[np.float32]:
-    """Search each point within `limit` of its own prior (2, ny, nx) [whole px].
+def search_centred(
+    points: Points, prior: NDArray[np.int64] | None, limit: int, precise: bool = False
+) -> NDArray[np.float32]:
+    """Search each point within `limit` of its own prior (2, ny, nx) [whole px]; without priors, of zero.
 
     Points are searched in tiles with a common window, which holds the windows of all of them; a tile whose points
     disagree is cut. What a point may not have is left out before the peak is looked for, so that its answer is that of
     its own window.
     """
     out = np.full((8, *points.kind.shape), np.nan, np.float32)
-    for rows, columns, offset, radius in tiles(prior, points.kind != EMPTY, limit, points.geometry.search):
-        sums, tile = tile_of(points, rows, columns, offset, radius, precise)
-        centres = in_vectors(prior[:, rows, columns] - np.array(tile.corner)[:, None, None])
-        out[:, rows, columns] = _searched(sums, tile._replace(centres=centres, limit=limit), columns)
-        del sums  # before those of the next tile are made
+    wanted, most = points.kind != EMPTY, points.geometry.search
+    any_window, prior = prior is not None, np.zeros((2, *wanted.shape), np.int64) if prior is None else prior
+    for rows, columns, *_ in tiles(prior, wanted, limit, most):
+        priors = prior[:, rows, columns]
+        for group in _groups(priors, wanted[rows, columns], limit):
+            sums, tile = tile_of(points, rows, columns, *_window(priors[:, group], limit, most), precise)
+            centres = in_vectors(priors - np.array(tile.corner)[:, None, None])
+            peaks = _searched(
+                sums._replace(any_window=any_window), tile._replace(centres=centres, limit=limit), columns
+            )
+            np.copyto(out[:, rows, columns], peaks, where=group)
+            del sums  # before those of the next tile are made
     return out
+
+
+def _groups(prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int) -> Iterator[NDArray[np.bool_]]:
+    """Points of a tile whose priors lie near each other: fast ice beside rock needs no window that holds both."""
+    low, high = prior[:, wanted].min(1), prior[:, wanted].max(1)
+    axis = int(np.argmax(high - low))
+    if high[axis] - low[axis] <= max(2 * limit, _FAR_APART):
+        yield wanted
+        return
+    lower = prior[axis] <= (low[axis] + high[axis]) // 2
+    for half in (lower, ~lower):
+        yield from _groups(prior, wanted & half, limit)
+
+
+def _window(priors: NDArray[np.int64], limit: int, most: int) -> tuple[tuple[int, int], int]:
+    """Offset and radius of the window that holds those around all these priors (2, n)."""
+    low, high = priors.min(1), priors.max(1)
+    offset = (low + high) // 2
+    radius = int((high - offset).max()) + limit
+    # The wider axis sets the radius; along the other the window must not leave what was read.
+    y, x = offset.clip(radius - most, most - radius).tolist()
+    return (y, x), radius
 
 
 def tiles(
@@ -178,12 +211,7 @@ def tiles(
         rows = slice(rows.start + int(y.min()), rows.start + int(y.max()) + 1)
         columns = slice(columns.start + int(x.min()), columns.start + int(x.max()) + 1)
         inside = wanted[rows, columns]
-        values = prior[:, rows, columns][:, inside]
-        low, high = values.min(1), values.max(1)
-        offset = (low + high) // 2
-        radius = int((high - offset).max()) + limit
-        # The wider axis sets the radius; along the other the window must not leave what was read.
-        offset = offset.clip(radius - most, most - radius)
+        offset, radius = _window(prior[:, rows, columns][:, inside], limit, most)
         height, width = inside.shape
         # Twice the radius is four times the products; a tile of few columns wastes lanes.
         correlations = (height + 4) * filled(width + 4) * (2 * radius + 1) ** 2
@@ -195,4 +223,4 @@ def tiles(
                 middle = columns.start + width // 2
                 todo += [(rows, slice(columns.start, middle)), (rows, slice(middle, columns.stop))]
             continue
-        yield rows, columns, (int(offset[0]), int(offset[1])), radius
+        yield rows, columns, offset, radius
