@@ -7,7 +7,7 @@ import dataclasses
 import functools
 import math
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier
 from typing import Any
@@ -25,6 +25,7 @@ from ogive.kernels import (
     FlowNet,
     Kernel,
     Multiband,
+    Multipass,
     OrientationCorrelation,
     PhaseCorrelation,
 )
@@ -42,6 +43,7 @@ Window = tuple[NDArray[np.float32], NDArray[np.bool_]]
 ANY_RATIO: dict[str, Any] = {"max_peak_ratio": 1.0}
 SUBJECTS: dict[str, Callable[[], Any]] = {
     **{f"registered {name}": factory for name, factory in KERNELS.items()},
+    "registered multipass": lambda: Multipass(chip=32, max_shift=32),
     "quadric": lambda: NCC(chip=32, search=5, step=8, refine="quadric", backend="numba", **ANY_RATIO),
     "fixed": lambda: NCC(chip=32, search=5, step=8, refine="fixed", backend="numba", **ANY_RATIO),
     "affine": lambda: NCC(chip=32, search=5, step=8, refine="affine", backend="numba", **ANY_RATIO),
@@ -66,6 +68,13 @@ COSTLY = ("registered raft", "registered flow_net", "registered hs_reference", "
 costly_in_long_runs = pytest.mark.parametrize(
     "kernel", [name for name in SUBJECTS if LONG or name not in COSTLY], indirect=True
 )
+
+
+def of_fixed_search(names: Iterable[str]) -> Any:
+    """Those that have a `search`; test_multipass.py has the same for the range that sizes itself."""
+    return pytest.mark.parametrize(
+        "kernel", [name for name in names if hasattr(SUBJECTS[name](), "search")], indirect=True
+    )
 
 
 @pytest.fixture(params=list(SUBJECTS))
@@ -245,7 +254,7 @@ def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> N
 
 
 @pytest.mark.slow
-@costly_in_long_runs
+@of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
 def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene) -> None:
     shape = shape_of(kernel)
     for dy, dx in ((kernel.search, 0), (-1, -kernel.search - 1)):
@@ -260,6 +269,7 @@ def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene)
 
 
 @pytest.mark.slow
+@of_fixed_search(SUBJECTS)
 def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     """Image 2 is masked where the chips have gone: the best of what is left must not pass for the answer."""
     shape = shape_of(kernel)
@@ -300,7 +310,9 @@ def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
     holes = np.random.default_rng(4).random(shape) < 0.01
     holes[:, : shape[1] // 2] = False
     large = match(kernel, one, two, ~holes, ~holes)
-    small = match(kernel, *(np.ascontiguousarray(im[s:-s, s:-s]) for im in (one, two, ~holes, ~holes)))
+    origin = [(s, s)] * isinstance(kernel, Multipass)
+    windows = [[np.ascontiguousarray(im[s:-s, s:-s]) for im in (image, ~holes)] for image in (one, two)]
+    small = kernel.match(*(kernel.prepare(*window, *origin) for window in windows))
     assert np.isfinite(small["dy"]).mean() > 0.5
     same_bits({name: value[1:-1, 1:-1] for name, value in large.items()}, small)
 

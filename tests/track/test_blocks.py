@@ -127,6 +127,17 @@ def test_a_dask_cube_takes_tiles_narrower_than_the_halo(loaded) -> None:
     same_bits(run(cube.chunk(y=50, x=50), pairs, kernel, 4, 1), expected)
 
 
+@pytest.mark.slow
+def test_multipass_gives_the_same_bits_in_any_tiling_and_in_dask(loaded) -> None:
+    cube, kernel = loaded.isel(time=slice(3)), og.Multipass(max_shift=32)
+    pairs = og.make_pairs(cube)
+    expected = run(cube, pairs, kernel, 1000, 100)
+    assert np.isfinite(expected["dx"]).mean() > 0.3
+    assert np.isnan(expected["dx"]).any()
+    same_bits(run(cube, pairs, kernel, 17, 2), expected)
+    same_bits(run(cube.chunk(y=70, x=90), pairs, kernel, 23, 3), expected)
+
+
 def test_a_crop_with_its_halo_gives_the_same_bits(moving) -> None:
     """A smaller grid inside a larger one, anchored to the same cells."""
     kernel = QUICK

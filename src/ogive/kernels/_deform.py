@@ -55,7 +55,11 @@ def _fill(field: Any, gaps: Any, reach: Any, stride: Any, out: Any) -> Any:
                     share = before / (before + after) if before and after else min(after, 1.0)
                     length = (before + after) * (1 if before and after else _ONE_END)
                     weight = 1.0 / (length**2 * (abs(down) + abs(right))) ** 2
-                    total, dy, dx = total + weight, dy + weight * (y0 + share * (y1 - y0)), dx + weight * (x0 + share * (x1 - x0))
+                    total, dy, dx = (
+                        total + weight,
+                        dy + weight * (y0 + share * (y1 - y0)),
+                        dx + weight * (x0 + share * (x1 - x0)),
+                    )
             if total > 0:
                 out[0, i, j], out[1, i, j] = dy / total, dx / total
 

@@ -21,6 +21,8 @@ CLEAR = 0.1
 """By how much one side must correlate better than a ramp between both."""
 LEAST = 0.3
 """Least correlation of that side."""
+OVERRULING = 0.4
+"""By how much a side must correlate better than a cell's own match to take the cell without a second witness."""
 ALIKE = 1.15
 """A cell's own match is kept if that side leaves more than so many times as much of its variance unexplained."""
 DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
@@ -48,10 +50,14 @@ def find_margins(pair: Sequence[Image], lattice: Lattice, field: Field, plan: Pl
         corr_before, corr_after = fit_of(before, contested), fit_of(after, contested)
         corr = np.maximum(corr_before, corr_after)
         clear = corr > fit_of((before + after) / 2, corr > LEAST) + CLEAR
-        clear &= ~(fit_of(field, clear) > corr + CLEAR)
+        gain = corr - fit_of(field, clear)
+        clear &= ~(gain < -CLEAR)
         is_before, is_after = clear & (corr_before > corr_after), clear & (corr_after > corr_before)
         last = is_before & (ahead(is_after, 1) | ahead(is_after, 2))
         first = is_after & (ahead(is_before, -1) | ahead(is_before, -2))
+        # Rock of high contrast, or ice that the guide has missed, moves the jump away from the margin.
+        last |= is_before & (gain > OVERRULING)
+        first |= is_after & (gain > OVERRULING)
         # The chips of the next cells reach across the margin, too.
         last |= is_before & ahead(last, 1)
         first |= is_after & ahead(first, -1)

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+from scipy import ndimage
 
 from .. import flags
 from . import _deform, _guide, _plan
@@ -40,7 +41,7 @@ GUIDED, UNGUIDED = 5, 8
 """Range of the search around the guide, and around zero where there is no guide [px]."""
 EVIDENCE, LARGE_EVIDENCE, REST_EVIDENCE = 8.0, 10.0, 5.0
 """Least sum of `_evidence` of a patch: with the smallest chip, a larger one, and on the deformed image, where only
-cells beside known ones are asked. Unrelated images of ice, cloud, fields and noise reach 5.7, 6.1 and 4.0."""
+cells beside known ones are asked. Of unrelated images of ice, cloud, fields and noise, no patch has passed."""
 JUMP, SMOOTH_JUMP = 1.5, 0.75
 """Most that neighbours of one patch differ [px]: with the smallest chip, a shear of 0.19; where the field is smooth."""
 MIN_CORRELATION, LARGE_CORRELATION, REST_CORRELATION = 0.2, 0.12, 0.3
@@ -49,16 +50,18 @@ prove itself by, so it needs what one unrelated chip in a hundred reaches."""
 WEAK, WEAK_RATIO = 0.4, 0.8
 """A larger chip is tried below this correlation, twice what chance gives, or above this ratio of the second peak."""
 APART = 3.0
-"""A larger chip that differs by more from a valid smaller one [px] has matched other ground, and does not replace it."""
-CENTRED = 0.6
-"""The middle of a larger chip must correlate at least by this share of the whole, or the match belongs to its rim."""
+"""A larger chip that differs by more from a valid smaller one [px] has matched other ground: the smaller stays."""
+CENTRED = 0.3
+"""Where a first match has failed, the middle of a later chip must reach this share of the correlation of the whole."""
+FRINGE = 0.35
+"""Beside a gap, the middle of any chip must reach this share of what the best match nearby has beyond `WEAK`."""
 SHEARED = 1.0
 """Displacement between the middle and a corner of a chip from which it is matched again, deformed [px]."""
 CURVED, LEAST_CURVED = 0.35, 0.05
 """The same for what a chip smooths away: per noise-to-signal ratio of the chip, and at least [px]."""
 REPLACING = 0.5
 """Least correlation with which a second match replaces a first: below it, the deformation is mostly noise."""
-UNSETTLED = 0.2
+UNSETTLED = 0.3
 """Share of what the second match changed that goes into its error: a deformation that was off is not exact now."""
 
 
@@ -151,8 +154,13 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     plan, lattice, chip = job.plan, job.lattice, job.plan.chips[0]
     area = job.within(plan.searched)
     near, far = _guide.measure_guide(job.engine, [w.levels for w in job.pair], lattice, area, chip, search)
-    # 1. The smallest chip.
-    peaks = _search_around(job, chip, area, np.where(np.isfinite(near), near, far))
+    # 1. The smallest chip. Along a margin the guide may be that of the other side, so weak cells try the others, too.
+    guide = np.where(np.isfinite(near), near, far)
+    peaks = _search_around(job, chip, area, guide)
+    for other in (far, np.zeros_like(far)):
+        again = area & ~(peaks.quality[0] >= WEAK) & (np.abs(other - guide).max(0) > GUIDED - 1)
+        others = _search_around(job, chip, again, other)
+        peaks = peaks.updated(others.valid & (others.quality[0] >= WEAK), others)
     sparse = min(1.0, chip / (_plan.NEIGHBOURS * plan.stride * plan.cell)) ** 2
     needed = EVIDENCE * max(0.5, sparse * max(1.0, 32 / chip))
     kept = in_patches(peaks.field, _evidence(peaks, chip) / needed, jump=JUMP, reach=_plan.PATCH, stride=plan.stride)
@@ -170,11 +178,24 @@ def _match_rigid(job: Job, search: int) -> Rigid:
         kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
         larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
         middle = _deform.fit(*job.highpassed, lattice, larger.field, chip)
-        taken = middle > np.maximum(MIN_CORRELATION / 2, CENTRED * larger.quality[0])
+        taken = middle > CENTRED * larger.quality[0]
         taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
         matches, chips[taken] = matches.updated(taken, larger), large
         is_open &= ~taken
+    matches = _without_fringe(job, matches, flags.failed(matches.flag) | (chips > chip))
     return Rigid(matches, chips, weak | ~matches.valid)
+
+
+def _without_fringe(job: Job, matches: Matches, gaps: Cells) -> Matches:
+    """Less the chips that have matched by their rim alone, while their middle lies on water or on other ice.
+
+    They lie between a gap and much better matches. Under thin cloud, correlation fades slowly, and nothing is asked.
+    """
+    reach = _plan.FRINGE * job.plan.stride
+    best = ndimage.maximum_filter(np.where(matches.valid, matches.quality[0], 0), 2 * reach + 1)
+    fringe = widened(gaps, reach) & (best > WEAK)
+    middle = _deform.fit(*job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
+    return matches.without(middle < FRINGE * (best - WEAK), flags.LOW_CORRELATION)
 
 
 def _search_around(job: Job, chip: int, wanted: Cells, guide: Field) -> Matches:
@@ -207,7 +228,9 @@ def _evidence(matches: Matches, chip: int) -> NDArray[np.float32]:
 def _match_deformed(job: Job, rigid: Rigid) -> Deformed:
     """Move image 2 back by the smoothed first match, and search what is left: beside gaps, and where chips deform."""
     plan, stride, chip, first = job.plan, job.plan.stride, job.plan.chips[0], rigid.matches
-    guide = _deform.smoothed(_deform.without_spikes(_deform.filled(first.field, _plan.FILL, stride), stride), stride)
+    guide = _deform.without_spikes(_deform.filled(first.field, _plan.FILL, stride), stride)
+    for distance in _plan.SMOOTHING:
+        guide = _deform.smoothed(guide, distance * stride)
     # 1. Where a rigid chip does not do.
     corr = first.quality[0].clip(0.01, 1)
     corners = np.stack([np.roll(guide, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - guide
@@ -227,7 +250,8 @@ def _match_deformed(job: Job, rigid: Rigid) -> Deformed:
     rest = rest.without(~kept | (rest.quality[0] < REST_CORRELATION), flags.NEIGHBOURS)
     # Peaks lie on whole pixels, so one that is a little lower may be the better match.
     worse = first.valid & (rest.quality[0] < np.maximum(REPLACING, corr - 0.05))
-    return Deformed(image, guide, rest, wanted & rest.valid & ~worse)
+    middle = _deform.fit(job.images[0], image, job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
+    return Deformed(image, guide, rest, wanted & rest.valid & ~worse & ~(middle < CENTRED * rest.quality[0]))
 
 
 def _refine_rigid(job: Job, rigid: Rigid, cells: Cells, witnesses: Cells) -> Refined:

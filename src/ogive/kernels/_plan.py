@@ -17,8 +17,13 @@ GROW = 4
 """Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
 FILL = 2 * GROW
 """The same for the deformation, which has to span such a gap."""
+SMOOTHING = (1, 2)
+"""Distances of the 3 x 3 neighbours whose means smooth it, to more than a chip's width: the second match cannot see
+finer wiggles, so they would pass into the result."""
 REST = 4
 """Range of the search on the deformed image [px]."""
+FRINGE = 3
+"""Neighbours within which a gap, or a strong match, bears on a vector."""
 MARGIN = 5
 """Neighbours on which the test for a sharp margin depends."""
 SIDE = 2
@@ -52,6 +57,11 @@ class Plan:
         """Distance of neighbours [cells]."""
         return max(1, round(self.chips[0] / (NEIGHBOURS * self.cell)))
 
+    @property
+    def middle(self) -> int:
+        """Width of the middle of a chip [px]: half of it, centred."""
+        return self.chips[0] // 4 * 2 + self.chips[0] % 2
+
     def large_stride(self, chip: int) -> int:
         """The same for a larger chip."""
         return max(1, round(chip / (2 * NEIGHBOURS * self.cell)))
@@ -79,9 +89,11 @@ class Plan:
     def searched(self) -> int:
         """Margin of the cells that are searched on the images as they are."""
         around = max(self.deformed_around + 1, self.witnesses(self.chips[0]) + self.stride)
-        known = max(self.matched_again + around + (FILL + 2) * self.stride, self.refined + MARGIN * self.stride)
+        known = max(
+            self.matched_again + around + (FILL + 1 + sum(SMOOTHING)) * self.stride, self.refined + MARGIN * self.stride
+        )
         patches = [(LARGE_PATCH + 1) * self.large_stride(chip) for chip in self.chips[1:]]
-        return known + max([PATCH * self.stride, *patches])
+        return known + FRINGE * self.stride + max([PATCH * self.stride, *patches])
 
     @property
     def pixels(self) -> int:

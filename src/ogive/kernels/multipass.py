@@ -20,6 +20,9 @@ from .ncc import NCC
 
 COARSE_CELL = _guide.FACTORS[-1] * _guide.STEP
 """Side of the largest cells of the first pass [px]; they are counted from the cube's first pixel."""
+_PASSES, _CUT, _TILES = 360, 24, 20e6
+"""Bytes of a match: for a cell, what all passes know of it; for a pixel that is cut out, both images with their tables
+or gradients; and the sums of the cells that are searched together."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +50,21 @@ class Multipass(KernelBase):
     ------
     ParameterError
         A value out of range, or chip and step of different parity.
+
+    Notes
+    -----
+    Each pair is searched on images of half and a quarter the size first. Chips are then matched around that guide, and
+    kept where they hang together in patches. Beside gaps, in shear and in curved flow, image 2 is moved back by what is
+    known and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each other.
+
+    Examples
+    --------
+    >>> kernel = Multipass()
+    >>> image = np.pad(np.random.default_rng(0).random((200, 200), np.float32) + 1, kernel.halo())
+    >>> moved = np.roll(image, (4, -60), (0, 1))
+    >>> answer = kernel.match(kernel.prepare(image, image > 0), kernel.prepare(moved, moved > 0))
+    >>> round(float(np.nanmedian(answer["dy"]))), round(float(np.nanmedian(answer["dx"])))
+    (4, -60)
     """
 
     chip: int | tuple[int, ...] = (32, 64)
@@ -123,8 +141,16 @@ class Multipass(KernelBase):
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Upper bound of the memory of one block of so many cells."""
-        pixels = math.prod(n * self.step + 2 * self.halo() for n in cells)
-        return _memory.Footprint(scene=7 * pixels, prepare=_memory.PREPARE * pixels, match=60 * pixels)
+        plan, window = self._plan, math.prod(n * self.step + 2 * self.halo() for n in cells)
+        # Pixels that a pass cuts out where the ice moves as far as it may, and the cells that are refined.
+        rim = (plan.searched + 1) * plan.cell + self.chips[-1] // 2 + self.max_shift
+        cut = math.prod(n * self.step + 2 * rim for n in cells)
+        refined = math.prod(n * self.step // plan.cell + 2 * plan.refined for n in cells)
+        coarse = Geometry((_guide.chip_of(self.chips[0]),), _guide.STEP, 0, 0)
+        sums = _memory.ring(coarse, self.max_shift // _guide.FACTORS[-1] + 1, 32, 1)
+        work = (5 + _PASSES / plan.cell**2) * window + _CUT * cut + _memory.REFINED * refined
+        kept = 6.25 + 5 * (self.enhance != "high_pass")
+        return _memory.Footprint(scene=kept * window, prepare=_memory.PREPARE * window, match=work + sums + _TILES)
 
     @property
     def _plan(self) -> Plan:
