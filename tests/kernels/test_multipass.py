@@ -202,13 +202,14 @@ def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
 
 
 def rough_pair(size):
-    """Every pass has work: fast and sheared ice, sharp margins, noise, a new surface and holes."""
+    """Every pass has work: fast and sheared ice, sharp margins, noise, a new surface, holes and stripes."""
     y, x = np.mgrid[:size, :size].astype(float)
     rng, band = np.random.default_rng(2), (y + 0.3 * x) % 330
     flow = np.select([band < 70, band < 200], [60, 14 * np.sin(np.pi * (band - 70) / 130)], 0)
     one = texture(1, size=size)
     two = ndimage.map_coordinates(one, [y + 0.3 * flow, x - flow], order=3, mode="grid-wrap")
     two = two + np.clip(2 * texture(7, 30.0, size), 0.1, 5) * rng.standard_normal(two.shape)
+    one = np.where((y % 150 < 14) & (x < size - 100), np.nan, one)  # whole rows of some windows, not of others
     return np.float32(one), np.float32(np.where(texture(8, 20.0, size) > 1.8, np.nan, two))
 
 

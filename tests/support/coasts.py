@@ -59,7 +59,8 @@ def matches(
 
 def scatter(scenes: int, size: float = 0.3, seed: int = 1) -> NDArray[np.complex128]:
     """Random places of scenes [px]."""
-    return np.array([size, size * 1j]) @ np.random.default_rng(seed).standard_normal((2, scenes))
+    places = np.random.default_rng(seed).standard_normal((2, scenes))
+    return np.asarray(size * (places[0] + 1j * places[1]), np.complex128)
 
 
 def mask_of(velocity: xr.Dataset, where: NDArray[np.bool_]) -> xr.DataArray:

@@ -1,6 +1,7 @@
 """Deforming image 2 by a field of displacements, and how well a displacement fits the pixels of a cell."""
 
 import math
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -191,11 +192,11 @@ def _compose(guide: Any, rest: Any, step: Any, out: Any) -> Any:
                     out[0, i, j], out[1, i, j] = rest[0, i, j] + dy, rest[1, i, j] + dx
 
 
-def fit(first: Image, second: Image, lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
+def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
     """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
     out = np.full(lattice.shape, np.nan, np.float32)
     corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
-    _fit(first.pixels, second.pixels, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
+    _fit(pair[0].pixels, pair[1].pixels, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
     return out
 
 

@@ -39,7 +39,7 @@ class Lattice(NamedTuple):
 
     def centres(self, axis: int) -> NDArray[np.float64]:
         """Middles of the cells along an axis, from the edge of the window [px]."""
-        return self.corner[axis] + self.step * (np.arange(self.shape[axis]) + 0.5)
+        return np.asarray(self.corner[axis] + self.step * (np.arange(self.shape[axis]) + 0.5), np.float64)
 
 
 class Matches(NamedTuple):
@@ -62,7 +62,8 @@ class Matches(NamedTuple):
 
     def updated(self, cells: Cells, other: "Matches") -> "Matches":
         """The same, with the matches of another search at these cells."""
-        return Matches(*(np.where(cells, theirs, ours) for ours, theirs in zip(self, other, strict=True)))
+        both: list[Any] = list(zip(self, other, strict=True))
+        return Matches(*(np.where(cells, theirs, ours) for ours, theirs in both))
 
 
 class Search(NamedTuple):
@@ -82,6 +83,7 @@ def search_cells(engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: 
         np.full(lattice.shape, flags.NO_DATA, np.uint16),
         np.full((len(QUALITY), *lattice.shape), np.nan, np.float32),
     )
+    matches.quality[QUALITY.index("valid_fraction")] = 0
     searches = tuple(search for search in searches if search.wanted.any())
     if not searches:
         return matches

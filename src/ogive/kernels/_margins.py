@@ -86,7 +86,7 @@ def settle_margins(
 def _fit(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> NDArray[np.float32]:
     """On 3/8 of a chip: enough to choose between two displacements, and little more than a cell."""
     width = max(8, 3 * plan.chips[0] // 8)
-    return fit(pair[0], pair[1], lattice, np.where(cells, field, NAN), width + (width - lattice.step) % 2)
+    return fit(pair, lattice, np.where(cells, field, NAN), width + (width - lattice.step) % 2)
 
 
 def _ahead(values: NDArray[Any], count: int, direction: NDArray[np.int64]) -> NDArray[Any]:

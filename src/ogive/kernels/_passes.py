@@ -9,7 +9,7 @@ match is decided by patches (`_evidence`). Thresholds are in pixels and correlat
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -45,8 +45,8 @@ cells beside known ones are asked. Of unrelated images of ice, cloud, fields and
 JUMP, SMOOTH_JUMP = 1.5, 0.75
 """Most that neighbours of one patch differ [px]: with the smallest chip, a shear of 0.19; where the field is smooth."""
 MIN_CORRELATION, LARGE_CORRELATION, REST_CORRELATION = 0.2, 0.12, 0.3
-"""Lower peaks are rejected. Chance correlations fall with the width of the chip; the second match has no patch to
-prove itself by, so it needs what one unrelated chip in a hundred reaches."""
+"""Lower peaks are rejected. Chance correlations fall with the width of the chip; the second match grows
+from known cells, so it needs what one unrelated chip in a hundred reaches."""
 WEAK, WEAK_RATIO = 0.4, 0.8
 """A larger chip is tried below this correlation, twice what chance gives, or above this ratio of the second peak."""
 APART = 3.0
@@ -140,7 +140,7 @@ def match(job: Job, search: int) -> Displacements:
     first = _refine_rigid(job, rigid, is_rigid, witnesses=rigid.matches.valid & ~margins.beside)
     second = _refine_deformed(job, deformed, is_deformed)
 
-    def chosen(of_rigid: NDArray[np.generic], of_deformed: NDArray[np.generic]) -> NDArray[np.generic]:
+    def chosen(of_rigid: Any, of_deformed: Any) -> Any:
         return np.where(is_deformed[job.output], of_deformed[..., *job.output], of_rigid[..., rows, columns])
 
     field, error, corr = map(chosen, first, second)
@@ -177,7 +177,7 @@ def _match_rigid(job: Job, search: int) -> Rigid:
         weight = _evidence(both, large) / LARGE_EVIDENCE
         kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
         larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
-        middle = _deform.fit(*job.highpassed, lattice, larger.field, chip)
+        middle = _deform.fit(job.highpassed, lattice, larger.field, chip)
         taken = middle > CENTRED * larger.quality[0]
         taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
         matches, chips[taken] = matches.updated(taken, larger), large
@@ -194,7 +194,7 @@ def _without_fringe(job: Job, matches: Matches, gaps: Cells) -> Matches:
     reach = _plan.FRINGE * job.plan.stride
     best = ndimage.maximum_filter(np.where(matches.valid, matches.quality[0], 0), 2 * reach + 1)
     fringe = widened(gaps, reach) & (best > WEAK)
-    middle = _deform.fit(*job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
+    middle = _deform.fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
     return matches.without(middle < FRINGE * (best - WEAK), flags.LOW_CORRELATION)
 
 
@@ -207,12 +207,12 @@ def _search_around(job: Job, chip: int, wanted: Cells, guide: Field) -> Matches:
 
 
 def _has_data(job: Job) -> Cells:
-    """Cells within the rows and columns in which image 1 has pixels: beyond them, nothing needs to be cut out."""
-    (y, x), (ny, nx), step = job.lattice.corner, job.lattice.shape, job.lattice.step
-    valid = job.pair[0].image.valid
+    """Cells near rows and columns in which image 1 has pixels. The others are empty, and need not be cut out."""
+    valid, reach = job.pair[0].image.valid, job.plan.chips[-1] + job.plan.witnesses(job.plan.chips[0]) * job.plan.cell
     assert valid is not None
-    rows = valid.any(1)[y : y + ny * step].reshape(ny, step).any(1)
-    return np.asarray(rows[:, None] & valid.any(0)[x : x + nx * step].reshape(nx, step).any(1))
+    near = (ndimage.maximum_filter1d(valid.any(axis), 2 * reach + 1) for axis in (1, 0))
+    rows, columns = (line[job.lattice.centres(axis).astype(int)] for axis, line in enumerate(near))
+    return np.asarray(rows[:, None] & columns)
 
 
 def _evidence(matches: Matches, chip: int) -> NDArray[np.float32]:
@@ -250,7 +250,7 @@ def _match_deformed(job: Job, rigid: Rigid) -> Deformed:
     rest = rest.without(~kept | (rest.quality[0] < REST_CORRELATION), flags.NEIGHBOURS)
     # Peaks lie on whole pixels, so one that is a little lower may be the better match.
     worse = first.valid & (rest.quality[0] < np.maximum(REPLACING, corr - 0.05))
-    middle = _deform.fit(job.images[0], image, job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
+    middle = _deform.fit((job.images[0], image), job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
     return Deformed(image, guide, rest, wanted & rest.valid & ~worse & ~(middle < CENTRED * rest.quality[0]))
 
 

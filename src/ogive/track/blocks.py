@@ -371,7 +371,7 @@ def _block(
                     assert image is not None
                     assert mask is not None
                     window = image[scene], mask[scene]
-                prepared[scene] = None if window is None else _prepare(kernel, *window, origin=(ys[0], xs[0]))
+                prepared[scene] = None if window is None else _prepare(kernel, window[0], window[1], (ys[0], xs[0]))
                 del window
             if last[scene] == k and isinstance(prepared[scene], Prepared):
                 prepared[scene].search.is_last_pair = True
