@@ -9,7 +9,8 @@ from numpy.typing import NDArray
 
 from .._compiled import njit
 from . import _refine_scene
-from ._lattice import Cells, Field, Image, Lattice, bounding_box, cut_chips
+from ._geometry import bounding_box
+from ._lattice import Cells, Field, Image, Lattice, cut_chips
 from ._tables import eroded
 from .subpixel import JIT
 

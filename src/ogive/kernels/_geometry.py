@@ -33,6 +33,18 @@ class Pass(NamedTuple):
     """With the six sums of masked chips, in float64."""
 
 
+def bounding_box(cells: NDArray[np.bool_]) -> tuple[slice, slice]:
+    """Rows and columns that hold all of these cells; there must be one.
+
+    Examples
+    --------
+    >>> bounding_box(np.pad(np.ones((1, 2), bool), 3))
+    (slice(3, 4, None), slice(3, 5, None))
+    """
+    rows, columns = (np.flatnonzero(cells.any(axis)) for axis in (1, 0))
+    return slice(int(rows[0]), int(rows[-1]) + 1), slice(int(columns[0]), int(columns[-1]) + 1)
+
+
 def check_centred(chips: tuple[int, ...], step: int) -> None:
     """Refuse chips that cannot be centred on their cells.
 

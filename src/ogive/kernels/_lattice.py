@@ -10,7 +10,7 @@ from .. import flags
 from .._lanes import roomy
 from . import _refine, _refine_scene
 from ._contract import Displacements
-from ._geometry import Geometry, Pass, Scene
+from ._geometry import Geometry, Pass, Scene, bounding_box
 from ._judge import Rules
 from .ncc import MIN_COMMON
 
@@ -135,18 +135,6 @@ def refine_cells(
     np.copyto(refined.error[:, *box], [better["dy_error"], better["dx_error"]], where=done)
     np.copyto(refined.corr[box], np.minimum(better["corr"], 1), where=done)
     return refined
-
-
-def bounding_box(cells: Cells) -> tuple[slice, slice]:
-    """Rows and columns that hold all of these cells; there must be one.
-
-    Examples
-    --------
-    >>> bounding_box(np.pad(np.ones((1, 2), bool), 3))
-    (slice(3, 4, None), slice(3, 5, None))
-    """
-    rows, columns = (np.flatnonzero(cells.any(axis)) for axis in (1, 0))
-    return slice(int(rows[0]), int(rows[-1]) + 1), slice(int(columns[0]), int(columns[-1]) + 1)
 
 
 def cut_chips(

@@ -4,6 +4,7 @@ Every function searches with one chip size and returns (8, ny, nx) float32: dy, 
 refined, share searched (`_peaks.peaks`), with the quadric's sub-pixel peak.
 """
 
+import itertools
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +16,7 @@ from numpy.typing import NDArray
 from .._lanes import WIDTH, filled, in_vectors, roomy
 from . import _ncc_numba
 from ._block_sums import Product, Sums, begin
-from ._geometry import Geometry, Scene
+from ._geometry import Geometry, Scene, bounding_box
 from ._ncc_dense import search_dense
 from ._ncc_fft import search_fft
 from ._ncc_numba import EMPTY, MASKED, POWERS, Tile
@@ -27,9 +28,8 @@ make the blocks at their edges twice."""
 _TILE = (32, 64)
 """Points of a tile with a common window, before it is cut because its points want different ones."""
 _WORTH_CUTTING = 200_000
-"""Correlations of a tile that take about as long as setting up two smaller ones."""
-_FAR_APART = 24
-"""Priors that differ by more are searched in windows of their own [px]."""
+"""Correlations of a group of points that take about as long as setting up two smaller ones."""
+Cells = NDArray[np.bool_]
 Kinds = NDArray[np.uint8]
 
 
@@ -60,10 +60,17 @@ def strips(geometry: Geometry, radius: int, nx: int) -> Iterator[slice]:
 
 
 def tile_of(
-    points: Points, rows: slice, columns: slice, offset: tuple[int, int], radius: int, precise: bool = False
+    points: Points,
+    rows: slice,
+    columns: slice,
+    offset: tuple[int, int],
+    radius: int,
+    precise: bool = False,
+    only: Cells | None = None,
 ) -> tuple[Sums, Tile]:
     """What the compiled search wants to know of some points, searched within `radius` of a common offset [px]."""
     g, kind, (table_1, table_2) = points.geometry, points.kind[rows, columns], points.tables
+    kind = kind if only is None else np.where(only, kind, np.uint8(EMPTY))
     corner, size = (offset[0] - radius, offset[1] - radius), 2 * radius + 1
     products, masked = [Product(0, *POWERS[0], kind != EMPTY)], kind == MASKED
     if masked.any():
@@ -150,36 +157,45 @@ def search_centred(
 ) -> NDArray[np.float32]:
     """Search each point within `limit` of its own prior (2, ny, nx) [whole px]; without priors, of zero.
 
-    Points are searched in tiles with a common window, which holds the windows of all of them; a tile whose points
-    disagree is cut. What a point may not have is left out before the peak is looked for, so that its answer is that of
-    its own window.
+    Points are searched in groups with a common window, which holds the windows of all of them. What a point may not
+    have is left out before the peak is looked for, so that its answer is that of its own window.
     """
     out = np.full((8, *points.kind.shape), np.nan, np.float32)
     wanted, most = points.kind != EMPTY, points.geometry.search
     any_window, prior = prior is not None, np.zeros((2, *wanted.shape), np.int64) if prior is None else prior
-    for rows, columns, *_ in tiles(prior, wanted, limit, most):
+    for rows, columns, group in _groups(prior, wanted, limit):
         priors = prior[:, rows, columns]
-        for group in _groups(priors, wanted[rows, columns], limit):
-            sums, tile = tile_of(points, rows, columns, *_window(priors[:, group], limit, most), precise)
-            centres = in_vectors(priors - np.array(tile.corner)[:, None, None])
-            peaks = _searched(
-                sums._replace(any_window=any_window), tile._replace(centres=centres, limit=limit), columns
-            )
-            np.copyto(out[:, rows, columns], peaks, where=group)
-            del sums  # before those of the next tile are made
+        sums, tile = tile_of(points, rows, columns, *_window(priors[:, group], limit, most), precise, group)
+        centres = in_vectors(priors - np.array(tile.corner)[:, None, None])
+        peaks = _searched(sums._replace(any_window=any_window), tile._replace(centres=centres, limit=limit), columns)
+        np.copyto(out[:, rows, columns], peaks, where=group)
+        del sums  # before those of the next group are made
     return out
 
 
-def _groups(prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int) -> Iterator[NDArray[np.bool_]]:
-    """Points of a tile whose priors lie near each other: fast ice beside rock needs no window that holds both."""
-    low, high = prior[:, wanted].min(1), prior[:, wanted].max(1)
-    axis = int(np.argmax(high - low))
-    if high[axis] - low[axis] <= max(2 * limit, _FAR_APART):
-        yield wanted
-        return
-    lower = prior[axis] <= (low[axis] + high[axis]) // 2
-    for half in (lower, ~lower):
-        yield from _groups(prior, wanted & half, limit)
+def _groups(prior: NDArray[np.int64], wanted: Cells, limit: int) -> Iterator[tuple[slice, slice, Cells]]:
+    """Rows, columns and points of a tile whose priors are alike: fast ice and rock need no common window."""
+    corners = itertools.product(*(range(0, n, side) for n, side in zip(wanted.shape, _TILE, strict=True)))
+    todo = [(y, x, wanted[y : y + _TILE[0], x : x + _TILE[1]]) for y, x in corners]
+    while todo:
+        y, x, group = todo.pop()
+        if not group.any():
+            continue
+        rows, columns = bounding_box(group)
+        y, x, group = y + rows.start, x + columns.start, group[rows, columns]
+        rows, columns = slice(y, y + group.shape[0]), slice(x, x + group.shape[1])
+        priors = prior[:, rows, columns]
+        values = priors[:, group]
+        low, high = values.min(1), values.max(1)
+        axis = int(np.argmax(high - low))
+        spread = int(high[axis] - low[axis])
+        # Twice the radius is four times the products, but a small group costs less than setting up two.
+        correlations = (group.shape[0] + 4) * filled(group.shape[1] + 4) * (spread + 2 * limit + 1) ** 2
+        if spread > 2 * limit and correlations > _WORTH_CUTTING:
+            lower = priors[axis] <= (low[axis] + high[axis]) // 2
+            todo += [(y, x, group & lower), (y, x, group & ~lower)]
+        else:
+            yield rows, columns, group
 
 
 def _window(priors: NDArray[np.int64], limit: int, most: int) -> tuple[tuple[int, int], int]:
@@ -214,8 +230,7 @@ def tiles(
         offset, radius = _window(prior[:, rows, columns][:, inside], limit, most)
         height, width = inside.shape
         # Twice the radius is four times the products; a tile of few columns wastes lanes.
-        correlations = (height + 4) * filled(width + 4) * (2 * radius + 1) ** 2
-        if radius > 2 * limit and max(height, width) > 4 and correlations > _WORTH_CUTTING:
+        if radius > 2 * limit and max(height, width) > 4:
             if height >= width:
                 middle = rows.start + height // 2
                 todo += [(slice(rows.start, middle), columns), (slice(middle, rows.stop), columns)]

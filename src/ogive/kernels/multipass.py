@@ -11,9 +11,9 @@ from ..errors import ParameterError
 from ..grid import YEAR_DAYS
 from . import _guide, _memory, _ncc_cpu, _ncc_cupy, _passes, enhance
 from ._contract import Displacements, KernelBase
-from ._geometry import Geometry, check_window
+from ._geometry import Geometry, bounding_box, check_window
 from ._gpu_device import Device
-from ._lattice import Engine, Image, Lattice, bounding_box
+from ._lattice import Engine, Image, Lattice
 from ._plan import Plan
 from ._tables import zeroed
 from .ncc import NCC
