@@ -111,11 +111,12 @@ def test_a_guide_breeds_no_matches_where_the_surface_is_new() -> None:
     assert not valid[ROWS > 200 + 32].any()
 
 
-def test_rock_seldom_lends_its_stillness_to_ice_with_a_new_surface() -> None:
+def test_a_larger_chip_does_not_bridge_ice_with_a_new_surface() -> None:
+    """It would find the rock on both sides, and call the ice still."""
     later = np.where(abs(Y - 200) < 32, texture(5), texture(1))
-    valid, plain = (np.isfinite(match(*noisy(texture(1), later), k)["dx"])[:, 2:-2] for k in (KERNEL, NCC()))
+    valid = np.isfinite(match(*noisy(texture(1), later))["dx"])[:, 2:-2]
     assert valid[2:-2][abs(ROWS[2:-2] - 200) > 40].all()
-    assert valid[abs(ROWS - 200) < 24].mean() < 0.2 < plain[abs(ROWS - 200) < 24].mean()
+    assert valid[abs(ROWS - 200) < 16].mean() < 0.1
     assert valid[abs(ROWS - 200) < 8].mean() < 0.05
 
 
@@ -133,7 +134,15 @@ def test_a_narrow_glacier_that_slides_past_rock_keeps_sharp_margins(width, shift
     from_margin = abs(abs(ROWS - 200) - width / 2)
     assert (error[(truth > 0) & (from_margin > 8)] < 0.3).mean() > 0.9
     assert (error[from_margin < 8] < 0.3).mean() > 0.7
-    assert (error[2:-2] > 1).mean() < 0.015
+    assert (error[from_margin < 8] > 1).mean() < 0.2
+    assert (error[from_margin > 8] > 1).mean() < 0.005
+
+
+@pytest.mark.parametrize("shift", [2.5, 7.4])
+def test_a_jump_does_not_ring_in_the_cells_beside_it(shift) -> None:
+    pair, truth = glacier(160, lambda across: shift + 0 * across)
+    bias = np.nanmedian((match(*pair)["dx"] - truth[:, None])[2:-2, 3:-4], axis=1)
+    assert abs(bias).max() < 0.05
 
 
 def test_a_narrow_glacier_in_masked_rock_is_kept() -> None:

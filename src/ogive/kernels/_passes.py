@@ -44,9 +44,11 @@ EVIDENCE, LARGE_EVIDENCE, REST_EVIDENCE = 8.0, 10.0, 5.0
 cells beside known ones are asked. Of unrelated images of ice, cloud, fields and noise, no patch has passed."""
 JUMP, SMOOTH_JUMP = 1.5, 0.75
 """Most that neighbours of one patch differ [px]: with the smallest chip, a shear of 0.19; where the field is smooth."""
-MIN_CORRELATION, LARGE_CORRELATION, REST_CORRELATION = 0.2, 0.12, 0.3
+MIN_CORRELATION, LARGE_CORRELATION, REST_CORRELATION = 0.2, 0.12, 0.25
 """Lower peaks are rejected. Chance correlations fall with the width of the chip; the second match grows
-from known cells, so it needs what one unrelated chip in a hundred reaches."""
+from known cells, so it needs what one unrelated chip in ten reaches."""
+CHANCE = 0.3
+"""The correlation that one unrelated chip in a hundred reaches."""
 WEAK, WEAK_RATIO = 0.4, 0.8
 """A larger chip is tried below this correlation, twice what chance gives, or above this ratio of the second peak."""
 APART = 3.0
@@ -106,7 +108,7 @@ class Rigid(NamedTuple):
     matches: Matches
     chips: NDArray[np.int64]
     weak: Cells
-    """Where the smallest chip has failed, or nearly."""
+    """Where the smallest chip has failed, or nearly, and no larger one has taken over."""
 
 
 class Deformed(NamedTuple):
@@ -124,10 +126,8 @@ def match(job: Job, search: int) -> Displacements:
     """Displacements of up to `search` [px] at the cells of the output."""
     plan = job.plan
     rigid = _match_rigid(job, search)
-    margins = find_margins(
-        job.highpassed, job.lattice, rigid.matches.field, plan, job.within(plan.refined + 3 * plan.stride)
-    )
-    deformed = _match_deformed(job, rigid)
+    margins = find_margins(job.highpassed, job.lattice, rigid.matches.field, plan, job.within(plan.sided))
+    deformed = _match_deformed(job, rigid, margins.beside)
     second_field = _deform.composed(deformed.guide, deformed.rest.field, plan.cell)
     own = np.where(deformed.taken, second_field, rigid.matches.field)
     beside, across = settle_margins(job.highpassed, job.lattice, own, margins, plan, job.within(plan.stride))
@@ -165,6 +165,9 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     needed = EVIDENCE * max(0.5, sparse * max(1.0, 32 / chip))
     kept = in_patches(peaks.field, _evidence(peaks, chip) / needed, jump=JUMP, reach=_plan.PATCH, stride=plan.stride)
     matches = peaks.without(peaks.quality[0] < MIN_CORRELATION, flags.LOW_CORRELATION).without(~kept, flags.NEIGHBOURS)
+    # Chance matches around zero attach themselves to the patch of the rock, and would call the ice beside it still.
+    still = (peaks.quality[0] < CHANCE) & (np.abs(peaks.field).max(0) < GUIDED)
+    matches = matches.without(still & (_best_nearby(peaks, plan.stride) > 2 * WEAK), flags.LOW_CORRELATION)
     chips = np.full(lattice.shape, chip)
     # 2. Larger chips. Strong peaks of the smallest vouch for their neighbours.
     is_open = area & ~((peaks.quality[0] >= WEAK) & (peaks.quality[2] < WEAK_RATIO)) & (peaks.quality[3] > 0)
@@ -178,12 +181,18 @@ def _match_rigid(job: Job, search: int) -> Rigid:
         kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
         larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
         middle = _deform.fit(job.highpassed, lattice, larger.field, chip)
-        taken = middle > CENTRED * larger.quality[0]
+        # Ground under its rim that matches well, such as rock on both sides of the ice, raises the bar for its middle.
+        taken = middle > np.maximum(CENTRED * larger.quality[0], FRINGE * (_best_nearby(peaks, stride) - WEAK))
         taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
         matches, chips[taken] = matches.updated(taken, larger), large
         is_open &= ~taken
     matches = _without_fringe(job, matches, flags.failed(matches.flag) | (chips > chip))
-    return Rigid(matches, chips, weak | ~matches.valid)
+    return Rigid(matches, chips, is_open | ~matches.valid)
+
+
+def _best_nearby(peaks: Matches, stride: int) -> NDArray[np.float32]:
+    """The highest correlation within a chip and a quarter of each cell."""
+    return np.asarray(ndimage.maximum_filter(np.nan_to_num(peaks.quality[0]), 2 * _plan.NEARBY * stride + 1))
 
 
 def _without_fringe(job: Job, matches: Matches, gaps: Cells) -> Matches:
@@ -225,19 +234,20 @@ def _evidence(matches: Matches, chip: int) -> NDArray[np.float32]:
     return np.asarray(np.nan_to_num((corr * (1 - ratio) - np.float32(0.64 / chip)).clip(0, 0.5)), np.float32)
 
 
-def _match_deformed(job: Job, rigid: Rigid) -> Deformed:
+def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     """Move image 2 back by the smoothed first match, and search what is left: beside gaps, and where chips deform."""
     plan, stride, chip, first = job.plan, job.plan.stride, job.plan.chips[0], rigid.matches
-    guide = _deform.without_spikes(_deform.filled(first.field, _plan.FILL, stride), stride)
+    guide = field = _deform.without_spikes(_deform.filled(first.field, _plan.FILL, stride), stride)
     for distance in _plan.SMOOTHING:
         guide = _deform.smoothed(guide, distance * stride)
-    # 1. Where a rigid chip does not do.
+    # 1. Where a rigid chip does not do. A jump is no curve, and its smoothed ramp would disturb the cells beside it.
     corr = first.quality[0].clip(0.01, 1)
-    corners = np.stack([np.roll(guide, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - guide
+    corners = np.stack([np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - field
     half = chip / (2 * stride * plan.cell)
     sheared = half * np.abs(corners).max((0, 1)) > SHEARED
     smoothing = half**2 / 3 * np.abs(corners.mean(0)).max(0)
     curved = smoothing > np.maximum(LEAST_CURVED, CURVED * np.sqrt((1 - corr) / corr))
+    curved &= ~widened(beside_margin, _plan.SIDE * stride)
     wanted = widened(first.valid, _plan.GROW * stride) & (rigid.weak | sheared | curved) & _has_data(job)
     # 2. The rest, there and at the neighbours that the refinement asks.
     asked = job.within(plan.matched_again) & widened(wanted, plan.witnesses(chip))

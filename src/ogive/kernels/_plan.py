@@ -24,8 +24,10 @@ REST = 4
 """Range of the search on the deformed image [px]."""
 FRINGE = 3
 """Neighbours within which a gap, or a strong match, bears on a vector."""
-MARGIN = 5
-"""Neighbours on which the test for a sharp margin depends."""
+NEARBY = 5
+"""Neighbours from which a match can spread to a cell: by a larger chip, or by a chain of chance matches."""
+ACROSS = 3
+"""Neighbours within which the other side of a sharp margin must show."""
 SIDE = 2
 """Distance of the neighbour whose chip lies wholly beside a cell: half a chip."""
 
@@ -86,11 +88,17 @@ class Plan:
         return max(self.witnesses(self.chips[0]), self.stride) + REST_PATCH * self.stride
 
     @property
+    def sided(self) -> int:
+        """Margin of the cells that are asked on which side of a sharp margin they lie."""
+        beside = max(self.refined, self.matched_again + self.witnesses(self.chips[0]) + SIDE * self.stride)
+        return beside + ACROSS * self.stride
+
+    @property
     def searched(self) -> int:
         """Margin of the cells that are searched on the images as they are."""
         around = max(self.deformed_around + 1, self.witnesses(self.chips[0]) + self.stride)
         known = max(
-            self.matched_again + around + (FILL + 1 + sum(SMOOTHING)) * self.stride, self.refined + MARGIN * self.stride
+            self.matched_again + around + (FILL + 1 + sum(SMOOTHING)) * self.stride, self.sided + SIDE * self.stride
         )
         patches = [(LARGE_PATCH + 1) * self.large_stride(chip) for chip in self.chips[1:]]
         return known + FRINGE * self.stride + max([PATCH * self.stride, *patches])
