@@ -31,7 +31,7 @@ from ._graph import values_of
 from ._probe import CHIP, extract_texture, find_patches
 from ._range import SearchRange, search_range, sizes_itself
 from ._suspects import NEAR_LIMIT, Limits, urgency
-from ._tasks import BlockGrid
+from ._tasks import BlockGrid, unpacked
 from .explain import matching_of, pairs_of
 
 if TYPE_CHECKING:
@@ -316,7 +316,7 @@ def _run_probe(blob: bytes, settings: dict[str, float]) -> Overrun | Exception |
     """The body of a task, which must not raise."""
     try:
         with options.using(**settings):
-            overrun: Overrun | None = cloudpickle.loads(blob).search()
+            overrun: Overrun | None = unpacked(blob).search()
     except Exception as error:  # the driver logs it
         return RuntimeError(f"{type(error).__name__}: {error}")
     return overrun

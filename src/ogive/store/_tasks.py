@@ -165,6 +165,11 @@ class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
         return unpacked_scenes, (self._packed[id(value), times], self._run)
 
 
+def unpacked(blob: bytes) -> Any:
+    """What this very run has packed for one of its tasks."""
+    return cloudpickle.loads(blob)
+
+
 @lru_cache(4)
 def unpacked_scenes(data: bytes, run: str) -> Windows:
     """The scenes of a batch, the same object for all its blocks that a process computes."""
