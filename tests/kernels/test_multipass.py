@@ -178,6 +178,13 @@ def test_a_larger_chip_takes_over_in_noise_and_only_there() -> None:
     assert set(np.unique(alone["chip"])) <= {0, 32}
 
 
+def test_a_larger_chip_does_not_reach_under_a_mask() -> None:
+    hole = (abs(Y - 204) < 16) & (abs(X - 204) < 16)
+    answers = match(np.where(hole, np.nan, texture(1)), np.roll(texture(1), 3, 1))
+    assert flags.has(answers["flag"][25, 25], flags.NO_DATA)
+    assert np.isfinite(answers["dx"][25, [20, 30]]).all()
+
+
 def test_a_larger_chip_does_not_carry_the_shore_onto_the_water() -> None:
     one, two = (np.where(X < 200, texture(1), 0.1 * texture(waves)) for waves in (3, 4))
     valid = np.isfinite(match(one, two)["dx"])

@@ -169,8 +169,9 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     still = (peaks.quality[0] < CHANCE) & (np.abs(peaks.field).max(0) < GUIDED)
     matches = matches.without(still & (_best_nearby(peaks, plan.stride) > 2 * WEAK), flags.LOW_CORRELATION)
     chips = np.full(lattice.shape, chip)
-    # 2. Larger chips. Strong peaks of the smallest vouch for their neighbours.
-    is_open = area & ~((peaks.quality[0] >= WEAK) & (peaks.quality[2] < WEAK_RATIO)) & (peaks.quality[3] > 0)
+    # 2. Larger chips. Strong peaks of the smallest vouch for their neighbours; masked cells stay empty.
+    is_open = area & ~((peaks.quality[0] >= WEAK) & (peaks.quality[2] < WEAK_RATIO))
+    is_open &= ~flags.has(peaks.flag, flags.NO_DATA)
     weak = is_open.copy()
     for large in plan.chips[1:]:
         stride = plan.large_stride(large)
