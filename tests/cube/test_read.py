@@ -8,6 +8,7 @@ import shutil
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import boto3
@@ -328,7 +329,7 @@ def test_a_number_in_a_name_is_not_a_status(tmp_path) -> None:
 
 def test_pauses_double(monkeypatch) -> None:
     pauses: list[float] = []
-    monkeypatch.setattr(_read.time, "sleep", pauses.append)
+    monkeypatch.setattr(_read, "time", SimpleNamespace(sleep=pauses.append))
     reader = FakeReader(lambda scene, y, x: y + x, fail={"a": OSError("busy")})
     with options.using(backoff=0.5, attempts=4):
         failure(Asset("a", "a.tif", SENTINEL), reader)

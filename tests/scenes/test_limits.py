@@ -4,6 +4,7 @@ import itertools
 import logging
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -92,7 +93,8 @@ def test_connections_and_requests_stay_below_the_limit(folder, place, request) -
 @pytest.mark.parametrize("reader", [OdcReader(), StackstacReader()], ids=["odc", "stackstac"])
 def test_every_request_is_counted_and_none_is_logged(folder, reader, caplog, monkeypatch) -> None:
     waited = []
-    monkeypatch.setattr("ogive.scenes._limits.time.sleep", waited.append)
+    # The module's own clock: `time.sleep` itself also serves the threads that earlier tests have left idle.
+    monkeypatch.setattr("ogive.scenes._limits.time", SimpleNamespace(monotonic=time.monotonic, sleep=waited.append))
     with remote_range_server(folder) as server, options.using(backoff=0.01):
         look(5, server.url, Limit("counted", 1, 1), reader)  # one request a minute
     assert sum(waited) == pytest.approx(60 * len(server.requests), rel=0.05)

@@ -212,7 +212,7 @@ def test_minutes_come_from_one_block_in_the_middle(lazy, monkeypatch) -> None:
     velocity, reader = lazy()
     assert og.explain(velocity).minutes is None
     ticks = iter((100.0, 130.0))
-    monkeypatch.setattr(MODULE.time, "perf_counter", lambda: next(ticks))
+    monkeypatch.setattr(MODULE, "time", SimpleNamespace(perf_counter=lambda: next(ticks)))
     cost = og.explain(velocity, workers=4, calibrate=True)
     # The middle of 2 x 3 x 4 blocks has the third pair, 10 x 10 of its 30 x 33 cells: two scenes, image and mask.
     halo = NCC(chip=16, search=4, step=8, refine="quadric").halo()
@@ -241,7 +241,7 @@ def test_a_series_is_explained(monkeypatch) -> None:
     assert og.explain(og.invert(own, every="60D")).read_gigabytes == pytest.approx((4 * 4 + 2) * n * ny * nx / 1e9)
     assert cost.write_gigabytes == pytest.approx(sum(v.nbytes for v in series.data_vars.values()) / 1e9)
     ticks = iter((0.0, 6.0))
-    monkeypatch.setattr(MODULE.time, "perf_counter", lambda: next(ticks))
+    monkeypatch.setattr(MODULE, "time", SimpleNamespace(perf_counter=lambda: next(ticks)))
     assert og.explain(series, workers=2, calibrate=True).minutes == pytest.approx(0.1 * ny * nx / (4 * 3) / 2)
 
 
