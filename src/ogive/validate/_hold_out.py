@@ -1,4 +1,4 @@
-"""Pairs predicted from other pairs: the one score that needs neither truth nor stakes."""
+"""Pairs predicted from other pairs: a score for comparing inversions, without truth or stakes."""
 
 from typing import Any
 
@@ -6,6 +6,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._vector_errors import total_error
 from ..errors import ParameterError
 from ..invert import Screening, invert
 from ._scores import Float, coverage
@@ -29,6 +30,9 @@ def pairs_hold_out(
 
     All pairs between the same two dates (UTC) are held out together: tiles that overlap repeat a pair, and a repeated
     pair would predict itself.
+
+    The coverage is no check of the errors. A held-out pair shares its images with the pairs that predict it, so errors
+    of images, often the largest, cancel in part. `images_hold_out` and `across_flow` see them.
 
     Parameters
     ----------
@@ -81,7 +85,8 @@ def pairs_hold_out(
     intervals, number = np.unique(np.stack([t1, t2], 1)[scored], axis=0, return_inverse=True)
     training = velocity.isel(mid_date=~held_out)
     series = invert(training, method=method, every=intervals, options=options, screening=screening).compute()
-    pairs = velocity[["vx", "vy", "vx_error", "vy_error"]].isel(mid_date=scored).compute()
+    pairs = velocity.isel(mid_date=scored)
+    pairs = pairs[["vx", "vy"]].assign({f"{c}_error": total_error(pairs, c) for c in ("vx", "vy")}).compute()
     difference = [_pairs(pairs, c) - _windows(series, c, number) for c in ("vx", "vy")]
     sigma = [np.hypot(_pairs(pairs, c), _windows(series, c, number)) for c in ("vx_error", "vy_error")]
     observed = np.isfinite(_pairs(pairs, "vx")) & np.isfinite(_pairs(pairs, "vy"))

@@ -35,6 +35,9 @@ def nmad(values: ArrayLike) -> float:
 def static_ground(velocity: xr.Dataset, mask: xr.DataArray) -> pd.DataFrame:
     """What each pair says of ground that does not move.
 
+    On the ground that corrected the pairs the medians are zero by construction, and the scatter has sized the errors.
+    `ground_hold_out` scores ground that took no part in that.
+
     Parameters
     ----------
     velocity : xr.Dataset

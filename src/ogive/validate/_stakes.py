@@ -94,7 +94,8 @@ def stakes(
     answers |= {"covered": np.zeros(len(out)), "reason": reason}
     good = np.flatnonzero(reason == "")
     places, place_of = np.unique(np.stack([rows, columns], 1)[good], axis=0, return_inverse=True)
-    used = {*_MODELLED, "flag"}
+    # All parts of the errors, so that the pairs weigh as they did in the series.
+    used = {"flag", *(name for name in source.data_vars if str(name).startswith(("vx", "vy")))}
     slim = source.drop_vars([n for n, a in source.data_vars.items() if {"y", "x"} <= set(a.dims) and n not in used])
     # All at once, so that a chunk that holds many stakes is read once.
     blocks = compute(*(_around(slim, int(i), int(j), cells // 2) for i, j in places))

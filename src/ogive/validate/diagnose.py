@@ -2,7 +2,8 @@
 
 `why` answers in words, for one place. The others are figures for whole datasets: do pairs flow one way (`coherence`),
 do displacements add up round triangles of images (`closure`), where is the series silent (`gaps`), and how far is
-every pair from the series (`residuals`).
+every pair from the series (`residuals`). They find faults, and prove no error bars: `ogive.validate.across_flow` and
+the checks beside it do that.
 """
 
 from typing import Any
@@ -41,7 +42,7 @@ def coherence(data: xr.Dataset) -> xr.DataArray:
     """Velocity vector coherence: do the vectors of a pixel flow one way?
 
     Length of the mean unit vector: 1 = all in one direction, about 1 / sqrt(n) = at random
-    (Mardia & Jupp 1999, doi:10.1002/9780470316979).
+    (Mardia & Jupp 1999, doi:10.1002/9780470316979). It says nothing of speeds or of their errors.
 
     Parameters
     ----------
@@ -118,6 +119,9 @@ def residuals(velocity: xr.Dataset, series: xr.Dataset) -> xr.Dataset:
 
     The series predicts by its cumulative displacements `dx`, `dy` where it has them, else by its windows put end to
     end; in between it is taken as linear. Short windows predict short pairs better.
+
+    The series was fitted to these pairs and follows the errors of their images in part, so the residuals are smaller
+    than the errors. `ogive.validate.images_hold_out` predicts pairs whose images it has not seen.
 
     Parameters
     ----------
@@ -226,7 +230,8 @@ def closure(velocity: xr.Dataset, *, triangles: int = 10_000, pixels: int = 400)
     """Do displacements add up? A to B plus B to C minus A to C, for images A, B, C that are matched three times.
 
     What is left is the error of the matches and of the ground between them. An error of an image that all its
-    matches share, as of its geolocation, cancels: look for that in `residuals`.
+    matches share, as of its geolocation, cancels, and that is often the largest one. So triangles close well within
+    errors that are several times too small: check those with `ogive.validate.across_flow` or `images_hold_out`.
 
     Parameters
     ----------

@@ -1,0 +1,151 @@
+"""Samples of a velocity for the checks of its errors: seeded, of bounded size, and the same for any chunks."""
+
+from numbers import Integral
+from typing import Any, NamedTuple
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import grid
+from .._vector_errors import total_error
+from ..errors import MaskError, ParameterError
+from ..invert._pairs import pairs_of
+from ._scores import Float
+
+Index = NDArray[np.int64]
+COMPONENTS = ("vx", "vy")
+_DAY = np.timedelta64(86400, "s")
+
+
+class Network(NamedTuple):
+    """Pairs as links between images: numbers and dates of both images, and the position on `mid_date`; (N,) each."""
+
+    image1: Index
+    image2: Index
+    t1: NDArray[np.datetime64]
+    t2: NDArray[np.datetime64]
+    position: Index
+
+    @property
+    def days(self) -> Float:
+        """The baselines."""
+        return np.asarray((self.t2 - self.t1) / _DAY, np.float64)
+
+    def select(self, rows: NDArray[Any]) -> "Network":
+        """Select some of the pairs."""
+        return Network(*(field[rows] for field in self))
+
+    def count_images(self) -> int:
+        """Count the different images."""
+        return len(np.union1d(self.image1, self.image2))
+
+    def label(self) -> dict[str, NDArray[Any]]:
+        """Columns that name the pairs in a table."""
+        return {"position": self.position, "date1": self.t1, "date2": self.t2}
+
+
+def read_network(velocity: xr.Dataset) -> Network:
+    """All pairs, in the order of their dates. Tiles of one overpass are one image.
+
+    Raises
+    ------
+    ParameterError
+        The dataset is no velocity with errors.
+    """
+    fields, t1, t2 = pairs_of(velocity)
+    network = Network(fields["image1"], fields["image2"], t1, t2, np.arange(t1.size))
+    return network.select(np.lexsort((t2, t1)))
+
+
+def draw_indices(size: int, most: int, name: str) -> Index:
+    """Draw at most `most` of `size` indices, in ascending order; `name` is the argument that set the limit.
+
+    At random, because every k-th pair of a network may have the same baseline, and every k-th cell the same column.
+
+    Examples
+    --------
+    >>> draw_indices(3, 5, "cells").tolist(), len(draw_indices(3000, 5, "cells"))
+    ([0, 1, 2], 5)
+    """
+    require_count(most, name)
+    return np.sort(np.random.default_rng(0).choice(size, min(size, most), replace=False))
+
+
+def require_count(value: object, name: str) -> None:
+    """Refuse an argument that is not a positive integer."""
+    if not isinstance(value, Integral) or int(value) < 1:
+        raise ParameterError(name, rule="must be an integer of at least 1", value=repr(value), fix="leave it out")
+
+
+def draw_cells(velocity: xr.Dataset, mask: xr.DataArray | None, most: int) -> Index:
+    """Draw cells of a mask, or of the whole grid: their rows and columns (2, n).
+
+    Raises
+    ------
+    GridError, MaskError
+        The mask lies on another grid, is not boolean, or is empty.
+    """
+    shape = (velocity.sizes["y"], velocity.sizes["x"])
+    if mask is None:
+        return np.array(np.unravel_index(draw_indices(shape[0] * shape[1], most, "cells"), shape))
+    require_mask(velocity, mask)
+    candidates = np.flatnonzero(mask.values)
+    return np.array(np.unravel_index(candidates[draw_indices(candidates.size, most, "cells")], shape))
+
+
+def require_mask(velocity: xr.Dataset, mask: object) -> None:
+    """Refuse anything but a boolean map on the grid of the velocity with at least one cell."""
+    made_by = "ogive.masks.ice or ogive.masks.stable"
+    if not isinstance(mask, xr.DataArray):
+        raise MaskError("mask", rule="must be an xarray.DataArray", value=type(mask).__name__, fix=f"use {made_by}")
+    grid.assert_mask(mask, velocity, "mask", true_on="the cells to check", made_by=made_by)
+    if not mask.any():
+        raise MaskError("mask", rule="must hold at least one cell", value=0, fix="check that the outlines overlap")
+
+
+def read_cells(velocity: xr.Dataset, positions: Index, cells: Index) -> xr.Dataset:
+    """Read velocities, errors and flags of some pairs and cells, as a velocity in memory whose grid is one row."""
+    unused = [
+        name
+        for name, variable in velocity.variables.items()
+        if {"y", "x"} & set(variable.dims) and not (name == "flag" or str(name).startswith(COMPONENTS))
+    ]
+    points = {name: xr.DataArray(index, dims="cell") for name, index in zip(("y", "x"), cells, strict=True)}
+    source = velocity.drop_vars(unused)
+    # Lazy arrays: cells first, or the selection of pairs would put whole maps into new chunks.
+    lazy = velocity["vx"].chunks is not None
+    sample = source.isel(points).isel(mid_date=positions) if lazy else source.isel(points | {"mid_date": positions})
+    sample = sample.compute().rename_dims(cell="x")
+    maps = {name: values.expand_dims("y") for name, values in sample.data_vars.items() if "x" in values.dims}
+    sample = sample.assign(maps).transpose("mid_date", "y", "x", ...)
+    if "mapping" not in velocity.variables or not {"y", "x"} <= set(velocity.coords):
+        return sample
+    # The cells keep their size, from which the pixel of others' products is guessed.
+    x = velocity["x"].values
+    step = x[1] - x[0] if x.size > 1 else 1.0
+    return sample.assign_coords(y=velocity["y"].values[:1], x=x[0] + step * np.arange(cells.shape[1]))
+
+
+def stack_velocities(sample: xr.Dataset) -> Float:
+    """The vectors of a sample of pairs or of a series as (K, 2, n), NaN unless both components are finite."""
+    values = _stack(sample, [sample[name] for name in COMPONENTS])
+    return np.where(np.isfinite(values).all(1, keepdims=True), values, np.nan)
+
+
+def stack_errors(sample: xr.Dataset, *, smoothing: bool) -> Float:
+    """Their total errors, with or without the smoothing by the chip.
+
+    That part is the same in all pairs. Where pairs are compared with each other it cancels, and would flatter the rest.
+    """
+    pairs = "mid_date" in sample.dims
+    total = _stack(sample, [total_error(sample, name) if pairs else sample[f"{name}_error"] for name in COMPONENTS])
+    if smoothing or any(f"{name}_smoothing_error" not in sample for name in COMPONENTS):
+        return total
+    part = np.nan_to_num(_stack(sample, [sample[f"{name}_smoothing_error"] for name in COMPONENTS]))
+    return np.sqrt(np.maximum(total**2 - part**2, 0.0))
+
+
+def _stack(sample: xr.Dataset, arrays: list[xr.DataArray]) -> Float:
+    maps = [array.variable.set_dims(sample["vx"].sizes).values for array in arrays]
+    return np.stack(maps, 1).reshape(len(maps[0]), len(maps), -1).astype(np.float64)
