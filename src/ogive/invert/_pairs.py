@@ -8,6 +8,7 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._vector_errors import total_error
 from ..errors import ParameterError
 from ._windows import utc
 
@@ -134,8 +135,5 @@ def operands(arrays: list[xr.DataArray], chunks: Mapping[Any, Any]) -> list[Any]
 
 
 def error_of(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """The error of every vector; that of its pair where it has none of its own."""
-    if f"{name}_px" not in velocity:
-        return velocity[name]
-    own = velocity[f"{name}_px"]
-    return own.where(own.notnull(), velocity[name].astype(own.dtype))
+    """`total_error` by the name of the error, "vx_error" or "vy_error"."""
+    return total_error(velocity, name.removesuffix("_error"))

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from .._labels import labelled
+from .._vector_errors import error_parts
 from ..errors import ParameterError
 from ._observations import Variable
 
@@ -76,21 +77,23 @@ def with_speed_error(velocity: xr.Dataset) -> xr.Dataset:
     """
     if "v_error" in velocity:
         return velocity
-    errors = []
-    for name in ("vx_error", "vy_error"):
-        given = [velocity[n] for n in (f"{name}_px", name) if n in velocity]
-        if not given:
-            raise ParameterError("dataset", rule=f"needs {name} or v_error", fix="show another layer")
-        errors += [given[0], given[-1]]
-    vectors = (velocity["vx"], velocity["vy"], *errors)
-    error = xr.apply_ufunc(_best_speed_error, *vectors, dask="parallelized", output_dtypes=[np.float32])
+    if not all({f"{name}_error", f"{name}_error_px"} & set(velocity.variables) for name in ("vx", "vy")):
+        raise ParameterError("dataset", rule="needs vx_error and vy_error, or v_error", fix="show another layer")
+    # The parts go into one task: a store writes this with every block.
+    parts = [np.float32(0.0) if part is None else part for name in ("vx", "vy") for part in error_parts(velocity, name)]
+    vectors = (velocity["vx"], velocity["vy"], *parts)
+    error = xr.apply_ufunc(_total_speed_error, *vectors, dask="parallelized", output_dtypes=[np.float32])
     attrs = {**RATE, "long_name": "error of v, propagated from vx and vy"}
     return velocity.assign(v_error=labelled(error.transpose(*velocity["vx"].dims), attrs))
 
 
-def _best_speed_error(vx: Any, vy: Any, own_x: Any, pair_x: Any, own_y: Any, pair_y: Any) -> Any:
-    """From a vector's own errors, or where it has none, from those of its pair."""
-    return _speed_error(vx, vy, np.where(np.isnan(own_x), pair_x, own_x), np.where(np.isnan(own_y), pair_y, own_y))
+def _total_speed_error(vx: Any, vy: Any, *parts: Any) -> Any:
+    """From the `error_parts` of both components."""
+    totals = [
+        np.where(np.isnan(own), pair, np.sqrt(own * own + missing * missing) if np.any(missing) else own)
+        for own, pair, missing in (parts[:3], parts[3:])
+    ]
+    return _speed_error(vx, vy, *totals)
 
 
 def _speed_error(*vectors: NDArray[Any]) -> NDArray[np.float32]:

@@ -21,11 +21,13 @@ from .. import flags, grid, ground, provenance
 from .._chunks import side_of_blocks, uncut
 from .._labels import ATTRIBUTES, PAIR_ATTRIBUTES
 from .._maps import map_at
+from .._vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
 from ..invert._pairs import pairs_of
 from ..invert._radar import RADARS
 
 _AXES = ("mid_date", "y", "x")
+_OF_VECTORS = ("error_px", "smoothing_error")
 _BLOCK_BYTES = 64 * 2**20
 """One velocity component of a block."""
 _CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") for k in (1, 2))
@@ -57,7 +59,8 @@ def fuse(
     xr.Dataset
         velocity with `vx`, `vy`, `v`, `flag`, errors, dates, codes, image ids, `source`; `pair_id` is counted anew.
         Cells that a source does not cover are NaN with flag OUTSIDE. If a source has stacks, `stack_count` of the
-        others is 1. Radar keeps its errors of single vectors (`vx_error_px`, `vy_error_px`); the others have NaN there.
+        others is 1. Radar and corrected pairs keep their errors of single vectors (`vx_error_px`, `vy_error_px`); the
+        others have NaN there. `vx_registration_error` and `vy_registration_error` are the parts that cells share.
 
     Raises
     ------
@@ -91,7 +94,7 @@ def fuse(
     total = sum(v.sizes["mid_date"] for v in velocities)
     chunks = _chunks(velocities[0], box, total)
     spread = any(v[f"{c}_error"].ndim == 3 for v in velocities for c in ("vx", "vy"))
-    per_vector = any(map(_keeps_own_errors, velocities))
+    per_vector = sorted({name for velocity in velocities for name in _own_errors(velocity)})
     # 1. Each source on the grid, with its name.
     parts = []
     for k, velocity in enumerate(velocities):
@@ -175,44 +178,56 @@ def _chunks(first: xr.Dataset, box: GeoBox, pairs: int) -> tuple[tuple[int, ...]
     return y, x
 
 
-def _keeps_own_errors(velocity: xr.Dataset) -> bool:
-    """Whether single vectors enter with their own errors: those of radar, which vary severalfold with the slope.
+def _own_errors(velocity: xr.Dataset) -> list[str]:
+    """The kinds of errors with which single vectors enter: those of radar, which vary severalfold, and corrected ones.
 
-    An optical vector's error is only its noise. Beside sources that state their scatter on stable ground, it would get
-    too much weight, and the series too narrow an interval.
+    A raw optical vector's error is only its noise. Beside sources that state their scatter on stable ground, it would
+    get too much weight, and the series too narrow an interval.
     """
-    if "vx_error_px" not in velocity or "vy_error_px" not in velocity:
-        return False
-    return bool(np.isin(pairs_of(velocity)[0]["groups"], RADARS).any())
+    kinds = [kind for kind in _OF_VECTORS if f"vx_{kind}" in velocity and f"vy_{kind}" in velocity]
+    whole = "vx_registration_error" in velocity
+    return kinds if kinds and (whole or np.isin(pairs_of(velocity)[0]["groups"], RADARS).any()) else []
 
 
-def _placed(velocity: xr.Dataset, box: GeoBox, chunks: tuple[Any, Any], spread: bool, per_vector: bool) -> xr.Dataset:
+def _placed(
+    velocity: xr.Dataset, box: GeoBox, chunks: tuple[Any, Any], spread: bool, per_vector: list[str]
+) -> xr.Dataset:
     """One source on the grid, with the variables of the result."""
     own, count, cells = grid.geobox_of(velocity), velocity.sizes["mid_date"], dict(zip(("y", "x"), chunks))
     # 1. Vectors and errors on the grid, in its directions.
     maps = {c: velocity[c].variable for c in ("vx", "vy")}
-    errors = {c: velocity[f"{c}_error"].variable for c in ("vx", "vy")}
-    has_own = _keeps_own_errors(velocity)
+    errors = {c: error_parts(velocity, c)[1].variable for c in ("vx", "vy")}
+    shared = {c: registration_error(velocity, c).variable for c in ("vx", "vy")}
     # A vector that a filter has dropped keeps its error, which must not enter the mean of a larger cell.
-    own_errors = {c: velocity[f"{c}_error_px"].where(m.notnull()).variable for c, m in maps.items() if has_own}
+    own_errors = {
+        kind: {
+            c: (total_error(velocity, c) if kind == "error_px" else velocity[f"{c}_{kind}"]).where(m.notnull()).variable
+            for c, m in maps.items()
+        }
+        for kind in _own_errors(velocity)
+    }
     covered = np.ones(tuple(box.shape), np.bool_)
     if own != box:
         weights = Weights(own, box)
         covered = weights.covered
         maps = {c: weights.apply(m, chunks) for c, m in maps.items()}
         errors = {c: weights.apply(e, chunks) if e.ndim == 3 else e for c, e in errors.items()}
-        own_errors = {c: weights.apply(e, chunks) for c, e in own_errors.items()}
+        own_errors = {kind: {c: weights.apply(e, chunks) for c, e in both.items()} for kind, both in own_errors.items()}
     if own.crs != box.crs:
         turn = jacobian(own, box)
         maps = _turned(maps, turn)
-        own_errors = _turned_errors(own_errors, turn) if has_own else {}
+        own_errors = {kind: _turned_errors(both, turn) for kind, both in own_errors.items()}
         # One number for a pair is turned as at the middle of the grid.
-        turn = turn[:, :, box.shape.y // 2, box.shape.x // 2] if errors["vx"].ndim == 1 else turn
-        errors = _turned_errors(errors, turn)
+        middle = turn[:, :, box.shape.y // 2, box.shape.x // 2]
+        errors, shared = (
+            _turned_errors(errors, middle if errors["vx"].ndim == 1 else turn),
+            _turned_errors(shared, middle),
+        )
     maps = {c: _in_blocks(m, cells) for c, m in maps.items()}
     zeros = xr.Variable(_AXES, da.zeros((count, *box.shape), np.float32, chunks=(count, *chunks)))
-    if per_vector:
-        maps |= {f"{c}_error_px": _in_blocks(own_errors.get(c, zeros + np.nan), cells) for c in ("vx", "vy")}
+    for kind in per_vector:
+        both = own_errors.get(kind, dict.fromkeys(("vx", "vy"), zeros + np.nan))
+        maps |= {f"{c}_{kind}": _in_blocks(error, cells) for c, error in both.items()}
     if spread:
         errors = {c: _in_blocks(zeros + e, cells) for c, e in errors.items()}
     # 2. Flags are those of the source on its own grid; else they say where it has nothing.
@@ -237,6 +252,7 @@ def _placed(velocity: xr.Dataset, box: GeoBox, chunks: tuple[Any, Any], spread: 
             **{n: m.astype(np.float32) for n, m in {**maps, "v": speed}.items()},
             "flag": _in_blocks(flag, cells),
             **{f"{c}_error": e.astype(np.float32) for c, e in errors.items()},
+            **{f"{c}_registration_error": e.astype(np.float32) for c, e in shared.items()},
             **{n: ("mid_date", _ids(velocity, n, count)) for n in _IDS},
         },
         {n: ("mid_date", v) for n, v in per_pair.items()},
@@ -250,6 +266,8 @@ def _attributes(name: str, is_map: bool) -> dict[str, Any]:
         return flags.attributes() | mapping
     if name == "stack_count":
         return {"long_name": "pairs whose correlation surfaces were averaged, 1 = no stack"}
+    if name.endswith(("_registration_error", "_smoothing_error")):
+        return {"units": "meter/year", "long_name": f"{name.split('_')[1]} in the error of {name[:2]}", **mapping}
     if name.endswith(("_error", "_error_px")):
         return {"units": "meter/year", "long_name": f"error of {name[:2]}, 1 sigma of one vector", **mapping}
     return (ATTRIBUTES if is_map else PAIR_ATTRIBUTES).get(name, {}) | mapping

@@ -16,6 +16,7 @@ from .._baselines import Baselines, baselines_of, outlasted
 from .._chunks import uncut
 from .._labels import RATE, labelled, of_map
 from .._maps import median_valid
+from .._vector_errors import total_error
 from ..clean.correct import NMAD
 from ..errors import ParameterError
 from ..provenance import correction_attributes, record
@@ -107,20 +108,14 @@ def mosaic(
 
 
 def vector_errors(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """1 sigma of every vector's component `name`: its own where it has one, else that of its pair [meter/year].
+    """1 sigma of every vector's component `name`, registration included; its pair's where it has none [meter/year].
 
     Raises
     ------
     ParameterError
         The velocity has neither.
     """
-    own, pair = (velocity.get(f"{name}_error{kind}") for kind in ("_px", ""))
-    if own is None and pair is None:
-        fix = "pass what track or open_velocity gives"
-        raise ParameterError("velocity", rule=f"needs {name}_error or {name}_error_px", fix=fix)
-    if own is None or pair is None:
-        return own if pair is None else pair  # type: ignore[return-value]
-    return own.where(np.isfinite(own), pair)
+    return total_error(velocity, name)
 
 
 def _mosaic(
