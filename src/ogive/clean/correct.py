@@ -7,42 +7,52 @@ is the error of one vector. The raw store is never changed: this is a function o
 """
 
 import zlib
-from functools import partial
 
-import dask.array as da
+import dask
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
 from .. import grid, ground
 from .._labels import ATTRIBUTES, labelled, of_map
+from .._vector_errors import has_bare_errors
 from ..cube import masks
 from ..errors import MaskError, ParameterError
 from ..provenance import record
 from ..track._pair_error import modelled_error as modelled_error
-from ._doubt import Ground, check_ground, warn_of_drift, warn_of_ground
+from ._calibration import scale as scale
+from ._correlation import Correlation
+from ._doubt import Ground, warn_of_drift, warn_of_ground
 from ._find_ground import find_stable_ground as find_stable_ground
+from ._ground_statistics import COLUMNS, tabulate
+from ._ground_statistics import stable_statistics as stable_statistics
+from ._registration import (
+    COMPONENTS,
+    CORRELATED_PAIRS,
+    Rock,
+    at_cells,
+    correlation_of,
+    estimate_registration,
+    order_of_dates,
+    sample_ice,
+    spread_evenly,
+    with_registration,
+)
+from ._registration import add_registration_error as add_registration_error
 from ._rigid import largest_offsets
 from ._sunlight import NMAD as NMAD
 from ._sunlight import sunlight as sunlight
 
 Float = NDArray[np.float64]
 
-CLIP = 3.0
-"""Vectors beyond so many robust sigmas are not stable ground: mismatches, snow, shadows."""
-ROUNDS = 10
-"""Most rounds of clipping; two or three are enough where the mask is right."""
 FLOOR = 0.1
 """Smallest error of a displacement with pixels of 10 m [m]: a hundredth of a pixel."""
-PAIRS_AT_ONCE = 64
-"""Pairs whose stable vectors are in memory together: 64 x 20 000 x 3 x 4 B = 15 MB."""
 
+_OF_ROCK = ("shift", "shift_error", "scale", "floor")
 _SEEN = (
-    "1.4826 MAD of stable ground and the error of the shift, in quadrature, where stable_shift_flag is 1; "
-    "else the modelled error"
+    "1.4826 MAD of stable ground and the registration error, in quadrature, where stable_shift_flag is 1; "
+    "else the larger of the given error and the registration error"
 )
-
-_SCALED = "; scaled to the scatter of stable ground, with the error of the shift in quadrature"
 
 
 def stable_ground(
@@ -56,7 +66,8 @@ def stable_ground(
 ) -> xr.Dataset:
     """Subtract the median velocity of stable ground from every pair, and take the errors from its scatter.
 
-    A pair whose stable ground is too small or doubtful stays uncorrected, and a warning counts such pairs.
+    A pair whose stable ground is too small or doubtful stays uncorrected, and a warning counts such pairs. Their errors
+    grow by the size of the other pairs' shifts, or as in `add_registration_error` if no pair is corrected.
 
     Parameters
     ----------
@@ -80,11 +91,12 @@ def stable_ground(
     xr.Dataset
         `vx`, `vy`, `v` corrected. On mid_date: `vx_stable_shift`, `vy_stable_shift` (subtracted) and their errors
         [meter/year], `stable_count_stationary`, `stable_shift_flag` (1 stationary ground, 0 none: nothing is
-        subtracted and the given errors stay), `vx_error`, `vy_error` = 1.4826 MAD of stable ground and the error of
-        the shift, in quadrature. Errors of single vectors, `vx_error_px` and `vy_error_px`, are multiplied by
-        `vx_error_scale`, `vy_error_scale` so that they are those of the vectors on stable ground (`scale`; never by
-        less than 1), and the error of the shift is added in quadrature. The velocities stay lazy if they were; stable
-        ground is read once, now: a block of the result then needs no other block.
+        subtracted), `vx_registration_error`, `vy_registration_error` (the offset that may be left) and its
+        `registration_source`, `vx_error`, `vy_error` = 1.4826 MAD of stable ground and the registration error, in
+        quadrature. Errors of single vectors, `vx_error_px` and `vy_error_px`, are multiplied by `vx_error_scale`,
+        `vy_error_scale` (never by less than 1); `vx_error_floor`, `vy_error_floor`, which hold the registration error,
+        are added in quadrature. The velocities stay lazy if they were. Stable ground and a sample of the ice are read
+        once, now: a block of the result then needs no other block.
 
     Raises
     ------
@@ -99,7 +111,9 @@ def stable_ground(
     -----
     Median and MAD are iterated with a cut at 3 robust sigmas in either component. The error of the median is
     1.2533 sigma / sqrt(n_eff); overlapping chips are not independent, so n_eff = n min(1, a / c), a = area of the cells
-    behind one vector, c = area of a chip (`chip_size_width`).
+    behind one vector, c = area of a chip (`chip_size_width`). Where halves of the ground disagree by more, that
+    counts. Factor and floor are sized on each half corrected by the other, and offsets that the ice still shows after
+    the correction enter the registration error: errors depend on the other pairs, velocities do not.
 
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid one nearest to zero is taken
     for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the pair
@@ -121,34 +135,31 @@ def stable_ground(
     if max_offset is not None and not max_offset > 0:
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
     # 1. The shift of each pair, and whether to believe it.
-    points, area = _points(velocity, mask, max_count)
+    vectors, area = _stable_vectors(velocity, mask, max_count)
     pixel, pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
     # Recorded apart, so that stores whose provenance has the default of 10 m pixels can be extended.
     floor, floor_scale = (FLOOR, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
     limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(pairs, max_offset / pixel)
-    seen = _reduce(velocity, points, limits, area=area, floor=floor * floor_scale, pixel=pixel)
+    days, some = grid.pair_days(velocity).values, spread_evenly(order_of_dates(velocity), 2 * CORRELATED_PAIRS)
+    table, vectors, ice = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
+        tabulate(vectors, days, limits, area=area, floor=floor * floor_scale, pixel=pixel),
+        vectors.isel(mid_date=some),
+        sample_ice(velocity, mask) if has_bare_errors(velocity) else None,
+    )
+    seen = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
     enough = seen["count"] >= min_count
     stationary = enough & (seen["ground"] < Ground.TOO_FAR)
     warn_of_ground(seen["ground"].values.astype(int), enough.values, limits * pixel, min_count)
-    # 2. Subtract it.
-    out = velocity.copy()
-    for name in ("vx", "vy"):
-        shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
-        out[name] = labelled((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
-        error = seen[f"{name}_error"].where(stationary, velocity[f"{name}_error"])
-        shift_error = seen[f"{name}_shift_error"].where(stationary)
-        out[f"{name}_error"] = _rate(error, ATTRIBUTES[f"{name}_error"]["long_name"], _SEEN)
-        out[f"{name}_stable_shift"] = _rate(shift, f"shift subtracted from {name}: median of stable ground")
-        out[f"{name}_stable_shift_error"] = _rate(shift_error, f"standard error of {name}_stable_shift")
-        if f"{name}_error_px" in velocity:
-            factor = seen[f"{name}_scale"].where(stationary, 1.0).astype(np.float32)
-            single = velocity[f"{name}_error_px"]
-            scaled = np.hypot(single * factor, shift_error.fillna(0)).astype(single.dtype)
-            description = {"description": single.attrs.get("description", "") + _SCALED}
-            out[f"{name}_error_px"] = labelled(scaled, single.attrs | description)
-            text = f"by what the errors of single vectors of {name} were multiplied to fit stable ground"
-            out[f"{name}_error_scale"] = labelled(factor, {"units": "1", "long_name": text})
-    out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
+    # 2. Subtract it, and put the offset that may be left into the errors.
+    out = _subtract(velocity, seen, stationary)
+    figures = (np.array([seen[f"{name}_{what}"].where(stationary, 0.0) for name in COMPONENTS]) for what in _OF_ROCK)
+    rock = Rock(stationary.values, *figures)
+    if ice is not None:
+        ice = ice.assign({name: ice[name] - rock.shifts[c, :, None] for c, name in enumerate(COMPONENTS)})
+    registration = estimate_registration(velocity, ice, rock)
+    out = with_registration(out, registration, rock)
+    if correlation := _correlation(vectors, rock, some) or registration.correlation:
+        out = out.assign_attrs(correlation.attributes())
     # Two bytes where they are enough, as stores have it that may be extended.
     count = seen["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)
     out["stable_count_stationary"] = labelled(count, {"units": "count", "long_name": "number of stable vectors used"})
@@ -161,98 +172,38 @@ def stable_ground(
     warn_of_drift(out, pixel)
     settings = {"min_count": min_count, "max_count": max_count, "floor": floor, "floor_scale": floor_scale}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
-    return record(
-        out, "correct.stable_ground", **settings, max_offset=max_offset, stable_cells=int(mask.sum()), mask_crc=checksum
-    )
+    settings |= {"max_offset": max_offset, "stable_cells": int(mask.sum()), "mask_crc": checksum}
+    return record(out, "correct.stable_ground", **settings)
 
 
-def stable_statistics(
-    vx: Float, vy: Float, error_x: Float, error_y: Float, chip: Float, days: Float, *, area: float, floor: float
-) -> Float:
-    """Shift, its error, the error of one vector and the scale of given errors, from the stable vectors of each pair.
-
-    Parameters
-    ----------
-    vx, vy : (M, n) float
-        Velocities of n stable cells [meter/year], NaN where not valid.
-    error_x, error_y : (M, n) float
-        Their given errors, 1 sigma [meter/year], NaN where there is none.
-    chip : (M, n)
-        Chip side [m], 0 where unknown.
-    days : (M,)
-        Days between the images.
-    area : float
-        Area behind one of the n cells [m2].
-    floor : float
-        Smallest error, as a displacement [m].
-
-    Returns
-    -------
-    (M, 9) float64
-        vx: shift, error of the shift, error of one vector; the same for vy; count of vectors used; scale of the given
-        errors of vx and vy (`scale`), 1 where there are none. NaN without any vector.
-
-    Examples
-    --------
-    >>> v = np.array([[1.0, 2.0, 3.0, 2.0, 500.0]])
-    >>> none = np.full(v.shape, np.nan)
-    >>> stable_statistics(v, v, none, none, 0 * v, np.array([365.0]), area=1.0, floor=0.1)[0, [0, 6]].tolist()
-    [2.0, 4.0]
-    """
-    out = np.full((len(vx), 9), np.nan)
-    out[:, 7:] = 1.0
-    for row, (x, y, side, dt) in enumerate(zip(vx, vy, chip, days, strict=True)):
-        used = np.isfinite(x) & np.isfinite(y)
-        vectors = np.stack([x[used], y[used]]).astype(np.float64)
-        sizes = side[used]
-        for _ in range(ROUNDS):
-            if vectors.shape[1] == 0:
-                break
-            away = np.abs(vectors - np.median(vectors, 1, keepdims=True))
-            # A sharp peak of equal values has MAD 0: the floor keeps its neighbours.
-            limit = CLIP * np.maximum(NMAD * np.median(away, 1, keepdims=True), floor * grid.YEAR_DAYS / dt)
-            keep = (away <= limit).all(0)
-            if keep.all():
-                break
-            vectors, sizes = vectors[:, keep], sizes[keep]
-        count = vectors.shape[1]
-        out[row, 6] = count
-        if count:
-            middle = np.median(vectors, 1)
-            scatter = NMAD * np.median(np.abs(vectors - middle[:, None]), 1)
-            known = sizes[sizes > 0]
-            footprint = float(np.median(known)) ** 2 if known.size else area
-            independent = max(count * min(1.0, area / footprint), 1.0)
-            error = 1.2533 * scatter / np.sqrt(independent)
-            of_one_pair = np.maximum(np.hypot(scatter, error), floor * grid.YEAR_DAYS / dt)
-            out[row, :6] = np.stack([middle, error, of_one_pair], 1).ravel()
-            out[row, 7] = scale(x - middle[0], error_x[row])
-            out[row, 8] = scale(y - middle[1], error_y[row])
+def _subtract(velocity: xr.Dataset, seen: dict[str, xr.DataArray], stationary: xr.DataArray) -> xr.Dataset:
+    """The velocity less the shifts of the stationary pairs, with the scatter of their ground as their error."""
+    out = velocity.copy()
+    for name in COMPONENTS:
+        shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
+        out[name] = labelled((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
+        error = seen[f"{name}_error"].where(stationary, velocity[f"{name}_error"])
+        shift_error = seen[f"{name}_shift_error"].where(stationary)
+        out[f"{name}_error"] = _rate(error, ATTRIBUTES[f"{name}_error"]["long_name"], _SEEN)
+        out[f"{name}_stable_shift"] = _rate(shift, f"shift subtracted from {name}: median of stable ground")
+        out[f"{name}_stable_shift_error"] = _rate(shift_error, f"standard error of {name}_stable_shift")
+    out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
     return out
 
 
-def scale(values: Float, errors: Float) -> float:
-    """By what errors must be multiplied to be those of values that should be zero; never less than 1.
-
-    Four fifths of what brings 68.3 % within one sigma and a fifth of what brings 95 % within 1.96: shadows and snow
-    make the tails of a pair heavier than a normal distribution's, and the first alone would not cover them. 1 with
-    fewer than 50 values.
-
-    Examples
-    --------
-    >>> noise = np.random.default_rng(0).standard_normal(10_000)
-    >>> round(scale(3 * noise, np.ones(10_000)), 1), scale(0.1 * noise, np.ones(10_000))
-    (3.0, 1.0)
-    """
-    known = np.isfinite(values) & np.isfinite(errors) & (errors > 0)
-    if known.sum() < 50:
-        return 1.0
-    inner, outer = np.quantile(np.abs(values[known]) / errors[known], [0.683, 0.95])
-    return max(1.0, float((4 * inner + outer / 1.96) / 5))
+def _correlation(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]) -> Correlation | None:
+    """The correlation in space on the stable ground of some pairs, whose raw vectors are given."""
+    rows, z = spread_evenly(np.flatnonzero(rock.corrected[pairs]), CORRELATED_PAIRS), []
+    for c, name in enumerate(COMPONENTS):
+        shift, scale, floor = (a[c, pairs[rows], None] for a in (rock.shifts, rock.scales, rock.floors))
+        errors = vectors[f"{name}_error_px"].values[rows] if f"{name}_error_px" in vectors else np.nan
+        whole = np.hypot(np.nan_to_num(errors) * scale, floor)
+        z.append((vectors[name].values[rows] - shift) / np.where(whole > 0, whole, 1.0))
+    return correlation_of(vectors, np.concatenate(z))
 
 
-def _points(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[dict[str, xr.DataArray], float]:
-    """The stable cells to use, and the area behind each [m2]. They depend on the mask only, not on chunks."""
+def _stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[xr.Dataset, float]:
+    """The vectors of the stable cells to use, lazily, and the area behind each [m2]. Chunks do not matter."""
     grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by="ogive.masks.stable(velocity)")
     iy, ix = np.nonzero(mask.values)
     if iy.size == 0 and "reason" in mask.attrs:
@@ -263,57 +214,7 @@ def _points(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[d
         raise MaskError("mask", rule=rule, value=f"0 of {mask.size} cells", fix="use other outlines or less buffer")
     step = -(-iy.size // max_count)
     cell = ground.pixel_size(grid.geobox_of(velocity)) ** 2
-    points = {name: xr.DataArray(i[::step], dims="stable") for name, i in (("y", iy), ("x", ix))}
-    return points, step * cell
-
-
-def _checked_statistics(*arrays: Float, area: float, floor: float, pixel: float) -> Float:
-    """`stable_statistics` without the vectors that move, and the `Ground` as a tenth column.
-
-    The arrays are those of `stable_statistics`, and the largest offset of each pair [px].
-    """
-    vx, vy, error_x, error_y, chip, days, limits = arrays
-    table = stable_statistics(vx, vy, error_x, error_y, chip, days, area=area, floor=floor)
-    grounds = np.zeros(len(table))
-    for k, to_pixels in enumerate(days / grid.YEAR_DAYS / pixel):
-        vectors = (vx[k].astype(np.float64) + 1j * vy[k]) * to_pixels
-        valid = np.isfinite(vectors)
-        if not valid.any():
-            continue
-        shift = complex(*table[k, [0, 3]]) * to_pixels
-        # The error is the scatter, unless a given floor has raised it.
-        scatter = min(table[k, [2, 5]].max() * to_pixels, NMAD * np.median(np.abs(vectors[valid] - shift)))
-        grounds[k], still = check_ground(vectors[valid], shift, scatter, limits[k])
-        if still is not None:
-            members = (a[[k]][:, still.members(vectors)] for a in (vx, vy, error_x, error_y, chip))
-            x, y, sigma_x, sigma_y, side = members
-            table[k] = stable_statistics(x, y, sigma_x, sigma_y, side, days[[k]], area=area, floor=floor)[0]
-    return np.column_stack([table, grounds])
-
-
-def _reduce(
-    velocity: xr.Dataset, points: dict[str, xr.DataArray], limits: Float, *, area: float, floor: float, pixel: float
-) -> dict[str, xr.DataArray]:
-    """`_checked_statistics` of the pairs, read point by point from the blocks that hold stable ground."""
-    chip = velocity["chip_size_width"] if "chip_size_width" in velocity else xr.zeros_like(velocity["vx"], np.uint16)
-    days = grid.pair_days(velocity)
-    nothing = xr.full_like(velocity["vx"], np.nan)
-    errors = [velocity.get(f"{name}_error_px", nothing) for name in ("vx", "vy")]
-    used = (velocity["vx"], velocity["vy"], *errors, chip)
-    arrays = [a.transpose("mid_date", "y", "x").isel(points) for a in used]
-    statistics = partial(_checked_statistics, area=area, floor=floor, pixel=pixel)
-    if any(a.chunks is not None for a in arrays):
-        operands = [o for a in arrays for o in (a.chunk({"mid_date": PAIRS_AT_ONCE, "stable": -1}).data, "mn")]
-        operands += [o for a in (days.values, limits) for o in (da.from_array(a, PAIRS_AT_ONCE), "m")]
-        table = da.blockwise(
-            statistics, "mk", *operands, concatenate=True, new_axes={"k": 10}, dtype=float, meta=np.empty((0, 0))
-        ).compute()
-    else:
-        table = statistics(*(a.values for a in arrays), days.values, limits)
-    names = [f"{v}_{what}" for v in ("vx", "vy") for what in ("shift", "shift_error", "error")]
-    names += ["count", "vx_scale", "vy_scale", "ground"]
-    coords = {"mid_date": velocity["mid_date"]}
-    return {name: xr.DataArray(table[:, k], coords, "mid_date") for k, name in enumerate(names)}
+    return at_cells(velocity, iy[::step], ix[::step]), step * cell
 
 
 def _rate(values: xr.DataArray, long_name: str, description: str = "") -> xr.DataArray:

@@ -1,7 +1,7 @@
 """`update`: the same run with the scenes that have come since; only new pairs are matched.
 
     matches.zarr     new pairs appended
-    velocity.zarr    corrected and filtered pair by pair, so new pairs are appended here too
+    velocity.zarr    new pairs appended, unless they change the errors of the old ones: then it is made anew
     series.zarr      tiles in which a new pair has a vector are inverted anew, the others copied; written beside the old
                      one and put in its place when it is whole
 
@@ -96,9 +96,10 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
 
     Notes
     -----
-    Stable ground and filters look at one pair at a time, and ground that the run found stays as it is, so old
-    pairs keep their values. In the series, tiles without a new match keep theirs;
-    windows that only other tiles need are GAP there.
+    Stable ground and filters look at one pair at a time, and ground that the run found stays as it is, so old pairs
+    keep their velocities. In the series, tiles without a new match keep theirs; windows that only other tiles need are
+    GAP there. Registration errors that come from other pairs, and `correct.sunlight`, change with every new pair:
+    velocity and series are then made anew from the matches.
     """
     config = as_begun(_config(config))
     output = Path(config.output)
@@ -252,17 +253,44 @@ def _velocity(config: RunConfig, output: Path, how: dict[str, Any]) -> None:
         # What the steps record of themselves depends on masks and parameters, not on pairs: one pair tells it.
         with _without_log():
             first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
-        same = not step_changes(_steps(first_pair), _steps(stored))
+        same = not step_changes(_without_fits(_steps(first_pair)), _without_fits(_steps(stored)))
         if same and not same_release(noted(Books(storage_of(path))), computation(first_pair)):
             log.info("%s: made by another version of ogive, and made anew with its series", path)
-            for name in (SERIES_NEXT, SERIES):
-                store.remove(storage_of(output / name))
+            _remove_series(output)
             same = False
         count = len(names) if same and pair_names(raw)[: len(names)] == names else 0
-    if count == 0:
-        store.write(correct_and_filter(config, raw), path, **how, overwrite=True, resume=True)
-    elif count < raw.sizes["mid_date"]:
-        append(correct_and_filter(config, raw.isel(mid_date=slice(count, None))), path, overwrite=True, **how)
+    if count == raw.sizes["mid_date"]:
+        return
+    velocity = correct_and_filter(config, raw)
+    if count and not _continues(velocity, stored):
+        log.info("%s: the new pairs change the old ones or their errors, so it is made anew with its series", path)
+        _remove_series(output)
+        count = 0
+    if count:
+        append(velocity.isel(mid_date=slice(count, None)), path, overwrite=True, **how)
+    else:
+        store.write(velocity, path, **how, overwrite=True, resume=True)
+
+
+def _continues(velocity: xr.Dataset, stored: xr.Dataset) -> bool:
+    """Whether the stored pairs, which come first, were corrected and given errors as they are now among all."""
+    if step_changes(_steps(velocity), _steps(stored)):
+        return False
+    of_pairs = [name for name, v in velocity.data_vars.items() if v.dims == ("mid_date",) and v.dtype.kind == "f"]
+    return all(
+        name in stored and np.array_equal(velocity[name].values[: len(stored[name])], stored[name].values, True)
+        for name in of_pairs
+    )
+
+
+def _without_fits(steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The steps, less what was fitted to all pairs."""
+    return [{"step": step["step"]} if step["step"] == "correct.sunlight" else step for step in steps]
+
+
+def _remove_series(output: Path) -> None:
+    for name in (SERIES_NEXT, SERIES):
+        store.remove(storage_of(output / name))
 
 
 @contextmanager

@@ -1,0 +1,289 @@
+"""The registration error of every pair: how far its two images may still lie apart.
+
+It is common to all cells of the pair, so no filter sees it and no mean over an area reduces it. It goes into the error
+of each vector, and stands beside it as `vx_registration_error` and `vy_registration_error`.
+"""
+
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import grid, ground
+from .._labels import labelled
+from .._vector_errors import is_corrected, sensor_error
+from ..cube import masks
+from ..errors import ParameterError
+from ..provenance import record
+from ._calibration import FEWEST, fit_errors
+from ._correlation import Correlation, fit_correlation
+from ._doubt import APART
+from ._ground_statistics import MISMATCH
+from ._offsets import Network, errors_by_ice, errors_by_shifts, errors_left, with_misplaced
+from ._steady import Complex, Float, SteadyFit, fit_steady
+from ._sunlight import NMAD
+
+COMPONENTS = ("vx", "vy")
+SAMPLE = 2_500_000
+"""Vectors that are read from the ice, over all pairs: 50 MB."""
+FEWEST_CELLS, MOST_CELLS = 1000, 20_000
+FITTED_CELLS = 4000
+"""Of those, the cells with the most pairs enter the fit."""
+CORRELATED_PAIRS = 16
+"""Pairs from which the correlation in space is fitted."""
+LEAST_OFFSET = 0.05
+"""Smaller offsets on corrected ice do not count [px]: a change in the pattern of the flow fakes as much."""
+
+_WHOLE = (
+    "matching and registration together, sized by the scatter of stable ground, or else of the ice; "
+    "NaN where the match was not refined"
+)
+
+
+class Source(IntEnum):
+    """Where the registration error of a pair comes from."""
+
+    SENSOR = 0
+    STABLE_GROUND = 1
+    OTHER_PAIRS = 2
+    ICE = 3
+
+
+class Rock(NamedTuple):
+    """What stable ground has given M pairs: which are corrected, and (2, M) figures for these [meter/year]."""
+
+    corrected: NDArray[np.bool_]
+    shifts: Float
+    shift_errors: Float
+    scales: Float
+    floors: Float
+
+
+class Registration(NamedTuple):
+    """Of M pairs: errors (2, M) [meter/year], their `Source`, and how the kernel's errors become whole ones."""
+
+    errors: Float
+    source: NDArray[np.uint8]
+    scales: Float
+    floors: Float
+    """Never less than `errors`."""
+    correlation: Correlation | None
+    """As the ice shows it."""
+
+
+class _Ice(NamedTuple):
+    fit: SteadyFit
+    scales: Float
+    """(M,) From what the fit leaves across the flow."""
+    floors: Float
+    """(M,) Likewise [m]."""
+    correlation: Correlation | None
+
+
+def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
+    """Put the unknown offset between the images into the errors of pairs that have no stable ground.
+
+    Ice keeps its pattern of flow, so from three images on it shows how large the offsets are. With fewer, the sensor's
+    figure serves. No velocity changes: an offset along the flow cannot be told from ice that slides faster as a whole.
+    `stable_ground` does this itself for the pairs that it cannot correct.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Filtered pairs, dims (mid_date, y, x). A sample of their cells is read now; the result stays lazy.
+
+    Returns
+    -------
+    xr.Dataset
+        With `vx_registration_error`, `vy_registration_error` and `registration_source` on mid_date, and with these in
+        `vx_error`, `vy_error` and the errors of single vectors. Pairs that have them already are returned as they are.
+
+    Raises
+    ------
+    ParameterError
+        The velocity has no pairs with errors.
+
+    Examples
+    --------
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> velocity = add_registration_error(velocity_cube("100")[0])
+    >>> Source(velocity["registration_source"][0]).name
+    'ICE'
+    """
+    missing = [name for name in ("mid_date", "vx_error", "vy_error") if name not in velocity.variables]
+    if missing:
+        fix = "pass pairs as ogive.open_velocity gives them, before the inversion"
+        raise ParameterError("velocity", rule=f"needs {missing[0]!r}", fix=fix)
+    if "vx_registration_error" in velocity:
+        return velocity
+    # An earlier version may have corrected some, and scaled their errors.
+    corrected = is_corrected(velocity).values
+    shifts, shift_errors = np.zeros((2, 2, corrected.size))
+    if corrected.any():
+        shifts, shift_errors = (
+            np.nan_to_num([velocity[f"{name}_stable_{what}"].values for name in COMPONENTS])
+            for what in ("shift", "shift_error")
+        )
+    rock = Rock(corrected, shifts, shift_errors, np.ones(shifts.shape), np.zeros(shifts.shape))
+    registration = estimate_registration(velocity, sample_ice(velocity).compute(), rock)
+    out = with_registration(velocity, registration, rock)
+    if registration.correlation is not None:
+        out = out.assign_attrs(registration.correlation.attributes())
+    return record(out, "correct.add_registration_error")
+
+
+def sample_ice(velocity: xr.Dataset, stable: xr.DataArray | None = None) -> xr.Dataset:
+    """Vectors at seeded cells off the stable ground, lazily: dims (mid_date, cell)."""
+    shape = velocity.sizes["y"], velocity.sizes["x"]
+    cells = np.arange(np.prod(shape)) if stable is None else np.flatnonzero(~stable.values)
+    count = int(np.clip(SAMPLE // velocity.sizes["mid_date"], FEWEST_CELLS, MOST_CELLS))
+    cells = np.sort(np.random.default_rng(0).choice(cells, min(count, cells.size), replace=False))
+    return at_cells(velocity, *np.unravel_index(cells, shape))
+
+
+def at_cells(velocity: xr.Dataset, rows: NDArray[Any], columns: NDArray[Any]) -> xr.Dataset:
+    """Vectors, their errors and chips at some cells, lazily: dims (mid_date, cell), with `y` and `x` in metres."""
+    names = [name for name in ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width") if name in velocity]
+    cells = {"y": xr.Variable("cell", rows), "x": xr.Variable("cell", columns)}
+    vectors = {name: velocity[name].variable.transpose("mid_date", "y", "x").isel(cells) for name in names}
+    side = ground.pixel_size(grid.geobox_of(velocity))
+    return xr.Dataset(vectors, {"y": ("cell", rows * side), "x": ("cell", columns * side)})
+
+
+def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock: Rock) -> Registration:
+    """The registration error of each pair from the best evidence that there is.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Only its dates and sensors are used.
+    sample : xr.Dataset, optional
+        From `sample_ice`, in memory, with the shifts subtracted.
+    rock : Rock
+    """
+    # In the order of the dates, so that no sum depends on the order of the store.
+    order, pixel = order_of_dates(velocity), masks.image_pixel(velocity)
+    network, corrected = _network(velocity, order), rock.corrected[order]
+    years = network.days / grid.YEAR_DAYS
+    ice = None if sample is None else _read_ice(sample.isel(mid_date=order), network.days, corrected, pixel)
+    # 1. The offsets.
+    errors, source = np.stack([network.sensor] * 2), np.full(order.size, Source.SENSOR, np.uint8)
+    if corrected.any():
+        moved = (rock.shifts[0] + 1j * rock.shifts[1])[order] * years
+        errors, source[:] = errors_by_shifts(moved, corrected, network), Source.OTHER_PAIRS
+        errors = errors if ice is None else with_misplaced(errors, ice.fit)
+        errors, source[corrected] = (
+            np.where(corrected, rock.shift_errors[:, order] * years, errors),
+            Source.STABLE_GROUND,
+        )
+        # A strip of rock does not show how the images lie over the ice.
+        if ice is not None and (left := errors_left(ice.fit, corrected, network)) is not None:
+            larger = corrected & (left > np.maximum(errors, LEAST_OFFSET * pixel))
+            errors, source[larger.any(0)] = np.where(larger, left, errors), Source.ICE
+    elif ice is not None and (by_ice := errors_by_ice(ice.fit, network)) is not None:
+        errors, source[:] = by_ice, Source.ICE
+    # 2. Factor and floor. That of withheld rock holds an offset already; that of the ice has none.
+    back = np.argsort(order)
+    errors = (errors / years)[:, back]
+    scales, floors = (1.0, 0.0) if ice is None else (ice.scales[back], (ice.floors / years)[back])
+    return Registration(
+        errors,
+        source[back],
+        np.where(rock.corrected, rock.scales, scales),
+        np.where(rock.corrected, np.maximum(rock.floors, errors), np.hypot(floors, errors)),
+        ice and ice.correlation,
+    )
+
+
+def with_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:
+    """The velocity with whole errors. Those of its corrected pairs, `vx_error`, hold the error of the shift already."""
+    out = velocity.copy()
+    for c, name in enumerate(COMPONENTS):
+        error, scale, floor, held = (
+            xr.Variable("mid_date", a[c].astype(np.float32))
+            for a in (registration.errors, registration.scales, registration.floors, rock.shift_errors)
+        )
+        # The error of an uncorrected pair, modelled or stated by its maker, allows for some offset.
+        pair = velocity[f"{name}_error"]
+        whole = np.hypot(pair, np.sqrt(np.maximum(error**2 - held**2, 0)))
+        whole = whole.where(xr.Variable("mid_date", rock.corrected), np.fmax(pair, floor))
+        out[f"{name}_error"] = labelled(whole.astype(pair.dtype), pair.attrs)
+        if f"{name}_error_px" in velocity:
+            own = velocity[f"{name}_error_px"]
+            whole = np.hypot(own * scale, floor).astype(own.dtype)
+            out[f"{name}_error_px"] = labelled(whole, own.attrs | {"description": _WHOLE})
+            text = f"by what the kernel's errors of {name} were multiplied"
+            scale = scale * velocity.get(f"{name}_error_scale", np.float32(1))
+            out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": text}
+            text = f"what was added to the kernel's errors of {name} in quadrature, registration included"
+            out[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": text}
+        text = f"part of the error of {name} that all cells of the pair share, 1 sigma"
+        out[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": text}
+    sources = {
+        "long_name": "what the registration error was taken from",
+        "flag_values": np.array(list(Source), np.uint8),
+        "flag_meanings": " ".join(source.name.lower() for source in Source),
+    }
+    out["registration_source"] = "mid_date", registration.source, sources
+    return out
+
+
+def order_of_dates(velocity: xr.Dataset) -> NDArray[np.intp]:
+    """Positions of the pairs, sorted by their first and then their second date."""
+    return np.lexsort([velocity[f"acquisition_date_img{k}"].values for k in (2, 1)])
+
+
+def spread_evenly(positions: NDArray[np.intp], count: int) -> NDArray[np.intp]:
+    """At most so many of these, from the first to the last."""
+    return positions[np.linspace(0, positions.size - 1, min(count, positions.size)).round().astype(int)]
+
+
+def correlation_of(vectors: xr.Dataset, z: Float) -> Correlation | None:
+    """The correlation in space of residuals z (rows, cells) at the cells of `at_cells`; None if it is not known."""
+    chips = vectors["chip_size_width"].values if "chip_size_width" in vectors else np.zeros(0)
+    chips = chips[chips > 0]
+    if not (chips.size and z.size):
+        return None
+    return fit_correlation(z, vectors["y"].values, vectors["x"].values, float(np.median(chips)))
+
+
+def _network(velocity: xr.Dataset, order: NDArray[np.intp]) -> Network:
+    days = grid.pair_days(velocity).values[order]
+    # Tiles of one overpass are seconds apart, and misplaced together.
+    hours = [velocity[f"acquisition_date_img{k}"].values[order].astype("M8[h]") for k in (1, 2)]
+    first, second = np.unique(np.concatenate(hours), return_inverse=True)[1].reshape(2, -1)
+    return Network(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
+
+
+def _read_ice(sample: xr.Dataset, days: Float, corrected: NDArray[np.bool_], pixel: float) -> _Ice:
+    """The steady fit, and the errors that its residuals show across the flow, where changes of speed do not reach."""
+    counts = np.isfinite(sample["vx"].values).sum(0)
+    # All cells with half the most pairs stand a chance, so that the fit is not left to the best corner.
+    sample = sample.isel(cell=spread_evenly(np.flatnonzero(counts >= counts.max(initial=0) / 2), FITTED_CELLS))
+    years = days[:, None] / grid.YEAR_DAYS
+    moved: Complex = (sample["vx"].values.astype(np.float64) + 1j * sample["vy"].values) * years
+    fit = fit_steady(moved, days)
+    fitted = np.flatnonzero(np.isfinite(fit.offsets))
+    scales, floors = np.ones(len(days)), np.zeros(len(days))
+    if fitted.size < 3:
+        return _Ice(fit, scales, floors, None)
+    heading = np.exp(1j * np.angle(fit.flow))
+    across = ((moved - fit.offsets[:, None]) * np.conj(heading)).imag
+    errors = np.full(across.shape, np.nan)
+    if "vx_error_px" in sample and "vy_error_px" in sample:
+        errors = (
+            np.hypot(sample["vx_error_px"].values * heading.imag, sample["vy_error_px"].values * heading.real) * years
+        )
+    sized = np.zeros(len(days), bool)
+    for p in fitted[~corrected[fitted]]:
+        away = np.abs(across[p])
+        used = away <= max(APART * pixel, MISMATCH * NMAD * np.nanmedian(away))
+        if used.sum() >= FEWEST:
+            (scales[p], floors[p]), sized[p] = fit_errors(across[p, used], errors[p, used]), True
+    if sized.any():
+        scales[~sized], floors[~sized] = np.median(scales[sized]), np.median(floors[sized])
+    some = spread_evenly(fitted, CORRELATED_PAIRS)
+    whole = np.hypot(errors[some] * scales[some, None], floors[some, None])
+    return _Ice(fit, scales, floors, correlation_of(sample, across[some] / np.where(whole > 0, whole, 1.0)))

@@ -1,0 +1,93 @@
+"""Offsets of pairs, read from the ice itself: its pattern of flow is steady, and an offset is the same everywhere.
+
+Pair p measures d_p(x) = a_p U(x) dt_p + o_p, with U the steady map, a_p how fast the ice was at that time, and o_p the
+offset of its images. Slow and fast cells together tell a_p from o_p. Vectors are complex, east + i north.
+"""
+
+import warnings
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+Complex = NDArray[np.complex128]
+Float = NDArray[np.float64]
+
+ROUNDS = 4
+"""Of fitting the map and the pairs by turns; the offsets change by a hundredth after that."""
+MIN_CELLS = 20
+"""Fewest cells that a pair must share with others."""
+CHANCE = 4.0
+"""A pair whose median misfit is so many times the usual one, and over `_PRECISE`, consists of chance matches."""
+_PRECISE = 0.01
+"""Share of a pair's displacement: so small a misfit is no sign of chance, however exact the others are."""
+_REWEIGHTINGS = 3
+_UNIFORM = 0.1
+"""Where speeds vary by less than this share of their mean, a_p is held near 1: it cannot be told from an offset."""
+
+
+class SteadyFit(NamedTuple):
+    """The parts of the displacements of M pairs at n cells, in the unit in which these were given."""
+
+    flow: Complex
+    """(n,) U, per day; NaN where fewer than two pairs have a vector."""
+    factors: Float
+    """(M,) a_p; NaN for a pair with too few cells, or with mostly false matches."""
+    offsets: Complex
+    """(M,) o_p; NaN likewise. What grows with the baseline is not in them but in U."""
+
+
+def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
+    """Split displacements (M, n), NaN where missing, into steady flow and offsets; robust against false matches.
+
+    Examples
+    --------
+    >>> flow, days = np.linspace(0, 1, 50) + 0j, np.array([10.0, 10.0, 20.0])
+    >>> fit = fit_steady(np.outer(days * [1.2, 0.8, 1.0], flow) + np.array([[0.4j], [-0.6j], [0]]), days)
+    >>> fit.factors.round(1).tolist(), (fit.offsets.imag.round(2) + 0).tolist()
+    ([1.2, 0.8, 1.0], [0.4, -0.6, 0.0])
+    """
+    # A cell of one pair would fit that pair exactly.
+    displacements = np.where(np.isfinite(displacements).sum(0) >= 2, displacements, np.nan)
+    factors, offsets, misfits = np.ones(len(days)), np.zeros(len(days), complex), np.zeros(len(days))
+    flow = np.full(displacements.shape[1], np.nan, complex)
+    for _ in range(ROUNDS):
+        flow = _median_flow(displacements - offsets[:, None], factors * days)
+        for p, (vectors, dt) in enumerate(zip(displacements, days, strict=True)):
+            factors[p], offsets[p], misfits[p] = _fit_pair(vectors, flow * dt)
+        if np.isnan(misfits).all():
+            break
+        fitted = misfits <= np.fmax(CHANCE * np.nanmedian(misfits), _PRECISE * np.nanmedian(np.abs(flow)) * days)
+        factors[~fitted], offsets[~fitted] = np.nan, np.nan
+        # U and the offsets can trade a constant velocity: give all of it to U.
+        spans = (factors * days)[fitted]
+        drift = spans @ offsets[fitted] / (spans @ spans)
+        offsets, flow = offsets - drift * factors * days, flow + drift
+    return SteadyFit(flow, factors, offsets)
+
+
+def _median_flow(displacements: Complex, spans: Float) -> Complex:
+    """Of the longer half of the pairs that each cell has: their velocities are the more precise."""
+    spans = np.where(np.isfinite(displacements) & (spans[:, None] > 0), spans[:, None], np.nan)
+    with warnings.catch_warnings(action="ignore", category=RuntimeWarning):  # cells without a pair
+        rates = displacements / np.where(spans >= np.nanmedian(spans, 0), spans, np.nan)
+        return np.asarray(np.nanmedian(rates.real, 0) + 1j * np.nanmedian(rates.imag, 0))
+
+
+def _fit_pair(vectors: Complex, steady: Complex) -> tuple[float, complex, float]:
+    """Factor, offset and median misfit of one pair, by least squares with Cauchy weights."""
+    known = np.isfinite(vectors) & np.isfinite(steady)
+    if known.sum() < MIN_CELLS:
+        return np.nan, complex(np.nan, np.nan), np.nan
+    steady = steady[known]
+    excess = vectors[known] - steady
+    gain, offset = 0.0, complex(np.median(excess.real), np.median(excess.imag))
+    for _ in range(_REWEIGHTINGS):
+        misfit = np.abs(excess - gain * steady - offset)
+        weights = 1 / (1 + (misfit / max(2 * float(np.median(misfit)), 1e-9)) ** 2)
+        weights /= weights.sum()
+        mean = weights @ steady
+        spread = max(weights @ np.abs(steady - mean) ** 2, abs(_UNIFORM * mean) ** 2, 1e-18)
+        gain = float(np.real(weights @ (np.conj(steady - mean) * excess)) / spread)
+        offset = complex(weights @ excess - gain * mean)
+    return 1 + gain, offset, float(np.median(np.abs(excess - gain * steady - offset)))
