@@ -91,6 +91,7 @@ def test_offsets_that_the_rock_does_not_show_count():
     assert (out["stable_shift_flag"] == 1).all()
     assert (out["registration_source"] == Source.ICE).all()
     assert 90 <= judge([scores(out, exact, ice)])[0] <= 99
+    assert (stable_ground(velocity, rock, ignore=ice)["registration_source"] == Source.STABLE_GROUND).all()
 
 
 def test_good_rock_leaves_narrow_errors_that_other_pairs_do_not_change():

@@ -22,6 +22,7 @@ from ._correlation import Correlation, fit_correlation
 from ._doubt import APART
 from ._ground_statistics import MISMATCH
 from ._offsets import Network, errors_by_ice, errors_by_shifts, errors_left, with_misplaced
+from ._smoothing import add_smoothing_error
 from ._steady import Complex, Float, SteadyFit, fit_steady
 from ._sunlight import NMAD
 
@@ -131,13 +132,13 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     out = with_registration(velocity, registration, rock)
     if registration.correlation is not None:
         out = out.assign_attrs(registration.correlation.attributes())
-    return record(out, "correct.add_registration_error")
+    return add_smoothing_error(record(out, "correct.add_registration_error"))
 
 
-def sample_ice(velocity: xr.Dataset, stable: xr.DataArray | None = None) -> xr.Dataset:
-    """Vectors at seeded cells off the stable ground, lazily: dims (mid_date, cell)."""
+def sample_ice(velocity: xr.Dataset, no_ice: NDArray[np.bool_] | None = None) -> xr.Dataset:
+    """Vectors at seeded cells that may be ice, lazily: dims (mid_date, cell)."""
     shape = velocity.sizes["y"], velocity.sizes["x"]
-    cells = np.arange(np.prod(shape)) if stable is None else np.flatnonzero(~stable.values)
+    cells = np.arange(np.prod(shape)) if no_ice is None else np.flatnonzero(~no_ice)
     count = int(np.clip(SAMPLE // velocity.sizes["mid_date"], FEWEST_CELLS, MOST_CELLS))
     cells = np.sort(np.random.default_rng(0).choice(cells, min(count, cells.size), replace=False))
     return at_cells(velocity, *np.unravel_index(cells, shape))

@@ -40,6 +40,7 @@ from ._registration import (
 )
 from ._registration import add_registration_error as add_registration_error
 from ._rigid import largest_offsets
+from ._smoothing import add_smoothing_error
 from ._sunlight import NMAD as NMAD
 from ._sunlight import sunlight as sunlight
 
@@ -63,6 +64,7 @@ def stable_ground(
     max_count: int = 20_000,
     floor: float | None = None,
     max_offset: float | None = None,
+    ignore: xr.DataArray | None = None,
 ) -> xr.Dataset:
     """Subtract the median velocity of stable ground from every pair, and take the errors from its scatter.
 
@@ -85,6 +87,9 @@ def stable_ground(
     max_offset : float, optional
         How far the scenes of a pair can lie apart [m]; a larger shift is motion. Default: 3 px and at least 30 m for
         archives that place their scenes well; no limit for other images, Landsat 4 to 7, and products of others.
+    ignore : xr.DataArray, optional
+        bool (y, x), True on cells that are neither stable ground nor ice, such as sea ice or ground kept for a check.
+        They are corrected, but do not size the errors.
 
     Returns
     -------
@@ -134,6 +139,8 @@ def stable_ground(
             raise ParameterError("velocity", rule=f"needs {name!r} for pairs without stable ground", fix=fix)
     if max_offset is not None and not max_offset > 0:
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
+    if ignore is not None:
+        grid.assert_mask(ignore, velocity, "ignore", true_on="cells to ignore", made_by="ogive.masks.outlines")
     # 1. The shift of each pair, and whether to believe it.
     vectors, area = _stable_vectors(velocity, mask, max_count)
     pixel, pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
@@ -141,10 +148,11 @@ def stable_ground(
     floor, floor_scale = (FLOOR, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
     limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(pairs, max_offset / pixel)
     days, some = grid.pair_days(velocity).values, spread_evenly(order_of_dates(velocity), 2 * CORRELATED_PAIRS)
+    no_ice = mask.values if ignore is None else mask.values | ignore.values
     table, vectors, ice = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
         tabulate(vectors, days, limits, area=area, floor=floor * floor_scale, pixel=pixel),
         vectors.isel(mid_date=some),
-        sample_ice(velocity, mask) if has_bare_errors(velocity) else None,
+        sample_ice(velocity, no_ice) if has_bare_errors(velocity) else None,
     )
     seen = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
     enough = seen["count"] >= min_count
@@ -173,7 +181,9 @@ def stable_ground(
     settings = {"min_count": min_count, "max_count": max_count, "floor": floor, "floor_scale": floor_scale}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
     settings |= {"max_offset": max_offset, "stable_cells": int(mask.sum()), "mask_crc": checksum}
-    return record(out, "correct.stable_ground", **settings)
+    if ignore is not None:
+        settings["ignore_crc"] = zlib.crc32(np.ascontiguousarray(ignore.values).tobytes())
+    return add_smoothing_error(record(out, "correct.stable_ground", **settings))
 
 
 def _subtract(velocity: xr.Dataset, seen: dict[str, xr.DataArray], stationary: xr.DataArray) -> xr.Dataset:
