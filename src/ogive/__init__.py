@@ -14,7 +14,7 @@ from . import _addresses as _addresses  # first: from here on no library logs a 
 from . import _old_names
 
 if TYPE_CHECKING:
-    from . import catalog, cluster, learn, validate, view
+    from . import areas, catalog, cluster, learn, validate, view
     from .catalog.itslive import itslive_cubes
     from .clean import correct, filters
     from .clean.align import align
@@ -135,6 +135,7 @@ __all__ = [
     "align",
     "along",
     "append",
+    "areas",
     "catalog",
     "cluster",
     "correct",

@@ -25,6 +25,7 @@ from .._maps import map_at
 from ..errors import ParameterError
 from ..invert._series import with_speed_error
 from . import maps, style
+from ._areas import VEIL, VEIL_OPACITY, change_limit, change_maps, change_title
 from .maps import reason_entries, visible
 
 LAYERS = {
@@ -32,7 +33,7 @@ LAYERS = {
     "error": ("v_error", "magma", f"1-sigma error of the speed ({style.SPEED_UNIT})"),
     "count": ("count", "cividis", "Effective number of pairs"),
 }
-"""Layers with a colour bar: variable, colour map, label; a fourth one is `flag`."""
+"""Layers with a colour bar: variable, colour map, label; a fourth one is `flag`, and a change has `change`."""
 
 
 _HIGH = {"error": 90.0, "count": 98.0}
@@ -46,7 +47,7 @@ class Layer:
     Parameters
     ----------
     name : str
-        A key of `LAYERS`, "flag" or "difference".
+        A key of `LAYERS`, "flag", "difference" or "change".
     values : array (y, x)
         First row = north; of a flag map the number of the reason, see `maps.REASONS`.
     geobox : GeoBox
@@ -59,6 +60,8 @@ class Layer:
         `vx`, `vy` for arrows.
     note : str
         To be shown with the map: "uncorrected", or how many pairs are; else empty.
+    veiled : bool array (y, x), optional
+        Of a change: where it is not significant, and is shown faded.
     """
 
     name: str
@@ -69,6 +72,7 @@ class Layer:
     norm: Normalize
     vectors: tuple[NDArray[Any], NDArray[Any]] | None = None
     note: str = ""
+    veiled: NDArray[np.bool_] | None = None
 
     @property
     def valid(self) -> NDArray[np.bool_]:
@@ -84,6 +88,7 @@ class Layer:
         if self.name == "flag":
             return maps.REASONS[int(value)][0]
         unit = "pairs" if self.name == "count" else style.SPEED_UNIT
+        unit += ", not significant" if self.veiled is not None and self.veiled[int(row), int(column)] else ""
         return f"{value:.{1 if abs(value) >= 10 else 2}f} {unit}" if np.isfinite(value) else "no value"
 
     def rgb(self) -> NDArray[np.uint8]:
@@ -93,6 +98,9 @@ class Layer:
         scaled = np.clip(np.nan_to_num(np.ma.filled(self.norm(visible(self.values, self.norm)), 0.0)), 0, 1)
         table = np.asarray(mpl.colormaps[self.colours](np.arange(256), bytes=True), np.uint8)[:, :3]
         colours: NDArray[np.uint8] = table[(scaled * 255.999).astype(np.uint8)]
+        if self.veiled is not None:
+            veil = 255 * VEIL_OPACITY * np.array(to_rgba(VEIL)[:3])
+            colours[self.veiled] = np.round(veil + (1 - VEIL_OPACITY) * colours[self.veiled]).astype(np.uint8)
         colours[~self.valid] = np.round(255 * np.array(to_rgba(style.INVALID)[:3])).astype(np.uint8)
         return colours
 
@@ -113,7 +121,8 @@ def layer(
     ----------
     dataset : xr.Dataset
         velocity, series or single map.
-    name : {"speed", "error", "count", "flag"}
+    name : {"speed", "error", "count", "flag", "change"}
+        "change" is of what `areas.change` gives.
     when : int, optional
         Position in time; None: median over time, of flags the most frequent one.
     scale : {"auto", "linear", "log"}
@@ -126,6 +135,13 @@ def layer(
     ParameterError
         An unknown layer or scale, one that the dataset does not have, `when` out of range, limits that do not fit.
     """
+    if name == "change":
+        change, veiled = change_maps(dataset, "v")
+        limit = change_limit(change["dv"].values, veiled)
+        norm = style.plain_norm(change["dv"].values, limits or (-limit, limit))
+        label, note = f"Change of speed ({style.SPEED_UNIT})", provenance.correction(dataset).label
+        geobox = grid.geobox_of(change)
+        return Layer(name, change["dv"].values, geobox, label, style.DIFFERENCE_COLOURS, norm, None, note, veiled)
     if name != "flag" and name not in LAYERS:
         raise ParameterError("layer", rule=f"must be one of {', '.join((*LAYERS, 'flag'))}", value=repr(name))
     if name == "flag":
@@ -182,8 +198,11 @@ def layer_map(
     if name == "flag":
         return maps.flag_map(dataset, when=when, title=title, path=path)
     shown = layer(dataset, name, when=when, scale=scale, limits=limits)
-    text = maps.title_text(dataset, when, title)
-    return style.save(maps.value_figure(shown.values, shown.geobox, shown.colours, shown.norm, shown.label, text), path)
+    text = maps.title_text(dataset, when, change_title(dataset) if name == "change" and title is None else title)
+    figure = maps.value_figure(
+        shown.values, shown.geobox, shown.colours, shown.norm, shown.label, text, veiled=shown.veiled
+    )
+    return style.save(figure, path)
 
 
 def ticks(norm: Normalize) -> Sequence[float]:

@@ -5,7 +5,7 @@ Speed is always the norm of the components (of their medians over time), never a
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
 import numpy as np
 import shapely
@@ -28,11 +28,14 @@ from .._chunks import spans
 from .._maps import map_at, time_dimension
 from ..errors import GridError, MaskError, ParameterError
 from . import style
+from ._areas import change_limit, change_maps, change_title, draw_veil
+from ._arrows import ARROWS_ACROSS as ARROWS_ACROSS
+from ._arrows import Arrows as Arrows
+from ._arrows import arrows_on as arrows_on
+from ._arrows import flow_arrows as flow_arrows
 from ._titles import time_text as time_text
 from ._titles import title_text as title_text
 
-ARROWS_ACROSS = 26
-"""Flow arrows along the longer side of a map: dense enough for a tributary, sparse enough to see the speed."""
 _ARROW = Outline([(-5, 0.5), (1, 0.5), (1, 2), (5, 0), (1, -2), (1, -0.5), (-5, -0.5), (-5, 0.5)])
 """For the legend; as a formula it would load matplotlib's typesetter."""
 _REASON_COLOURS = {
@@ -58,74 +61,6 @@ REASONS: list[tuple[str, str]] = [
 ]
 """What a pixel of a flag map can say, and its colour; `reasons` counts in this order."""
 REASON_RGB = np.round(255 * np.array([to_rgba(colour)[:3] for _, colour in REASONS])).astype(np.uint8)
-
-
-def flow_arrows(vx: NDArray[Any], vy: NDArray[Any], step: int) -> tuple[NDArray[Any], ...]:
-    """Mean flow direction of step x step pixel cells, where there is one.
-
-    A cell gets an arrow if at least half of its pixels are valid and their vectors agree: the norm of the mean vector
-    is above 0.8 of the mean norm. Noise on stable ground has no common direction and gets none.
-
-    Parameters
-    ----------
-    vx, vy : array (y, x)
-        First row = north; vy positive to the north.
-    step : int
-        Cell size [pixel].
-
-    Returns
-    -------
-    row, column : float array (arrow,)
-        Centre of the cell in pixel edges: 0 = outer edge of the first pixel.
-    east, north : float array (arrow,)
-        Unit vector.
-    speed : float array (arrow,)
-
-    Examples
-    --------
-    >>> row, column, east, north, speed = flow_arrows(np.full((4, 4), 3.0), np.full((4, 4), 4.0), 4)
-    >>> row.tolist(), column.tolist(), east.tolist(), north.tolist(), speed.tolist()
-    ([2.0], [2.0], [0.6], [0.8], [5.0])
-    """
-    height, width = (n // step * step for n in vx.shape)
-    rows, columns = height // step, width // step
-    cells = [
-        a[:height, :width]
-        .astype(np.float64)
-        .reshape(rows, step, columns, step)
-        .swapaxes(1, 2)
-        .reshape(rows, columns, step * step)  # there may be none
-        for a in (vx, vy)
-    ]
-    valid = np.isfinite(cells[0]) & np.isfinite(cells[1])
-    count = np.maximum(valid.sum(-1), 1)
-    east, north, norm = (np.where(valid, a, 0).sum(-1) / count for a in (*cells, np.hypot(*cells)))
-    speed = np.hypot(east, north)
-    keep = (valid.mean(-1) >= 0.5) & (speed > 0.8 * norm) & (speed > 0)
-    row, column = np.nonzero(keep)
-    unit = speed[keep]
-    return (row + 0.5) * step, (column + 0.5) * step, east[keep] / unit, north[keep] / unit, unit
-
-
-class Arrows(NamedTuple):
-    """Flow directions of a map: places [m], unit vectors, and the pixels along a side of the cell of each."""
-
-    x: NDArray[Any]
-    y: NDArray[Any]
-    east: NDArray[Any]
-    north: NDArray[Any]
-    step: int
-
-
-def arrows_on(geobox: GeoBox, vx: NDArray[Any], vy: NDArray[Any], norm: Normalize, *, least: int = 1) -> Arrows:
-    """Arrows where the flow is not slow beside what the colours show, in cells of at `least` so many pixels."""
-    step = max(least, round(max(vx.shape) / ARROWS_ACROSS))
-    row, column, east, north, speed = flow_arrows(vx, vy, step)
-    low, high = float(norm.vmin or 0.0), float(norm.vmax or 1.0)
-    keep = speed >= (2 * low if isinstance(norm, LogNorm) else 0.1 * high)
-    to_map = geobox.affine
-    x, y = to_map.c + to_map.a * column[keep], to_map.f + to_map.e * row[keep]
-    return Arrows(x, y, east[keep], north[keep], step)
 
 
 def speed_map(
@@ -203,9 +138,9 @@ def speed_map(
 def value_figure(
     values: NDArray[Any], geobox: GeoBox, colours: str, norm: Normalize, label: str, title: str, *,
     vectors: tuple[NDArray[Any], NDArray[Any]] | None = None, outlines: Any = None,
-    background: xr.DataArray | None = None,
+    background: xr.DataArray | None = None, veiled: NDArray[np.bool_] | None = None,
 ) -> Figure:  # fmt: skip
-    """A map of any number with its colour bar, and with arrows where `vectors` (`vx`, `vy`) agree."""
+    """A map of any number with its colour bar, arrows where `vectors` (`vx`, `vy`) agree, and `veiled` cells faded."""
     valid = np.isfinite(values)
     figure, ax = style.map_figure(geobox)
     entries: list[Any] = [draw_invalid(ax, geobox, valid, background)]
@@ -215,6 +150,8 @@ def value_figure(
         opacity = np.interp(np.nan_to_num(np.ma.filled(norm(visible(values, norm)), 0.0)), (0.0, 0.5), (0.55, 0.95))
     image = draw(ax, values, geobox, cmap=colours, norm=norm, alpha=opacity)
     colour_bar(figure, ax, image, label, values)
+    if veiled is not None:
+        entries.append(draw_veil(ax, geobox, veiled, valid))
     arrows = None if vectors is None else arrows_on(geobox, *vectors, norm)
     if arrows is not None and arrows.x.size:
         entries.append(_draw_arrows(ax, arrows, abs(geobox.resolution.x)))
@@ -441,7 +378,7 @@ def _percent(share: float, digits: int = 1) -> str:
 
 def difference_map(
     first: xr.Dataset,
-    second: xr.Dataset,
+    second: xr.Dataset | None = None,
     *,
     variable: str = "v",
     when: int | None = None,
@@ -454,7 +391,8 @@ def difference_map(
     Parameters
     ----------
     first, second : xr.Dataset
-        velocity, series or single maps on the same grid.
+        velocity, series or single maps on the same grid. Or the result of `areas.change` alone: changes that are not
+        significant are then faded.
     variable : {"v", "vx", "vy"}
         What to subtract; `v` is the difference of speeds.
     when : int, optional
@@ -471,16 +409,32 @@ def difference_map(
     """
     if variable not in ("v", "vx", "vy"):
         raise ParameterError("variable", rule="must be v, vx or vy", value=variable)
+    name = "speed" if variable == "v" else variable
+    if second is None:
+        change, veiled = change_maps(first, variable)
+        values = change[f"d{variable}"].values
+        limit, text = change_limit(values, veiled), title_text(first, None, title or change_title(first))
+        figure = value_figure(
+            values,
+            grid.geobox_of(change),
+            style.DIFFERENCE_COLOURS,
+            Normalize(-limit, limit),
+            f"Change of {name} ({style.SPEED_UNIT})",
+            text,
+            outlines=outlines,
+            veiled=veiled,
+        )
+        return style.save(figure, path)
     maps = [map_at(dataset, [variable], when=when) for dataset in (first, second)]
     difference, geobox = subtracted(maps[0], maps[1], variable), grid.geobox_of(maps[0])
     valid = difference[np.isfinite(difference)]
     middle = float(np.median(valid)) if valid.size else np.nan
     spread = 1.4826 * float(np.median(np.abs(valid - middle))) if valid.size else np.nan
     text = f"median {middle:+.3g} {style.SPEED_UNIT}, NMAD {spread:.3g} {style.SPEED_UNIT}, n = {valid.size}"
-    for name, dataset in (("first", first), ("second", second)):
+    for which, dataset in (("first", first), ("second", second)):
         if label := provenance.correction(dataset, when).label:
-            text += f"\n{name}: {label}"
-    limit, name = difference_limit(difference), "speed" if variable == "v" else variable
+            text += f"\n{which}: {label}"
+    limit = difference_limit(difference)
     figure = value_figure(
         difference, geobox, style.DIFFERENCE_COLOURS, Normalize(-limit, limit),
         f"Difference of {name} ({style.SPEED_UNIT})", f"{title}\n{text}" if title else text, outlines=outlines,

@@ -1,6 +1,6 @@
 """Graphs: speed through time, speed along a line, the network of pairs."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from ..errors import ParameterError
 from ..invert._series import with_speed_error
 from ..products.flowline import sample_bilinear
 from . import style
+from ._areas import is_area_mean, places_of
 from ._titles import title_text
 
 _TRUTH, _STAKE = "#D55E00", "black"
@@ -30,7 +31,7 @@ _TRUTH, _STAKE = "#D55E00", "black"
 
 def plot_series(
     series: xr.Dataset | Mapping[str, xr.Dataset],
-    points: Mapping[str, tuple[float, float]],
+    points: Mapping[str, tuple[float, float]] | Sequence[str] | None = None,
     *,
     pairs: xr.Dataset | None = None,
     truth: xr.Dataset | Mapping[str, pd.Series] | None = None,
@@ -38,7 +39,7 @@ def plot_series(
     together: bool = False,
     path: str | Path | None = None,
 ) -> Figure:
-    """Speed through time at points: the series with its 1- and 2-sigma bands, and what lies behind it.
+    """Speed through time at points or of areas: the series with its 1- and 2-sigma bands, and what lies behind it.
 
     One panel for each point. Times with an invalid flag (a gap, too few pairs) are shaded and interrupt the line. Of
     several sources in one panel each has a colour and its 1-sigma band; a velocity of pairs is drawn as bars from date
@@ -49,10 +50,13 @@ def plot_series(
     series : xr.Dataset or mapping name -> Dataset
         dims (time, y, x), with `v` or `vx` and `vy`, `v_error` [meter/year], `flag`; or several sources by name, also
         velocities (mid_date, y, x) and those of others. Speeds are shown as each source gives them.
+        Or results of `areas.mean`.
     points : mapping name -> (x, y)
         Map coordinates [m] of the first source; each is read from the cell that holds it, in every source.
+        For means of areas: the names to show, by default all.
     pairs : xr.Dataset, optional
-        The velocity that was inverted: each valid pair is a thin bar from date 1 to date 2 at its speed.
+        The velocity that was inverted: each valid pair is a thin bar from date 1 to date 2 at its speed. For means of
+        areas: those of the pairs.
     truth : xr.Dataset or mapping name -> Series, optional
         Known speed [meter/year]: `vx`, `vy` (time, y, x) on the same coordinates, or Series with dates as index.
     stakes : DataFrame, optional
@@ -72,7 +76,16 @@ def plot_series(
     if not sources:
         raise ParameterError("series", rule="needs at least one source", fix="pass a series or {'name': series}")
     first = next(iter(sources.values()))
-    locate(first, points)
+    places: dict[str, list[xr.Dataset | None]] = {}
+    if is_area_mean(first):
+        places = places_of(sources | ({} if pairs is None else {"pairs": pairs}), points)
+        if isinstance(truth, xr.Dataset):
+            raise ParameterError("truth", rule="of areas must be series by name", fix="pass {'name': pandas.Series}")
+        points = dict.fromkeys(places, (np.nan, np.nan))
+    elif isinstance(points, Mapping):
+        locate(first, points)
+    else:
+        raise ParameterError("points", rule="must name places on the map", fix="pass {'name': (x, y)}")
     if stakes is not None:
         columns = set(stakes.columns)
         if not ({"name", "t1", "t2"} <= columns and ("v" in columns or {"vx", "vy"} <= columns)):
@@ -81,9 +94,12 @@ def plot_series(
     figure = style.new_figure(7.5, (3.4 if together else 0.9 + 2.1 * len(panels)))
     axes = figure.subplots(len(panels), 1, sharex=True, squeeze=False)[:, 0]
     for ax, (title, names) in zip(axes, panels.items()):
-        tops = _draw_sources(ax, sources, {name: points[name] for name in names})
+        if places:
+            tops = _draw_means(ax, list(sources), {name: places[name] for name in names})
+        else:
+            tops = _draw_sources(ax, sources, {name: points[name] for name in names})
         for name in names:
-            if pairs is not None:
+            if pairs is not None and not places:
                 place = grid.points_on({name: points[name]}, grid.geobox_of(first), grid.geobox_of(pairs))
                 tops.append(_draw_pairs(ax, pairs, name, place[name]))
             true_speed = _truth_at(truth, name, points[name])
@@ -137,6 +153,28 @@ def _draw_sources(
     return tops
 
 
+def _draw_means(ax: Axes, sources: list[str], places: Mapping[str, list[xr.Dataset | None]]) -> list[float]:
+    """As `_draw_sources`, for means of areas. A mean beyond those of the sources is that of the pairs behind them."""
+    tops, alone = [], len(sources) * len(places) == 1
+    for j, (name, means) in enumerate(places.items()):
+        for i, mean in enumerate(means):
+            if mean is None:
+                continue
+            kind: dict[str, Any] = {}
+            if i < len(sources):
+                words = [sources[i]] * (len(sources) > 1) + [name] * (len(places) > 1)
+                colour = style.LINES[(i * len(places) + j) % len(style.LINES)]
+                # A dollar sign would start a formula.
+                kind = {"colour": colour, "label": (", ".join(words) or "mean speed").replace("$", r"\$")}
+            speed = mean.drop_vars(["vx", "vy"])  # the mean speed is not that of the mean vector
+            if "mid_date" in mean.dims:
+                tops.append(_draw_bars(ax, speed, errors=bool(kind), **kind))
+                ax.autoscale_view()
+            else:
+                tops.append(_draw_series(ax, speed, alone=alone, **kind))
+    return tops
+
+
 def _draw_series(
     ax: Axes, cell: xr.Dataset, *, colour: str = style.LINES[0], label: str = "series", alone: bool = True
 ) -> float:
@@ -173,7 +211,12 @@ def _draw_pairs(
     wanted = [n for n in ("vx", "vy", "flag", "acquisition_date_img1", "acquisition_date_img2") if n in pairs.variables]
     bars = [n for n in ("v_error", "vx_error", "vy_error", "vx_error_px", "vy_error_px") if errors and n in pairs]
     cell = pairs[[*wanted, *bars]].isel(y=row, x=column).compute()
-    v = np.hypot(cell["vx"].values, cell["vy"].values).astype(np.float64)
+    return _draw_bars(ax, cell, colour=colour, label=label, errors=bool(bars))
+
+
+def _draw_bars(ax: Axes, cell: xr.Dataset, *, colour: str = "0.35", label: str = "pairs", errors: bool) -> float:
+    """The pairs of one cell or place; returns the highest speed that the axis must show."""
+    v = (np.hypot(cell["vx"].values, cell["vy"].values) if "vx" in cell else cell["v"].values).astype(np.float64)
     valid = np.isfinite(v) & (~flags.invalid(cell["flag"].values) if "flag" in cell else True)
     if not valid.any():
         return np.nan
@@ -181,7 +224,7 @@ def _draw_pairs(
     lines = [[(a, s), (b, s)] for a, b, s in zip(start, stop, v[valid])]
     alpha = float(np.clip(12 / valid.sum() ** 0.6, 0.08, 0.6))
     ax.add_collection(LineCollection(lines, colors=colour, linewidths=0.6, alpha=alpha, zorder=2, label=label))
-    if bars:
+    if errors:
         error = with_speed_error(cell)["v_error"].values[valid].astype(np.float64)
         middle = (start + stop) / 2
         upright = [[(m, max(s - e, 0)), (m, s + e)] for m, s, e in zip(middle, v[valid], error) if np.isfinite(e)]

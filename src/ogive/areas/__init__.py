@@ -1,0 +1,16 @@
+"""Means over polygons, lines and gates, tables of glaciers, and changes between periods, each with its error.
+
+The errors of neighbouring cells are correlated, so a mean is far less certain than its number of cells suggests.
+
+places (`_places`) -> weights of cells (`_footprint`) -> their vectors, each chunk read once (`_gather`) -> gaps filled
+(`_gaps`) -> means and the parts of their errors (`_average`, `_speed`) -> periods (`_periods`) -> `mean`, `table`,
+`change_table`. The map of `change` applies `_periods` to each cell.
+"""
+
+from ._change import change, change_table
+from ._means import mean, table
+from ._periods import period
+from ._places import read_places
+from ._write import TABLE_SUFFIXES, write_table
+
+__all__ = ["TABLE_SUFFIXES", "change", "change_table", "mean", "period", "read_places", "table", "write_table"]

@@ -1,0 +1,233 @@
+"""The mean of one place: at each time, over a period, and its change between two periods."""
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..invert._drift import remains
+from ._footprint import Footprint
+from ._gaps import Pace, fill_variance, fit_pace, misfit, pattern_of, pattern_sums, unseen_of
+from ._periods import Average, Errors, Period, change_errors, mean_errors
+from ._source import Source, Vectors
+from ._speed import mean_speed, without_noise
+from ._variance import coupling_of, split_series
+
+Float = NDArray[np.float64]
+Index = NDArray[np.int64]
+Columns = dict[str, Any]
+
+AT_ONCE = 2**18
+"""Vectors of a place that are worked on together: some 100 MB."""
+LEAST_VALID = 0.25
+"""Share of its cells that must be valid for a pair or window to count in a period."""
+_UNSEEN_CHANGE = 0.25
+"""Change of ice that is never seen, as a share of how far its velocity may differ from that of the rest."""
+
+
+def seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
+    """Which cells of `block` (layers, T, n) are valid at any of these times."""
+    seen = np.zeros(block.shape[2], bool)
+    for part in _slabs(len(times), block.shape[2]):
+        seen |= source.times.valid(block[:, times[part]]).any(axis=0)
+    return seen
+
+
+def _slabs(count: int, cells: int) -> Iterator[slice]:
+    step = max(1, AT_ONCE // cells)
+    return (slice(start, start + step) for start in range(0, count, step))
+
+
+class _PeriodMean(NamedTuple):
+    """Of a place: the mean of its windows; field (2, 1, n), noise (1, n), and variance (2, 1) of filling; its cover."""
+
+    average: Average
+    field: Float
+    noise: Float
+    filling: Float
+    cover: float
+
+
+class Place:
+    """The means of a place at some times, with the parts of their errors.
+
+    Parameters
+    ----------
+    source : Source
+    cells : Footprint
+    block : (layers, T, n) array
+        As `gather` gives it.
+    times : (W,) int
+        The times that count, in order.
+    seen : (n,) bool
+        The cells that count: at least one, each valid at one of these times.
+    """
+
+    def __init__(self, source: Source, cells: Footprint, block: NDArray[Any], times: Index, seen: NDArray[Any]) -> None:
+        self._source, self._block, self._times, self._seen = source, block, times, np.flatnonzero(seen)
+        self._side = float(np.sqrt(source.cell[0] * source.cell[1]))
+        self._unseen = unseen_of(cells, seen, max(source.correlation.chip / self._side, 1.0))
+        self._share = float(cells.weights[seen].sum())
+        self._cells = cells.select(seen)._replace(weights=cells.weights[seen] / self._share)
+        self._coupling = coupling_of(self._cells, source.correlation, source.cell)
+        self._parts = list(_slabs(len(times), len(self._seen)))
+        self._whole = self._read(slice(None), self._seen) if len(self._parts) == 1 else None
+        # What needs all times together comes from a sample of the cells.
+        stride = -(-len(times) * len(self._seen) // AT_ONCE)
+        sample, weights = self._whole or self._read(slice(None), self._seen[::stride]), self._cells.weights
+        weights = weights if self._whole else weights[::stride]
+        self._local, self._common = np.ones(len(times)), np.zeros(len(times))
+        if source.times.kind != "pairs":
+            self._local, self._common = split_series(sample, weights, self._coupling.mean)
+            self._common = np.minimum(self._common, 1.0 if source.times.current else np.inf)
+        self._pattern: Float | None = None
+        if self._whole is None or (sample.valid.any(axis=1) & ~sample.valid.all(axis=1)).any():
+            self._fit_pattern(fit_pace(sample, weights))
+        self._summarize()
+
+    def _read(self, part: Any, cells: Index) -> Vectors:
+        times = self._times[part]
+        return self._source.times.vectors(self._block[:, times[:, None], cells], times)
+
+    def _vectors(self, part: Any) -> Vectors:
+        if self._whole is None:
+            return self._read(part, self._seen)
+        return Vectors(*(layer[..., part, :] for layer in self._whole))
+
+    def _fit_pattern(self, pace: Pace) -> None:
+        """The pattern of all cells, and how far each departs from it as a rule."""
+        self._factor, weights = pace.factor, self._cells.weights
+        numerator, denominator = np.zeros((2, len(weights))), np.zeros(len(weights))
+        self._count, self._excess = np.zeros(len(weights)), np.zeros((2, len(weights)))
+        for part in self._parts:
+            vectors = self._vectors(part)
+            sums = pattern_sums(vectors, Pace(pace.factor[part], pace.weight[part]))
+            numerator, denominator = numerator + sums[0], denominator + sums[1]
+            self._count += vectors.valid.sum(axis=0)
+        self._pattern, total = pattern_of(numerator, denominator), np.zeros(len(weights))
+        for part in self._parts:
+            vectors = self._vectors(part)
+            excess = misfit(vectors, weights, self._pattern, pace.factor[part])[1]
+            self._excess += np.einsum("t,ctn->cn", pace.weight[part], excess)
+            total += pace.weight[part] @ vectors.valid
+        self._excess /= np.maximum(total, 1e-300)
+
+    def _filled(self, vectors: Vectors, part: Any) -> tuple[Float, Float]:
+        """Values (2, t, n) without gaps, and the noise (t, n) that varies from cell to cell."""
+        noise = np.sqrt((vectors.noise**2).mean(axis=0) * self._local[part, None])
+        if self._pattern is None:
+            return vectors.values, noise
+        weights = self._cells.weights
+        model = misfit(vectors, weights, self._pattern, self._factor[part])[0]
+        usual = noise @ weights / np.maximum(vectors.valid @ weights, 1e-300)
+        return np.where(vectors.valid, vectors.values, model), np.where(vectors.valid, noise, usual[:, None])
+
+    def _summarize(self) -> None:
+        """The place as one series of `Vectors`, with its cover, sizes and variance of filling."""
+        weights, rows = self._cells.weights, []
+        # The smoothing of a chip keeps its sign along a margin and changes it across.
+        aligned = 1.0 if self._cells.normals is not None else float(np.sqrt(weights @ self._coupling.overlap))
+        for part in self._parts:
+            vectors = self._vectors(part)
+            cover = vectors.valid @ weights
+            divisor = np.maximum(cover, 1e-100)
+            noise, registration, smoothing, drift, displacement = (layer @ weights / divisor for layer in vectors[2:])
+            variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
+            variance += self._common[part] * noise**2
+            values, filling = self._filled(vectors, part)[0], np.zeros(variance.shape)
+            if self._pattern is not None:
+                excess = (misfit(vectors, weights, self._pattern, self._factor[part])[1], self._excess)
+                filling = fill_variance(
+                    vectors, weights, self._pattern, excess, self._count, variance + registration**2
+                )
+            scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
+            means = (values @ weights, np.sqrt(variance), registration, smoothing * np.sqrt(aligned), drift)
+            rows.append((cover, *means, displacement * scale, np.sqrt(values**2 @ weights), filling))
+        self._cover, *layers, self._sizes, self._filling = (
+            np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
+        )
+        self._series = Vectors(self._cover > 0, *layers)
+
+    def at_times(self) -> Columns:
+        """The means at each time."""
+        series, spans, rows = self._series, self._source.times.spans[self._times], []
+        noise = (series.noise**2 + series.registration**2 + (remains(np.diff(spans)) * series.drift) ** 2)[..., 0]
+        for part in self._parts:
+            errors = Errors(noise[:, part], series.smoothing[:, part, 0] ** 2)
+            rows.append(self._columns(*self._filled(self._vectors(part), part), errors, self._filling[:, part, 0]))
+        columns = {name: np.concatenate([row[name] for row in rows]) for name in rows[0]}
+        return columns | {"cover": self._share * self._cover[:, 0]}
+
+    def over(self, periods: list[Period]) -> Columns:
+        """The means over periods."""
+        means = [self._period(period) for period in periods]
+        errors = Errors(*(np.hstack(parts) for parts in zip(*(mean_errors(m.average) for m in means), strict=True)))
+        field, filling = np.hstack([m.field for m in means]), np.hstack([m.filling for m in means])
+        columns = self._columns(field, np.vstack([m.noise for m in means]), errors, filling)
+        return columns | {"cover": np.array([m.cover for m in means])}
+
+    def change_to(self, later: "Place", before: Period, after: Period) -> Columns:
+        """The change from this place to the same cells at later times."""
+        first, second = self._period(before), later._period(after)
+        errors, weights = change_errors(first.average, second.average), self._cells.weights
+        speeds = [self._speed(m.field, m.noise, mean_errors(m.average)) for m in (first, second)]
+        channels = [self._channels(m.field) for m in (first, second)]
+        difference, noise = channels[1] - channels[0], (first.noise**2 + second.noise**2) @ weights
+        sizes = difference**2 + _UNSEEN_CHANGE**2 * channels[0] ** 2
+        unseen = self._unseen.variance(weights, difference, noise, np.maximum(sizes @ weights - noise, 0.0))
+        errors = errors._replace(flow=errors.flow + first.filling + second.filling)
+        share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
+        columns = {"v_before": speeds[0], "v_after": speeds[1], "cover": np.array([min(first.cover, second.cover)])}
+        columns |= {"dv": speeds[1] - speeds[0], "dv_error": np.sqrt(errors.along(share_x) ** 2 + unseen[2])}
+        components = np.sqrt(errors.components() ** 2 + unseen[:2])
+        columns |= {"dvx": means[0], "dvy": means[1], "dvx_error": components[0], "dvy_error": components[1]}
+        if self._cells.normals is not None:
+            error = np.sqrt(errors.along(_share_x(self._cells.normals, weights)) ** 2 + unseen[3])
+            columns |= {"dv_normal": means[3], "dv_normal_error": error}
+        return columns
+
+    def _period(self, period: Period) -> _PeriodMean:
+        at = np.searchsorted(self._times, period.members)
+        series = Vectors(self._cover[at] >= LEAST_VALID, *(layer[..., at, :] for layer in self._series[1:]))
+        average = period.average(series, self._sizes[:, at])
+        shares, field, noise = average.weights[:, 0], np.zeros((2, 1, len(self._seen))), np.zeros((1, len(self._seen)))
+        for part in _slabs(len(at), len(self._seen)):
+            values, local = self._filled(self._vectors(at[part]), at[part])
+            field[:, 0] += shares[part] @ values
+            noise += shares[part] @ local
+        # The cells gain from the mean over time as much as the place does.
+        alone = (shares @ np.hypot(series.noise, series.registration)) ** 2
+        noise *= np.sqrt(average.variance.sum() / max(alone.sum(), 1e-300))
+        filling = shares**2 @ self._filling[:, at] + (shares @ np.sqrt(self._filling[:, at])) ** 2
+        cover = self._share * float(average.seen[0] * (shares @ self._cover[at, 0]))
+        return _PeriodMean(average, field, noise, filling / 2, cover)
+
+    def _channels(self, field: Float) -> Float:
+        """vx, vy, speed and, of a line, the normal component, (3 or 4, t, n)."""
+        normals = self._cells.normals
+        across = [] if normals is None else [np.einsum("cn,ctn->tn", normals, field)]
+        return np.stack([*field, np.hypot(*field), *across])
+
+    def _speed(self, field: Float, noise: Float, errors: Errors) -> Float:
+        speed = mean_speed(self._cells, field, noise, self._source.correlation, self._side)
+        return without_noise(speed, errors.noise.sum(axis=0))
+
+    def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
+        """Means and errors (t,) of fields (2, t, n) without gaps."""
+        weights, channels = self._cells.weights, self._channels(field)
+        means, unseen = channels @ weights, self._unseen.variance(weights, channels, noise**2 @ weights)
+        components, gaps = np.sqrt(errors.components() ** 2 + filling + unseen[:2]), filling.sum(axis=0) + unseen[2:]
+        columns = {"vx": means[0], "vy": means[1], "vx_error": components[0], "vy_error": components[1]}
+        columns |= {"v": self._speed(field, noise, errors), "v_gap_error": np.sqrt(gaps[0])}
+        columns["v_error"] = np.sqrt(errors.along(_share_x(field, weights)) ** 2 + gaps[0])
+        if self._cells.normals is not None:
+            error = np.sqrt(errors.along(_share_x(self._cells.normals, weights)) ** 2 + gaps[1])
+            columns |= {"v_normal": means[3], "v_normal_error": error}
+        return columns
+
+
+def _share_x(vectors: Float, weights: Float) -> Any:
+    """Mean squared x of the directions of vectors (2, ..., n); a half where they have none."""
+    squares = vectors**2 + 1e-100
+    return squares[0] / squares.sum(axis=0) @ weights

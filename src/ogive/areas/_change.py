@@ -1,0 +1,198 @@
+"""The change of velocity between two periods: `change` as a map, `change_table` by place."""
+
+from typing import Any
+
+import dask.array as da
+import geopandas as gpd
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+from scipy.special import erfc
+
+from .. import grid, provenance
+from .._chunks import few_cells
+from .._labels import RATE
+from ..errors import ParameterError, enough_memory
+from ._average import AT_ONCE, Columns, Place, seen_cells
+from ._footprint import Footprint
+from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of, within
+from ._periods import Period, change_errors, mean_errors, period, period_text
+from ._places import read_places
+from ._source import Source, Times, source_of, with_time
+from ._speed import without_noise
+
+LEVEL = 0.05
+"""A change is significant where chance gives one as large less often than this."""
+VARIABLES = {
+    "dv": "change of speed, after minus before",
+    "dvx": "change of vx, after minus before",
+    "dvy": "change of vy, after minus before",
+    "dv_error": "error of dv, 1 sigma",
+    "dvx_error": "error of dvx, 1 sigma",
+    "dvy_error": "error of dvy, 1 sigma",
+    "v_before": "speed in the period before",
+    "v_after": "speed in the period after",
+}
+"""Names and long names of the velocities of a change [meter/year]."""
+_SHARES = {
+    "cover": "share of the days with values, in the period that has fewer",
+    "p_value": "chance of a dv at least as large without any change",
+}
+
+
+@enough_memory("areas.change")
+def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = MIN_COVER) -> xr.Dataset:
+    """Map of the change of velocity between two periods, with its error and significance; lazy if the dataset is.
+
+    Errors that both periods share cancel: the smoothing by the chip, and between like seasons the seasonal drift. Days
+    without values widen the error, the less the more they are the same days of the year in both periods.
+
+    Parameters
+    ----------
+    dataset : xr.Dataset
+        A series, or pairs.
+    before, after
+        Periods as in `period`; `before` ends first, and they do not overlap.
+    min_cover : float
+        Cells with values on a smaller share of the days of either period are NaN.
+
+    Returns
+    -------
+    xr.Dataset
+        dims (y, x): `dv`, `dvx`, `dvy` (after minus before), their 1-sigma errors, `v_before` and `v_after`
+        [meter/year]; `cover`; the two-sided `p_value` of `dv`; `significant`, where that is below 0.05. Each cell is
+        tested by itself: without any change, one in twenty is significant, in patches.
+
+    Raises
+    ------
+    ParameterError
+        A period is not understood or holds no pair or window, or they overlap.
+
+    Examples
+    --------
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> velocity, _ = velocity_cube("100")
+    >>> faster = change(velocity, 2017, 2018)
+    >>> faster["dv"].dims, faster.attrs["after"]
+    (('y', 'x'), '2018-01-01/2019-01-01')
+    """
+    source, periods, attrs = _prepare(dataset, before, after, min_cover)
+    options: dict[str, Any] = {"times": source.times, "periods": periods, "min_cover": min_cover}
+    names, first = [*VARIABLES, *_SHARES], source.arrays[0]
+    if first.chunks is None:
+        maps = _change_block(*(array.values for array in source.arrays), **options)
+    else:
+        cells = few_cells({"y": first.chunks[1], "x": first.chunks[2]}, first.shape[0])
+        layers = [
+            da.asarray(array.data).rechunk((-1, *(cells[d] if array.sizes[d] > 1 else -1 for d in ("y", "x"))))
+            for array in source.arrays
+        ]
+        chunks, meta = ((len(names),), cells["y"], cells["x"]), np.empty((0, 0, 0), np.float32)
+        maps = da.map_blocks(_change_block, *layers, chunks=chunks, meta=meta, **options)  # type: ignore[attr-defined]
+    labels = {name: {**RATE, "long_name": text} for name, text in VARIABLES.items()}
+    labels |= {name: {"units": "1", "grid_mapping": "mapping", "long_name": text} for name, text in _SHARES.items()}
+    variables = {name: (("y", "x"), maps[k], labels[name]) for k, name in enumerate(names)}
+    significant = {"grid_mapping": "mapping", "long_name": f"p_value is below {LEVEL}"}
+    variables["significant"] = (("y", "x"), maps[-1] < LEVEL, significant)
+    result = xr.Dataset(variables, grid.georeference(source.geobox), attrs)
+    return provenance.record(result, "areas.change", before=attrs["before"], after=attrs["after"], min_cover=min_cover)
+
+
+@enough_memory("areas.change_table")
+def change_table(
+    dataset: xr.Dataset,
+    outlines: Any,
+    *,
+    before: Any,
+    after: Any,
+    names: str | None = None,
+    crs: Any = None,
+    min_cover: float = MIN_COVER,
+) -> gpd.GeoDataFrame:
+    """The change of the mean velocity of each polygon or line, over the cells that both periods cover.
+
+    Parameters
+    ----------
+    dataset, before, after
+        As in `change`.
+    outlines, names, crs, min_cover
+        As in `table`.
+
+    Returns
+    -------
+    GeoDataFrame
+        A row for each place: `name`, the variables of `change`, with lines `dv_normal` and its error, `area` or
+        `length`, `note`, `geometry`. `cover` is the share of the place and of the days, in the period that has less.
+
+    Raises
+    ------
+    ParameterError, MaskError
+        As in `change` and `table`.
+
+    Examples
+    --------
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> velocity, _ = velocity_cube("100")
+    >>> x, y = velocity["x"].values, velocity["y"].values
+    >>> change_table(velocity, (x[2], y[9], x[9], y[2]), before=2017, after=2018)["significant"].tolist()
+    [False]
+    """
+    source, periods, attrs = _prepare(dataset, before, after, min_cover)
+    frame = read_places(outlines, source.geobox, names=names, crs=crs)
+
+    def compare(cells: Footprint, block: NDArray[Any]) -> Columns | None:
+        seen = seen_cells(source, block, periods[0].members) & seen_cells(source, block, periods[1].members)
+        if not seen.any():
+            return None
+        # Each period fills its gaps from its own pattern, which may be what has changed.
+        earlier, later = (Place(source, cells, block, part.members, seen) for part in periods)
+        return earlier.change_to(later, *periods)
+
+    variables = [*VARIABLES, "dv_normal", "dv_normal_error"]
+    changes = over_places(source, frame, compare, variables, 1, min_cover, screened=True)
+    columns: dict[str, Any] = {name: values[:, 0] for name, values in changes.items()}
+    columns["p_value"] = _p_value(columns["dv"], columns["dv_error"]).astype(np.float32)
+    return rows_of(frame, columns | {"significant": columns["p_value"] < LEVEL}, attrs)
+
+
+def _prepare(dataset: xr.Dataset, before: Any, after: Any, min_cover: float) -> tuple[Source, list[Period], Any]:
+    """The data of both periods, the periods, and the attributes of the result."""
+    check_cover(min_cover)
+    bounds, dataset = {"before": period(before, "before"), "after": period(after, "after")}, with_time(dataset)
+    texts = {name: period_text(dates) for name, dates in bounds.items()}
+    if bounds["before"][1] > bounds["after"][0]:
+        value, fix = " and ".join(texts.values()), "give the earlier period first, and let them not overlap"
+        raise ParameterError("before", rule="must have ended when after starts", value=value, fix=fix)
+    for name, dates in bounds.items():
+        within(dataset, [dates], f"{name} ({texts[name]})")
+    dataset = within(dataset, bounds.values(), "before")
+    source = source_of(dataset)
+    periods = [Period(dates, source.times.spans, source.times.kind == "pairs") for dates in bounds.values()]
+    return source, periods, attributes_of(dataset, source, "change") | texts
+
+
+def _p_value(value: NDArray[Any], error: NDArray[Any]) -> NDArray[Any]:
+    chance: NDArray[Any] = erfc(np.abs(value) / np.maximum(error.astype(np.float64), 1e-100) / np.sqrt(2))
+    return chance
+
+
+def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], min_cover: float) -> NDArray[np.float32]:
+    """All maps of a block, from its layers (T, y, x), some rows at a time."""
+    count, height, width = layers[0].shape
+    maps = np.empty((len(VARIABLES) + len(_SHARES), height * width), np.float32)
+    step = max(1, AT_ONCE // count)
+    for start in range(0, height * width, step):
+        rows, columns = np.divmod(np.arange(start, min(start + step, height * width)), width)
+        block = np.array([np.broadcast_to(a, (count, height, width))[:, rows, columns] for a in layers], np.float32)
+        times.drop_outlasted(block)
+        before, after = (part.average(times.vectors(block[:, part.members], part.members)) for part in periods)
+        errors, cover = change_errors(before, after), np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
+        speeds = [without_noise(np.hypot(*m.values), mean_errors(m).noise.sum(axis=0)) for m in (before, after)]
+        squares = before.values**2 + after.values**2 + 1e-100
+        sigmas = np.stack([errors.along(squares[0] / squares.sum(axis=0)), *errors.components()])
+        sigmas = sigmas if "vx_error" in times.layers else np.full(sigmas.shape, np.nan)
+        dv = speeds[1] - speeds[0]
+        values = np.stack([dv, *(after.values - before.values), *sigmas, *speeds, cover, _p_value(dv, sigmas[0])])
+        maps[:, start : start + step] = np.where((cover >= min_cover) & (cover > 0), values, np.nan)
+        maps[-2, start : start + step] = cover
+    return maps.reshape(-1, height, width)

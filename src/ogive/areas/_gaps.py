@@ -1,0 +1,151 @@
+"""Gaps in a place. Fast cells under a cloud would make it look slow, so gaps are filled from its other times.
+
+    v(x, t) = pace(t) U(x) + offset(t)
+
+U is the pattern of the place; pace and offset come from the cells that are valid at t. Cells that are never valid
+cannot be filled. They are left out of the mean, and widen its error.
+"""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy.spatial import KDTree
+
+from ._footprint import Footprint
+from ._source import Vectors
+
+Float = NDArray[np.float64]
+
+UNSEEN = 0.25
+"""Least difference between ice that is never seen and the rest, as a share of its speed: matches fail where the ice
+is unlike the rest, at the fast front or under the snow of the slow basin."""
+_ROUNDS, _TOLERANCE = 50, 1e-4
+"""Of the alternating fit. Times that share a tenth of their cells need some 40 rounds."""
+_SECTORS = 8
+"""Parts of a place among which gaps are counted, to distinguish one cloud from scattered gaps."""
+_UNTESTED = 0.1
+"""Error of a pattern that is known from one time alone, as a share of the velocity."""
+
+
+class Pace(NamedTuple):
+    """Of T times: the factor (T,), and the weight (T,) in the pattern."""
+
+    factor: Float
+    weight: Float
+
+
+def fit_pace(vectors: Vectors, weights: Float) -> Pace:
+    """The pace of all times, from cells with these weights (n,)."""
+    used = vectors.valid * weights
+    cover = np.maximum(used.sum(axis=1), 1e-300)
+    variance = (used * (vectors.noise**2 + vectors.registration**2).sum(axis=0)).sum(axis=1) / cover
+    size = (used * (vectors.values**2).sum(axis=0)).sum(axis=1) / cover
+    # However small the errors: no time follows the pattern to better than a few percent.
+    variance = np.maximum(variance + 1e-3 * size, 1e-12)
+    pace = Pace(np.ones(len(cover)), np.where(used.any(axis=1), 1 / variance, 0.0))
+    weighted = used * vectors.values
+    for _ in range(_ROUNDS):
+        pattern = pattern_of(*pattern_sums(vectors, pace))
+        # Where the pattern is lost in noise, the pace stays near 1.
+        prior = 0.1 * variance * cover
+        factor = (np.einsum("ctn,cn->t", weighted, pattern) + prior) / (
+            used @ (pattern**2).sum(axis=0) + prior + 1e-300
+        )
+        factor /= max(np.sqrt((pace.weight * factor**2).sum() / max(pace.weight.sum(), 1e-300)), 1e-300)
+        change, pace = np.abs(factor - pace.factor)[pace.weight > 0].max(initial=0.0), pace._replace(factor=factor)
+        if change < _TOLERANCE:
+            break
+    return pace
+
+
+def pattern_sums(vectors: Vectors, pace: Pace) -> tuple[Float, Float]:
+    """Numerator (2, n) and denominator (n,) of the pattern; those of several groups of times add up."""
+    weight = pace.weight * pace.factor
+    return weight @ vectors.values, weight * pace.factor @ vectors.valid
+
+
+def pattern_of(numerator: Float, denominator: Float) -> Float:
+    """The pattern (2, n)."""
+    return numerator / np.maximum(denominator, 1e-300)
+
+
+def misfit(vectors: Vectors, weights: Float, pattern: Float, factor: Float) -> tuple[Float, Float]:
+    """The model (2, T, n) of every cell, and the squared misfit (2, T, n) of the valid ones beyond their noise."""
+    used = vectors.valid * weights
+    model = factor[:, None] * pattern[:, None]
+    offset = (used * (vectors.values - model)).sum(axis=-1) / np.maximum(used.sum(axis=-1), 1e-300)
+    model += offset[..., None]
+    return model, vectors.valid * ((vectors.values - model) ** 2 - vectors.noise**2)
+
+
+def fill_variance(
+    vectors: Vectors, weights: Float, pattern: Float, excess: tuple[Float, Float], count: Float, error: Float
+) -> Float:
+    """Variance (2, T) that the filling of gaps adds to the mean.
+
+    Parameters
+    ----------
+    vectors : Vectors
+    weights : (n,) float
+        Their sum is 1.
+    pattern : (2, n) float
+    excess : (2, T, n) and (2, n) float
+        Of `misfit`, and its mean over all times.
+    count : (n,) float
+        Times at which each cell is valid.
+    error : (2, T) float
+        Variance of the mean of the valid cells.
+    """
+    used = vectors.valid * weights
+    gaps = weights - used
+    cover, missing = np.maximum(used.sum(axis=1), 1e-300), np.maximum(gaps.sum(axis=1), 1e-300)
+    # 1. The gap may move otherwise than the pattern says: as it does at other times, or as the rest does now. Scattered
+    # gaps average that out; a cloud does not. Two halves of a trend differ by twice their scatter, or more.
+    starts = np.unique(np.linspace(0, len(weights), _SECTORS, endpoint=False).astype(np.int64))
+    surplus = np.add.reduceat(gaps - missing[:, None] * weights, starts, axis=1)
+    clouded = np.minimum(np.abs(surplus).sum(axis=1) / (2 * cover), missing)
+    otherwise = np.maximum(excess[1] @ gaps.T / missing, (used * excess[0]).sum(axis=-1) / cover).clip(0)
+    untested = (_UNTESTED * pattern / count) ** 2 @ gaps.T / missing
+    # 2. The pace is uncertain, which matters as far as the gap is unlike the rest; and so is the pattern.
+    unlike = (pattern @ weights)[:, None] - pattern @ used.T / cover
+    size, noise = used @ (pattern**2).sum(axis=0) / cover, error.mean(axis=0)
+    variance: Float = clouded**2 * (4 * otherwise + untested) + unlike**2 * noise / (size + noise + 1e-300)
+    return variance + error * (gaps @ (1 / count)) * cover
+
+
+class Unseen(NamedTuple):
+    """The cells of a place that have no value, as those that have one see them.
+
+    Attributes
+    ----------
+    shift : (n,) float
+        Change of the weights if each such cell took the values of its nearest neighbours.
+    far : float
+        Share of the place that lies too far from any value for that.
+    """
+
+    shift: Float
+    far: float
+
+    def variance(self, weights: Float, values: Float, noise: Any, sizes: Float | None = None) -> Float:
+        """What they may change in the mean of `values` (..., n), whose cells have the variance `noise` (...)."""
+        spread = np.maximum(values**2 @ weights - (values @ weights) ** 2 - noise, 0.0)
+        size = np.maximum(values**2 @ weights - noise, 0.0) if sizes is None else sizes
+        variance: Float = (values @ self.shift) ** 2 + self.far**2 * (2 * spread + UNSEEN**2 * size)
+        return variance
+
+
+def unseen_of(cells: Footprint, seen: NDArray[np.bool_], chip: float) -> Unseen:
+    """From the cells of a place, which of them have a value, and the side of a chip [cells]."""
+    outside, total = max(1 - cells.weights.sum(), 0.0), cells.weights.sum()
+    if seen.all():
+        return Unseen(np.zeros(len(seen)), outside)
+    places, weights = np.stack([cells.rows, cells.columns], 1), cells.weights[~seen]
+    distance, nearest = KDTree(places[seen]).query(places[~seen], list(range(1, min(4, seen.sum()) + 1)))
+    shares = distance**-2.0 / (distance**-2.0).sum(axis=1, keepdims=True)
+    moved = cells.weights[seen] + np.bincount(nearest.ravel(), (shares * weights[:, None]).ravel(), seen.sum())
+    # A cell amid its neighbours is interpolated. One that lies two chips beyond them is not known at all.
+    beyond = np.hypot(*(np.einsum("gk,gkc->gc", shares, places[seen][nearest]) - places[~seen]).T)
+    far = float(weights @ np.minimum(beyond / (2 * chip), 1.0))
+    return Unseen(moved / total - cells.weights[seen] / cells.weights[seen].sum(), far + outside)

@@ -1,0 +1,280 @@
+"""Means over periods, from the pairs or windows within them, and the error of such a mean or of a change.
+
+Every day of a period counts alike, shared among the pairs or windows that span it. The arrays end in n series: the
+cells of a map, or one place.
+"""
+
+import re
+import warnings
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+
+from ..errors import ParameterError
+from ..grid import YEAR_DAYS
+from ..invert._drift import WINDOW_DAYS
+from ..invert._pairs import days_of
+from ..invert._windows import utc, windows
+from ._source import Vectors
+
+Float = NDArray[np.float64]
+Dates = NDArray[np.datetime64]
+
+MOST_OUTSIDE = 0.25
+"""A pair or window may leave a period by this share of the period's length: a year takes windows of three months."""
+BY_IMAGE = 0.8
+"""Share of the variance of registration that belongs to the two images. Real pairs close to 0.4 of their errors."""
+SEASON = 0.25
+"""Least variation of the velocity that is assumed for days without data, as a share of it: a strong season."""
+_IRREGULAR = 0.4
+"""Part of that variation which does not repeat from year to year."""
+_OMEGA = 2 * np.pi / 365.25
+_FORMS = "write a year (2019), a month ('2019-07'), or start and end (['2019-06-01', '2019-09-01'])"
+
+
+def period(when: Any, name: str = "period") -> tuple[np.datetime64, np.datetime64]:
+    """Start and end of a period, in UTC; the end is not part of it.
+
+    Parameters
+    ----------
+    when : int, str or (start, end)
+        A year, a month as "YYYY-MM", "start/end", or two dates. Two years or months run from the start of the first
+        to the start of the second.
+    name : str
+        What to call it in an error.
+
+    Raises
+    ------
+    ParameterError
+        It is none of these, or does not end after it starts.
+
+    Examples
+    --------
+    >>> [str(date.astype("M8[D]")) for date in (*period(2019), *period("2019-07"))]
+    ['2019-01-01', '2020-01-01', '2019-07-01', '2019-08-01']
+    """
+    try:
+        if isinstance(when, pd.Period) or re.fullmatch(r"\d{4}(-\d\d?)?", str(when)):
+            whole = when if isinstance(when, pd.Period) else pd.Period(str(when))
+            dates: Any = [whole.start_time, (whole + 1).start_time]
+        else:
+            dates = when.split("/") if isinstance(when, str) else list(np.ravel(np.asarray(when, object)))
+            dates = [str(date) if isinstance(date, int | np.integer) and date < 10_000 else date for date in dates]
+        start, end = utc(when if isinstance(when, np.ndarray) and when.dtype.kind == "M" else dates)
+    except (ValueError, TypeError, OverflowError) as error:
+        raise ParameterError(name, rule="must be a period", value=repr(when), fix=_FORMS) from error
+    if not end > start:
+        raise ParameterError(name, rule="must end after it starts", value=repr(when), fix=_FORMS)
+    return start, end
+
+
+def period_text(bounds: Sequence[np.datetime64]) -> str:
+    """A period as "2019-01-01/2020-01-01"."""
+    return "/".join(f"{pd.Timestamp(date):%Y-%m-%d}" for date in bounds)
+
+
+def periods_of(every: Any, bounds: Dates) -> Dates:
+    """The periods (K, 2) that `every` names and that touch pairs or windows with these bounds."""
+    first, last = pd.Timestamp(bounds.min()), pd.Timestamp(bounds.max())
+    if not isinstance(every, str):
+        return windows(bounds[:, 0], bounds[:, 1], every=every)
+    every = {"year": "YS", "month": "MS"}.get(every, every)
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("error", FutureWarning)  # an outdated offset is not understood either
+            step = pd.tseries.frequencies.to_offset(every)
+    except (ValueError, FutureWarning) as error:
+        fix = "use 'year', 'month', a pandas offset such as '90D', a list of dates, or ogive.season(...)"
+        raise ParameterError("every", rule="is not understood", value=repr(every), fix=fix) from error
+    # The first and the last period need not be whole: their cover says so.
+    edges = windows(bounds[:, 0], bounds[:, 1], every=every, start=step.rollback(first.floor("D")), end=last + step)
+    return edges[edges[:, 0] < bounds.max()]
+
+
+def members_of(spans: Float, bounds: Any) -> NDArray[np.int64]:
+    """Positions of the pairs or windows (T, 2) [day] that make up a period with these dates."""
+    start, end = days_of(np.asarray(bounds))
+    inside = np.minimum(spans[:, 1], end) - np.maximum(spans[:, 0], start)
+    return np.flatnonzero((inside > 0) & (spans[:, 1] - spans[:, 0] - inside <= MOST_OUTSIDE * (end - start)))
+
+
+class Average(NamedTuple):
+    """The mean of a period in n series, and what its error is made of. Velocities are (2, n) [meter/year].
+
+    Attributes
+    ----------
+    weights : (W, n) float
+        Of the members; their sum is 1, or 0 without any.
+    seen : (n,) float
+        Share of the days with data.
+    values, smoothing
+        Means of these.
+    variance
+        Of noise and registration.
+    images : (I,) int
+    by_image : (2, I, n) float
+        What each image or edge of a window adds to the error, with its sign.
+    drift : (n,) complex
+        1 sigma of the seasonal drift that remains, with its time of year.
+    season : (n,) complex
+        How much of a yearly wave the days without data would have changed.
+    irregular : (n,) float
+        Share of the period that is not seen, or stands for days outside it.
+    variation
+        Of the velocity through time.
+    """
+
+    weights: Float
+    seen: Float
+    values: Float
+    smoothing: Float
+    variance: Float
+    images: NDArray[np.int64]
+    by_image: Float
+    drift: NDArray[np.complex128]
+    season: NDArray[np.complex128]
+    irregular: Float
+    variation: Float
+
+
+class Errors(NamedTuple):
+    """Variances (2, n) of both components.
+
+    Attributes
+    ----------
+    noise
+        Of errors in any direction: a speed has the part along the flow.
+    flow
+        Of errors that lie along the flow, as those of smoothing and of unseen days do: a speed has their sum.
+    """
+
+    noise: Float
+    flow: Float
+
+    def components(self) -> Float:
+        """1 sigma of vx and vy."""
+        return np.sqrt(self.noise + self.flow)
+
+    def along(self, share_x: Any) -> Float:
+        """1 sigma in a direction whose squared x is `share_x`."""
+        return np.sqrt(share_x * self.noise[0] + (1 - share_x) * self.noise[1] + self.flow.sum(axis=0))
+
+
+class Period:
+    """A period and the W pairs or windows that make it up.
+
+    Parameters
+    ----------
+    bounds : (start, end) dates
+    spans : (T, 2) float
+        Of all pairs or windows [day].
+    pairs : bool
+        Whether they are pairs.
+    """
+
+    def __init__(self, bounds: Any, spans: Float, pairs: bool) -> None:
+        self.members = members_of(spans, bounds)
+        self._pairs, own = pairs, spans[self.members]
+        start, end = days_of(np.asarray(bounds))
+        self._length, self._days = end - start, np.diff(own)
+        inside = np.clip(own, start, end)
+        edges = np.unique(inside)
+        self._pieces = np.diff(edges)[:, None]
+        self._covers = ((inside[:, :1] <= edges[:-1]) & (inside[:, 1:] >= edges[1:])).astype(np.float64)
+        self._outside = 1 - np.diff(inside) / self._days
+        self._waves, self._wave = _wave(own)[:, None], _wave(np.array([[start, end]]))
+        self._ends = np.argsort(own[:, 1], kind="stable")
+        # Images of one overpass lie minutes apart.
+        self._images, number = np.unique(np.rint(own * 24).astype(np.int64), return_inverse=True)
+        self._incidence = np.zeros((len(self._images), len(own)))
+        for image, sign in zip(number.reshape(-1, 2).T, (-1.0, 1.0), strict=True):
+            self._incidence[image, np.arange(len(own))] += sign * np.sqrt(0.5)
+        # A series resolves about a month: shorter windows share their errors as if they were that long.
+        middle, half = own.mean(axis=1), np.maximum(self._days[:, 0], WINDOW_DAYS) / 2
+        if not pairs:
+            shared = np.minimum.outer(middle + half, middle + half) - np.maximum.outer(middle - half, middle - half)
+            self._correlation = np.maximum(shared, 0.0) / (2 * np.sqrt(np.outer(half, half)))
+
+    def average(self, vectors: Vectors, sizes: Float | None = None) -> Average:
+        """The mean of the vectors of the members.
+
+        Parameters
+        ----------
+        vectors : Vectors
+            Of W times and n series.
+        sizes : (2, W, n) float, optional
+            Typical size of the components, where they cancel in `vectors`.
+        """
+        count = self._covers.T @ vectors.valid
+        weights = vectors.valid * (self._covers @ (self._pieces / np.maximum(count, 1.0)))
+        seen = weights.sum(axis=0) / self._length
+        weights /= np.maximum(weights.sum(axis=0), 1e-300)
+        values = (weights * vectors.values).sum(axis=1)
+        # Errors of the images cancel along a chain of pairs and add up in a fan; others do neither. The share is known
+        # only for registration, so noise gets the larger of both.
+        noise, shifts = weights * vectors.noise, weights * vectors.registration
+        noise_by_image, shifts_by_image = self._incidence @ noise, self._incidence @ shifts
+        by_member = (noise * (noise if self._pairs else self._correlation @ noise)).sum(axis=1)
+        variance = np.maximum(by_member, (noise_by_image**2).sum(axis=1))
+        variance = np.minimum(variance, self._of_displacement(vectors, seen))
+        variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)
+        sizes = vectors.values if sizes is None else sizes
+        size = (weights * sizes).sum(axis=1)
+        scatter = (sizes - size[:, None]) ** 2 - vectors.noise**2 - vectors.registration**2
+        return Average(
+            weights,
+            seen,
+            values,
+            (weights * vectors.smoothing).sum(axis=1),
+            variance,
+            self._images,
+            np.sign(noise_by_image + shifts_by_image) * np.hypot(noise_by_image, np.sqrt(BY_IMAGE) * shifts_by_image),
+            (weights * vectors.drift * self._waves).sum(axis=0),
+            (weights * self._waves).sum(axis=0) - self._wave,
+            np.maximum(1 - seen, 0.0) + (weights * self._outside).sum(axis=0),
+            np.sqrt(np.maximum((weights * scatter).sum(axis=1), (SEASON * size) ** 2)),
+        )
+
+    def _of_displacement(self, vectors: Vectors, seen: Float) -> Float:
+        """Variance (n,) by the displacements of a series at both ends of the period; infinite where they do not apply.
+
+        A window that ends too far ahead makes the next too slow, so a long mean is far better than its windows suggest.
+        Each displacement holds the error of the series' first day as well, which the smallest of them stands for.
+        """
+        squares = np.where(vectors.displacement > 0, vectors.displacement**2, np.inf)[self._ends]
+        if len(squares) < 3:
+            return np.full(len(seen), np.inf)
+        valid, series = vectors.valid[self._ends], np.arange(len(seen))
+        first, last = valid.argmax(axis=0), len(valid) - 1 - valid[::-1].argmax(axis=0)
+        ends = squares[first, series] + squares[last, series]
+        usable = np.isfinite(ends) & (valid.sum(axis=0) == last - first + 1)
+        metres = np.where(usable, ends - np.where(usable, squares.min(axis=0), 0.0), np.inf)
+        variance: Float = metres * (YEAR_DAYS / np.maximum(seen * self._length, 1e-9)) ** 2
+        return variance
+
+
+def _wave(spans: Float) -> NDArray[np.complex128]:
+    """Mean of a yearly wave over each span."""
+    waves: NDArray[np.complex128] = np.exp(1j * _OMEGA * spans.mean(axis=1))
+    return waves * np.sinc(_OMEGA * (spans[:, 1] - spans[:, 0]) / (2 * np.pi))
+
+
+def mean_errors(mean: Average) -> Errors:
+    """The error of the mean of a period."""
+    unseen = np.abs(mean.season) ** 2 + (_IRREGULAR * mean.irregular) ** 2
+    return Errors(mean.variance + np.abs(mean.drift) ** 2, mean.smoothing**2 + unseen * mean.variation**2)
+
+
+def change_errors(before: Average, after: Average) -> Errors:
+    """The error of `after` minus `before`. Smoothing cancels, and so do drift and missing days of like seasons."""
+    # An image that ends one period and starts the other enters the change twice.
+    _, first, second = np.intersect1d(before.images, after.images, assume_unique=True, return_indices=True)
+    covariance = (before.by_image[:, first] * after.by_image[:, second]).sum(axis=1)
+    covariance = np.clip(covariance, -np.sqrt(before.variance * after.variance), 0.0)
+    noise = before.variance + after.variance - 2 * covariance + np.abs(after.drift - before.drift) ** 2
+    unseen = np.abs(after.season * after.variation - before.season * before.variation) ** 2
+    unseen += sum((_IRREGULAR * mean.irregular * mean.variation) ** 2 for mean in (before, after))
+    return Errors(noise, (after.smoothing - before.smoothing) ** 2 + unseen)

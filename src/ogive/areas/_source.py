@@ -1,0 +1,263 @@
+"""Pairs, a series or a single map in one layout: vectors, the parts of their errors, and their spans in time."""
+
+import logging
+from dataclasses import dataclass
+from typing import Any, NamedTuple, cast
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+
+from .. import flags, grid, ground, provenance
+from .._baselines import Baselines, baselines_of, outlasted
+from .._maps import time_dimension
+from .._vector_errors import registration_error, total_error
+from ..clean._correlation import Correlation, read_correlation
+from ..clean._scales import scales_of
+from ..errors import ParameterError
+from ..invert._drift import remains
+from ..invert._pairs import days_of
+
+log = logging.getLogger("ogive")
+
+Float = NDArray[np.float64]
+
+CAUTIOUS_SHARE, CAUTIOUS_CHIPS = 0.75, 16.0
+"""Share and range [chips] where none is stored. Real stable ground shows 0.3 to 0.4 over 10 to 30 chips, and up to 1
+over 2 to 6 chips; a mean of up to 8 chips gets a larger error than with any of these."""
+_USUAL_CHIP = 4.0
+"""Cells along a chip that is not recorded: 32 px at a step of 8 px."""
+_COMPONENTS = ("vx", "vy")
+_DATES = ("acquisition_date_img1", "acquisition_date_img2")
+
+
+class Vectors(NamedTuple):
+    """T times of n cells [meter/year]; everything is 0 where a vector is not valid.
+
+    Attributes
+    ----------
+    valid : (T, n) bool
+    values : (2, T, n) float
+    noise : (2, T, n) float
+        1 sigma of all that is none of the other parts.
+    registration, smoothing : (2, T, n) float
+        1 sigma of the shift of a pair, and of the chip's smoothing.
+    drift : (T, n) float
+        1 sigma of the seasonal drift of a series, before a window averages it.
+    displacement : (T, n) float
+        1 sigma of the displacement of a series since its start, without drift [m]; 0 if it states none.
+    """
+
+    valid: NDArray[np.bool_]
+    values: Float
+    noise: Float
+    registration: Float
+    smoothing: Float
+    drift: Float
+    displacement: Float
+
+
+@dataclass(frozen=True)
+class Times:
+    """What is known of the T pairs or windows of a dataset; small enough to travel with every task.
+
+    Parameters
+    ----------
+    kind : {"pairs", "series", "map"}
+    layers : tuple of str
+        Names of the arrays that `vectors` takes.
+    spans : (T, 2) float
+        Start and end [days since 1970]; 0 for a map.
+    registration : (2, T) float
+        1 sigma [meter/year].
+    since : (T,) float
+        Days from the start of the displacements of a series to the end of each window.
+    baselines : Baselines or None
+    current : bool
+        Whether the dataset states all figures of the error model.
+    """
+
+    kind: str
+    layers: tuple[str, ...]
+    spans: Float
+    registration: Float
+    since: Float
+    baselines: Baselines | None
+    current: bool
+
+    def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
+        """Which vectors in `block` (layers, T, n) have values, errors if any has, and no flag against them."""
+        valid: NDArray[np.bool_] = np.isfinite(block[: 4 if "vx_error" in self.layers else 2]).all(axis=0)
+        if "flag" in self.layers:
+            valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16))
+        return valid
+
+    def vectors(self, block: NDArray[Any], times: Any = slice(None)) -> Vectors:
+        """The vectors in `block` (layers, T, n), which holds these `times`."""
+        layer = dict(zip(self.layers, np.asarray(block, np.float64), strict=True))
+        zero = np.zeros(block.shape[1:])
+
+        def both(suffix: str) -> Float:
+            return np.stack([layer.get(name + suffix, zero) for name in _COMPONENTS])
+
+        values, total, valid = both(""), both("_error"), self.valid(block)
+        smoothing, drift, displacement = (
+            np.where(valid & np.isfinite(part), part, 0.0)
+            for part in (both("_smoothing_error"), layer.get("drift_error", zero), layer.get("d_error", zero))
+        )
+        total = np.where(valid, total, 0.0)
+        registration = np.minimum(self.registration[:, times, None], total)
+        days, since = np.diff(self.spans[times]), self.since[times, None]
+        noise = np.sqrt(np.maximum(total**2 - registration**2 - smoothing**2 - (remains(days) * drift) ** 2, 0.0))
+        displacement = np.sqrt(np.maximum(displacement**2 - (remains(since) * since / grid.YEAR_DAYS * drift) ** 2, 0))
+        return Vectors(valid, np.where(valid, values, 0.0), noise, registration, smoothing, drift, displacement)
+
+    def drop_outlasted(self, block: NDArray[Any]) -> None:
+        """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
+        if self.baselines is not None:
+            flag = block[self.layers.index("flag")].T.astype(np.uint16)
+            block[0][outlasted(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
+
+
+@dataclass(frozen=True)
+class Source:
+    """A dataset, ready to be averaged.
+
+    Parameters
+    ----------
+    arrays : list of xr.Variable
+        The layers of `times`, on (time, y, x) or (y, x); lazy if the dataset is.
+    times : Times
+    geobox : GeoBox
+    correlation : Correlation
+    cell : (float, float)
+        Height and width of a cell [m].
+    note : str
+        What the errors lack, or "".
+    """
+
+    arrays: list[xr.Variable]
+    times: Times
+    geobox: GeoBox
+    correlation: Correlation
+    cell: tuple[float, float]
+    note: str
+
+    @property
+    def has_errors(self) -> bool:
+        """Whether the dataset states any."""
+        return "vx_error" in self.times.layers
+
+
+def with_time(dataset: xr.Dataset) -> xr.Dataset:
+    """The dataset; one pair or window that was selected by its position gets its dimension back.
+
+    Raises
+    ------
+    ParameterError
+        It is no dataset with `vx` and `vy` on a grid.
+    """
+    fix = "pass pairs, a series or a mosaic, as ogive.open_velocity gives them"
+    if not isinstance(cast(object, dataset), xr.Dataset):
+        raise ParameterError("dataset", rule="must be an xarray.Dataset", value=type(dataset).__name__, fix=fix)
+    time = time_dimension(dataset)
+    for name in _COMPONENTS:
+        if name not in dataset or set(dataset[name].dims) != {"y", "x", time or "x"} or not dataset[name].size:
+            sizes = dict(dataset[name].sizes) if name in dataset else None
+            raise ParameterError("dataset", rule=f"needs maps of {name}", value=sizes, fix=fix)
+    scalar = next((name for name in ("mid_date", "time") if name in dataset.coords), None)
+    if time is not None or scalar is None:
+        return dataset
+    labels = [name for name in (*_DATES, "time_bnds", "date_dt", "stack_count") if name in dataset.coords]
+    labels += [str(name) for name in dataset.coords if str(name).startswith(("mission_img", "satellite_img"))]
+    fixed = [name for name in ("mapping", "spatial_ref") if name in dataset.data_vars]
+    return dataset.set_coords(fixed).reset_coords(labels).expand_dims(scalar).set_coords(labels)
+
+
+def bounds_of(dataset: xr.Dataset) -> NDArray[np.datetime64] | None:
+    """Start and end (T, 2) of the pairs or windows; None for a single map.
+
+    Raises
+    ------
+    ParameterError
+        They are not in the dataset, or one ends before it starts.
+    """
+    time = time_dimension(dataset)
+    if time is None:
+        return None
+    if time == "time" and "time_bnds" in dataset.variables:
+        bounds = dataset["time_bnds"].transpose("time", ...).values.astype("M8[ns]")
+    elif all(name in dataset.variables for name in _DATES):
+        bounds = np.stack([dataset[name].values.astype("M8[ns]") for name in _DATES], 1)
+    else:
+        wanted = "time_bnds" if time == "time" else " and ".join(_DATES)
+        raise ParameterError("dataset", rule=f"needs {wanted}", fix="keep them when you select variables")
+    if (wrong := ~(bounds[:, 1] > bounds[:, 0])).any():
+        rule = "every pair or window must end after it starts"
+        raise ParameterError("dataset", rule=rule, value=f"{int(wrong.sum())} that do not", fix="drop them")
+    return bounds
+
+
+def source_of(dataset: xr.Dataset) -> Source:
+    """Find the layers and figures of a dataset of `with_time`; warn once of what its errors lack. Reads no map."""
+    geobox = grid.geobox_of(dataset)
+    ground.assert_map(geobox)
+    time, bounds = time_dimension(dataset), bounds_of(dataset)
+    kind = {"mid_date": "pairs", "time": "series", None: "map"}[time]
+    spans = np.zeros((1, 2)) if bounds is None else days_of(bounds)
+    errors, note = _errors(dataset, kind)
+    layers = {name: dataset[name] for name in _COMPONENTS} | errors
+    optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"] + ["drift_error", "d_error"] * (kind == "series")
+    layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
+    if "flag" in layers and layers["flag"].dtype.kind == "f":
+        layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)
+    registration, since = np.zeros((2, len(spans))), np.zeros(len(spans))
+    if kind == "pairs" and errors:
+        registration = np.nan_to_num([registration_error(dataset, name).values for name in _COMPONENTS])
+    if "reference_date" in dataset.variables:
+        since = spans[:, 1] - days_of(dataset["reference_date"].values)
+    correlation = read_correlation(dataset.attrs)
+    current = correlation is not None and (kind != "pairs" or "vx_registration_error" in dataset)
+    if not current and not note:
+        note = (
+            "The dataset does not state how its errors are correlated in space, so the errors of areas are cautious "
+            "and may be too large. Pairs get that figure from ogive.correct.stable_ground or add_registration_error."
+        )
+    for sentence in (note, provenance.correction(dataset).sentence):
+        if sentence:
+            log.warning("areas: %s", sentence)
+    unit = ground.metres_per_unit(geobox)
+    cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
+    if correlation is None:
+        scales = scales_of(dataset)
+        chip = cell[1] * (scales.narrowest if scales.known and scales.narrowest > 1 else _USUAL_CHIP)
+        correlation = Correlation(chip, CAUTIOUS_SHARE, CAUTIOUS_CHIPS * chip)
+    times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
+    return Source([_ordered(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note)
+
+
+def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], str]:
+    """The total error of each component, and a note if it is only inferred or missing."""
+    if kind == "pairs" and all(f"{name}_error" in dataset or f"{name}_error_px" in dataset for name in _COMPONENTS):
+        return {f"{name}_error": total_error(dataset, name) for name in _COMPONENTS}, ""
+    if all(f"{name}_error" in dataset for name in _COMPONENTS):
+        return {f"{name}_error": dataset[f"{name}_error"] for name in _COMPONENTS}, ""
+    if "v_error" in dataset:
+        return {f"{name}_error": dataset["v_error"] for name in _COMPONENTS}, ""
+    if all(name in dataset for name in ("vx_std", "vy_std", "count")):
+        # Few pairs show their scatter badly: 1 + 1.2 / f + 4.3 / f^3 is Student's t at 95 % over 1.96.
+        count = dataset["count"].astype(np.float32).where(dataset["count"] > 1)
+        factor = (1 + 1.2 / (count - 1) + 4.3 / (count - 1) ** 3) / np.sqrt(count)
+        note = (
+            "A mosaic states no errors. They are taken from the scatter of its pairs, as common to all cells, and "
+            "cells with one pair are left out. The pairs or their series give narrower errors."
+        )
+        return {f"{name}_error": dataset[f"{name}_std"] * factor for name in _COMPONENTS}, note
+    return {}, "The dataset states no errors, so its means have none. Add vx_error and vy_error, 1 sigma in m/yr."
+
+
+def _ordered(layer: xr.Variable, time: str | None) -> xr.Variable:
+    """A layer on (time, y, x), of length 1 along what it does not depend on."""
+    dims = (time or "time", "y", "x")
+    return cast("xr.Variable", layer.set_dims(dims))  # type: ignore[no-untyped-call]

@@ -1,0 +1,128 @@
+"""The variance of a weighted mean of cells whose errors are correlated in space."""
+
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import fft
+
+from ..clean._correlation import Correlation
+from ._footprint import Footprint
+from ._source import Vectors
+
+Float = NDArray[np.float64]
+
+_DIRECT = 2**14
+"""Couples of cells up to which a sum over all of them is quicker than Fourier transforms."""
+
+
+class Coupling(NamedTuple):
+    """How the errors of the cells of a place hang together.
+
+    Attributes
+    ----------
+    weights : (n,) float
+        Their sum is 1.
+    overlap : (n,) float
+        Weighted mean overlap of each cell's chip with all chips.
+    decay : float
+        Weighted mean correlation of the long range between all cells.
+    share : float
+        Of the long range in the variance.
+    """
+
+    weights: Float
+    overlap: Float
+    decay: float
+    share: float
+
+    @property
+    def mean(self) -> float:
+        """Mean correlation between all cells."""
+        return (1 - self.share) * float(self.weights @ self.overlap) + self.share * self.decay
+
+    def variance(self, sigma: Float, cover: Float) -> Float:
+        """Of the mean of the valid cells, from their errors (..., T, n), 0 in gaps, and their weight (T,).
+
+        Exact for equal errors without gaps. Gaps are taken to be in one piece, which leaves the rest most correlated.
+        """
+        common = (sigma @ self.weights / cover) ** 2
+        near = np.minimum(sigma**2 @ (self.weights * self.overlap) / cover**2, common)
+        far = common * self.decay / (self.decay + (1 - self.decay) * cover)
+        variance: Float = (1 - self.share) * near + self.share * far
+        return variance
+
+
+def coupling_of(cells: Footprint, correlation: Correlation, cell: tuple[float, float]) -> Coupling:
+    """From cells whose weights add up to 1, and the height and width of a cell [m].
+
+    Examples
+    --------
+    >>> cells = Footprint(np.array([0, 0]), np.array([0, 1]), np.array([0.5, 0.5]), None)
+    >>> coupling_of(cells, Correlation(200.0, 0.0, 1000.0), (100.0, 100.0)).mean
+    0.75
+    """
+    rows, columns, weights = cells.rows - cells.rows.min(), cells.columns - cells.columns.min(), cells.weights
+    shape = (fft.next_fast_len(2 * int(rows.max()) + 1, True), fft.next_fast_len(2 * int(columns.max()) + 1, True))
+    if len(weights) ** 2 <= max(_DIRECT, 2 * shape[0] * shape[1]):
+        overlap, decay = np.empty((2, len(weights)))
+        step = max(1, 2**20 // len(weights))
+        for part in (slice(start, start + step) for start in range(0, len(weights), step)):
+            dy, dx = cell[0] * (rows[part, None] - rows), cell[1] * (columns[part, None] - columns)
+            overlap[part], decay[part] = correlation.overlap(dy, dx) @ weights, correlation.decay(dy, dx) @ weights
+    else:
+        dy, dx = (size * np.minimum(np.arange(n), np.arange(n, 0, -1)) for size, n in zip(cell, shape, strict=True))
+        raster = np.zeros(shape)
+        raster[rows, columns] = weights
+        spectrum = fft.rfft2(raster)
+        overlap, decay = (
+            fft.irfft2(spectrum * fft.rfft2(kernel(dy[:, None], dx)), shape)[rows, columns]
+            for kernel in (correlation.overlap, correlation.decay)
+        )
+    return Coupling(weights, overlap, min(float(decay @ weights), 1.0), correlation.share)
+
+
+def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> tuple[Float, Float]:
+    """Shares (T,) of the variance of a series that vary from cell to cell, and that all cells have in common.
+
+    A series states one error. In it are the noise of matching, and what neighbours share: the registration of the
+    images, the smoothing in time, days that were not seen. Ice keeps its direction, so what a window has across the
+    mean direction is error. As far as that varies between the cells it is noise. The rest of the stated error is
+    common. Without enough windows or cells to see this, all is common.
+
+    Parameters
+    ----------
+    vectors : Vectors
+    weights : (n,) float
+    mean_correlation : float
+        Of the noise between all cells of the place.
+    """
+    variance = (vectors.noise**2).mean(axis=0)
+    precision = np.divide(1.0, variance, out=np.zeros(variance.shape), where=variance > 0)
+    total = np.maximum(precision.sum(axis=0), 1e-300)
+    flow = (precision * vectors.values).sum(axis=1)
+    across = np.stack([-flow[1], flow[0]]) / np.maximum(np.hypot(*flow), 1e-300)
+    # A window that makes up most of the mean direction has little across it.
+    freedom = 1 - precision / total
+    used = weights * ((precision > 0) & (freedom > 0.25))
+    stated = np.einsum("cn,ctn->tn", across**2, vectors.noise**2) * freedom
+    design = across[:, None] / np.sqrt(np.where(stated > 0, stated, np.inf))
+    scores = (design * vectors.values).sum(axis=0).clip(-8.0, 8.0)
+    cover = used.sum(axis=1) / weights.sum()
+    used = used / np.maximum(used.sum(axis=1, keepdims=True), 1e-300)
+    # The offset of each window, by least squares; on straight ice only its part across the flow is determined.
+    normal = np.einsum("atn,btn->tab", design * used, design)
+    normal += (1e-3 * np.trace(normal, axis1=1, axis2=2) + 1e-100)[:, None, None] * np.eye(2)
+    right = np.einsum("ctn,tn->tc", design, used * scores)
+    explained = (right * np.linalg.solve(normal, right[..., None])[..., 0]).sum(axis=1)
+    correlated = mean_correlation / (mean_correlation + (1 - mean_correlation) * cover)
+    independent = np.where(cover > 0, 1 / correlated - 1, 0.0)
+    if independent.sum() < 4:
+        return np.zeros(len(cover)), np.ones(len(cover))
+    local = ((used * scores**2).sum(axis=1) - explained) / np.maximum(1 - correlated, 1e-9)
+    pooled = float(independent @ local / independent.sum())
+    # A window with days that were not seen has a large error, of which little is noise.
+    upper = local * (1 + 2 * np.sqrt(2 / np.maximum(independent, 1e-9)))
+    local = np.where(cover > 0, np.clip(np.minimum(pooled, upper), 0.0, 1.0), 0.0)
+    measured = float(cover @ (explained - pooled * correlated) / cover.sum())
+    return local, np.maximum(1 - local, measured)

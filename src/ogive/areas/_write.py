@@ -1,0 +1,83 @@
+"""Tables of places as files: CSV, GeoPackage or GeoParquet."""
+
+from pathlib import Path
+
+import geopandas as gpd
+import pandas as pd
+import pyogrio
+
+from .._packages import assert_installed
+from ..errors import ParameterError, StoreError
+from ..formats._tables import shielded
+from ..products.export import replacing
+
+TABLE_SUFFIXES = (".csv", ".gpkg", ".parquet")
+"""What `write_table` writes."""
+
+
+def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = False) -> Path:
+    """Write a table of `table` or `change_table`; the file appears whole or not at all.
+
+    CSV is UTF-8 and has no geometry; a name that a spreadsheet would compute, as `=1+1`, has an apostrophe in front.
+    Where the errors are cautious for lack of figures, a last column `error_note` says so in the first row.
+
+    Parameters
+    ----------
+    table : GeoDataFrame
+    path : path
+        Ends in `.csv`, `.gpkg` (GeoPackage) or `.parquet` (GeoParquet).
+    overwrite : bool
+        Replace an existing file.
+
+    Returns
+    -------
+    Path
+
+    Raises
+    ------
+    ParameterError
+        Another suffix, or no table.
+    StoreError
+        The file exists or cannot be written, its folder is missing, or GeoParquet lacks pyarrow.
+
+    Examples
+    --------
+    >>> import tempfile
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     write_table(pd.DataFrame({"name": ["=A1"], "v": [-2.5]}), f"{folder}/a.csv").read_text("utf-8-sig").split()
+    ['name,v', "'=A1,-2.5"]
+    """
+    target = Path(path)
+    suffix = target.suffix.lower()
+    if suffix not in TABLE_SUFFIXES:
+        raise ParameterError("path", rule=f"must end in {', '.join(TABLE_SUFFIXES)}", value=str(path))
+    if not isinstance(table, pd.DataFrame if suffix == ".csv" else gpd.GeoDataFrame):
+        fix = "pass what ogive.areas.table or change_table returns"
+        raise ParameterError("table", rule="must be a GeoDataFrame", value=type(table).__name__, fix=fix)
+    if target.is_dir():
+        raise StoreError(str(target), rule="is a folder", fix="choose another path")
+    if suffix == ".parquet":
+        assert_installed(target.name, "pyarrow", extra="search", error=StoreError)
+    rows = table.copy()
+    if (note := table.attrs.get("error_note")) and len(rows):
+        rows["error_note"] = [note] + [""] * (len(rows) - 1)
+    try:
+        with replacing(target, overwrite=overwrite) as part:
+            if suffix == ".csv":
+                _write_csv(rows, part)
+            elif suffix == ".gpkg":
+                rows.to_file(part, layer="areas", driver="GPKG", index=False)
+            else:
+                rows.to_parquet(part, index=False)
+    except (OSError, pyogrio.errors.DataSourceError, pyogrio.errors.DataLayerError) as error:
+        fix = "check the room on the disk and your permission"
+        raise StoreError(str(target), rule="cannot be written", value=error, fix=fix) from error
+    return target
+
+
+def _write_csv(rows: pd.DataFrame, path: Path) -> None:
+    rows = pd.DataFrame(rows.drop(columns=rows.select_dtypes("geometry").columns))
+    for column in rows.select_dtypes(["object", "string", "category"]):
+        rows[column] = rows[column].map(lambda cell: shielded(cell) if isinstance(cell, str) else cell)
+    # The mark lets a spreadsheet read names that are not ASCII.
+    rows.to_csv(path, index=False, date_format="%Y-%m-%dT%H:%M:%S", encoding="utf-8-sig")

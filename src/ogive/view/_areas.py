@@ -1,0 +1,95 @@
+"""What figures of `ogive.areas` need: the places of a series plot, and the significance on a map of a change."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import numpy as np
+import xarray as xr
+from matplotlib.axes import Axes
+from matplotlib.colors import ListedColormap, to_rgba
+from matplotlib.patches import Patch
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+
+from .._maps import map_at, time_dimension
+from ..errors import ParameterError, listed
+from . import style
+
+MOST_PLACES = 12
+"""Places in one figure: twelve panels fill two pages."""
+VEIL, VEIL_OPACITY = "#e4e4dc", 0.8
+"""Over changes that are not significant. It is not white, which would claim that nothing has changed."""
+
+
+def is_area_mean(dataset: xr.Dataset) -> bool:
+    """Whether it comes from `areas.mean`."""
+    return "name" in dataset.coords and "cover" in dataset and "y" not in dataset.dims
+
+
+def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -> dict[str, list[xr.Dataset | None]]:
+    """For each place of the first source, or each chosen one, its means in every source; None where it has none.
+
+    Raises
+    ------
+    ParameterError
+        A source is no mean through time, a name is unknown, or there are more than `MOST_PLACES`.
+    """
+    tables = []
+    for label, means in sources.items():
+        if not is_area_mean(means) or time_dimension(means) is None:
+            fix = "pass what ogive.areas.mean gives for pairs or a series"
+            raise ParameterError(label, rule="must be means of places through time", value=dict(means.sizes), fix=fix)
+        table: dict[str, int] = {}
+        for position, name in enumerate(map(str, np.atleast_1d(means["name"].values))):
+            table[name if name not in table else f"{name} ({position + 1})"] = position
+        tables.append(table)
+    names = list(tables[0] if chosen is None else [chosen] if isinstance(chosen, str) else chosen)
+    if unknown := [name for name in names if name not in tables[0]]:
+        raise ParameterError("points", rule=f"must be among {listed(list(tables[0]))}", value=listed(unknown))
+    if not 0 < len(names) <= MOST_PLACES:
+        fix = "name the places to show: plot_series(means, ['name', ...])"
+        raise ParameterError("points", rule=f"must be 1 to {MOST_PLACES} places", value=len(names), fix=fix)
+    return {
+        name: [
+            means.isel(name=table[name], missing_dims="ignore") if name in table else None
+            for means, table in zip(sources.values(), tables, strict=True)
+        ]
+        for name in names
+    }
+
+
+def change_maps(change: xr.Dataset, variable: str) -> tuple[xr.Dataset, NDArray[np.bool_]]:
+    """The map `d<variable>` of a change with the first row north, and where it has a value that is not significant.
+
+    Raises
+    ------
+    ParameterError
+        It is no map of a change.
+    """
+    name = f"d{variable}"
+    if not {name, f"{name}_error"} <= set(change.data_vars):
+        fix = "pass what ogive.areas.change gives; difference_map also takes two maps"
+        raise ParameterError("dataset", rule=f"must be a change with {name} and {name}_error", fix=fix)
+    maps = map_at(change, [name, f"{name}_error"])
+    values = maps[name].values
+    return maps, np.isfinite(values) & ~(np.abs(values) > 1.959964 * maps[f"{name}_error"].values)
+
+
+def change_limit(values: NDArray[Any], veiled: NDArray[np.bool_]) -> float:
+    """A round number for both ends of the colours: it holds most changes, and most of the significant ones."""
+    limits = [style.robust_limits(part) for part in (values, values[~veiled]) if np.isfinite(part).any()]
+    return style.nice_above(float(np.abs(limits).max())) if limits else 1.0
+
+
+def change_title(change: xr.Dataset) -> str:
+    """Its periods in words."""
+    after, before = (str(change.attrs.get(name, name)).replace("/", " to ") for name in ("after", "before"))
+    return f"{after}\nminus {before}"
+
+
+def draw_veil(ax: Axes, geobox: GeoBox, veiled: NDArray[np.bool_], valid: NDArray[np.bool_]) -> Patch:
+    """Fade the cells whose change is not significant; their entry in the legend."""
+    options: dict[str, Any] = {"extent": style.extent(geobox), "interpolation": "nearest", "zorder": 3}
+    ax.imshow(np.where(veiled, 1.0, np.nan), cmap=ListedColormap([to_rgba(VEIL, VEIL_OPACITY)]), **options)
+    share = veiled.sum() / max(valid.sum(), 1)
+    return Patch(fc=VEIL, ec="grey", lw=0.5, label=f"faded: not significant at 95 % ({100 * share:.0f} % of values)")

@@ -1,0 +1,79 @@
+"""Flow directions of a map, where neighbouring vectors agree."""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+from matplotlib.colors import LogNorm, Normalize
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+
+ARROWS_ACROSS = 26
+"""Flow arrows along the longer side of a map: dense enough for a tributary, sparse enough to see the speed."""
+
+
+def flow_arrows(vx: NDArray[Any], vy: NDArray[Any], step: int) -> tuple[NDArray[Any], ...]:
+    """Mean flow direction of step x step pixel cells, where there is one.
+
+    A cell gets an arrow if at least half of its pixels are valid and their vectors agree: the norm of the mean vector
+    is above 0.8 of the mean norm. Noise on stable ground has no common direction and gets none.
+
+    Parameters
+    ----------
+    vx, vy : array (y, x)
+        First row = north; vy positive to the north.
+    step : int
+        Cell size [pixel].
+
+    Returns
+    -------
+    row, column : float array (arrow,)
+        Centre of the cell in pixel edges: 0 = outer edge of the first pixel.
+    east, north : float array (arrow,)
+        Unit vector.
+    speed : float array (arrow,)
+
+    Examples
+    --------
+    >>> row, column, east, north, speed = flow_arrows(np.full((4, 4), 3.0), np.full((4, 4), 4.0), 4)
+    >>> row.tolist(), column.tolist(), east.tolist(), north.tolist(), speed.tolist()
+    ([2.0], [2.0], [0.6], [0.8], [5.0])
+    """
+    height, width = (n // step * step for n in vx.shape)
+    rows, columns = height // step, width // step
+    cells = [
+        a[:height, :width]
+        .astype(np.float64)
+        .reshape(rows, step, columns, step)
+        .swapaxes(1, 2)
+        .reshape(rows, columns, step * step)  # there may be none
+        for a in (vx, vy)
+    ]
+    valid = np.isfinite(cells[0]) & np.isfinite(cells[1])
+    count = np.maximum(valid.sum(-1), 1)
+    east, north, norm = (np.where(valid, a, 0).sum(-1) / count for a in (*cells, np.hypot(*cells)))
+    speed = np.hypot(east, north)
+    keep = (valid.mean(-1) >= 0.5) & (speed > 0.8 * norm) & (speed > 0)
+    row, column = np.nonzero(keep)
+    unit = speed[keep]
+    return (row + 0.5) * step, (column + 0.5) * step, east[keep] / unit, north[keep] / unit, unit
+
+
+class Arrows(NamedTuple):
+    """Flow directions of a map: places [m], unit vectors, and the pixels along a side of the cell of each."""
+
+    x: NDArray[Any]
+    y: NDArray[Any]
+    east: NDArray[Any]
+    north: NDArray[Any]
+    step: int
+
+
+def arrows_on(geobox: GeoBox, vx: NDArray[Any], vy: NDArray[Any], norm: Normalize, *, least: int = 1) -> Arrows:
+    """Arrows where the flow is not slow beside what the colours show, in cells of at `least` so many pixels."""
+    step = max(least, round(max(vx.shape) / ARROWS_ACROSS))
+    row, column, east, north, speed = flow_arrows(vx, vy, step)
+    low, high = float(norm.vmin or 0.0), float(norm.vmax or 1.0)
+    keep = speed >= (2 * low if isinstance(norm, LogNorm) else 0.1 * high)
+    to_map = geobox.affine
+    x, y = to_map.c + to_map.a * column[keep], to_map.f + to_map.e * row[keep]
+    return Arrows(x, y, east[keep], north[keep], step)
