@@ -14,6 +14,7 @@ from ogive.testing.image_errors import make_valley
 from ogive.validate import across_flow, ground_hold_out, images_hold_out, pairs_hold_out, series_halves, stakes
 from ogive.validate._across_flow import _choose_references, measure_across
 from ogive.validate._sample import Network, read_network
+from ogive.validate._withheld_ground import _score_halves
 from ogive.validate._withheld_images import _draw_folds, _split_images
 from ogive.validate.diagnose import closure
 
@@ -198,6 +199,23 @@ def test_ground_that_the_correction_has_seen_flatters():
         ground_hold_out(corrected, rock)
 
 
+def test_withheld_ground_has_no_say_in_its_errors():
+    """From three images on the correction reads the cells off its mask, too, and would find the other half there."""
+    velocity, _, rock = make_valley(5, warp=4.0, honest=False)
+    raw = velocity.drop_vars(["vx_registration_error", "vy_registration_error"])
+    raw = raw.assign_attrs(provenance='{"kernel": {"name": "ncc"}}')
+    east = (rock["x"] > rock["x"].mean()).broadcast_like(rock)
+    third = raw["acquisition_date_img2"] == raw["acquisition_date_img2"][1]
+    warped = raw.assign(vx=raw["vx"] + (third * (rock & east) * 20 * 365 / raw["date_dt"]).astype(np.float32))
+    cells, network = np.array(np.nonzero((rock & east).values)), read_network(raw)
+    (values, sigma), (warped_values, warped_sigma) = (
+        _score_halves(pairs, rock, east.values, network, cells, np.False_, None) for pairs in (raw, warped)
+    )
+    assert np.nanmax(np.abs(warped_values - values)) > 100
+    assert np.isfinite(sigma).mean() > 0.9
+    np.testing.assert_array_equal(warped_sigma, sigma)
+
+
 def test_withheld_ground_passes_where_the_correction_holds(caplog):
     velocity, _, rock = make_valley(4, honest=False)
     check = ground_hold_out(velocity, rock)
@@ -246,11 +264,19 @@ def test_only_the_blocks_of_the_sample_are_read():
         read.append(block.shape)
         return block
 
-    lazy["vx"] = lazy["vx"].copy(data=lazy["vx"].data.map_blocks(count, meta=np.empty((0, 0, 0), np.float32)))
+    lazy["vy"] = lazy["vy"].copy(data=lazy["vy"].data.map_blocks(count, meta=np.empty((0, 0, 0), np.float32)))
     with dask.config.set(scheduler="synchronous"):
         check = across_flow(lazy, ice & (ice["x"] < ice["x"][16]), cells=30, pairs=20)
     assert len(check.table) == len(read) == 20
     assert 500 < check.scores["count"] <= 600
+
+
+def test_empty_pairs_do_not_fill_the_sample():
+    velocity, ice, _ = make_valley(30)
+    sparse = velocity.assign(vx=velocity["vx"].where(velocity["pair_id"] % 5 == 0))
+    table = across_flow(sparse, ice, cells=50, pairs=20).table
+    assert len(table) == 20
+    assert (table["position"] % 5 == 0).all()
 
 
 def test_a_point_without_a_grid_and_with_errors_by_pair():

@@ -13,7 +13,7 @@ from ._sample import (
     COMPONENTS,
     Network,
     draw_cells,
-    draw_indices,
+    draw_pairs,
     read_cells,
     read_network,
     stack_errors,
@@ -56,7 +56,7 @@ def across_flow(
         bool (y, x), the cells to draw from, such as the ice; default all.
     cells, pairs : int
         At most so many are drawn, always the same. 2000 and 200: the images, not the cells, then limit what can be
-        concluded, and the check takes about 150 MB.
+        concluded, and the check takes about 120 MB.
 
     Returns
     -------
@@ -79,11 +79,11 @@ def across_flow(
     'consistent'
     """
     network = read_network(velocity)
-    network = network.select(draw_indices(network.position.size, pairs, "pairs"))
+    drawn = draw_cells(velocity, mask, cells)
+    network = draw_pairs(velocity, network, drawn, pairs)
     if (images := network.count_images()) < 3:
         fix = "add scenes, or check a single pair with ogive.validate.ground_hold_out"
         raise ParameterError("velocity", rule="needs pairs of at least 3 images for a direction", value=images, fix=fix)
-    drawn = draw_cells(velocity, mask, cells)
     sample = read_cells(velocity, network.position, drawn)
     registration = np.stack([registration_error(sample, name).values for name in COMPONENTS], 1)
     differences = measure_across(stack_velocities(sample), stack_errors(sample, smoothing=False), registration, network)

@@ -87,9 +87,10 @@ class ErrorCheck:
             conclusion = "That proves nothing: the prediction is far less certain than the errors that it should check."
         # Rounded down, so that 89.6 % does not read as the 90 % that would pass.
         inside = int(100 * scores["coverage_95"] + 1e-9)
+        count, width, rmse = (_format_number(scores[name]) for name in ("count", "width", "rmse"))
         return (
-            f"{self.name}: {inside} % of {scores['count']:,.0f} values from {images} lie within their 95 % interval "
-            f"(mean width {_format_speed(scores['width'])}, RMSE {_format_speed(scores['rmse'])}). {conclusion}"
+            f"{self.name}: {inside} % of {count} values from {images} lie within their 95 % interval "
+            f"(mean width {width} m/yr, RMSE {rmse} m/yr). {conclusion}"
         )
 
 
@@ -223,5 +224,6 @@ def _assign_regions(cells: NDArray[np.int64], used: NDArray[np.bool_]) -> NDArra
     return np.asarray(row * REGIONS_PER_SIDE + column, np.int64)
 
 
-def _format_speed(speed: float) -> str:
-    return f"{speed:,.0f} m/yr" if speed >= 10 else f"{speed:.2g} m/yr"
+def _format_number(number: float) -> str:
+    """Two digits, or all before the point, in groups as the report has them."""
+    return f"{number:,.0f}".replace(",", "\u202f") if number >= 10 else f"{number:.2g}"

@@ -15,6 +15,8 @@ from ._scores import Float
 
 Index = NDArray[np.int64]
 COMPONENTS = ("vx", "vy")
+CANDIDATES_PER_PAIR = 8
+"""Pairs inspected for each one that is wanted: in a cube of ITS_LIVE, most have no value on a given glacier."""
 _DAY = np.timedelta64(86400, "s")
 
 
@@ -58,18 +60,28 @@ def read_network(velocity: xr.Dataset) -> Network:
     return network.select(np.lexsort((t2, t1)))
 
 
-def draw_indices(size: int, most: int, name: str) -> Index:
-    """Draw at most `most` of `size` indices, in ascending order; `name` is the argument that set the limit.
+def draw_indices(size: int, most: int) -> Index:
+    """Draw at most `most` of `size` indices, in ascending order.
 
     At random, because every k-th pair of a network may have the same baseline, and every k-th cell the same column.
 
     Examples
     --------
-    >>> draw_indices(3, 5, "cells").tolist(), len(draw_indices(3000, 5, "cells"))
+    >>> draw_indices(3, 5).tolist(), len(draw_indices(3000, 5))
     ([0, 1, 2], 5)
     """
-    require_count(most, name)
     return np.sort(np.random.default_rng(0).choice(size, min(size, most), replace=False))
+
+
+def draw_pairs(velocity: xr.Dataset, network: Network, cells: Index, most: int) -> Network:
+    """Draw at most `most` pairs; if there are more, of those that have a value in the cells."""
+    require_count(most, "pairs")
+    if network.position.size <= most:
+        return network
+    network = network.select(draw_indices(network.position.size, CANDIDATES_PER_PAIR * most))
+    has_values = np.isfinite(read_cells(velocity[["vx"]], network.position, cells)["vx"].values).any((1, 2))
+    network = network.select(has_values) if has_values.any() else network
+    return network.select(draw_indices(network.position.size, most))
 
 
 def require_count(value: object, name: str) -> None:
@@ -86,12 +98,13 @@ def draw_cells(velocity: xr.Dataset, mask: xr.DataArray | None, most: int) -> In
     GridError, MaskError
         The mask lies on another grid, is not boolean, or is empty.
     """
+    require_count(most, "cells")
     shape = (velocity.sizes["y"], velocity.sizes["x"])
     if mask is None:
-        return np.array(np.unravel_index(draw_indices(shape[0] * shape[1], most, "cells"), shape))
+        return np.array(np.unravel_index(draw_indices(shape[0] * shape[1], most), shape))
     require_mask(velocity, mask)
     candidates = np.flatnonzero(mask.values)
-    return np.array(np.unravel_index(candidates[draw_indices(candidates.size, most, "cells")], shape))
+    return np.array(np.unravel_index(candidates[draw_indices(candidates.size, most)], shape))
 
 
 def require_mask(velocity: xr.Dataset, mask: object) -> None:

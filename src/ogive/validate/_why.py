@@ -28,6 +28,7 @@ THIN = 3.0
 """Effective pairs below which hardly one confirms the other."""
 _LOWER = "add pairs, or lower min_pairs in the options of the inversion"
 _SCREEN = "add shorter pairs or widen the search where most matches fail; screening=None lets all enter"
+_WATER = "as on open water"
 _DAY = np.timedelta64(86400 * 10**9, "ns")
 _NAMED = 3
 
@@ -109,12 +110,13 @@ def coverage(series: xr.Dataset) -> list[str]:
     1 cell with at most 3 valid pairs, and 5 are needed: add pairs, or lower min_pairs in the options of the inversion.
     """
     has_value = (~flags.invalid(series["flag"])).any("time")
-    has_series, pairs, screened = (
+    has_water = flags.has(series["flag"], flags.RANDOM_MATCHES).any("time")
+    has_series, water, pairs, screened = (
         np.asarray(a).ravel()
-        for a in dask.base.compute(has_value.data, series["n_pairs"].data, series["n_screened"].data)
+        for a in dask.base.compute(has_value.data, has_water.data, series["n_pairs"].data, series["n_screened"].data)
     )
     least = _needed(series)
-    entered, silent = pairs.astype(np.int64) - screened, ~has_series
+    entered, silent = pairs.astype(np.int64) - screened, ~has_series & ~water
     text = f"{has_series.sum()} of {has_series.size} cells have a series"
     if has_series.any():
         middle = int(np.median(pairs[has_series]))
@@ -125,6 +127,7 @@ def coverage(series: xr.Dataset) -> list[str]:
     reasons = (
         (silent & (pairs == 0), "no valid pair: ogive.why(velocity, x, y) says what became of them"),
         (few, f"at most {_number(most, 'valid pair')}, and {least} are needed: {_LOWER}"),
+        (~has_series & water, f"random matches only, {_WATER}"),
         (screened_out, f"too few pairs after screening, {least} are needed: {_SCREEN}"),
         (silent & (entered >= least), f"pairs that agree on no velocity, or cover no window: {_window_limits(series)}"),
     )
@@ -217,7 +220,7 @@ def _about_series(cell: xr.Dataset) -> str:
     valid, bits = np.isfinite(cell["vx"].values), cell["flag"].values
     text = f"{valid.sum()} of {valid.size} windows have a velocity"
     if not valid.all():
-        text += f"; {_listed(flags.tally(bits[~valid]))}"
+        text += f"; {_listed(flags.tally(bits[~valid]))}".replace("random matches", f"random matches, {_WATER}")
     return f"{text}. {_pairs_used(cell)}"
 
 
@@ -269,6 +272,8 @@ def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
     bits, n, left = int(now["flag"]), int(cell["n_pairs"]), int(cell["n_screened"])
     if bits & flags.NOT_COMPUTED:
         return "the block was never computed, finish the write"
+    if flags.has(np.uint16(bits), flags.RANDOM_MATCHES):
+        return f"the matches of this time are random, {_WATER} or featureless snow; screening=None lets them enter"
     least = _needed(cell)
     if bits & flags.TOO_FEW_PAIRS:
         if n >= max(least, ENOUGH):

@@ -17,7 +17,7 @@ from ._sample import (
     Index,
     Network,
     draw_cells,
-    draw_indices,
+    draw_pairs,
     read_cells,
     read_network,
     require_mask,
@@ -88,10 +88,11 @@ def ground_hold_out(
         raise ParameterError("matches", rule="must not be corrected by stable ground yet", fix=fix)
     if filtered is not None:
         _require_same_pairs(matches, filtered, network)
-    network = network.select(draw_indices(network.position.size, pairs, "pairs"))
+    # 1. The vectors that the user retains.
+    retained = matches if filtered is None else filtered
     drawn = draw_cells(matches, mask, cells)
-    # 1. What the user keeps.
-    final = read_cells(matches if filtered is None else filtered, network.position, drawn)
+    network = draw_pairs(retained, network, drawn, pairs)
+    final = read_cells(retained, network.position, drawn)
     valid = np.isfinite(stack_velocities(final))
     # 2. The same vectors, with a correction that has not seen them.
     if split:
@@ -160,8 +161,9 @@ def _score_halves(
         withheld = ~seen[tuple(drawn)]
         if not withheld.any():
             continue
+        half, other = (mask.copy(data=mask.values & part) for part in (seen, ~seen))
         with _without_warnings():
-            corrected = correct.stable_ground(pairs, mask.copy(data=mask.values & seen), max_offset=max_offset)
+            corrected = correct.stable_ground(pairs, half, max_offset=max_offset, ignore=other)
         sample = read_cells(corrected, np.argsort(order), drawn[:, withheld])
         values = stack_velocities(sample)
         values[must_correct & (sample["stable_shift_flag"].values != 1)] = np.nan

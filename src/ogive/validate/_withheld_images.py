@@ -58,7 +58,7 @@ def images_hold_out(
     mask : xr.DataArray, optional
         bool (y, x), the cells to draw from, such as the ice; default all.
     folds : int
-        Most inversions. 6: four in five images are then withheld at least once.
+        Most inversions. 6: of many images, four in five are then withheld at least once.
     cells : int
         At most so many are drawn, always the same; fewer with over 20 000 pairs.
     method, options, screening
@@ -86,32 +86,37 @@ def images_hold_out(
     """
     require_count(folds, "folds")
     network, drawn, sample = _read_sample(velocity, mask, cells)
-    values, sigma = stack_velocities(sample), stack_errors(sample, smoothing=False)
-    predicted, predicted_sigma = np.full((2, *values.shape), np.nan)
-    withheld = np.zeros(len(values), bool)
-    for training, rows in _draw_folds(network, folds):
+    drawn_folds = list(_draw_folds(network, folds))
+    withheld = np.flatnonzero(np.any([rows for _, rows in drawn_folds], 0))
+    rule = "needs withheld pairs that the series of the other images covers"
+    if not withheld.size:
+        raise _too_few_images(rule, network)
+    # 1. The prediction of each withheld pair, over exactly its interval.
+    pairs, tested = sample.isel(mid_date=withheld), network.select(withheld)
+    values, sigma = stack_velocities(pairs), stack_errors(pairs, smoothing=False)
+    predicted, predicted_sigma = np.empty((2, *values.shape))
+    for training, rows in drawn_folds:
         intervals, window = np.unique(np.stack([network.t1, network.t2], 1)[rows], axis=0, return_inverse=True)
-        pairs = sample.isel(mid_date=training)
-        series = invert(pairs, method=method, every=intervals, options=options, screening=screening)
-        predicted[rows] = stack_velocities(series)[window.ravel()]
-        predicted_sigma[rows] = stack_errors(series, smoothing=False)[window.ravel()]
-        withheld |= rows
-    arrays = (values - predicted, np.hypot(sigma, predicted_sigma), np.isfinite(values), network.days)
-    differences = Differences(*(array[withheld] for array in arrays))
-    counts = differences.scored.sum((1, 2))
+        others = sample.isel(mid_date=training)
+        series = invert(others, method=method, every=intervals, options=options, screening=screening)
+        predicted[rows[withheld]] = stack_velocities(series)[window.ravel()]
+        predicted_sigma[rows[withheld]] = stack_errors(series, smoothing=False)[window.ravel()]
+    # 2. The scores, and how much of the variance they check.
+    differences = Differences(values - predicted, np.hypot(sigma, predicted_sigma), np.isfinite(values), tested.days)
+    scored = differences.scored
+    counts = scored.sum((1, 2))
     if not counts.any():
-        raise _too_few_images("needs withheld pairs that the series of the other images covers", network)
-    network = network.select(withheld)
+        raise _too_few_images(rule, network)
     check = summarize(
         "Pairs of withheld images",
         differences,
-        labels=network.label(),
+        labels=tested.label(),
         cells=drawn,
-        images=network.select(counts > 0).count_images(),
-        freedom=2 * count_independent_pairs(network.image1, network.image2, counts),
+        images=tested.select(counts > 0).count_images(),
+        freedom=2 * count_independent_pairs(tested.image1, tested.image2, counts),
     )
-    own = (sigma[withheld][differences.scored] / differences.sigma[differences.scored]) ** 2
-    return replace(check, scores=check.scores | {"own_fraction": float(np.median(own))})
+    own_fraction = np.median(sigma[scored] / differences.sigma[scored]) ** 2
+    return replace(check, scores=check.scores | {"own_fraction": float(own_fraction)})
 
 
 def series_halves(
@@ -200,7 +205,7 @@ def _read_sample(velocity: xr.Dataset, mask: xr.DataArray | None, cells: int) ->
     network = read_network(velocity)
     drawn = draw_cells(velocity, mask, min(cells, max(MOST_VECTORS // network.position.size, 1)))
     sample = read_cells(velocity, network.position, drawn)
-    has_values = np.isfinite(stack_velocities(sample)).any((1, 2))
+    has_values = (np.isfinite(sample["vx"].values) & np.isfinite(sample["vy"].values)).any((1, 2))
     if not has_values.any():
         fix = "pass the ice as mask, or draw more cells"
         raise ParameterError("velocity", rule="needs values in the cells that were drawn", value=0, fix=fix)
@@ -254,6 +259,6 @@ def _count_independent_windows(differences: Differences) -> float:
 
 
 def _too_few_images(rule: str, network: Network) -> ParameterError:
-    value = f"{network.position.size} pairs of {network.count_images()} images"
+    value = f"{network.position.size} pair{'s' * (network.position.size > 1)} of {network.count_images()} images"
     fix = "add scenes or pairs, or use ogive.validate.across_flow or ground_hold_out"
     return ParameterError("velocity", rule=rule, value=value, fix=fix)
