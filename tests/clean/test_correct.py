@@ -90,8 +90,8 @@ def test_too_few_stable_vectors_leave_the_pair_alone():
     assert out["stable_count_stationary"].values[2] == 0
     np.testing.assert_array_equal(out["vx"].values[2], velocity["vx"].values[2])
     assert np.isfinite(out["vx"].values[2]).any()
-    # It keeps an offset like those of the others, which are 5.3, 5.3 and 4.1 m.
-    assert out["vx_error"].values[2] * DAYS[2] / 365 == pytest.approx(4.9, abs=0.3)
+    # It keeps an offset like those of the others, 5.3, 5.3 and 4.1 m, and three of them say little.
+    assert 5.3 < out["vx_error"].values[2] * DAYS[2] / 365 < 1.5 * 5.3
     assert out["vx_error"].values[1] != velocity["vx_error"].values[1]
 
 

@@ -63,29 +63,25 @@ def errors_by_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: Net
     return np.outer(np.sqrt((1 + freedom * seen) / max(freedom - 1, 1)), network.sensor)
 
 
-def errors_by_ice(fit: SteadyFit, network: Network) -> Float | None:
-    """For uncorrected pairs, from the offsets that the ice shows; None if it shows none.
+def errors_by_ice(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network, *, corrected: bool) -> Float | None:
+    """For any pair, from the offsets that the ice shows in these pairs; None with fewer than three images.
 
-    The part of the offsets that grows with the baseline looks like flow. It is inferred from the size of the rest, with
-    the sensor's figure as one more sample, and is largest in long pairs and with few images.
+    The part of the offsets that grows with the baseline looks like flow. It is inferred from the size of the rest, and
+    is largest in long pairs and with few images. Unless the pairs are `corrected`, the sensor's figure is a sample too.
     """
-    fitted = np.isfinite(fit.offsets)
-    sizes = _sizes(fit, fitted, network)
-    if sizes is None:
+    pairs = pairs & np.isfinite(fit.offsets)
+    if not pairs.any() or (known := network.select(pairs)).freedom() < 2:
         return None
-    known = network.select(fitted)
-    freedom = known.freedom() - 1
-    unseen = (1 + freedom * sizes.variance / (1 - sizes.hidden)) / (1 + freedom)
+    # The share of independent misplacements that a steady drift can absorb.
+    direction = known.days / np.linalg.norm(known.days)
+    hidden = float(np.sum((known.incidence().T @ direction) ** 2) / (2 * len(direction)))
+    offsets = fit.offsets[pairs]
+    seen = _variance((offsets - direction * (direction @ offsets)) / known.sensor, fit.flow)
+    whole, freedom = seen / (1 - hidden), known.freedom() - 1
+    whole = whole if corrected else (1 + freedom * whole) / (1 + freedom)
     # As a velocity, the hidden part is the same in all pairs.
-    growth = sizes.hidden * np.mean(known.sensor**2) * network.days**2 / np.mean(known.days**2)
-    errors = np.sqrt(np.outer(sizes.variance, network.sensor**2) + np.outer(unseen, growth))
-    return with_misplaced(errors, fit)
-
-
-def errors_left(fit: SteadyFit, corrected: NDArray[np.bool_], network: Network) -> Float | None:
-    """For corrected pairs, from the offsets that their ice still shows; None if it shows none."""
-    sizes = _sizes(fit, corrected & np.isfinite(fit.offsets), network)
-    return None if sizes is None else np.outer(np.sqrt(sizes.variance / (1 - sizes.hidden)), network.sensor)
+    growth = hidden * np.mean(known.sensor**2) * network.days**2 / np.mean(known.days**2)
+    return np.sqrt(np.outer(seen, network.sensor**2) + np.outer(whole, growth))
 
 
 def with_misplaced(errors: Float, fit: SteadyFit) -> Float:
@@ -97,30 +93,17 @@ def with_misplaced(errors: Float, fit: SteadyFit) -> Float:
     return np.where(own > MISPLACED * errors, own, errors)
 
 
-class _Sizes(NamedTuple):
-    variance: Float
-    """(2,) Mean square of the visible offsets, in units of the sensors' figures."""
-    hidden: float
-    """Share of the variance of such offsets that grows with the baseline, as expected of independent images."""
-
-
-def _sizes(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network) -> _Sizes | None:
-    """Of the offsets of these pairs; None with fewer than three images."""
-    if not pairs.any() or (known := network.select(pairs)).freedom() < 2:
-        return None
-    direction = known.days / np.linalg.norm(known.days)
-    hidden = float(np.sum((known.incidence().T @ direction) ** 2) / (2 * len(direction)))
-    offsets = fit.offsets[pairs]
-    offsets = (offsets - direction * (direction @ offsets)) / known.sensor
+def _variance(offsets: Complex, flow: Complex) -> Float:
+    """(2,) Mean square of the components of offsets."""
     # Misplaced images do not widen the errors of the others.
     lengths = np.abs(offsets)
     usual = offsets[lengths <= MISPLACED * NMAD * np.median(lengths)]
     variance = np.mean(_components(usual) ** 2, axis=1)
     # Across the flow, by the square of the speed, which leaves out cells that have no direction.
-    flow = fit.flow[np.isfinite(fit.flow)]
+    flow = flow[np.isfinite(flow)]
     doubled = np.sum(flow**2) / max(float(np.sum(np.abs(flow) ** 2)), np.finfo(float).tiny)
     across = np.mean(np.abs(usual) ** 2 - np.real(usual**2 * np.conj(doubled))) / 2
-    return _Sizes(np.minimum(variance, ANISOTROPY**2 * max(float(across), 0.0)), hidden)
+    return np.asarray(np.minimum(variance, ANISOTROPY**2 * max(float(across), 0.0)))
 
 
 def _components(vectors: Complex) -> Float:

@@ -21,7 +21,7 @@ from ._calibration import FEWEST, fit_errors
 from ._correlation import Correlation, fit_correlation
 from ._doubt import APART
 from ._ground_statistics import MISMATCH
-from ._offsets import Network, errors_by_ice, errors_by_shifts, errors_left, with_misplaced
+from ._offsets import Network, errors_by_ice, errors_by_shifts, with_misplaced
 from ._smoothing import add_smoothing_error
 from ._steady import Complex, Float, SteadyFit, fit_steady
 from ._sunlight import NMAD
@@ -36,6 +36,8 @@ CORRELATED_PAIRS = 16
 """Pairs from which the correlation in space is fitted."""
 LEAST_OFFSET = 0.05
 """Smaller offsets on corrected ice do not count [px]: a change in the pattern of the flow fakes as much."""
+ENOUGH_IMAGES = 6
+"""From so many images on, ice that contradicts the rock also sizes factor and floor: the fit absorbs little of them."""
 
 _WHOLE = (
     "matching and registration together, sized by the scatter of stable ground, or else of the ice; "
@@ -71,16 +73,16 @@ class Registration(NamedTuple):
     floors: Float
     """Never less than `errors`."""
     correlation: Correlation | None
-    """As the ice shows it."""
+    """As the ice shows it, where the ice has sized errors."""
 
 
 class _Ice(NamedTuple):
+    """The steady fit at some cells, what it leaves across the flow, and the kernel's error there: (M, n) [m]."""
+
+    cells: xr.Dataset
     fit: SteadyFit
-    scales: Float
-    """(M,) From what the fit leaves across the flow."""
-    floors: Float
-    """(M,) Likewise [m]."""
-    correlation: Correlation | None
+    across: Float
+    errors: Float
 
 
 def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
@@ -168,34 +170,39 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     order, pixel = order_of_dates(velocity), masks.image_pixel(velocity)
     network, corrected = _network(velocity, order), rock.corrected[order]
     years = network.days / grid.YEAR_DAYS
-    ice = None if sample is None else _read_ice(sample.isel(mid_date=order), network.days, corrected, pixel)
+    ice = None if sample is None else _read_ice(sample.isel(mid_date=order), network.days)
     # 1. The offsets.
     errors, source = np.stack([network.sensor] * 2), np.full(order.size, Source.SENSOR, np.uint8)
+    by_rock = corrected
     if corrected.any():
-        moved = (rock.shifts[0] + 1j * rock.shifts[1])[order] * years
-        errors, source[:] = errors_by_shifts(moved, corrected, network), Source.OTHER_PAIRS
-        errors = errors if ice is None else with_misplaced(errors, ice.fit)
-        errors, source[corrected] = (
-            np.where(corrected, rock.shift_errors[:, order] * years, errors),
-            Source.STABLE_GROUND,
-        )
+        by_shifts = errors_by_shifts((rock.shifts[0] + 1j * rock.shifts[1])[order] * years, corrected, network)
+        errors = np.where(corrected, rock.shift_errors[:, order] * years, by_shifts)
+        source[:] = np.where(corrected, Source.STABLE_GROUND, Source.OTHER_PAIRS)
         # A strip of rock does not show how the images lie over the ice.
-        if ice is not None and (left := errors_left(ice.fit, corrected, network)) is not None:
-            larger = corrected & (left > np.maximum(errors, LEAST_OFFSET * pixel))
-            errors, source[larger.any(0)] = np.where(larger, left, errors), Source.ICE
-    elif ice is not None and (by_ice := errors_by_ice(ice.fit, network)) is not None:
+        left = None if ice is None else errors_by_ice(ice.fit, corrected, network, corrected=True)
+        if left is not None and _exceeds(left[:, corrected], errors[:, corrected], LEAST_OFFSET * pixel):
+            errors, source[corrected] = np.where(corrected, np.maximum(errors, left), errors), Source.ICE
+            by_rock = corrected & (network.select(corrected).freedom() + 1 < ENOUGH_IMAGES)
+    elif ice is not None and (by_ice := errors_by_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
         errors, source[:] = by_ice, Source.ICE
-    # 2. Factor and floor. That of withheld rock holds an offset already; that of the ice has none.
+    if ice is not None:
+        errors = np.where(source == Source.STABLE_GROUND, errors, with_misplaced(errors, ice.fit))
+    # 2. Factor and floor. The floor of withheld rock holds an offset already; that of the ice has none.
+    scales, floors, correlation = np.ones(order.size), np.zeros(order.size), None
+    if ice is not None and not by_rock.all():
+        scales, floors = _size_on_ice(ice, pixel)
+        correlation = _correlation_on_ice(ice, scales, floors)
+    scales = np.where(by_rock, rock.scales[:, order], scales)
+    floors = np.where(by_rock, np.maximum(rock.floors[:, order] * years, errors), np.hypot(floors, errors))
     back = np.argsort(order)
-    errors = (errors / years)[:, back]
-    scales, floors = (1.0, 0.0) if ice is None else (ice.scales[back], (ice.floors / years)[back])
     return Registration(
-        errors,
-        source[back],
-        np.where(rock.corrected, rock.scales, scales),
-        np.where(rock.corrected, np.maximum(rock.floors, errors), np.hypot(floors, errors)),
-        ice and ice.correlation,
+        (errors / years)[:, back], source[back], scales[:, back], (floors / years)[:, back], correlation
     )
+
+
+def _exceeds(left: Float, stated: Float, least: float) -> bool:
+    """Whether, in either component, the typical offset on the ice is larger than the rock lets expect."""
+    return bool((np.median(left, axis=1) > np.maximum(np.median(stated, axis=1), least)).any())
 
 
 def with_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:
@@ -258,33 +265,35 @@ def _network(velocity: xr.Dataset, order: NDArray[np.intp]) -> Network:
     return Network(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
 
 
-def _read_ice(sample: xr.Dataset, days: Float, corrected: NDArray[np.bool_], pixel: float) -> _Ice:
-    """The steady fit, and the errors that its residuals show across the flow, where changes of speed do not reach."""
+def _read_ice(sample: xr.Dataset, days: Float) -> _Ice:
+    """Fit steady flow. Only what it leaves across the flow counts as error: changes of speed do not reach that."""
     counts = np.isfinite(sample["vx"].values).sum(0)
     # All cells with half the most pairs stand a chance, so that the fit is not left to the best corner.
     sample = sample.isel(cell=spread_evenly(np.flatnonzero(counts >= counts.max(initial=0) / 2), FITTED_CELLS))
     years = days[:, None] / grid.YEAR_DAYS
     moved: Complex = (sample["vx"].values.astype(np.float64) + 1j * sample["vy"].values) * years
     fit = fit_steady(moved, days)
-    fitted = np.flatnonzero(np.isfinite(fit.offsets))
-    scales, floors = np.ones(len(days)), np.zeros(len(days))
-    if fitted.size < 3:
-        return _Ice(fit, scales, floors, None)
     heading = np.exp(1j * np.angle(fit.flow))
     across = ((moved - fit.offsets[:, None]) * np.conj(heading)).imag
-    errors = np.full(across.shape, np.nan)
-    if "vx_error_px" in sample and "vy_error_px" in sample:
-        errors = (
-            np.hypot(sample["vx_error_px"].values * heading.imag, sample["vy_error_px"].values * heading.real) * years
-        )
-    sized = np.zeros(len(days), bool)
-    for p in fitted[~corrected[fitted]]:
-        away = np.abs(across[p])
+    east, north = (sample[f"{name}_error_px"].values if f"{name}_error_px" in sample else np.nan for name in COMPONENTS)
+    return _Ice(sample, fit, across, np.hypot(east * heading.imag, north * heading.real) * years)
+
+
+def _size_on_ice(ice: _Ice, pixel: float) -> tuple[Float, Float]:
+    """Factor and floor [m] of each pair; those of the others for a pair with too few vectors."""
+    sizes = np.full((2, len(ice.across)), np.nan)
+    fitted = np.flatnonzero(np.isfinite(ice.fit.offsets))
+    for p in fitted if fitted.size >= 3 else ():
+        away = np.abs(ice.across[p])
         used = away <= max(APART * pixel, MISMATCH * NMAD * np.nanmedian(away))
         if used.sum() >= FEWEST:
-            (scales[p], floors[p]), sized[p] = fit_errors(across[p, used], errors[p, used]), True
-    if sized.any():
-        scales[~sized], floors[~sized] = np.median(scales[sized]), np.median(floors[sized])
-    some = spread_evenly(fitted, CORRELATED_PAIRS)
-    whole = np.hypot(errors[some] * scales[some, None], floors[some, None])
-    return _Ice(fit, scales, floors, correlation_of(sample, across[some] / np.where(whole > 0, whole, 1.0)))
+            sizes[:, p] = fit_errors(ice.across[p, used], ice.errors[p, used])
+    sized = np.isfinite(sizes[0])
+    sizes[:, ~sized] = np.median(sizes[:, sized], axis=1, keepdims=True) if sized.any() else [[1.0], [0.0]]
+    return sizes[0], sizes[1]
+
+
+def _correlation_on_ice(ice: _Ice, scales: Float, floors: Float) -> Correlation | None:
+    some = spread_evenly(np.flatnonzero(np.isfinite(ice.fit.offsets)), CORRELATED_PAIRS)
+    whole = np.hypot(ice.errors[some] * scales[some, None], floors[some, None])
+    return correlation_of(ice.cells, ice.across[some] / np.where(whole > 0, whole, 1.0)) if some.size >= 3 else None

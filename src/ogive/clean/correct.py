@@ -30,6 +30,7 @@ from ._registration import (
     COMPONENTS,
     CORRELATED_PAIRS,
     Rock,
+    Source,
     at_cells,
     correlation_of,
     estimate_registration,
@@ -117,8 +118,8 @@ def stable_ground(
     Median and MAD are iterated with a cut at 3 robust sigmas in either component. The error of the median is
     1.2533 sigma / sqrt(n_eff); overlapping chips are not independent, so n_eff = n min(1, a / c), a = area of the cells
     behind one vector, c = area of a chip (`chip_size_width`). Where halves of the ground disagree by more, that
-    counts. Factor and floor are sized on each half corrected by the other, and offsets that the ice still shows after
-    the correction enter the registration error: errors depend on the other pairs, velocities do not.
+    counts. Factor and floor are sized on each half corrected by the other, unless the ice shows offsets that the
+    ground does not: the ice then sizes the errors. So errors can depend on the other pairs; velocities never do.
 
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid one nearest to zero is taken
     for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the pair
@@ -166,7 +167,9 @@ def stable_ground(
         ice = ice.assign({name: ice[name] - rock.shifts[c, :, None] for c, name in enumerate(COMPONENTS)})
     registration = estimate_registration(velocity, ice, rock)
     out = with_registration(out, registration, rock)
-    if correlation := _correlation(vectors, rock, some) or registration.correlation:
+    # From where the errors were sized.
+    on_rock = Source.STABLE_GROUND in registration.source or registration.correlation is None
+    if correlation := (_correlation(vectors, rock, some) if on_rock else None) or registration.correlation:
         out = out.assign_attrs(correlation.attributes())
     # Two bytes where they are enough, as stores have it that may be extended.
     count = seen["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)

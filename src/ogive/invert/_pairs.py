@@ -8,8 +8,10 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from .. import provenance
 from .._vector_errors import total_error
 from ..errors import ParameterError
+from ._observations import Observations
 from ._windows import utc
 
 GROUPS = {
@@ -42,7 +44,7 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
     source, sources = _numbered(velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, ""))
     fields = {
         "t1": days_of(t1), "t2": days_of(t2), "image1": image1, "image2": image2, "group": group, "groups": groups,
-        "source": source, "sources": sources,
+        "source": source, "sources": sources, "pixel": provenance.pixel_size(velocity) or Observations.pixel,
     }  # fmt: skip
     return fields, t1, t2
 
