@@ -23,7 +23,7 @@ READERS := .readers
 PYENV_ROOT ?= $(HOME)/.pyenv
 npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel error
 
-.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs gpu chaos memory scale
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-errors gpu chaos memory scale
 
 # The versions that CI has tested, in deploy/versions.txt: those of the image, too.
 $(VENV)/.installed: EXTRAS := test,docs,interop
@@ -123,6 +123,10 @@ bench: $(VENV)/.installed  ## speed and accuracy beside other software; fails wh
 bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % of a ratio; a whole ITS_LIVE cube
 	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/inversion.py --check benchmarks/series.json
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_series.py
+
+bench-errors: $(VENV)/.installed  ## whether the 95 % intervals hold: vectors and series on real images, means and changes
+	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/errors.py
+	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/area_errors.py
 
 bench-pairs: $(VENV)/.installed  ## the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_pairs.py $(if $(PICTURE),--picture $(PICTURE))

@@ -4,6 +4,8 @@ A kernel knows only how well a chip matched. How far the two images lie apart is
 often ten times as large. The corrections put it into the errors; where none has, the sensor's figure is added here.
 """
 
+from typing import Any
+
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
@@ -57,11 +59,10 @@ def error_parts(velocity: xr.Dataset, name: str) -> tuple[xr.DataArray, xr.DataA
     Parameters and errors as of `total_error`. Where there is only one kind of error, the first two are one object.
     """
     own, pair = (velocity.get(f"{name}_error{kind}") for kind in ("_px", ""))
-    if pair is None:
-        if own is None:
-            fix = "pass what track or open_velocity gives"
-            raise ParameterError("velocity", rule=f"needs {name}_error or {name}_error_px", fix=fix)
-        return own, own, None
+    if pair is None and own is None:
+        fix = "pass what track or open_velocity gives"
+        raise ParameterError("velocity", rule=f"needs {name}_error or {name}_error_px", fix=fix)
+    pair = velocity[f"{name}_error_px"] if pair is None else pair
     if not _lacks_registration(velocity, name):
         return pair if own is None else own, pair, None
     missing = sensor_error(velocity).where(~is_corrected(velocity), np.float32(0.0))
@@ -116,13 +117,24 @@ def is_corrected(velocity: xr.Dataset) -> xr.DataArray:
 
 def has_bare_errors(velocity: xr.Dataset) -> bool:
     """Whether the errors come straight from a matcher. Others state the scatter of their product, which is a total."""
-    origin = provenance.without_versions(velocity.attrs).get("provenance", {})
+    origin = _origin(velocity)
     return "kernel" in origin or any(step.get("layout") == "NISAR GOFF" for step in origin.get("steps", []))
 
 
 def _lacks_registration(velocity: xr.Dataset, name: str) -> bool:
     dated = all(f"acquisition_date_img{k}" in velocity.variables for k in (1, 2))
-    return dated and f"{name}_registration_error" not in velocity and has_bare_errors(velocity)
+    if not dated or f"{name}_registration_error" in velocity or not has_bare_errors(velocity):
+        return False
+    # A selection of variables may have left out what tells of a correction.
+    steps = {step.get("step") for step in _origin(velocity).get("steps", [])}
+    if "correct.add_registration_error" in steps:
+        return False
+    return "correct.stable_ground" not in steps or {"stable_shift_flag", "vx_stable_shift_error"} <= set(velocity)
+
+
+def _origin(velocity: xr.Dataset) -> dict[str, Any]:
+    origin: dict[str, Any] = provenance.without_versions(velocity.attrs).get("provenance", {})
+    return origin
 
 
 def _misplacement(velocity: xr.Dataset, k: int, pixel: float) -> NDArray[np.float64]:

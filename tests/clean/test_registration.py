@@ -142,6 +142,8 @@ def test_a_single_pair_gets_the_figure_of_its_sensor(mission, metres):
     xr.testing.assert_allclose(with_speed_error(velocity)["v_error"], with_speed_error(out)["v_error"])
     np.testing.assert_allclose(registration_error(velocity, "vy"), out["vy_registration_error"], rtol=1e-6)
     assert add_registration_error(out) is out
+    # A selection of its variables does not get it twice.
+    xr.testing.assert_equal(total_error(out[["vy_error", "vy_error_px"]], "vy"), out["vy_error_px"])
 
 
 def test_pairs_that_the_release_left_uncorrected_get_an_error_and_the_corrected_keep_theirs():

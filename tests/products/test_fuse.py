@@ -16,6 +16,7 @@ import ogive as og
 from ogive import flags, grid, ground
 from ogive.errors import ParameterError
 from ogive.products.fuse import Weights, fuse, jacobian
+from ogive.testing.image_errors import make_valley
 from ogive.testing.velocity_cubes import velocity_cube
 from support import LONG
 
@@ -260,3 +261,16 @@ def test_points_of_two_sources_in_spring(data: Path) -> None:
     spring = og.invert(both.isel(y=[1], x=[1]), every=og.season(2015, 2019))
     assert spring.sizes["time"] == 5
     assert (spring["v"].values[1:] > 500).all()
+
+
+def test_corrected_pairs_keep_the_parts_of_their_errors() -> None:
+    own = make_valley(4).velocity
+    own = own.assign({f"{name}_smoothing_error": own[f"{name}_error_px"] / 2 for name in ("vx", "vy")})
+    other = own[["vx", "vy", "vx_error", "vy_error"]]
+    both = fuse([own, other], names=["ogive", "other"]).compute()
+    count = own.sizes["mid_date"]
+    for name in ("vx_error_px", "vy_smoothing_error"):
+        np.testing.assert_array_equal(both[name][:count], own[name].where(own["vx"].notnull()))
+        assert both[name][count:].isnull().all()
+    np.testing.assert_array_equal(both["vx_registration_error"][:count], own["vx_registration_error"])
+    assert (both["vx_registration_error"][count:] <= other["vx_error"].values).all()

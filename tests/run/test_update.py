@@ -380,3 +380,22 @@ def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Pat
     assert "new" not in store.status(job / "result" / run.MATCHES)
     assert store.verify(job / "result" / run.MATCHES).empty
     xr.testing.assert_identical(store.open_velocity(job / "result" / run.MATCHES).compute(), before)
+
+
+@pytest.mark.slow
+def test_errors_that_come_from_all_pairs_are_renewed_with_them(tmp_path: Path) -> None:
+    """Without stable ground the ice gives the registration error, so an update must end as one run of all scenes."""
+    no_rock = {"stable": {"find": False}}
+    for name, scenes in (("job", FIRST), ("whole", [*FIRST, HALF])):
+        run.run(run.load(run_file(tmp_path / name, scenes, **no_rock)), progress=False)
+    job, whole = tmp_path / "job" / "result", tmp_path / "whole" / "result"
+    before = store.open_velocity(job / run.VELOCITY)["vx_registration_error"].values
+    update(run_file(tmp_path / "job", [*FIRST, HALF], **no_rock))
+    after = store.open_velocity(job / run.VELOCITY)["vx_registration_error"].values
+    assert not np.array_equal(after[: before.size], before)
+    xr.testing.assert_identical(by_pair(job / run.VELOCITY), by_pair(whole / run.VELOCITY))
+    ours, theirs = (store.open_velocity(folder / run.SERIES)["vx_error"] for folder in (job, whole))
+    xr.testing.assert_allclose(ours, theirs, rtol=1e-2)
+    written = files(job)
+    update(tmp_path / "job" / "run.yaml")
+    assert files(job) == written

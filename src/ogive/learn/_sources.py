@@ -176,6 +176,8 @@ def _labels(
     stretch = ground.rounded(ground.stretch(box, slice(y, y + cells), slice(x, x + cells)), box.crs)
     right, up = ground.to_map(stretch, *(part[name].transpose(*dims).values for name in ("vx", "vy")))
     dy, dx = -up * factor, right * factor
+    # Without their provenance the errors get no registration error: an offset is in the images, and a label shows it.
+    part = part.drop_attrs(deep=False)
     errors = [vector_errors(part, name).broadcast_like(part[name]).transpose(*dims).values for name in ("vy", "vx")]
     valid = np.isfinite(dy) & np.isfinite(dx)
     if "interp_mask" in part:

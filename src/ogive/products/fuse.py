@@ -27,7 +27,7 @@ from ..invert._pairs import pairs_of
 from ..invert._radar import RADARS
 
 _AXES = ("mid_date", "y", "x")
-_OF_VECTORS = ("error_px", "smoothing_error")
+_OF_VECTORS = ("error_px", "smoothing_error", "smoothing_estimate")
 _BLOCK_BYTES = 64 * 2**20
 """One velocity component of a block."""
 _CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") for k in (1, 2))
@@ -216,7 +216,10 @@ def _placed(
     if own.crs != box.crs:
         turn = jacobian(own, box)
         maps = _turned(maps, turn)
-        own_errors = {kind: _turned_errors(both, turn) for kind, both in own_errors.items()}
+        own_errors = {
+            kind: (_turned if kind == "smoothing_estimate" else _turned_errors)(both, turn)
+            for kind, both in own_errors.items()
+        }
         # One number for a pair is turned as at the middle of the grid.
         middle = turn[:, :, box.shape.y // 2, box.shape.x // 2]
         errors, shared = (
@@ -266,8 +269,8 @@ def _attributes(name: str, is_map: bool) -> dict[str, Any]:
         return flags.attributes() | mapping
     if name == "stack_count":
         return {"long_name": "pairs whose correlation surfaces were averaged, 1 = no stack"}
-    if name.endswith(("_registration_error", "_smoothing_error")):
-        return {"units": "meter/year", "long_name": f"{name.split('_')[1]} in the error of {name[:2]}", **mapping}
+    if "_registration_" in name or "_smoothing_" in name:
+        return {"units": "meter/year", "long_name": f"{name[3:].replace('_', ' ')} of {name[:2]}", **mapping}
     if name.endswith(("_error", "_error_px")):
         return {"units": "meter/year", "long_name": f"error of {name[:2]}, 1 sigma of one vector", **mapping}
     return (ATTRIBUTES if is_map else PAIR_ATTRIBUTES).get(name, {}) | mapping

@@ -57,6 +57,7 @@ from . import (
     warn_if_uncorrected,
     without_empty,
 )
+from ._areas import check_areas
 from ._choices import Choices, chooses_pairs, load_choices
 from ._series import plan_series
 from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun, load, pair_rules
@@ -142,6 +143,7 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     """Match the pairs that the store lacks."""
     interrupted = announced(path)
     stored = store.open_velocity(path, partial=True)
+    check_areas(config, stored)
     kernel = (load_choices(config.output) or Choices()).kernel(config)
     if changes := kernel_changes(described(kernel), provenance.read(stored)["kernel"]):
         name, (ours, theirs) = min(changes.items())
