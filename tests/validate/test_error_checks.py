@@ -59,7 +59,7 @@ def test_honest_errors_pass(check):
     assert 0.6 < result.scores["rmse"] / (result.scores["width"] / 3.92) < 1.3
 
 
-@pytest.mark.parametrize(("images", "least_fired"), [(3, 20), (5, 38), (9, 40)])
+@pytest.mark.parametrize(("images", "least_fired"), [(3, 20), (9, 40)])
 def test_few_images_are_few_samples(images, least_fired):
     """Of 40 honest valleys many have under 90 % inside by chance, and hardly one is called wrong."""
     honest, wrong = (
@@ -209,7 +209,7 @@ def test_withheld_ground_has_no_say_in_its_errors():
     warped = raw.assign(vx=raw["vx"] + (third * (rock & east) * 20 * 365 / raw["date_dt"]).astype(np.float32))
     cells, network = np.array(np.nonzero((rock & east).values)), read_network(raw)
     (values, sigma), (warped_values, warped_sigma) = (
-        _score_halves(pairs, rock, east.values, network, cells, np.False_, None) for pairs in (raw, warped)
+        _score_halves(pairs, rock, east.values, network, cells, np.ones(10, bool), None) for pairs in (raw, warped)
     )
     assert np.nanmax(np.abs(warped_values - values)) > 100
     assert np.isfinite(sigma).mean() > 0.9

@@ -94,7 +94,7 @@ def across_flow(
         raise ParameterError("velocity", rule=rule, value=f"none of {drawn.shape[1]}", fix=fix)
     # Image errors that grow steadily with time pass for flow: one sample fewer.
     freedom = count_independent_pairs(network.image1, network.image2, counts) - 1
-    images = network.select(differences.valid.any((1, 2))).count_images()
+    images = network.select(np.flatnonzero(differences.valid.any((1, 2)))).count_images()
     name = "Motion across the flow"
     return summarize(name, differences, labels=network.label(), cells=drawn, images=images, freedom=freedom)
 
@@ -110,14 +110,14 @@ def measure_across(values: Float, sigma: Float, registration: Float, network: Ne
         The part of the errors that belongs to the images, half of its variance to each.
     network : Network
     """
-    valid = np.isfinite(values).all(1)
-    usable = valid & (np.isfinite(sigma) & (sigma > 0)).all(1)
+    valid = np.asarray(np.isfinite(values).all(1))
+    usable = np.asarray(valid & (np.isfinite(sigma) & (sigma > 0)).all(1))
     common = np.minimum(np.nan_to_num(registration)[:, :, None], sigma)
     vectors = _Vectors(*(np.where(usable[:, None], array, 0.0) for array in (values, sigma, common)))
     # 1. The steady velocity that each pair is compared with.
     inliers = usable & ~_find_outliers(vectors, usable, network.days)
     weights = np.divide(1.0, (vectors.sigma**2).sum(1), out=np.zeros(valid.shape), where=inliers)
-    references = _choose_references(network, usable.any(1))
+    references = _choose_references(network, usable.sum(1) > 0)
     total = references @ weights
     total[total == 0] = np.nan
     steady = _sum_pairs(references, weights[:, None] * vectors.values) / total[:, None]
@@ -148,7 +148,7 @@ def _choose_references(network: Network, has_values: NDArray[np.bool_]) -> Float
     disjoint = without1 & without2
     # Never pairs of both images: A-B and B-C together have the very error of A-C.
     fallback = np.where((without1.sum(1) > without2.sum(1))[:, None], without1, without2)
-    return np.where(disjoint.any(1, keepdims=True), disjoint, fallback).astype(np.float64)
+    return np.asarray(np.where(disjoint.any(1, keepdims=True), disjoint, fallback), np.float64)
 
 
 def _find_outliers(vectors: _Vectors, usable: NDArray[np.bool_], days: Float) -> NDArray[np.bool_]:

@@ -178,7 +178,7 @@ def estimate_factor(z: Float, cells: NDArray[np.int64], freedom: float) -> dict[
     finite = np.isfinite(z)
     row, component, cell = np.nonzero(finite)
     values = z[finite]
-    region = _assign_regions(cells, finite.any((0, 1)))[cell]
+    region = _assign_regions(cells, np.unique(cell))[cell]
     group = (row * z.shape[1] + component) * REGIONS_PER_SIDE**2 + region
     common = pd.Series(values).groupby(group).transform("median").to_numpy()
     # A few regions of gross errors, such as clouds, must not decide the factor of all.
@@ -203,7 +203,7 @@ def count_independent_pairs(image1: NDArray[np.int64], image2: NDArray[np.int64]
     size = int(max(image1.max(), image2.max())) + 1
     links = sparse.coo_array((np.asarray(weights, np.float64), (image1, image2)), (size, size)).tocsr()
     links = links + links.T
-    degrees = links.sum(1)
+    degrees: Float = links.sum(1)
     return float(degrees.sum() ** 2 / ((degrees**2).sum() + links.multiply(links).sum()))
 
 
@@ -217,7 +217,7 @@ def _robust_size(values: Float) -> float:
     return float(np.quantile(np.abs(values), LEAST_COVERAGE)) / _WIDTH_90
 
 
-def _assign_regions(cells: NDArray[np.int64], used: NDArray[np.bool_]) -> NDArray[np.int64]:
+def _assign_regions(cells: NDArray[np.int64], used: NDArray[np.int64]) -> NDArray[np.int64]:
     """The number of each cell's region, cut at quantiles of the rows and columns of the used cells."""
     cuts = np.arange(1, REGIONS_PER_SIDE) / REGIONS_PER_SIDE
     row, column = (np.searchsorted(np.quantile(index[used], cuts), index) for index in cells)

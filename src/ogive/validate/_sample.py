@@ -160,5 +160,5 @@ def stack_errors(sample: xr.Dataset, *, smoothing: bool) -> Float:
 
 
 def _stack(sample: xr.Dataset, arrays: list[xr.DataArray]) -> Float:
-    maps = [array.variable.set_dims(sample["vx"].sizes).values for array in arrays]
+    maps = [array.broadcast_like(sample["vx"]).transpose(*sample["vx"].dims).values for array in arrays]
     return np.stack(maps, 1).reshape(len(maps[0]), len(maps), -1).astype(np.float64)

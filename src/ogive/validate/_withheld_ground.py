@@ -10,6 +10,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import provenance
+from .._vector_errors import is_corrected
 from ..clean import correct
 from ..errors import MaskError, ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
@@ -96,9 +97,9 @@ def ground_hold_out(
     valid = np.isfinite(stack_velocities(final))
     # 2. The same vectors, with a correction that has not seen them.
     if split:
-        was_corrected = final["stable_shift_flag"].values == 1 if "stable_shift_flag" in final else np.False_
+        must_correct = is_corrected(final).values
         cuts = [
-            _score_halves(matches, mask, side, network, drawn, was_corrected & (filtered is not None), max_offset)
+            _score_halves(matches, mask, side, network, drawn, must_correct, max_offset)
             for side in _cut_ground(mask.values)
         ]
         values, sigma = np.concatenate(cuts, axis=2)
@@ -132,9 +133,9 @@ def _require_same_pairs(matches: xr.Dataset, filtered: xr.Dataset, network: Netw
 
 def _cut_ground(mask: NDArray[np.bool_]) -> list[NDArray[np.bool_]]:
     """One side (y, x) of the median row and of the median column, where that leaves ground on both."""
-    sides = []
-    for index in np.indices(mask.shape, sparse=True):
-        index = np.broadcast_to(index, mask.shape)
+    sides: list[NDArray[np.bool_]] = []
+    rows, columns = np.arange(mask.shape[0])[:, None], np.arange(mask.shape[1])
+    for index in np.broadcast_arrays(rows, columns):
         middle = np.median(index[mask])
         side = index < middle if index[mask].min() < middle else index <= middle
         if (mask & ~side).any():
@@ -166,7 +167,7 @@ def _score_halves(
             corrected = correct.stable_ground(pairs, half, max_offset=max_offset, ignore=other)
         sample = read_cells(corrected, np.argsort(order), drawn[:, withheld])
         values = stack_velocities(sample)
-        values[must_correct & (sample["stable_shift_flag"].values != 1)] = np.nan
+        values[must_correct & ~is_corrected(sample).values] = np.nan
         result[..., withheld] = values, stack_errors(sample, smoothing=True)
     return result
 

@@ -185,7 +185,7 @@ def series_halves(
     sigma = np.hypot(*(stack_errors(series, smoothing=False) for series in (first, second)))
     bounds = first["time_bnds"].values
     days = (bounds[:, 1] - bounds[:, 0]) / np.timedelta64(86400, "s")
-    differences = Differences(values[0] - values[1], sigma, np.isfinite(values).any(0), days)
+    differences = Differences(values[0] - values[1], sigma, np.isfinite(np.fmax(*values)), days)
     if not differences.scored.any():
         raise _too_few_images(rule, network)
     images = [network.select(half).count_images() for half in halves]
