@@ -19,17 +19,26 @@ def residuals(share, length, rows=12):
     return (np.sqrt(1 - share) * near + np.sqrt(share) * far).reshape(rows, -1)
 
 
-@pytest.mark.parametrize(("share", "length"), [(0.3, 1000.0), (0.8, 600.0)])
-@pytest.mark.parametrize("ground", ["all", "scattered", "strip"])
-def test_share_and_range_are_recovered(share, length, ground):
-    cells = {"all": Y >= 0, "scattered": np.random.default_rng(2).random(Y.size) < 0.2, "strip": Y < 6 * CELL}[ground]
+def at_chips(correlation):
+    """At 1, 2, 4 and 8 chips: share and range trade against each other, this does not."""
+    return correlation.at(np.zeros(4), CHIP * np.array([1.0, 2.0, 4.0, 8.0]))
+
+
+@pytest.mark.parametrize(("share", "length"), [(0.0, 1000.0), (0.3, 1000.0), (0.8, 600.0)])
+@pytest.mark.parametrize("kept", [1.0, 0.2])
+def test_the_correlation_is_recovered(share, length, kept):
+    cells = np.random.default_rng(2).random(Y.size) < kept
     fitted = fit_correlation(residuals(share, length)[:, cells], Y[cells], X[cells], CHIP)
-    assert fitted.share == pytest.approx(share, abs=0.12)
-    assert length / 2 < fitted.range < 2 * length
+    np.testing.assert_allclose(at_chips(fitted), at_chips(Correlation(CHIP, share, length)), atol=0.07)
 
 
-def test_overlap_of_chips_alone_is_no_long_range():
-    assert fit_correlation(residuals(0.0, 1000.0), Y, X, CHIP).share <= 0.03
+@pytest.mark.parametrize(("share", "length"), [(0.3, 1000.0), (0.8, 600.0)])
+def test_a_thin_strip_gives_a_cautious_fit(share, length):
+    cells = Y < 6 * CELL
+    fitted = fit_correlation(residuals(share, length)[:, cells], Y[cells], X[cells], CHIP)
+    excess = at_chips(fitted) - at_chips(Correlation(CHIP, share, length))
+    assert excess.min() > -0.07
+    assert 0 < excess.mean() < 0.25
 
 
 def test_offsets_scales_and_order_do_not_matter_and_false_matches_little():
@@ -38,7 +47,7 @@ def test_offsets_scales_and_order_do_not_matter_and_false_matches_little():
     order = rng.permutation(Y.size)
     assert fit_correlation(z[:, order] * [[1], [2], [4], [8]] + 5, Y[order], X[order], CHIP) == fitted
     spoiled = np.where(rng.random(z.shape) < 0.005, 1000.0, np.where(rng.random(z.shape) < 0.3, np.nan, z))
-    assert fit_correlation(spoiled, Y, X, CHIP).share == pytest.approx(fitted.share, abs=0.1)
+    np.testing.assert_allclose(at_chips(fit_correlation(spoiled, Y, X, CHIP)), at_chips(fitted), atol=0.07)
 
 
 def test_too_little_ground_is_unknown():

@@ -26,6 +26,8 @@ _LEAST_COUPLES = 200
 """Couples of values from which a class of distances counts."""
 _COUPLES = 300_000
 """Couples that are drawn: 20,000 in a class of distances fix its correlation to 0.01."""
+_LARGE_PLACE = 4.0
+"""Mean distance between the cells of a place 8 chips wide [chips]."""
 _CLIP = 4.0
 """Residuals count up to this many robust sigmas: a few false matches must not decide."""
 
@@ -112,20 +114,22 @@ def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: flo
     Notes
     -----
     The semivariogram is fitted, with a free sill. Unlike a covariance it does not change when the shift of a pair is
-    taken from the same cells. A range beyond the extent of the ground cannot be seen and is not tried.
+    taken from the same cells. A range beyond the extent of the ground cannot be seen and is not tried. Where the
+    ground leaves the fit open, it errs towards more correlation.
 
     Examples
     --------
     >>> y, x = 100.0 * np.indices((40, 40)).reshape(2, -1)
     >>> white = np.random.default_rng(0).normal(size=(4, 1600))
-    >>> fit_correlation(white, y, x, 100.0).share < 0.05, fit_correlation(white[:, :20], y[:20], x[:20], 100.0)
+    >>> fit_correlation(white, y, x, 100.0).share < 0.1, fit_correlation(white[:, :20], y[:20], x[:20], 100.0)
     (True, None)
     """
     scores = _standardized(np.atleast_2d(np.asarray(z, np.float64)))
     places = np.stack([y, x], 1).astype(np.float64)
     used = np.isfinite(scores).any(axis=0) & np.isfinite(places).all(axis=1)
     scores, places = scores[:, used], places[used]
-    if not 0 < chip < np.inf or len(np.unique(np.floor(places / chip), axis=0)) < FEWEST_CHIPS:
+    chips = len(np.unique(np.floor(places / chip), axis=0)) if 0 < chip < np.inf else 0
+    if chips < FEWEST_CHIPS:
         return None
     extent = float(np.hypot(*np.ptp(places, axis=0)))
     if extent < _LEAST_EXTENT * chip:
@@ -133,7 +137,7 @@ def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: flo
     classes = _semivariogram(scores, places, chip, extent)
     if len(classes) < 3:
         return None
-    return _fit(classes, float(chip), extent)
+    return _fit(classes, float(chip), extent, chips * len(scores))
 
 
 def _standardized(z: Float) -> Float:
@@ -176,8 +180,8 @@ def _semivariogram(scores: Float, places: Float, chip: float, extent: float) -> 
     return [(offsets[number == k][:256], float(differences[k] / squares[k])) for k in counted]
 
 
-def _fit(classes: list[tuple[Float, float]], chip: float, extent: float) -> Correlation | None:
-    """The share and range, of a grid of candidates, whose semivariogram has the shape of the measured one."""
+def _fit(classes: list[tuple[Float, float]], chip: float, extent: float, values: int) -> Correlation | None:
+    """Of the candidates whose semivariogram has the measured shape, as far as so many values show it, the cautious one."""
     measured = np.array([semivariance for _, semivariance in classes])
     if not (measured > 0).all():
         return None
@@ -187,5 +191,9 @@ def _fit(classes: list[tuple[Float, float]], chip: float, extent: float) -> Corr
     model = 1 - (1 - shares[:, None, None]) * overlap - shares[:, None, None] * decay
     # In logarithms the sill is an offset, and every class counts by its relative misfit.
     misfit = np.log(measured / model).var(axis=-1)
-    best_share, best_range = np.unravel_index(np.argmin(misfit), misfit.shape)
+    # Errors go on growing apart beyond the ground that shows them, so the best fit is too hopeful for other ground.
+    # Of the candidates that fit nearly as well, the one with the most correlation across a large place is taken.
+    plausible = misfit <= 2 * misfit.min() + 1 / values
+    across = shares[:, None] * np.exp(-_LARGE_PLACE * chip / ranges)
+    best_share, best_range = np.unravel_index(np.argmax(np.where(plausible, across, -1.0)), misfit.shape)
     return Correlation(chip, round(float(shares[best_share]), 2), float(f"{ranges[best_range]:.3g}"))
