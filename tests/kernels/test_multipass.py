@@ -168,6 +168,27 @@ def test_curved_flow_is_not_smoothed() -> None:
     assert abs(deformed[middle].mean()) < 0.08
 
 
+def test_half_chips_follow_a_bend_and_leave_even_flow_alone() -> None:
+    pair, truth = glacier(120, lambda across: 2 * abs(1 - across**4) ** 1.5)
+    rigid, answers = match(*pair, NCC()), match(*pair)
+    ice, rock = (np.s_[rows, 3:-4] for rows in (abs(ROWS - 200) < 60, abs(abs(ROWS - 200) - 140) < 40))
+    before, after = (np.sqrt(np.nanmean(off(kernel, truth) ** 2, axis=1)) for kernel in (rigid, answers))
+    assert np.sqrt(np.mean(after[ice[0]] ** 2)) < 0.5 * np.sqrt(np.mean(before[ice[0]] ** 2))
+    assert after[rock[0]].mean() < 1.02 * before[rock[0]].mean()
+    assert (answers["chip"][ice] == 16).mean() > 0.6
+    assert (answers["chip"][rock] == 32).mean() > 0.9
+
+
+def test_a_cell_that_takes_the_chip_of_a_neighbour_has_their_difference_in_its_error() -> None:
+    pair, truth = glacier(128, lambda across: 8 + 1.5 * (1 - across**2))
+    answers = match(*pair)
+    edge = np.s_[abs(abs(ROWS - 200) - 60) < 4, 4:-6]
+    error, sigma = abs(answers["dx"] - truth[:, None])[edge], answers["dx_error"][edge]
+    copied = (error > 0.3) & (error < 2)
+    assert copied.sum() > 10
+    assert (error < 1.96 * sigma)[copied].mean() > 0.8
+
+
 def test_a_larger_chip_takes_over_in_noise_and_only_there() -> None:
     one, two = noisy(texture(1), np.roll(texture(1), (2, 9), (0, 1)), noise=np.where(X < 200, 0.1, 1.7))
     answers, alone = match(one, two), match(one, two, dataclasses.replace(KERNEL, chip=32))
@@ -175,7 +196,8 @@ def test_a_larger_chip_takes_over_in_noise_and_only_there() -> None:
     assert (answers["chip"][quiet] == 32).all()
     assert (answers["chip"][loud] == 64).mean() > 0.7
     assert (off(answers, 9, 2)[loud] < 0.5).mean() > 0.85 > 0.7 > (off(alone, 9, 2)[loud] < 0.5).mean()
-    assert set(np.unique(alone["chip"])) <= {0, 32}
+    assert set(np.unique(alone["chip"])) <= {0, 16, 32}
+    assert (alone["chip"] == 16).mean() < 0.05
 
 
 def test_a_larger_chip_does_not_reach_under_a_mask() -> None:
@@ -243,7 +265,7 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(kernel) -> None:
 
     whole = matched(0, 0, cells, cells)
     assert 0.4 < np.isfinite(whole["dx"]).mean() < 0.95
-    assert len(np.unique(whole["chip"][np.isfinite(whole["dx"])])) == 2
+    assert len(np.unique(whole["chip"][np.isfinite(whole["dx"])])) == 3  # the half chip, too
     half = cells // 2 + 1
     for y, x, height, width in ((0, 0, half, cells), (half, 1, cells - half, half), (1, half + 1, cells - 1, 3)):
         for name, values in matched(y, x, height, width).items():

@@ -83,6 +83,22 @@ def settle_margins(
     return beside, across & ~beside
 
 
+def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
+    """By how much each cell differs from its `source`, if the field goes on as it does beyond that [px]; 0 if unknown.
+
+    Examples
+    --------
+    >>> field, source = np.float32([[[0, 5, 6, 7, 8]]] * 2), np.zeros((2, 1, 5), np.int64)
+    >>> source[1, 0, 1] = 2
+    >>> estimate_offset(field, source)[0, 0].tolist()
+    [0.0, 2.0, 0.0, 0.0, 0.0]
+    """
+    offset, cells = np.zeros_like(field), np.nonzero(source.any(0))
+    near, far = (field[:, *(np.array(cells) + source[:, *cells] // SIDE * count)] for count in (SIDE, SIDE + 1))
+    offset[:, *cells] = SIDE * np.nan_to_num(np.abs(far - near))
+    return offset
+
+
 def _fit(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> NDArray[np.float32]:
     """On 3/8 of a chip: enough to choose between two displacements, and little more than a cell."""
     width = max(8, 3 * plan.chips[0] // 8)

@@ -1,8 +1,8 @@
 """The passes of `Multipass` over one pair of windows.
 
     guide ──► rigid chips ──► larger chips ──► deformed image ──► sharp margins ──► refinement
-    reduced   around the      where those      gaps, shear and    one-sided chips   each cell once,
-    images    guide           are weak         curved flow                          with its error
+    reduced   around the      where those      gaps, shear and    one-sided chips   each cell, with its
+    images    guide           are weak         curved flow                          error; half chips
 
 A single peak proves nothing: unrelated chips give one, too, and so do all chips that overlap them. What counts as a
 match is decided by patches (`_evidence`). Thresholds are in pixels and correlations, so they hold for any pixel size.
@@ -19,6 +19,7 @@ from .. import flags
 from . import _deform, _guide, _plan
 from ._contract import Displacements
 from ._deform import widened
+from ._half_chip import estimate_bias, pool_bias, sharpen
 from ._lattice import (
     QUALITY,
     Cells,
@@ -32,7 +33,7 @@ from ._lattice import (
     refine_cells,
     search_cells,
 )
-from ._margins import find_margins, settle_margins
+from ._margins import estimate_offset, find_margins, settle_margins
 from ._patches import in_patches
 from ._plan import Plan
 
@@ -65,6 +66,9 @@ REPLACING = 0.5
 """Least correlation with which a second match replaces a first: below it, the deformation is mostly noise."""
 UNSETTLED = 0.3
 """Share of what the second match changed that goes into its error: a deformation that was off is not exact now."""
+LARGE_ERROR = 1.3
+"""Factor on the error of a larger chip. What has weakened the smallest, haze or shadow, does not average out as noise
+does: without it, 86 % of them lie in their 95 % interval in Berlin, and 87 % on the demo's rock."""
 
 
 class Window(NamedTuple):
@@ -120,6 +124,8 @@ class Deformed(NamedTuple):
     rest: Matches
     taken: Cells
     """Where it is better than the first."""
+    bias: NDArray[np.float32]
+    """What the smallest chip has smoothed away around each cell in the first match [px]."""
 
 
 def match(job: Job, search: int) -> Displacements:
@@ -137,15 +143,16 @@ def match(job: Job, search: int) -> Displacements:
     rows, columns = np.indices(job.lattice.shape)[:, *job.output] + (margins.source * beside)[:, *job.output]
     is_rigid = np.zeros_like(output)
     is_rigid[rows[~is_deformed[job.output]], columns[~is_deformed[job.output]]] = True
-    first = _refine_rigid(job, rigid, is_rigid, witnesses=rigid.matches.valid & ~margins.beside)
-    second = _refine_deformed(job, deformed, is_deformed)
+    first, first_chips = _refine_rigid(job, rigid, is_rigid, margins.beside, deformed.bias)
+    second, second_chips = _refine_deformed(job, deformed, is_deformed)
 
     def chosen(of_rigid: Any, of_deformed: Any) -> Any:
         return np.where(is_deformed[job.output], of_deformed[..., *job.output], of_rigid[..., rows, columns])
 
     field, error, corr = map(chosen, first, second)
+    error = np.hypot(error, estimate_offset(rigid.matches.field, margins.source * (beside & output))[:, *job.output])
     _, flag, quality = map(chosen, rigid.matches, deformed.rest)
-    chips = chosen(rigid.chips, np.full_like(rigid.chips, plan.chips[0]))
+    chips = chosen(first_chips, second_chips)
     return _answers(Matches(field, flag, quality).without(across[job.output], flags.AMBIGUOUS), error, corr, chips)
 
 
@@ -246,8 +253,8 @@ def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     corners = np.stack([np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - field
     half = chip / (2 * stride * plan.cell)
     sheared = half * np.abs(corners).max((0, 1)) > SHEARED
-    smoothing = half**2 / 3 * np.abs(corners.mean(0)).max(0)
-    curved = smoothing > np.maximum(LEAST_CURVED, CURVED * np.sqrt((1 - corr) / corr))
+    bias = estimate_bias(field, plan)
+    curved = bias > np.maximum(LEAST_CURVED, CURVED * np.sqrt((1 - corr) / corr))
     curved &= ~widened(beside_margin, _plan.SIDE * stride)
     wanted = widened(first.valid, _plan.GROW * stride) & (rigid.weak | sheared | curved) & _has_data(job)
     # 2. The rest, there and at the neighbours that the refinement asks.
@@ -262,23 +269,36 @@ def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     # Peaks lie on whole pixels, so one that is a little lower may be the better match.
     worse = first.valid & (rest.quality[0] < np.maximum(REPLACING, corr - 0.05))
     middle = _deform.fit((job.images[0], image), job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
-    return Deformed(image, guide, rest, wanted & rest.valid & ~worse & ~(middle < CENTRED * rest.quality[0]))
+    taken = wanted & rest.valid & ~worse & ~(middle < CENTRED * rest.quality[0])
+    return Deformed(image, guide, rest, taken, pool_bias(bias, plan))
 
 
-def _refine_rigid(job: Job, rigid: Rigid, cells: Cells, witnesses: Cells) -> Refined:
-    cells = cells & rigid.matches.valid
-    around = np.any([widened(cells & (rigid.chips == c), job.plan.witnesses(c)) for c in job.plan.chips], axis=0)
+def _refine_rigid(
+    job: Job, rigid: Rigid, cells: Cells, beside_margin: Cells, bias: NDArray[np.float32]
+) -> tuple[Refined, NDArray[np.int64]]:
+    """These cells refined on the images as they are, and the width of the chip that counts most in each [px]."""
+    plan, cells, witnesses = job.plan, cells & rigid.matches.valid, rigid.matches.valid & ~beside_margin
+    around = np.any([widened(cells & (rigid.chips == c), plan.witnesses(c)) for c in plan.chips], axis=0)
     start = np.where(around, rigid.matches.field, NAN)
-    return refine_cells(job.images, job.lattice, start, rigid.chips, cells, witnesses)
+    whole = refine_cells(job.images, job.lattice, start, rigid.chips, cells, witnesses)
+    smallest = witnesses & (rigid.chips == plan.chips[0])
+    # A jump is no curve: beside it, chips that lie on one side have no bias.
+    bias = np.where(smallest & ~widened(beside_margin, _plan.SIDE * plan.stride), bias, NAN)
+    refined, weight = sharpen(job.images, job.lattice, plan, np.where(smallest, start, NAN), whole, bias)
+    refined.error[:, rigid.chips > plan.chips[0]] *= np.float32(LARGE_ERROR)
+    return refined, np.where(weight > 0.5, plan.middle, rigid.chips)
 
 
-def _refine_deformed(job: Job, deformed: Deformed, cells: Cells) -> Refined:
-    chip, rest = job.plan.chips[0], deformed.rest
-    start = np.where(widened(cells, job.plan.witnesses(chip)), rest.field, NAN)
+def _refine_deformed(job: Job, deformed: Deformed, cells: Cells) -> tuple[Refined, NDArray[np.int64]]:
+    """The same on the deformed image."""
+    plan, chip, rest = job.plan, job.plan.chips[0], deformed.rest
+    start = np.where(widened(cells, plan.witnesses(chip)), rest.field, NAN)
     pair, chips = (job.images[0], deformed.image), np.full(job.lattice.shape, chip)
-    field, error, corr = refine_cells(pair, job.lattice, start, chips, cells, rest.valid)
-    error = np.sqrt(error**2 + (np.float32(UNSETTLED) * field) ** 2)
-    return Refined(_deform.composed(deformed.guide, field, job.plan.cell), error, corr)
+    whole = refine_cells(pair, job.lattice, start, chips, cells, rest.valid)
+    (field, error, corr), weight = sharpen(pair, job.lattice, plan, start, whole, deformed.bias)
+    error = np.sqrt(error**2 + (np.float32(UNSETTLED) * np.maximum(1 - weight, 0) * whole.field) ** 2)
+    refined = Refined(_deform.composed(deformed.guide, field, plan.cell), error, corr)
+    return refined, np.where(weight > 0.5, plan.middle, chips)
 
 
 def _answers(matches: Matches, error: Field, refined_corr: Field, chips: NDArray[np.int64]) -> Displacements:

@@ -33,7 +33,7 @@ class Multipass(KernelBase):
     ----------
     chip : int or tuple of int
         Width of the square chip cut from image 1 [px]. Of several, a larger one is taken where the smaller ones fail,
-        as under thin cloud and on weak texture.
+        as under thin cloud and on weak texture. In curved flow the middle half of the smallest is weighed in.
     step : int
         Grid step between vectors [px]; the output cell.
     max_speed : float
