@@ -31,7 +31,7 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     run_file.write_text(run_file.read_text().replace("ogive sample:", "Mine:"))
     result = CliRunner().invoke(cli.app, ["sample", str(folder)], catch_exceptions=False)
     assert result.exit_code == 0, result.output
-    assert re.search("loading.*searching.*matching 24 pairs.*filtering.*series.*report", result.stderr, re.S)
+    assert re.search("loading.*searching.*matching 13 pairs.*filtering.*series.*report", result.stderr, re.S)
     assert "rendering" not in result.stderr
     for name in ("map.png", "series.png", "report.html"):
         assert str(folder / "result" / name) in result.stdout

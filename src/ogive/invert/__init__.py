@@ -7,7 +7,7 @@ One estimator call per block fills all variables.
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Literal, cast
 
 import dask.array as da
@@ -19,9 +19,12 @@ from .. import flags, grid
 from .._baselines import Baselines, baselines_of
 from .._chunks import few_cells
 from .._labels import TIME
+from ..clean._correlation import correlation_attributes
+from ..clean._smoothing import add_smoothing_error
 from ..errors import ParameterError, enough_memory
 from ..ground import LENGTHS
 from ..provenance import correction_attributes
+from . import _smoothing
 from ._guide import guided
 from ._observations import Estimator, Method, Observations, Screening, Variable
 from ._pairs import by_pixel, days_of, error_of, operands, pairs_of
@@ -86,7 +89,8 @@ def invert(
     xr.Dataset
         The series, dims (time, y, x); lazy if the input is. A window that reaches beyond the data, or that no
         accepted pair overlaps, is NaN with flag GAP; a pixel with too few pairs is NaN with flag TOO_FEW_PAIRS, or
-        SCREENED where it had enough before screening.
+        SCREENED where it had enough before screening. Of ogive's own matches, `vx_smoothing_error` and
+        `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow, alike in all pairs.
 
     Raises
     ------
@@ -119,6 +123,8 @@ def invert(
     check_groups(screening, pairs["groups"])
     every = chosen.every if every is None else every
     bounds = windows(t1, t2, every=every, length=length, start=start, end=end)
+    # Raw matches and older stores lack it.
+    velocity = add_smoothing_error(velocity)
     arrays = [velocity[name] for name in ("vx", "vy")] + [error_of(velocity, name) for name in ("vx_error", "vy_error")]
     arrays = [a.transpose("mid_date", ...) for a in arrays]
     lazy = any(a.chunks is not None for a in arrays[:2])
@@ -127,6 +133,9 @@ def invert(
         arrays.append(velocity["flag"].transpose(*arrays[0].dims))
     if guide is not None:
         arrays += guided(guide, velocity)
+    if smoothing := _smoothing.smoothing_of(velocity):
+        arrays += smoothing
+        chosen = replace(chosen, variables={**chosen.variables, **_smoothing.VARIABLES})
     fixed = (chosen, pairs, days_of(bounds), options, screening)
     if lazy:
         data: dict[str, Any] = _lazy_block(arrays, fixed, baselines)
@@ -165,6 +174,7 @@ def invert(
         "year_length_days": grid.YEAR_DAYS,
         **{name: velocity.attrs[name] for name in (LENGTHS,) if name in velocity.attrs},
         **correction_attributes(velocity),
+        **correlation_attributes(velocity.attrs),
         "provenance": velocity.attrs.get("provenance", "{}"),
     }
     return series
@@ -181,20 +191,28 @@ def _block(
 ) -> dict[str, NDArray[Any]]:
     """All variables of one block, from (N, y, x) velocities.
 
-    `more`: their flags if there are `baselines`, then (y, x) kappa and season if there is a guide.
+    `more`: their flags if there are `baselines`, then (y, x) kappa and season if there is a guide, then the four
+    of `smoothing_of` if the pairs have them.
     """
     method, pairs, edges, options, screening = fixed
     height, width = vx.shape[1:]
     near = more if baselines is None else more[1:]
+    near, smoothing = (near[:-4], [by_pixel(part) for part in near[-4:]]) if len(near) >= 4 else (near, [])
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, near), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
     dropped = np.zeros(0, np.bool_) if baselines is None else drop_outlasted(velocities, more[0], baselines)
-    out = method.estimate(Observations(**velocities, **pairs, **guide), edges, options, screening)
+    for name, part in zip(("ex", "ey"), smoothing, strict=False):
+        velocities[name] = _smoothing.without_smoothing(velocities[name], part)
+    observations = Observations(**velocities, **pairs, **guide)
+    out = method.estimate(observations, edges, options, screening)
+    if smoothing:
+        out = _smoothing.with_smoothing(out, observations, smoothing, edges)
     if baselines is not None and dropped.any():
         out |= _as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()
+        if smoothing or name not in _smoothing.VARIABLES
     }
 
 

@@ -32,6 +32,8 @@ search:
   datetime: 2022-04/2022-09
   sensor: sentinel-2
   max_cloud: 40
+pairs:
+  days: [10, 60]  # without this, the run chooses them by the speed of the ice
 stable:
   ice: world/outlines.geojson
 invert:
