@@ -45,6 +45,10 @@ NOT_COMPUTED = 32768
 UNREADABLE = NO_DATA | NOT_COMPUTED
 """A scene of the pair cannot be read, for good. All sixteen bits are taken, and these two never meet otherwise: whoever
 reads them one by one learns that nothing was computed for want of data."""
+RANDOM_MATCHES = GAP | OUTLIER
+"""Inversion: the matches of this time are random, as on open water. These two bits never meet otherwise either; read
+one by one, they mean a gap that outliers have left."""
+_COMBINED = (UNREADABLE, RANDOM_MATCHES)
 
 MEANINGS: dict[int, str] = {
     OUTSIDE: "outside_image",
@@ -64,6 +68,7 @@ MEANINGS: dict[int, str] = {
     SCREENED: "all_pairs_screened_out",
     NOT_COMPUTED: "not_computed",
     UNREADABLE: "scene_unreadable",
+    RANDOM_MATCHES: "random_matches",
 }
 WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 
@@ -76,7 +81,7 @@ def attributes() -> dict[str, Any]:
     >>> attributes()["flag_meanings"].split()[0]
     'outside_image'
     """
-    bits = {bit: text for bit, text in MEANINGS.items() if bit != UNREADABLE}
+    bits = {bit: text for bit, text in MEANINGS.items() if bit not in _COMBINED}
     return {
         "long_name": "reason why a pixel is not valid, 0 = valid and measured",
         "standard_name": "status_flag",
@@ -101,7 +106,7 @@ def has(flag: Any, reason: int) -> Any:
     >>> has(flag, NO_DATA).tolist(), has(flag, UNREADABLE).tolist()
     ([True, False, False], [False, False, True])
     """
-    mask = UNREADABLE if reason & UNREADABLE else reason
+    mask = next((bits for bits in _COMBINED if reason & bits), reason)
     return (flag & np.uint16(mask)) == np.uint16(reason)
 
 
@@ -163,7 +168,7 @@ def failed(flag: Any) -> Any:
 def first_reason(flag: Any) -> NDArray[np.uint16]:
     """The lowest bit that makes a pixel invalid: the first test in the chain that it failed; 0 = valid.
 
-    A scene that cannot be read (two bits) comes before all of them.
+    Reasons of two bits, such as a scene that cannot be read, come before all of them.
 
     Examples
     --------
@@ -171,5 +176,7 @@ def first_reason(flag: Any) -> NDArray[np.uint16]:
     [0, 0, 8, 32770]
     """
     reasons = np.asarray(flag, np.uint16) & np.uint16(0xFFFF & ~WARNINGS)
-    unreadable = has(reasons, UNREADABLE)
-    return np.where(unreadable, np.uint16(UNREADABLE), reasons & (~reasons + np.uint16(1)))
+    first = reasons & (~reasons + np.uint16(1))
+    for bits in _COMBINED:
+        first = np.where(has(reasons, bits), np.uint16(bits), first)
+    return first

@@ -46,12 +46,12 @@ def test_annual_means_hold_the_truth(name):
 
 
 @pytest.mark.parametrize("name", TRIALS)
-def test_only_pairs_that_found_hardly_any_displacement_are_screened_out(name):
+def test_only_pairs_of_water_or_of_hardly_any_displacement_are_screened_out(name):
     velocity, _ = trial_cube(name)
     screened, wrong = screen(velocity)["screened"].values > 0, velocity["wrong"].values
     assert screened[~wrong].mean() < 0.02
-    assert screened.any() == (name == "lit summers, stuck")
-    if screened.any():
+    assert screened.any() == (name == "lit summers, stuck" or TRIALS[name].lost[0] < np.inf)
+    if name == "lit summers, stuck":
         long = (velocity["acquisition_date_img2"] - velocity["acquisition_date_img1"]).values > 180 * DAY
         assert screened[long].all()
 

@@ -8,7 +8,7 @@ import pytest
 import ogive as og
 from ogive.invert._drift import drift, remains
 from ogive.testing.drifting import drifting
-from ogive.testing.velocity_cubes import velocity_cube
+from ogive.testing.velocity_cubes import CUBES, VelocityCubeSpec, velocity_cube
 
 SOME = {"y": slice(4, 8), "x": slice(4, 8)}
 
@@ -37,6 +37,27 @@ def test_the_interval_stays_where_nothing_drifts(monkeypatch, name):
     alone, narrow = judged(velocity, truth)
     assert share >= alone > 0.9
     assert narrow <= width < 1.03 * narrow
+
+
+@pytest.mark.parametrize("towards", [0.0, 50.0, 140.0])
+def test_a_drift_on_stagnant_ice_is_held_in_any_direction(monkeypatch, towards):
+    monkeypatch.setitem(CUBES, "stagnant", VelocityCubeSpec(700, 4, 150, 8, 11, slowest=0.5, fastest=8))
+    velocity, truth = velocity_cube("stagnant")
+    share, width = judged(drifting(velocity, truth, towards=towards), truth)
+    assert share >= 0.9
+    assert width < 55  # 3 m of drift are 13 m/yr
+
+
+def test_ice_that_all_but_stops_in_winter_is_not_stagnant():
+    speed, error = np.repeat([5.0, 300.0], 6)[:, None], np.full((12, 1), 3.0)
+    assert drift(0.6 * speed, 0.8 * speed, error, error)[0] == 0
+
+
+def test_the_series_states_the_drift_that_its_errors_hold():
+    velocity, truth = velocity_cube("500")
+    series = og.invert(drifting(velocity, truth, towards=None, turned=90.0).isel(SOME), every="30D")
+    assert (abs(series["drift_error"] - 13) < 3).all()
+    assert (series["vx_error"].min("time") > 0.98 * series["drift_error"]).all()
 
 
 def test_few_windows_say_little_and_fewer_nothing():

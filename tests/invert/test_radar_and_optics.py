@@ -90,4 +90,7 @@ def test_real_sentinel1_pairs_of_itslive(data):
     agree = (apart[np.isfinite(apart)] < 1.96).mean()
     print(f"{ice.sum()} cells, months with a value {np.round(filled, 3)}, sources agree in {agree:.1%}")  # noqa: T201
     assert filled[2] > max(filled[:2])
-    assert agree > 0.8  # 0.83 where true errors would give 0.95; the documentation says so
+    width = 3.92 * float(np.hypot(series[0]["vx_error"], series[1]["vx_error"]).mean())
+    print(f"the interval of their difference in vx is {width:.0f} m/yr wide")  # noqa: T201
+    assert 0.9 <= agree <= 0.99
+    assert width < 75

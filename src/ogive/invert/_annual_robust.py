@@ -16,6 +16,8 @@ from .._lanes import FOUR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS, factorise, solve, stride_of
 from ._cell import GAP, Annual, Cell, Network, Tuning, Years
+from ._jumps import DIRECTION, FRACTION, find_jumps, rounding
+from ._median import filled
 from ._observations import Arrays
 from ._pixel import collect, fit_cell, part_of
 from ._season import JULIAN_YEAR, OMEGA, harmonic, join, read
@@ -93,6 +95,7 @@ def robust_pixels(
         shares[0, pixel], shares[1, pixel] = used, 100.0 * (1.0 - used / asked) if asked else np.nan
         _cover(cell, covered, weights)
         _add_unseen(covered, np.hypot(middle[0], middle[1]), years.lengths, covariance)
+        _add_jumps(cell, fitted.scale, years.lengths, means, covariance)
         for k in range(count_of_years):
             seen = 0
             for i in range(k * KNOTS, (k + 1) * KNOTS):
@@ -144,6 +147,27 @@ def _add_unseen(covered: Any, speed: Any, lengths: Any, covariance: Any) -> Any:
                 if i - first > 1:
                     covariance[k, k] += variance * (speed / lengths[k]) ** 2
                 first = -1
+
+
+@njit(nogil=True, cache=True, error_model="numpy")
+def _add_jumps(cell: Cell, scale: Any, lengths: Any, means: Any, covariance: Any) -> Any:
+    """Add to the covariance of the years what a jump near New Year moves from one year to the next.
+
+    Jumps are those of the walk alone: beside a jump the sinusoid is poorly known, and would bend its flanks.
+    """
+    moved = filled(lengths.size, 0.0)
+    for jump in find_jumps(cell, scale):
+        for k in range(lengths.size):
+            start, end, to_year = k * KNOTS, (k + 1) * KNOTS, YEAR_DAYS / lengths[k]
+            moved[k] = (rounding(cell.p, jump, end, 0.0) - rounding(cell.p, jump, start, 0.0)) * to_year
+            if moved[k] != 0.0:
+                # The means come from a stiffer walk beside the sinusoid, which rounds more.
+                for c in range(2):
+                    alone = (cell.p[2 * end + c] - cell.p[2 * start + c]) * to_year
+                    moved[k] += (alone - means[k, c]) * jump[DIRECTION + c] * jump[FRACTION]
+        for a in range(lengths.size):
+            for b in range(lengths.size):
+                covariance[a, b] += moved[a] * moved[b]
 
 
 @njit(nogil=True, cache=True, error_model="numpy")

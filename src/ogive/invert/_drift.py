@@ -4,6 +4,9 @@ Shadows wander over rough ice, and what a matcher takes for the ice wanders with
 the same two days. All pairs agree on it, so no residual shows it, and no number of pairs averages it out. But ice keeps
 its direction: a series that leaves it by more than its errors allow shows how large they are really. The flow itself
 hides the error along it, which is taken to be as large.
+
+On nearly stagnant ice the drift is the direction of the series, and nothing lies across it. Such a series is slow and
+comes to rest or turns back, which flowing ice does not. There all of its motion counts as drift.
 """
 
 from collections.abc import Callable
@@ -15,7 +18,7 @@ from numpy.typing import NDArray
 
 from ..grid import YEAR_DAYS
 from ._observations import Observations
-from ._series import speed
+from ._series import of_pixel, speed
 
 Float = NDArray[np.float64]
 Answers = dict[str, NDArray[np.generic]]
@@ -25,6 +28,14 @@ WINDOW_DAYS = 30.0
 """Long enough for errors well below those of a season, short enough that a season is not averaged away."""
 FEWEST = 4
 """Windows below which nothing is told: the variance of Student's t with fewer degrees of freedom has no bound."""
+STAGNANT_RATIOS = (1.5, 2.5)
+"""Mean speed over its standard deviation up to which a series counts as drift, and from which as flow. A sinusoid
+touches zero at 1.4; at 2.5 it keeps 43 % of its mean."""
+STAGNANT_SPEEDS = (30.0, 60.0)
+"""The same for the mean speed [meter/year]. Features move by up to 0.2 m per degree of sun elevation, which is 30 m/yr
+at the equinoxes; twice that is flow."""
+DRIFT = {"drift_error": of_pixel("meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component")}
+"""The variable that `holds_drift` adds; 0 without a series. Errors hold it times `remains` of their window."""
 _JULIAN_YEAR = 365.25
 
 
@@ -57,7 +68,7 @@ def holds_drift(estimate: Estimate) -> Estimate:
         out = estimate(observations, np.concatenate([edges, own]), *arguments, **named)
         drifts = drift(*(out[name][len(edges) :] for name in ("vx", "vy", "vx_error", "vy_error")))
         asked = {name: a[: len(edges)].copy() if a.ndim > 1 else a for name, a in out.items()}
-        return _widened(asked, edges, drifts)
+        return _widened(asked, edges, drifts) | {"drift_error": drifts.astype(np.float32)}
 
     return with_drift
 
@@ -66,6 +77,7 @@ def drift(vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any]
     """Error of a velocity that all pairs share, 1 sigma of a component, (P,), from K windows of P pixels.
 
     The scatter across the mean direction beyond the errors, times the spread of Student's t: few windows say little.
+    On nearly stagnant ice, the size of both components beyond the errors, where that is more.
 
     Parameters
     ----------
@@ -77,6 +89,8 @@ def drift(vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any]
     >>> east, north, error = np.full((8, 1), 100.0), np.array([[5.0], [-5.0]] * 4), np.full((8, 1), 1.0)
     >>> drift(east, north, error, error).round(2), drift(east, north, 10 * error, 10 * error)
     (array([6.21]), array([0.]))
+    >>> drift(0 * east, north - 4, error, error).round(2)
+    array([5.22])
     """
     fields = [np.asarray(a, np.float64) for a in (vx, vy, ex, ey)]
     good = np.isfinite(fields).all(axis=0) & (fields[2] > 0) & (fields[3] > 0)
@@ -88,8 +102,20 @@ def drift(vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any]
     seen, expected = (east * y - north * x) ** 2, east**2 * ey2 + north**2 * ex2
     # One degree of freedom went into the direction.
     excess = seen.sum(axis=0) / np.maximum(count - 1, 1) - expected.sum(axis=0) / np.maximum(count, 1)
+    excess = np.maximum(excess, 0.0)
+    both = 0.5 * (x * x + y * y - ex2 - ey2).sum(axis=0) / np.maximum(count, 1)
+    excess += _stagnation(east * x + north * y, good) * np.maximum(both - excess, 0.0)
     spread = (count - 1) / np.maximum(count - 3, 1)
-    return np.where(count >= FEWEST, np.sqrt(np.maximum(excess, 0.0) * spread), 0.0)
+    return np.where(count >= FEWEST, np.sqrt(excess * np.maximum(spread, 0.0)), 0.0)
+
+
+def _stagnation(along: Float, good: NDArray[np.bool_]) -> Float:
+    """Degree (P,) from 0 to 1 to which velocities along the mean direction (K, P) may be drift alone."""
+    count = good.sum(axis=0)
+    mean = along.sum(axis=0) / np.maximum(count, 1)
+    deviation = np.sqrt((good * (along - mean) ** 2).sum(axis=0) / np.maximum(count - 1, 1))
+    ratio = np.divide(mean, deviation, out=np.full(mean.shape, np.inf), where=deviation > 0)
+    return np.asarray(np.interp(ratio, STAGNANT_RATIOS, (1.0, 0.0)) * np.interp(mean, STAGNANT_SPEEDS, (1.0, 0.0)))
 
 
 def remains(days: Float) -> Float:

@@ -48,6 +48,8 @@ class Observations:
         Smoothness that a guide gives; NaN where it is to be chosen.
     season : (P,) complex128, optional
         What a guide says of the phase of the season: a number of that phase and of size 1 / variance [1/radian^2].
+    pixel : float
+        Side of a pixel of the images [m]. 10 where it is unknown: that of Sentinel-2, the finest of ITS_LIVE.
 
     Examples
     --------
@@ -71,6 +73,7 @@ class Observations:
     sources: tuple[str, ...] = ("",)
     kappa: NDArray[np.float64] = field(default_factory=lambda: np.empty(0))
     season: NDArray[np.complex128] = field(default_factory=lambda: np.empty(0, np.complex128))
+    pixel: float = 10.0
 
     def __post_init__(self) -> None:
         # Of one type, whatever is given: each other one would have all methods compiled anew.
@@ -128,7 +131,8 @@ class Screening(Options):
         Decorrelated means: pairs longer than `long` days are slower along the flow than the short ones, and moved less
         than these did on the days that they saw of the same interval, both by the factor `slowdown` and by `contrast`
         standard errors. "auto" also leaves out, at any baseline, vectors that no other pair confirms where most pairs
-        of that baseline were matched and failed, as `flag` records.
+        of that baseline were matched and failed, as `flag` records. "auto" and a number also leave out the pairs of
+        times at which all matches of a pixel are random, as on open water.
     direction : "decorrelated", "always" or "never"
         Where pairs must flow within `angle` of the short ones. "decorrelated": at the pixels of "auto", because
         elsewhere the test costs up to 6 % in accuracy and wins nothing.

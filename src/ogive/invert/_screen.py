@@ -1,5 +1,6 @@
 """`screen`: what screening would leave out, as a variable of the velocity."""
 
+from dataclasses import replace
 from typing import Any
 
 import dask.array as da
@@ -11,7 +12,8 @@ from .._baselines import Baselines, baselines_of, outlasted
 from ..errors import ParameterError
 from ._observations import Observations, Screening
 from ._pairs import by_pixel, error_of, operands, pairs_of
-from .screening import LONG_BASELINE, MEANINGS, check_groups, rules_of, screen_pixels
+from ._water import find_water
+from .screening import LONG_BASELINE, MEANINGS, RANDOM_MATCH, check_groups, rules_of, screen_pixels
 
 _DEFAULT = Screening()
 
@@ -80,7 +82,10 @@ def _block(
     pairs, screening, baselines = fixed
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
     dropped = drop_outlasted(velocities, flag[0], baselines) if flag else False
-    reasons = reasons_of(Observations(**velocities, **pairs), screening)
+    observations = Observations(**velocities, **pairs)
+    on_water = find_water(observations, screening).pairs
+    reasons = reasons_of(replace(observations, vx=np.where(on_water, np.float32(np.nan), observations.vx)), screening)
+    reasons[on_water] = RANDOM_MATCH
     reasons[dropped] = LONG_BASELINE
     return reasons.reshape(vx.shape)
 

@@ -1,4 +1,4 @@
-"""The error of what no pair tells: days that none covers, and the time of a jump between two knots.
+"""The error of what no pair tells: days that none covers, and the time and sharpness of a jump.
 
 The smoothness of a cell is that of the days that were seen. It bridges some weeks. Of ice that was watched in summer it
 says nothing about the winter, so there the velocity may change as much as that of a glacier with a strong season.
@@ -11,6 +11,7 @@ import numpy as np
 from .._compiled import njit
 from ..grid import YEAR_DAYS
 from ._cell import JIT, Cell, Fitted
+from ._jumps import find_jumps, rounding
 from ._median import extremes, filled
 
 MEMORY_DAYS = 30.0
@@ -39,7 +40,7 @@ def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -
     runs, unit = unseen_runs(times, cell), fitted.unit
     pace = np.hypot(fitted.middle[0], fitted.middle[1]) / YEAR_DAYS
     loosest, stiffest = extremes(unit)
-    jumps = loosest < 0.1 * stiffest
+    loosened, jumps = loosest < 0.1 * stiffest, find_jumps(cell, fitted.scale)
     for f in range(spans.shape[0]):
         begin, end, unseen = spans[f, 0], spans[f, 1], 0.0
         for r in range(runs.shape[0]):
@@ -47,7 +48,10 @@ def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -
                 days, variance = unseen_part((runs[r, 0], runs[r, 1]), begin, end)
                 unseen += days
                 out[f] += pace * pace * variance
-        if jumps:
+        for jump in jumps:
+            at_start = rounding(cell.p, jump, knots[f, 0], fractions[f, 0])
+            out[f] += (rounding(cell.p, jump, knots[f, 1], fractions[f, 1]) - at_start) ** 2
+        if loosened:
             for k in range(2):
                 out[f] += between_knots(cell, unit, stiffest, knots[f, k], fractions[f, k])
         if 2 * f < spans.shape[0] and unseen > max((1.0 - LEAST_SEEN) * (end - begin), 0.5 * MEMORY_DAYS):

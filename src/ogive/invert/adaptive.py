@@ -14,7 +14,8 @@ bandwidth = the longest pair in knots) and a pixel costs a few band factorisatio
 6. fit random walk and sinusoid together for amplitude and phase of the season;
 7. add to all errors what every pair shares, as large as the series leaves the direction of the flow (`_drift`).
 
-Not modelled: decorrelated long pairs, which robust weights cannot outvote; `Screening` keeps them out.
+Not modelled: decorrelated long pairs and open water, which robust weights cannot outvote;
+`Screening` keeps them out.
 """
 
 from dataclasses import dataclass, field
@@ -28,7 +29,7 @@ from .._lanes import VECTOR
 from ..grid import YEAR_DAYS
 from ._banded import PIVOTS
 from ._cell import GAP, JIT, Cell, Network, Reads, Tuning
-from ._drift import holds_drift
+from ._drift import DRIFT, holds_drift
 from ._few import Limits, answer_few
 from ._guide import together
 from ._median import filled
@@ -50,6 +51,7 @@ from ._season import JULIAN_YEAR, OMEGA, harmonic, season
 from ._series import COMMON, in_time, of_pixel, speed
 from ._shared import variances
 from ._unseen import add_unseen
+from ._water import leaves_out_water
 from .screening import Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
@@ -60,6 +62,7 @@ _SINCE = "since the start of the first window, at the end of the window"
 
 VARIABLES: dict[str, Variable] = {
     **COMMON,
+    **DRIFT,
     "dx": in_time("meter", f"displacement along x {_SINCE}"),
     "dy": in_time("meter", f"displacement along y {_SINCE}"),
     "d_error": in_time("meter", "error of dx and of dy, 1 sigma"),
@@ -173,6 +176,7 @@ def tuning_of(options: AdaptiveOptions) -> Tuning:
 
 
 @holds_drift
+@leaves_out_water
 def adaptive(
     observations: Observations, edges: Float, options: AdaptiveOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:

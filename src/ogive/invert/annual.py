@@ -22,6 +22,7 @@ from ._observations import Method, Observations, Options, Screening, Variable
 from ._pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
 from ._season import JULIAN_YEAR, OMEGA
 from ._series import COMMON, of_pixel, speed
+from ._water import leaves_out_water
 from .adaptive import AdaptiveOptions, tuning_of
 from .screening import ITS_LIVE, REFERENCE_GROUP, Screened, rules_of, screen_pixels
 
@@ -130,6 +131,7 @@ def _start(year: NDArray[np.datetime64], later: int = 0) -> NDArray[np.int64]:
     return (year.astype("M8[Y]").astype(np.int64) + later).astype("M8[Y]").astype("M8[D]").astype(np.int64)
 
 
+@leaves_out_water
 def annual(
     observations: Observations, edges: Float, options: AnnualOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:

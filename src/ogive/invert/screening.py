@@ -32,6 +32,8 @@ SENSOR = 8
 """Its satellite group is excluded, by name or because it is slower than Sentinel-2 here."""
 TOO_FAST = 16
 """Faster than any glacier."""
+RANDOM_MATCH = 32
+"""One of its images shows open water, or anything else on which all matches are random."""
 
 MEANINGS: dict[int, str] = {
     MISSING: "no_velocity_or_error",
@@ -39,6 +41,7 @@ MEANINGS: dict[int, str] = {
     DIRECTION: "direction_off",
     SENSOR: "satellite_group_excluded",
     TOO_FAST: "too_fast",
+    RANDOM_MATCH: "random_match_as_on_water",
 }
 """What the bits of `reasons` mean; 0 = the pair may enter."""
 
@@ -161,7 +164,7 @@ def screen_pixels(data: Arrays, rules: Rules) -> Screened:
     """Which pairs may enter, pixel by pixel."""
     pairs, pixels = data.vx.shape
     days = np.floor(data.t2 - data.t1 + 0.5)  # whole: a repeat cycle of 16 d is one, whatever the seconds
-    reasons, scratch = _on_their_own(data, rules), np.empty(pairs)
+    reasons, scratch = reasons_alone(data, rules), np.empty(pairs)
     valid = reasons != MISSING
     if rules.bins > 0:
         for pixel in range(pixels):
@@ -192,7 +195,7 @@ def gather(data: Arrays, pixel: int, rules: Rules, reasons: Any, scratch: Any = 
     return int(found.valid[0]), int(found.entered[0]), float(found.longest[0])
 
 
-def _on_their_own(data: Arrays, rules: Rules) -> NDArray[np.uint8]:
+def reasons_alone(data: Arrays, rules: Rules) -> NDArray[np.uint8]:
     """Reasons (P, N) that need no other pair."""
     with np.errstate(over="ignore", invalid="ignore"):
         valid = np.isfinite(data.vx) & np.isfinite(data.vy)

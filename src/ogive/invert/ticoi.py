@@ -28,13 +28,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import ParameterError
-from ._drift import holds_drift
+from ._drift import DRIFT, holds_drift
 from ._few import Limits, answer_few
 from ._observations import Method, Observations, Options, Screening, Variable
 from ._pixel import MIN_PAIRS
 from ._prior import calendar
 from ._series import COMMON, in_time, of_pixel, speed
 from ._ticoi import Network, Settings, ticoi_pixels
+from ._water import leaves_out_water
 from .screening import rules_of, screen_pixels
 
 Float = NDArray[np.float64]
@@ -46,6 +47,7 @@ FILTERS = (None, "mz_score", "median_angle")
 _XCOUNT = "sum of the weights of the pairs over each interval between images, interpolated as a displacement,"
 VARIABLES: dict[str, Variable] = {
     **COMMON,
+    **DRIFT,
     "xcount_x": in_time("1", f"{_XCOUNT} x"),
     "xcount_y": in_time("1", f"{_XCOUNT} y"),
     "n_prior": of_pixel("1", "number of pairs behind the prior; 0 = none, zero steps", np.uint32),
@@ -124,6 +126,7 @@ class TicoiOptions(Options):
 
 
 @holds_drift
+@leaves_out_water
 def ticoi(
     observations: Observations, edges: Float, options: TicoiOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:

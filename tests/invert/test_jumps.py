@@ -1,0 +1,49 @@
+"""A jump of the velocity at the end of a window is in the error of that window, and of no other."""
+
+import numpy as np
+import pytest
+
+import ogive as og
+from ogive.testing.fronts import Front
+
+YEARS = [("annual", "YS"), ("adaptive", "YS")]
+
+
+def scores(front, method, every):
+    """Errors along the flow and their stated sigma, (W, cells), of the windows before and after New Year 2019."""
+    series = og.invert(front.pairs(cells=60), method=method, every=every)
+    series = series.isel(time=(series["time_bnds"] == np.datetime64("2019-01-01")).any("bnds").values)
+    error = np.stack([series["vx"], series["vy"]])[:, :, 0] - front.velocity(series["time_bnds"].values)[..., None]
+    assert error.shape == (2, 2, 60)
+    return 0.8 * error[0] - 0.6 * error[1], series["vx_error"].values[:, 0]
+
+
+@pytest.mark.parametrize(("method", "every"), [*YEARS, ("adaptive", "MS")])
+@pytest.mark.parametrize(
+    "front",
+    [
+        Front(speed=100.0, jump=160.0, noise=1.0),
+        Front(speed=100.0, jump=720.0, noise=1.0),
+        Front(speed=100.0, jump=720.0, noise=5.0),
+        Front(speed=820.0, jump=-720.0, noise=2.0),
+        Front(speed=100.0, jump=720.0, noise=1.0, jump_day=373.0),
+        Front(speed=100.0, jump=5000.0, repeat=30),
+    ],
+    ids=["small", "large", "noisy", "stop", "a week later", "monthly images"],
+)
+def test_the_interval_holds_a_jump_at_the_end_of_a_window(front, method, every):
+    error, sigma = scores(front, method, every)
+    assert (abs(error) < 1.96 * sigma).mean() >= 0.9
+    assert sigma.mean() < 1.7 * np.sqrt(np.mean(error**2))
+
+
+@pytest.mark.parametrize(("method", "every"), YEARS)
+@pytest.mark.parametrize(
+    "change",
+    [{}, {"jump": 720.0, "jump_day": 425.0}, {"jump": 720.0, "jump_days": 120.0}],
+    ids=["steady", "jump in March", "gradual"],
+)
+def test_years_that_end_in_no_jump_keep_the_error_of_their_noise(change, method, every):
+    error, sigma = scores(Front(speed=100.0, noise=1.0, **change), method, every)
+    assert (abs(error) < 1.96 * sigma).mean() >= 0.9
+    assert np.quantile(sigma, 0.9) < 0.9  # 0.6 to 0.8 from the noise alone; 1.6 and more with a jump
