@@ -1,13 +1,14 @@
 """Positions that wander with the sun: found from what ice moves across its flow, taken off, and nothing else."""
 
 import json
+from pathlib import Path
 
 import numpy as np
 import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import correct
+from ogive import correct, run
 from ogive.errors import GridError, MaskError
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube
@@ -70,8 +71,49 @@ def test_ice_of_one_direction_tells_nothing_of_the_error_along_it(cube):
     row = np.arange(12)
     alike = {name: spoilt[name].values[:, row, 11 - row, None].repeat(3, axis=2) for name in ("vx", "vy")}
     few = spoilt.isel(x=slice(3)).assign({name: (("mid_date", "y", "x"), a) for name, a in alike.items()})
-    taken = correct.sunlight(few, ice[:, :3])["vx_sun_shift"]
+    corrected = correct.sunlight(few, ice[:, :3])
+    assert "one direction" in found(corrected)["all"]["reason"]
+    taken = corrected["vx_sun_shift"]
     assert float(abs(taken).mean()) < 0.2 * float(abs(spoilt["vx"] - velocity["vx"]).mean())
+
+
+def between(velocity, first, last):
+    """The pairs within some days of 2018."""
+    start, end = (velocity[f"acquisition_date_img{k}"].values for k in (1, 2))
+    return velocity.isel(mid_date=(start >= np.datetime64(f"2018-{first}")) & (end <= np.datetime64(f"2018-{last}")))
+
+
+@pytest.fixture(scope="module")
+def dense():
+    """Enough pairs for parts of a year, with a drift of 4 m in x."""
+    return drifting(*velocity_cube("2000"), metres=4.0, towards=0.0)
+
+
+@pytest.mark.parametrize("days", [("06-01", "07-15"), ("02-01", "06-01"), ("07-01", "10-01"), ("06-01", "10-01")])
+def test_one_season_cannot_tell_the_drift_from_the_flow(dense, days):
+    pairs = between(dense, *days)
+    corrected = correct.sunlight(pairs)
+    assert "too short" in found(corrected)["all"]["reason"]
+    xr.testing.assert_identical(corrected["vx"], pairs["vx"])
+
+
+@pytest.mark.parametrize("days", [("05-01", "10-01"), ("05-15", "09-15"), ("03-01", "11-01")])
+def test_part_of_a_year_gives_the_drift_within_its_error(dense, days):
+    fit = found(correct.sunlight(between(dense, *days)))["all"]
+    assert np.max(fit["error"]) < 0.05
+    assert (np.abs(np.subtract(fit["metres_per_degree"], [4 / 23.44, 0])) < 2 * np.array(fit["error"])).all()
+
+
+def test_without_a_mask_the_cells_that_move_are_corrected(cube):
+    velocity, truth, ice = cube
+    rock = xr.DataArray(np.arange(velocity.sizes["x"]) >= 9, dims="x")
+    noise = np.random.default_rng(0).normal(0, 8, (2, *velocity["vx"].shape)).astype(np.float32)
+    spoilt = drifting(velocity, truth)
+    spoilt = spoilt.assign(vx=spoilt["vx"].where(~rock, noise[0]), vy=spoilt["vy"].where(~rock, noise[1]))
+    outlined = correct.sunlight(spoilt, ice & ~rock)
+    assert float(abs(outlined["vy_sun_shift"]).max()) > 10
+    for pairs in (spoilt, spoilt.chunk(mid_date=70, y=5, x=7)):
+        xr.testing.assert_identical(correct.sunlight(pairs).compute(), outlined)
 
 
 def test_rock_and_radar_stay_as_they_are(cube):
@@ -130,6 +172,32 @@ def test_gnss_on_kaskawulsh_glacier(data):
     assert score["corrected"][0] < 0.75 * score["given"][0]
     assert score["corrected"][1] < 70
     assert score["corrected"][2] >= 0.9
+
+
+@pytest.mark.slow
+@pytest.mark.real
+@pytest.mark.parametrize(("sunlight", "largest_rmse", "largest_width"), [(False, 22.5, 120), (True, 16.5, 90)])
+def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, largest_rmse, largest_width):
+    """The figures of the README: the published maps take the place of a run's matches, without outlines."""
+    folder = data / "truth/kaskawulsh_gnss"
+    matches = og.fuse([og.open_velocity(folder / name) for name in ("ls8.nc", "s2.nc")]).compute()
+    config = run.RunConfig(output=str(tmp_path), correct={"sunlight": sunlight})
+    run.keep_ground(config, matches)
+    velocity = run.correct_and_filter(config, matches).compute()
+    series = og.invert(velocity, **dict(config.invert))
+    table = og.validate.stakes(series, folder / "gnss.csv", velocity=velocity)
+    compared = table.dropna(subset="difference")
+    rmse, width = np.sqrt((compared["difference"] ** 2).mean()), 3.92 * compared["sigma"].mean()
+    coverage = compared["inside_95"].mean()
+    with capsys.disabled():
+        figures = f"RMSE {rmse:.1f} m/yr, {coverage:.0%} within an interval of {width:.0f} m/yr"
+        print(f"\nsunlight={sunlight}: {figures}, {len(compared)} of {len(table)} periods")  # noqa: T201
+    assert len(compared) >= 33
+    assert rmse < largest_rmse
+    assert width < largest_width
+    assert coverage >= 0.85
+    readme = " ".join((Path(__file__).parents[2] / "README.md").read_text().split())
+    assert f" {rmse:.0f} m/yr" in readme[readme.index("**Real ice.**") : readme.index("**Speed.**")]
 
 
 @pytest.mark.slow

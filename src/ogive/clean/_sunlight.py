@@ -8,15 +8,17 @@ flow is known as well.
 """
 
 import zlib
+from typing import Any, NamedTuple
 
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
 from .. import grid
+from .._chunks import in_memory, uncut
 from .._labels import labelled, of_map
 from .._maps import median_valid
-from ..errors import MaskError
+from ..errors import GridError, MaskError
 from ..provenance import record
 
 Float = NDArray[np.float64]
@@ -33,6 +35,11 @@ CERTAIN = 5.0
 """A cell flows somewhere if it moves by so many standard errors."""
 ONE_WAY = 0.003
 """Least share of what is known of one component in what is known of the other: directions that differ by 3 degrees."""
+SEPARABLE = 0.25
+"""Least fraction of the sun's signal that no steady direction of flow can imitate: the errors are then at most doubled.
+Within one season the sun climbs or sinks at a steady rate, and less than a tenth is left."""
+MASK_PAIRS = 200
+"""Most pairs, chosen evenly, that show which cells move: the median is then known to a tenth of a vector's error."""
 ROUNDS = 12
 """Most passes of re-weighting; they end when the fourth digit of the largest component stands."""
 HUBER = 1.5
@@ -44,35 +51,51 @@ QUARTER = np.timedelta64(91, "D")
 TILT = 23.44
 """Of the Earth's axis [degree]."""
 
+NO_MOTION = "no ice moves beyond the errors of its pairs"
+TOO_FEW = "too few images have vectors on moving ice"
+ONE_DIRECTION = "all ice flows in one direction, so a drift along it looks like a change of speed"
+TOO_SHORT = "the time is too short: the pairs must cover both a climbing and a sinking sun"
 
-def sunlight(velocity: xr.Dataset, ice: xr.DataArray) -> xr.Dataset:
+
+class Drift(NamedTuple):
+    """Displacement for each degree of the sun's height and its 1 sigma, (K, 2) [m]; the reason if it is unknown."""
+
+    vectors: Float
+    errors: Float
+    reason: str = ""
+
+
+def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Dataset:
     """Subtract from every pair what its ice seems to move because the sun stood higher in one of its images.
 
     For each sensor two vectors, in metres for a degree of the sun's height at noon, are fitted to what the ice does
     across its flow: one in step with the sun and, with at least a year of images, one a quarter of a year behind it, as
-    snow is. As much of them is subtracted as is certain: nothing where all ice flows in one direction, or where light
-    has no effect. Radar pairs stay as they are.
+    snow is. As much of them is subtracted as is certain: nothing where all ice flows in one direction, where the pairs
+    lie within one season, or where light has no effect. Radar pairs stay as they are.
 
     Parameters
     ----------
     velocity : xr.Dataset
         dims (mid_date, y, x): `vx`, `vy` [meter/year] and the acquisition dates.
-    ice : xr.DataArray
+    ice : xr.DataArray, optional
         bool (y, x) on the grid of the velocity, True on ice (`ogive.masks.ice`). Rock shows no such shift, and none
-        is subtracted there.
+        is subtracted there. Default: the cells that move by more than five standard errors of their median, and by
+        more than their pairs scatter.
 
     Returns
     -------
     xr.Dataset
         `vx`, `vy`, `v` corrected on ice, lazy if they were. On mid_date: `vx_sun_shift`, `vy_sun_shift`, what was
-        subtracted [meter/year]. `provenance` holds the vectors of every sensor and their errors.
+        subtracted [meter/year]; its error is added to theirs.
+        `provenance` holds the vectors of every sensor and their errors, or the `reason` why
+        they are unknown.
 
     Raises
     ------
     MaskError
         The mask is not boolean, or no ice of it moves.
     GridError
-        The mask lies on another grid.
+        The mask lies on another grid, or the images have no place on Earth.
 
     Examples
     --------
@@ -83,35 +106,79 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray) -> xr.Dataset:
     >>> [round(float(abs(v["vy"] - velocity["vy"]).mean()), 1) for v in (spoilt, sunlight(spoilt, ice))]
     [8.3, 0.1]
     """
+    geobox = grid.geobox_of(velocity)
+    if "without a place" in str(geobox.crs):
+        fix = "georeference the images"
+        raise GridError("velocity", rule="needs a latitude for the sun's height", value="no place", fix=fix)
+    if ice is None:
+        ice = find_moving_cells(velocity)
+        if not ice.any():
+            raise _no_motion()
     grid.assert_mask(ice, velocity, "ice", true_on="ice", made_by="ogive.masks.ice(outlines, velocity)")
     if not ice.any():
         raise MaskError("ice", rule="must hold some ice", value=f"0 of {ice.size} cells", fix="use other outlines")
-    latitude = grid.geobox_of(velocity).extent.to_crs("EPSG:4326").centroid.coords[0][1]
+    latitude = geobox.extent.to_crs("EPSG:4326").centroid.coords[0][1]
     climb = np.stack([_climb(velocity, latitude, late) for late in (0 * QUARTER, QUARTER)], axis=1)
     years = grid.pair_days(velocity).values / grid.YEAR_DAYS
     sensors = _sensors(velocity)
-    shift, by_sensor = np.zeros((2, len(years))), {}
+    days = np.stack([velocity[f"acquisition_date_img{k}"].values.astype("M8[D]") for k in (1, 2)], axis=1)
+    images = np.unique(days, return_inverse=True)[1].reshape(days.shape)
+    (shift, shift_error), by_sensor = np.zeros((2, 2, len(years))), dict[str, dict[str, Any]]()
     for sensor in sorted(set(sensors) - {"S1", "N1"}):
         pairs = np.flatnonzero(sensors == sensor)
         used, vx, vy = _sample(velocity, ice, pairs)
         # Less than a year cannot tell a delay from a slower or faster sun.
         delays = 2 if _span(velocity, pairs) >= 1 else 1
-        vectors, errors = drift_by_height(vx, vy, climb[used, :delays], years[used])
+        vectors, errors, reason = fit_drift(vx, vy, climb[used, :delays], years[used], images[used])
         power = np.maximum((vectors**2).sum(axis=1), 1e-30)
         certain = np.maximum(0.0, 1 - (errors**2).sum(axis=1) / power)
         shift[:, pairs] = (certain[:, None] * vectors).T @ climb[pairs, :delays].T / years[pairs]
+        applied = np.where(certain[:, None] > 0, errors, 0.0)
+        shift_error[:, pairs] = np.sqrt(applied.T**2 @ climb[pairs, :delays].T ** 2) / years[pairs]
         answers = {"metres_per_degree": vectors, "error": errors, "subtracted": certain}
-        by_sensor[sensor or "all"] = {name: a.round(4).tolist() for name, a in answers.items()}
+        figures = {name: a.round(4).tolist() for name, a in answers.items()}
+        by_sensor[sensor or "all"] = figures | ({"reason": reason} if reason else {})
+    if by_sensor and all(fit.get("reason") == NO_MOTION for fit in by_sensor.values()):
+        raise _no_motion()
     out = velocity.copy()
-    for name, values in zip(("vx", "vy"), shift.astype(np.float32), strict=True):
+    on_ice = xr.DataArray(ice.values, dims=("y", "x"))
+    for name, values, error in zip(("vx", "vy"), shift.astype(np.float32), shift_error, strict=True):
         text = f"shift subtracted from {name} on ice: change of the sun's height between the images"
         out[f"{name}_sun_shift"] = ("mid_date", values, {"units": "meter/year", "long_name": text})
         moved = velocity[name] - xr.DataArray(values, dims="mid_date")
-        out[name] = moved.where(xr.DataArray(ice.values, dims=("y", "x")), velocity[name]).astype(velocity[name].dtype)
+        out[name] = moved.where(on_ice, velocity[name]).astype(velocity[name].dtype)
         out[name].attrs = velocity[name].attrs
+        # The error of the shift is common to all ice of a pair, as that of its registration is.
+        for key in {f"{name}_error", f"{name}_error_px", f"{name}_registration_error"} & set(velocity.data_vars):
+            before = velocity[key]
+            wider = np.hypot(before, xr.DataArray(error.astype(before.dtype), dims="mid_date"))
+            out[key] = labelled(wider.where(on_ice, before) if "x" in before.dims else wider, before.attrs)
     out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
     crc = zlib.crc32(np.ascontiguousarray(ice.values).tobytes())
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)
+
+
+def _no_motion() -> MaskError:
+    fix = "use more pairs, or pass the mask of the glacier: ogive.masks.ice"
+    return MaskError("ice", rule="some of it must move beyond its errors", value="no cell does", fix=fix)
+
+
+def find_moving_cells(velocity: xr.Dataset) -> xr.DataArray:
+    """Cells whose median velocity exceeds five of its standard errors and the scatter of the pairs, bool (y, x)."""
+
+    def moves(vx: Float, vy: Float) -> NDArray[np.bool_]:
+        middle, scatter, error = _median_flow(vx, vy)
+        speed = np.hypot(*middle)
+        return np.asarray((speed > np.maximum(CERTAIN * error, scatter)) & (np.isfinite(vx).sum(axis=-1) >= 3))
+
+    def test(part: xr.Dataset) -> xr.Dataset:
+        components = (uncut(part[name].transpose(..., "mid_date"), "mid_date") for name in ("vx", "vy"))
+        cores = [["mid_date"]] * 2
+        mask = xr.apply_ufunc(moves, *components, input_core_dims=cores, dask="parallelized", output_dtypes=[bool])
+        return xr.Dataset({"ice": mask})
+
+    pairs = velocity[["vx", "vy"]].thin(mid_date=-(-velocity.sizes["mid_date"] // MASK_PAIRS))
+    return in_memory(pairs, "mid_date", test)["ice"].transpose("y", "x")
 
 
 def noon_height(dates: NDArray[np.datetime64], latitude: float) -> Float:
@@ -127,8 +194,8 @@ def noon_height(dates: NDArray[np.datetime64], latitude: float) -> Float:
     return np.asarray(90 - np.abs(latitude - declination), np.float64)
 
 
-def drift_by_height(vx: Float, vy: Float, climb: Float, years: Float) -> tuple[Float, Float]:
-    """What positions move for each degree that the sun stands higher, (K, 2) [m], and its 1 sigma.
+def fit_drift(vx: Float, vy: Float, climb: Float, years: Float, images: NDArray[np.intp]) -> Drift:
+    """Fit what positions move for each degree that the sun stands higher, together with the direction of each cell.
 
     Parameters
     ----------
@@ -138,29 +205,27 @@ def drift_by_height(vx: Float, vy: Float, climb: Float, years: Float) -> tuple[F
         Changes of the sun's height between the images [degree], with K delays.
     years : (N,) float
         Time between the images [year].
-
-    Raises
-    ------
-    MaskError
-        No cell flows anywhere.
+    images : (N, 2) int
+        Numbers of the two images of each pair.
     """
     delays = climb.shape[1]
-    vectors, errors = np.zeros((delays, 2)), np.full((delays, 2), np.inf)
+    unknown = Drift(np.zeros((delays, 2)), np.full((delays, 2), np.inf))
+    vectors, errors = unknown.vectors, unknown.errors
     for _ in range(ROUNDS):
         x, y = (v - drift[:, None] for v, drift in zip((vx, vy), vectors.T @ climb.T / years, strict=True))
-        direction, speed = _flow(x, y)
+        direction, speeds = _flow(x, y)
         flows = np.isfinite(direction[0])
         if not flows.any():
-            fix = "pass the mask of the glacier: ogive.masks.ice"
-            raise MaskError("ice", rule="some of it must move beyond its errors", value=f"{speed:.1f} m/yr", fix=fix)
+            return unknown._replace(reason=NO_MOTION)
         across = np.stack([-direction[1], direction[0]])[:, flows]
         left = (across[0] * x[:, flows] + across[1] * y[:, flows]) * years[:, None]
         count = np.isfinite(left).sum(axis=1)
         enough = count >= FEWEST_CELLS
-        # Few pairs say little about their own error: its variance is that of Student's t.
-        freedom = enough.sum() - 2 * delays - 2
+        # Few pairs or images say little about their own error: its variance is that of Student's t.
+        samples = min(enough.sum(), np.unique(images[enough]).size)
+        freedom = samples - 2 * delays - 2
         if freedom < 1:
-            break
+            return unknown._replace(reason=TOO_FEW)
         left, count, lever = left[enough], count[enough, None], climb[enough]
         scatter = np.maximum(NMAD * median_valid(np.abs(left - median_valid(left)[:, None])), FLOOR)[:, None]
         # The vectors of a pair are wrong together: each pair is one observation of the two components.
@@ -169,27 +234,51 @@ def drift_by_height(vx: Float, vy: Float, climb: Float, years: Float) -> tuple[F
         squares = np.einsum("nm,im,jm->nij", weight, across, across, optimize=True)
         least, most = np.linalg.eigvalsh(squares.sum(axis=0))
         if least < ONE_WAY * most:
-            return np.zeros((delays, 2)), np.full((delays, 2), np.inf)
+            return unknown._replace(reason=ONE_DIRECTION)
         normal = np.einsum("nij,nk,nl->kilj", squares, lever, lever).reshape(2 * delays, -1)
-        pulls = (lever[:, :, None] * ((weight * left) @ across.T)[:, None]).reshape(len(left), -1)
+        # A wrong direction of a cell shows across its flow in step with the distance travelled. That part of the
+        # residuals and of the sun's signal belongs to the direction, and is projected out.
+        along = (direction[0, flows] * x[enough][:, flows] + direction[1, flows] * y[enough][:, flows]) / speeds[flows]
+        travel = median_valid(along) * years[enough]
+        norm = np.maximum(travel**2 @ weight, 1e-30)
+        imitated = ((lever.T * travel) @ weight / norm)[:, None] * across
+        imitated = imitated.reshape(2 * delays, -1)
+        whole, normal = normal, normal - (imitated * norm) @ imitated.T
+        if np.trace(normal[:2, :2]) <= SEPARABLE * np.trace(whole[:2, :2]):
+            return unknown._replace(reason=TOO_SHORT)
+        pull = weight * (left - np.outer(travel, travel @ (weight * left) / norm))
+        pulls = (lever[:, :, None] * (pull @ across.T)[:, None]).reshape(len(left), -1)
+        pulls -= travel[:, None] * (pull @ imitated.T)
         inverse = np.linalg.pinv(normal, hermitian=True)
         step = (inverse @ pulls.sum(axis=0)).reshape(-1, 2)
         vectors = vectors + step
-        variances = np.diag(inverse @ (pulls.T @ pulls) @ inverse) * enough.sum() / freedom
-        errors = np.sqrt(variances).reshape(-1, 2)
+        errors = np.sqrt(_variances(pulls @ inverse, images[enough]) * samples / freedom).reshape(-1, 2)
         if np.abs(step).max() < 1e-4 * np.abs(vectors).max():
             break
-    return vectors, errors
+    return Drift(vectors, errors)
 
 
-def _flow(vx: Float, vy: Float) -> tuple[Float, float]:
-    """Where every cell flows, a unit vector (2, M), NaN where it does not move beyond its errors; the top speed."""
-    middle = np.stack([median_valid(vx.T), median_valid(vy.T)])
-    scatter = NMAD * np.hypot(*(median_valid(np.abs(v - m).T) for v, m in zip((vx, vy), middle, strict=True)))
+def _variances(influence: Float, images: NDArray[np.intp]) -> Float:
+    """Variances of a fit from what each pair adds to it, (N, K). Pairs with a common image err together."""
+    by_image = np.zeros((images.max() + 1, influence.shape[1]))
+    for image in images.T:
+        np.add.at(by_image, image, influence)
+    by_pair = (influence**2).sum(axis=0)
+    return np.asarray(np.maximum((by_image**2).sum(axis=0) - by_pair, by_pair))
+
+
+def _median_flow(vx: Float, vy: Float) -> tuple[Float, Float, Float]:
+    """Median vector (2, ...) over the last axis, the scatter around it, and its standard error."""
+    middle = np.stack([median_valid(vx), median_valid(vy)])
+    scatter = NMAD * np.hypot(*(median_valid(np.abs(v - m[..., None])) for v, m in zip((vx, vy), middle, strict=True)))
+    return middle, scatter, 1.2533 * scatter / np.sqrt(np.maximum(np.isfinite(vx).sum(axis=-1), 1))
+
+
+def _flow(vx: Float, vy: Float) -> tuple[Float, Float]:
+    """Direction of every cell, a unit vector (2, M), NaN where it does not move beyond its errors; its speed."""
+    middle, _, error = _median_flow(vx.T, vy.T)
     speed = np.hypot(*middle)
-    error = 1.2533 * scatter / np.sqrt(np.maximum(np.isfinite(vx).sum(axis=0), 1))
-    direction = np.where((speed > 0) & (speed >= CERTAIN * error), middle / np.maximum(speed, 1e-30), np.nan)
-    return direction, float(np.max(speed, initial=0.0, where=np.isfinite(speed)))
+    return np.where((speed > 0) & (speed >= CERTAIN * error), middle / np.maximum(speed, 1e-30), np.nan), speed
 
 
 def _climb(velocity: xr.Dataset, latitude: float, late: np.timedelta64) -> Float:
