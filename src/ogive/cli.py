@@ -5,12 +5,10 @@ Exit codes: 0 done, 1 failed on the way, 2 could not start (bad input, nothing w
 
 import json
 import logging
-import sys
 from contextlib import suppress
 from dataclasses import asdict
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
@@ -18,10 +16,10 @@ from rich.logging import RichHandler
 from typer.core import TyperGroup
 
 from ._steps import announcing
+from .commands.areas import areas, change
+from .commands.shell import Json, RunFile, StorePath, aside, console, show_table
+from .commands.training import finetune, train
 from .errors import MEMORY, ClusterError, OgiveError, StoreError, command, quoted
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 
 class _Commands(TyperGroup):
@@ -40,7 +38,7 @@ class _Commands(TyperGroup):
             message = str(error) if isinstance(error, OgiveError) else quoted(error)
             code = 1 if isinstance(error, OSError | StoreError | ClusterError) else 2
         # One line, even where a library put its own lines into the message; paths in commands keep their spaces.
-        _aside(f"ogive: {' '.join(line.strip() for line in message.splitlines())}")
+        aside(f"ogive: {' '.join(line.strip() for line in message.splitlines())}")
         raise typer.Exit(code)
 
 
@@ -49,15 +47,6 @@ app = typer.Typer(
     rich_markup_mode="markdown",  # a unit in brackets is no markup there
     help="Glacier velocity cubes and time series from satellite scene archives.",
 )  # fmt: skip
-_aside = partial(typer.echo, err=True)
-"""Says a line beside the results."""
-# Tables need some width where there is no terminal to ask.
-console = Console(width=None if sys.stdout.isatty() else 120)
-Json = Annotated[bool, typer.Option("--json", help="Print JSON for machines, nothing else on standard output.")]
-RunFile = Annotated[Path, typer.Argument(help="The run file, from `ogive init`.")]
-StorePath = Annotated[str, typer.Argument(help="A velocity or series store: path or URL.")]
-Minutes = Annotated[float | None, typer.Option(help="Stop after so long; the same line goes on [minutes].")]
-Device = Annotated[str, typer.Option(help="Where PyTorch computes: cpu or cuda.")]
 
 
 def _say_version(asked: bool) -> None:
@@ -128,7 +117,7 @@ def search(
     items = find(area, datetime, sensor=sensor, max_cloud=max_cloud, source=source, files=files)
     if output is not None:
         write_items(items, output)
-    _show("Scenes", scene_table(items, area), as_json)
+    show_table(console, "Scenes", scene_table(items, area), as_json)
 
 
 @app.command()
@@ -147,7 +136,7 @@ def catalog(
 
     if not check:
         table = catalogs.table(names)
-        _show("Catalogs", table if as_json else table.drop(columns="from"), as_json)
+        show_table(console, "Catalogs", table if as_json else table.drop(columns="from"), as_json)
         return
     trials = []
     for trial in catalogs.check(names, None if aoi is None else read_aoi(aoi), datetime):
@@ -192,12 +181,12 @@ def items(
 
         scenes = align(scenes, ice=ice, rock=rock, crs=crs)
     write_items(scenes, output)
-    _show(f"{len(scenes)} scenes, saved as {output}", scene_table(scenes), as_json)
-    _aside(f"{len(left_out)} files are left out:" if left_out else "no file is left out")
+    show_table(console, f"{len(scenes)} scenes, saved as {output}", scene_table(scenes), as_json)
+    aside(f"{len(left_out)} files are left out:" if left_out else "no file is left out")
     for reason in left_out.values():
-        _aside(f"  {reason}")
+        aside(f"  {reason}")
     if place := beyond(scenes, output):
-        _aside(f"The images do not lie in the folder of {output}: a run file needs 'files: {place}' below 'search'.")
+        aside(f"The images do not lie in the folder of {output}: a run file needs 'files: {place}' below 'search'.")
 
 
 @app.command()
@@ -318,7 +307,7 @@ def verify(
 
     faults = store.verify(path, repair=repair)
     if as_json or len(faults):
-        _show(f"{len(faults)} faults", faults, as_json)
+        show_table(console, f"{len(faults)} faults", faults, as_json)
     else:
         console.print("every block is there and whole")
     if len(faults) and not repair:
@@ -369,85 +358,8 @@ def export(
     console.print(f"{output}: written")
 
 
-@app.command()
-def train(
-    folder: Annotated[Path, typer.Argument(help="Where to put the checkpoint and the trained network.")],
-    net: Annotated[str, typer.Option(help="Which network: flow_net or raft.")] = "flow_net",
-    seed: Annotated[int, typer.Option(help="Seed of weights, samples and their order.")] = 0,
-    steps: Annotated[int | None, typer.Option(help="Steps of the optimiser; else the shipped network's.")] = None,
-    minutes: Minutes = None,
-    device: Device = "cpu",
-    name: Annotated[str, typer.Option(help="Name of the trained network.")] = "flow-net",
-    as_json: Json = False,
-) -> None:
-    """Train a learned matcher on synthetic glaciers; run it again after an interruption and it goes on where it was."""
-    how = _training("ogive train", minutes, device)
-    import pandas as pd
-
-    from .learn.card import publish
-    from .learn.train import recipe_of
-    from .learn.train import train as learn
-
-    recipe = recipe_of(net, seed=seed, **({} if steps is None else {"steps": steps}))
-    trained = learn(recipe, folder, **how)
-    if trained is None:
-        _aside(f"not done yet: the same line goes on from {folder}")
-        return
-    path = publish(trained, recipe, folder / name)
-    scores = json.loads(path.read_text())["scores"]
-    table = pd.DataFrame([{"level": level, **figures} for level, figures in scores.items()])
-    _show(f"Trained: kernel {net}, weights {path}", table, as_json)
-
-
-@app.command()
-def finetune(
-    path: RunFile,
-    output: Annotated[Path, typer.Option("--output", "-o", help="Name of the new network: NAME.json and its files.")],
-    weights: Annotated[
-        str | None, typer.Option(help="What to start from: a shipped network, or a card; default: the run file's.")
-    ] = None,
-    steps: Annotated[int, typer.Option(help="At most so many steps.")] = 200,
-    seed: Annotated[int, typer.Option(help="Seed of tiles, samples and their order.")] = 0,
-    minutes: Minutes = None,
-    device: Device = "cpu",
-    as_json: Json = False,
-) -> None:
-    """Fit the learned matcher to the scenes of a run, whose motion need not be known; what is worse is not kept."""
-    import pandas as pd
-
-    from . import run as runs
-    from .kernels import FlowNet
-    from .track.pairs import make_pairs
-
-    how = _training("ogive finetune", minutes, device)
-    from .learn.finetune import Tuning
-    from .learn.finetune import finetune as learn
-
-    config = runs.load(path)
-    kernel = named if isinstance(named := config.make_kernel(), FlowNet) else FlowNet()
-    config = config.model_copy(update={"pairs": {"days": runs.pair_rules({}).days} | config.pairs})
-    cube, _ = runs.prepare(config, kernel=kernel)
-    tuned = learn(
-        cube, make_pairs(cube, runs.pair_rules(config.pairs)), output, weights=weights or kernel.weights,
-        tuning=Tuning(steps=steps, seed=seed, search=kernel.search), **how,
-    )  # fmt: skip
-    if tuned is None:
-        _aside(f"not done yet: the same line goes on from {output}.checkpoint")
-        return
-    rows = [
-        {"weights": name, "step": s["step"], "closure median": s["median"], "closure rms": s["rms"]}
-        | {f"bias {level}": bias for level, bias in s["bias"].items()}
-        for name, s in (("before", tuned.before), ("after", tuned.after))
-    ]
-    _show(f"Kernel flow_net, weights {tuned.weights}", pd.DataFrame(rows), as_json)
-
-
-def _training(command: str, minutes: float | None, device: str) -> dict[str, Any]:
-    """What both kinds of training take; without their packages they are refused."""
-    from ._packages import assert_installed
-
-    assert_installed(command, "torch", "safetensors", "onnx", "onnxruntime", extra="train")
-    return {"minutes": float("inf") if minutes is None else minutes, "device": device, "report": _aside}
+for _command in (areas, change, train, finetune):
+    app.command()(_command)
 
 
 def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground", "Flags")) -> None:
@@ -457,12 +369,13 @@ def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground
         return
     for name in names:
         if name in result.tables:
-            _show(name, result.tables[name], False)
+            show_table(console, name, result.tables[name], False)
     for topic, text in result.notes.items():
         console.print(f"{topic}: {text}", markup=False, highlight=False)
     pictures = [result.report.parent / name for name in ("map.png", "series.png", "profile.png")]
     files = [("matches", result.matches), ("velocity", result.velocity), ("series", result.series),
-             *(("figure", path) for path in pictures if path.exists()), ("report", result.report)]  # fmt: skip
+             *(("figure", path) for path in pictures if path.exists()), *(("areas", path) for path in result.files),
+             ("report", result.report)]  # fmt: skip
     for kind, path in files:
         if path is not None:
             console.print(f"{kind:8}  {path}", markup=False, soft_wrap=True)
@@ -477,15 +390,6 @@ def _tell_coverage(series: str | Path) -> None:
 
     for line in coverage(store.open_velocity(series)):
         console.print(line, markup=False, highlight=False)
-
-
-def _show(title: str, frame: "pd.DataFrame", as_json: bool) -> None:
-    if as_json:
-        typer.echo(frame.to_json(orient="records", date_format="iso"))
-        return
-    from .run.terminal import show
-
-    show(console, title, frame)
 
 
 def main() -> None:

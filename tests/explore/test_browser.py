@@ -13,6 +13,7 @@ from typing import Any
 
 import nbformat
 import numpy as np
+import pandas as pd
 import pytest
 import rasterio
 import requests
@@ -144,6 +145,8 @@ def try_tile(seen: Watched) -> None:
     inspect(seen, "parameters")
     enter(seen, "max shift", "96")
     seen.page.get_by_text("This tile is outdated").wait_for()
+    seen.page.get_by_role("button", name="Stable ground, masks and sunlight").press("Enter")
+    seen.page.get_by_label("sunlight").press("Space")
     seen.page.get_by_role("button", name="Time series").press("Enter")
     seen.page.get_by_label("make a time series").wait_for()
 
@@ -167,6 +170,33 @@ def look(seen: Watched) -> None:
     report.value.close()
 
 
+def draw(seen: Watched, kind: str, corners: list[tuple[int, int]]) -> None:
+    """Click corners, in pixels from the centre of the map of areas; a corner that is there already ends the shape."""
+    seen.page.locator(f".ogive-areas-map .leaflet-draw-draw-{kind}").click()
+    box = seen.page.locator(".ogive-areas-map").bounding_box()
+    for right, down in corners:
+        place = box["x"] + box["width"] / 2 + right, box["y"] + box["height"] / 2 + down
+        seen.page.mouse.move(*place, steps=3)
+        seen.page.wait_for_timeout(300)  # Leaflet ignores clicks in quick succession
+        seen.page.mouse.click(*place)
+
+
+def measure_areas(seen: Watched) -> None:
+    says(seen, ".ogive-areas .ogive-map-title", "median speed")
+    seen.page.locator(".ogive-areas-map").click()
+    says(seen, ".ogive-areas-table", "Ogive Glacier")
+    draw(seen, "polygon", [(-120, -40), (-40, -40), (-40, 30), (-120, 30), (-120, -40)])
+    says(seen, ".ogive-areas-table", "polygon 1")
+    draw(seen, "polyline", [(40, 60), (40, -60), (40, -60)])
+    says(seen, ".ogive-areas-table", "line 1.*Across")
+    drawn(seen, ".ogive-areas-picture")
+    inspect(seen, "means")
+    press(seen, ".ogive-compare")
+    says(seen, ".ogive-areas-table", "significantly faster.*Significant")
+    says(seen, ".ogive-areas .ogive-legend", "Change of speed")
+    inspect(seen, "areas")
+
+
 def reload(seen: Watched, folder: Path) -> None:
     """The address alone brings the view back, and the kernel of the page before has ended."""
     page = seen.page
@@ -174,7 +204,7 @@ def reload(seen: Watched, folder: Path) -> None:
     enter(seen, "Date", "2022-07-20")
     says(seen, ".ogive-map-title", "^\\s*2022-07")
     page.wait_for_function("location.search.includes('time=')", polling=200)
-    parts = [page.locator(f".ogive-{name}") for name in ("map-title", "legend", "look-words")]
+    parts = [page.locator(f".ogive-{name}:visible") for name in ("map-title", "legend", "look-words")]
     says(seen, ".ogive-look-words", "from 2022-07")
     before, processes = [part.inner_text() for part in parts], running_in(folder)
     page.reload()
@@ -219,16 +249,21 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
         says(seen, ".ogive-price", "block")
         press(seen, ".ogive-run")
         says(seen, ".ogive-news", "Done")
+        says(seen, ".ogive-news", "Sunlight: .* within their 95 % interval")
         drawn(seen, ".ogive-blocks")
         inspect(seen, "run")
         go_on(seen, "The result is in the folder velocity", ".ogive-map")
 
         look(seen)
-        go_on(seen, "", ".ogive-take-map-png")
+        go_on(seen, "", ".ogive-areas-map")
+
+        measure_areas(seen)
+        go_on(seen, "The next step downloads", ".ogive-take-map-png")
 
         assert download(seen, "map.png").read_bytes() == (tmp_path / "ogive-files" / "map.png").read_bytes()
         with rasterio.open(download(seen, "map.tif")) as tif:
             speed = tif.read(1)
+        glaciers, chosen = (pd.read_csv(download(seen, name)) for name in ("glaciers.csv", "areas-change.csv"))
         inspect(seen, "take-away")
         reload(seen, tmp_path)
         assert seen.errors == []
@@ -236,7 +271,10 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
         command.send_signal(signal.SIGINT)
         assert command.wait(WAIT) == 0
         assert running_in(tmp_path) == []
-    assert og.run.load(tmp_path / "velocity.yaml").search.aoi == "RGI60-00.00001"
+    config = og.run.load(tmp_path / "velocity.yaml")
+    assert (config.search.aoi, config.correct.sunlight) == ("RGI60-00.00001", True)
+    assert (set(glaciers["name"]), bool(glaciers["v"].notna().all())) == ({"RGI60-00.00001"}, True)
+    assert chosen["name"].tolist() == ["Ogive Glacier", "polygon 1", "line 1"]
     with og.open_velocity(tmp_path / "velocity" / "matches.zarr") as matches:
         assert matches.sizes["mid_date"] == len(pairs)
     with og.open_velocity(tmp_path / "velocity" / "series.zarr") as series:
@@ -269,7 +307,7 @@ def test_in_jupyterlab_on_a_basemap(world: World, tmp_path: Path) -> None:
             assert seen.cut_off() == []
             seen.page.get_by_label("Background").select_option(label="coasts and outlines (offline)")
             seen.page.locator(".leaflet-tile").first.wait_for(state="detached")
-            seen.page.get_by_role("tab", name="7 Take away").click()
+            seen.page.get_by_role("tab", name="8 Take away").click()
             seen.page.locator(".ogive-take-map-png").focus()
             assert "RGI60-00.00001" in download(seen, "run.yaml").read_text()
     assert seen.errors == []

@@ -609,7 +609,7 @@ def test_missing_packages_are_named_with_the_line_that_installs_them(monkeypatch
 @pytest.mark.slow
 def test_the_whole_application(world: World, finished: App) -> None:
     app = og.view.explore(archive=world.items_file, outlines=world.outlines)
-    assert list(app.steps) == ["where", "scenes", "pairs", "parameters", "running", "look", "takeaway"]
+    assert list(app.steps) == ["where", "scenes", "pairs", "parameters", "running", "look", "regions", "takeaway"]
     assert app.tabs.selected_index == 0
     assert app.session.config.search.source == str(world.items_file)
     path = finished.session.stores["velocity"]

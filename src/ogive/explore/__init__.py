@@ -1,6 +1,6 @@
 """`explore`: from an area to velocities and files in one application, without a line of code.
 
-    Where ─► Scenes ─► Pairs ─► Parameters ─► Run ─► Look ─► Take away
+    Where ─► Scenes ─► Pairs ─► Parameters ─► Run ─► Look ─► Areas ─► Take away
 
 The steps share a `Session` and nothing else. Each is a thin skin over public functions, and its truth is the run file.
 """
@@ -35,6 +35,7 @@ _STEPS = {
     "parameters": _Step("Parameters", "Parameters", "Check the parameters.", ("pairs",)),
     "running": _Step("Running", "Run", "Check the cost, choose a folder and press Run.", ("parameters",)),
     "look": _Step("Look", "Look", "There is no result yet: run step 5."),
+    "regions": _Step("Areas", "Areas", "Means over polygons and lines, and the change between periods.", ("look",)),
     "takeaway": _Step("TakeAway", "Take away", "Each button downloads a file.", ("look",)),
 }
 """By module: class, title, what to do first, and the steps that must follow the session while this one is used."""
@@ -72,7 +73,7 @@ class Explorer:
     session : Session
         What was chosen; `session.config` is the run file.
     steps : mapping of str to step
-        By name: where, scenes, pairs, parameters, running, look, takeaway.
+        By name: where, scenes, pairs, parameters, running, look, regions, takeaway.
     widget : ipywidgets.Widget
     """
 
@@ -190,7 +191,7 @@ def explore(
     --------
     >>> app = explore()
     >>> ", ".join(step.title for step in app.steps.values())
-    'Where, Scenes, Pairs, Parameters, Run, Look, Take away'
+    'Where, Scenes, Pairs, Parameters, Run, Look, Areas, Take away'
     """
     assert_installed("explore", "ipywidgets", "ipyleaflet", extra="explore")
     from ..run.config import RunConfig, load

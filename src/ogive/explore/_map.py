@@ -6,7 +6,7 @@ one projection only, have no place on it.
 """
 
 import html
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import ipyleaflet
@@ -185,6 +185,12 @@ class GridMap:
         places = [] if line is None else [(float(y), float(x)) for x, y in line]
         for polyline in self.lines:
             polyline.locations = places
+
+    def draw_shapes(self, shapes: Sequence[Any]) -> None:
+        """The edges of polygons, and lines, in the coordinates of the grid."""
+        edges = [shape.boundary if shapely.get_dimensions(shape) == 2 else shape for shape in shapes]
+        for polyline in self.lines:
+            polyline.locations = [shapely.get_coordinates(part)[:, ::-1].tolist() for part in shapely.get_parts(edges)]
 
 
 def _corners(layer: Layer) -> tuple[tuple[float, float], tuple[float, float]]:

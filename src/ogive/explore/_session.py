@@ -36,6 +36,10 @@ class Session(traitlets.HasTraits):
         Where the user looks, in the coordinate system of the grid.
     view : View or None
         What is looked at, see `ogive.script.View`.
+    shown : (Source, GeoDataFrame or None, str or None) or None
+        The store on the map of Look, the glacier outlines on its grid, and their file.
+    regions : Regions or None
+        The places and periods of the step Areas, see `ogive.run.script.Regions`.
     message : str
         The last error or notice.
     progress : dict of str to (state, text)
@@ -59,6 +63,8 @@ class Session(traitlets.HasTraits):
     stores = traitlets.Dict()
     point = traitlets.Any(None)
     view = traitlets.Any(None)
+    shown = traitlets.Any(None)
+    regions = traitlets.Any(None)
     message = traitlets.Unicode("")
     progress = traitlets.Dict()
     basemap = traitlets.Any(None)
@@ -108,5 +114,5 @@ class Session(traitlets.HasTraits):
         self.stores = {**self.stores, name: str(store)}
 
 
-_MERGED = ("search", "cube", "stable", "invert")
+_MERGED = ("search", "cube", "stable", "correct", "invert", "areas", "change")
 """Sections with fields of their own; `pairs`, `kernel` and `filters` are replaced as a whole."""

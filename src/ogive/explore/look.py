@@ -94,6 +94,7 @@ class Look:
         self.making: threading.Thread | None = None
         self._stakes_given, self._outlines_given = stakes, outlines
         self.outlines: Any = None
+        self._outlines_file: str | None = None
         self._wanted, self._greeted = dict(session.bookmark), False
         self.stakes: pd.DataFrame | None = None
         self.map = GridMap(lambda x, y: setattr(session, "point", (x, y)), self._moved)
@@ -238,6 +239,7 @@ class Look:
             self._draw_all()
 
     def _draw_all(self) -> None:
+        self.session.shown = self.source, self.outlines, self._outlines_file
         self._draw()
         self.map.draw_outlines(self.outlines)
         self._pins()
@@ -245,13 +247,14 @@ class Look:
 
     def _read_outlines(self, source: Source, folder: Path | None) -> None:
         """The outlines on the grid of a store; the map is shown even if they cannot be read."""
-        self.outlines, geobox = None, grid.geobox_of(source.full)
+        self.outlines, self._outlines_file, geobox = None, None, grid.geobox_of(source.full)
         try:
             path = self._outlines_given or (folder and _results.outlines_of(_results.config_in(folder)))
             if path:
                 frame = read_vector(path, f"outlines {str(path)!r}").to_crs(str(geobox.crs))
                 box = geobox.boundingbox
                 self.outlines = frame.cx[box.left : box.right, box.bottom : box.top]
+                self._outlines_file = str(Path(path).resolve())
         except (OgiveError, ValueError) as error:
             self.notice.error(f"The map has no outlines. {error}")
 

@@ -10,7 +10,7 @@ from ..clean import filters
 from ..errors import OgiveError, PairError, ParameterError
 from ..grid import geobox_of
 from ..kernels import KERNELS, Custom, Kernel
-from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
+from ..run.config import CorrectSection, CubeSection, InvertSection, RunConfig, StableSection, as_begun
 from ..run.summary import FILTERS
 from ..store import open_velocity
 from ..track import described
@@ -80,6 +80,7 @@ class Parameters:
         self.kernel_box = ipywidgets.VBox()
         self.cube = Form(CubeSection, config.cube.model_dump())
         self.stable = Form(StableSection, config.stable.model_dump())
+        self.correct = Form(CorrectSection, config.correct.model_dump())
         self.series_on = ipywidgets.Checkbox(config.invert is not None, description="make a time series", indent=False)
         self.series = Form(InvertSection, {} if config.invert is None else config.invert.model_dump())
         others = tuple(RunConfig.model_fields.keys() - set(_WHOLE))
@@ -104,7 +105,7 @@ class Parameters:
         parts = {
             "Matching": self.kernel_box,
             "Image: band, grid, margin": self.cube.widget,
-            "Stable ground and masks": self.stable.widget,
+            "Stable ground, masks and sunlight": ipywidgets.VBox([self.stable.widget, self.correct.widget]),
             "Filters and filling, in this order": ipywidgets.VBox(list(self._filter_rows.values())),
             "Time series": ipywidgets.VBox([self.series_on, self.series.widget]),
             "Stacks, and what the report shows": self.whole.widget,
@@ -128,7 +129,7 @@ class Parameters:
     def _watch(self) -> None:
         self.session.observe(self._follow_sensor, "chosen")
         self.choice.observe(self.changed, "value")
-        for form in (self.cube, self.stable, self.series, self.whole):
+        for form in (self.cube, self.stable, self.correct, self.series, self.whole):
             form.on_change(self.changed)
         for box in (*self.filter_on.values(), self.series_on):
             box.observe(self.changed, "value")
@@ -185,7 +186,7 @@ class Parameters:
             written = {"name": name, **self.form(name).changed()} if name in KERNELS else described(kernel)
             self.session.configure(
                 kernel=written, cube=self.cube.values(), stable=self.stable.values(),
-                filters={key: self.form(key).changed() for key in used},
+                filters={key: self.form(key).changed() for key in used}, correct=self.correct.values(),
                 invert=self.series.values() if self.series_on.value else None,
                 **{k: self.whole.fields[k].default if v is None else v for k, v in self.whole.values().items()},
             )  # fmt: skip

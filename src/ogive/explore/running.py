@@ -13,6 +13,7 @@ import ipywidgets
 from .. import run as runs
 from .._trust import without_secrets
 from ..errors import CancelledError, ParameterError
+from ..run.result import CHECK, FAILED_CHECK
 from ..run.runfile import dump
 from ..storage import status
 from ..store.explain import duration, explain
@@ -31,7 +32,7 @@ _PLACES: dict[str | None, tuple[str, str]] = {
     "gateway": ("a cluster of the Dask Gateway", "two"),
 }  # fmt: skip
 """By `cluster` of the run file: what it is, and how many workers there are unless it is said."""
-_RESULT = (*MATCHING, "filters", "invert", "points", "profile", "background")
+_RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {runs.MATCHES: "matching", runs.VELOCITY: "correcting and filtering", runs.SERIES: "inverting"}
 
 
@@ -75,7 +76,7 @@ class Running:
         self.start_button.button_style, self.stop_button.disabled = "primary", True
         self.bar = named(ipywidgets.IntProgress(layout={"width": "auto"}), "Blocks done")
         self.told = ipywidgets.HTML().add_class("ogive-progress")
-        self.picture = _areas.Picture("blocks", height(10), "Map of the blocks that are done")
+        self.picture = _areas.Picture("blocks", height(160), "Map of the blocks that are done")
         self.file = ipywidgets.HTML().add_class("ogive-run-file")
         fields = {"title": self.name, "folder": self.folder, "where": self.where, "workers": self.threads}
         for name, control in fields.items():
@@ -83,9 +84,9 @@ class Running:
         left = [
             *(line(label(name, "70px"), control) for name, control in fields.items()),
             ipywidgets.HBox([self.measure, self.minutes]), self.price,
-            ipywidgets.HBox([self.start_button, self.stop_button]), self.bar, self.told, self.notice.widget, self.file,
+            ipywidgets.HBox([self.start_button, self.stop_button]), self.bar, self.told, self.file,
         ]  # fmt: skip
-        self.widget = columns(left, [self.picture.widget], (380, 500))
+        self.widget = columns(left, [self.notice.widget, self.picture.widget], (380, 500))
         self._priced: list[Any] = []
         self._ran: list[Any] = []
         session.observe(self._show_file, "config")
@@ -169,9 +170,11 @@ class Running:
             }  # fmt: skip
             self.session.results, self._ran = config.output, settings
             self._mark()
-            remarks = [result.notes["Warning"]] if "Warning" in result.notes else []
+            remarks = [f"Warning: {result.notes[key]}" for key in ("Warning", FAILED_CHECK) if key in result.notes]
             remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []
+            remarks += [f"Sunlight: {result.notes['Sunlight']}"] if "Sunlight" in result.notes else []
             remarks += [result.notes["Time series"]] if result.series is None and config.invert is not None else []
+            remarks += [result.notes[CHECK]] if CHECK in result.notes else []
             self.notice.news(" ".join(["Done.", *remarks, f"Report: {_near(result.report)}"]))
         finally:
             progress.draw()

@@ -5,25 +5,33 @@ What is written are the results of `view.*` and `export.*`; the session as a run
 
 import html
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import ipywidgets
+import xarray as xr
 
+from .. import areas
 from .._trust import without_secrets
 from ..errors import ParameterError
 from ..products import export
+from ..run._areas import CHANGE_BANDS
+from ..run._sections import AreasSection, ChangeSection
 from ..run.runfile import dump
-from ..run.script import View, script
+from ..run.script import Regions, View, script
+from ..store import open_velocity
 from ..view import maps, style
 from ..view.animation import speed_animation
 from ..view.layers import layer_map
-from ._areas import data_url
+from ._areas import choice, data_url
 from ._forms import button
 from ._notice import Notice, guarded
-from ._page import columns, file_link, height, line
+from ._page import columns, file_link, height, line, named
 from ._session import Session
 from ._source import Source, open_source
+
+_FORMATS = [("tables as CSV", ".csv"), ("tables as GeoPackage", ".gpkg"), ("tables as GeoParquet", ".parquet")]
 
 
 class TakeAway:
@@ -54,6 +62,8 @@ class TakeAway:
         self.link, self.preview = ipywidgets.HTML(), ipywidgets.HTML()
         for name in ("folder", "replace", "said", "list", "link"):
             getattr(self, name).add_class(f"ogive-take-{name}")
+        self.format = named(choice(_FORMATS, ".csv"), "Format of the tables of areas")
+        self.format.layout.width = "210px"
         self.buttons: dict[str, ipywidgets.Button] = {}
         kinds: dict[str, list[tuple[str, str, Callable[[Path], Any]]]] = {
             "What Look shows": [
@@ -65,6 +75,13 @@ class TakeAway:
                 ("places.csv", "table (CSV)", self._points),
                 ("places.parquet", "table (Parquet)", self._points),
             ],
+            "Areas and change": [
+                ("areas.csv", "means of the chosen areas", self._chosen_areas),
+                ("glaciers.csv", "means of all glaciers", self._glaciers),
+                ("areas-change.csv", "change of the chosen areas", partial(self._chosen_areas, change=True)),
+                ("glaciers-change.csv", "change of all glaciers", partial(self._glaciers, change=True)),
+                ("change.tif", "change as a GeoTIFF", self._change),
+            ],
             "The whole store": [("store.nc", "netCDF", self._netcdf)],
             "The session": [
                 ("run.yaml", "run file (YAML)", self._run_file),
@@ -74,10 +91,11 @@ class TakeAway:
         rows = []
         for heading, files in kinds.items():
             made = [self._button(name, words, make) for name, words, make in files]
+            made += [self.format] * (heading == "Areas and change")
             rows += [ipywidgets.HTML(f"<p><b>{heading}</b></p>"), line(*made)]
         copies = ipywidgets.HTML("<p><b>A copy of each file stays on the machine that runs ogive</b></p>")
-        parts = [self.said, *rows, copies, self.folder, self.replace, self.notice.widget]
-        self.widget = columns(parts, [self.link, self.preview, self.list], (440, 480))
+        results = [copies, self.folder, self.replace, self.notice.widget, self.link, self.preview, self.list]
+        self.widget = columns([self.said, *rows], results, (440, 480))
         self.widget.add_class("ogive-take")
         session.observe(lambda _: self.say(), ["view", "stores"])
         self.say()
@@ -104,6 +122,7 @@ class TakeAway:
         """Write one file."""
         folder = Path(self.folder.value).expanduser()
         folder.mkdir(parents=True, exist_ok=True)
+        name = name.replace(".csv", self.format.value) if name.startswith(("areas", "glaciers")) else name
         path = folder / name
         if path.exists() and not self.replace.value:
             fix = "tick 'replace files that are there', or choose another folder"
@@ -114,7 +133,7 @@ class TakeAway:
         self.written.append(path)
         self.link.value = file_link(path)
         if path.suffix == ".png":
-            size = f"max-width:100%;max-height:{height(150)}"
+            size = f"max-width:100%;max-height:{height(240)}"
             self.preview.value = f'<img alt="The downloaded map" style="{size}" src="{data_url(path.read_bytes())}">'
         self.session.mark("takeaway", "done", f"{name} is written.")
         lines = [f"{p.resolve()} ({p.stat().st_size / 1e6:.2g} MB)" for p in dict.fromkeys(self.written)]
@@ -158,17 +177,63 @@ class TakeAway:
             raise ParameterError("places", rule="are none yet", fix="click on the map in Look")
         export.to_points(source.full, path, view.points, overwrite=self.replace.value)
 
+    def _regions(self, *, change: bool) -> tuple[Regions, xr.Dataset]:
+        """The choices of the step Areas and their store; without any, the glaciers in the store that Look shows."""
+        regions = self.session.regions
+        if regions is None or regions.store not in self.session.stores:
+            outlines = None if self.session.shown is None else self.session.shown[2]
+            regions = Regions(self._shown()[0].store, AreasSection(glaciers=outlines), ChangeSection())
+        if change and not regions.change.wanted:
+            raise ParameterError("change", rule="needs two periods", fix="enter them in Areas, and press Compare")
+        return regions, open_velocity(self.session.stores[regions.store])
+
+    def _chosen_areas(self, path: Path, *, change: bool = False) -> None:
+        regions, dataset = self._regions(change=change)
+        places = {**(regions.areas.polygons or {}), **(regions.areas.gates or {})}
+        if not places:
+            raise ParameterError("areas", rule="are none yet", fix="draw a polygon or a line in Areas")
+        self._write_table(path, regions, dataset, places, change)
+
+    def _glaciers(self, path: Path, *, change: bool = False) -> None:
+        regions, dataset = self._regions(change=change)
+        if regions.areas.glaciers is None:
+            raise ParameterError("glaciers", rule="need outlines", fix="start with ogive explore --outlines FILE")
+        self._write_table(path, regions, dataset, regions.areas.glaciers, change)
+
+    def _write_table(self, path: Path, regions: Regions, dataset: xr.Dataset, places: Any, change: bool) -> None:
+        part = regions.areas
+        if change:
+            table = areas.change_table(dataset, places, **dict(regions.change), min_cover=part.min_cover)
+        else:
+            table = areas.table(dataset, places, every=part.every, min_cover=part.min_cover)
+        areas.write_table(table, path, overwrite=self.replace.value)
+
+    def _change(self, path: Path) -> None:
+        regions, dataset = self._regions(change=True)
+        change = areas.change(dataset, **dict(regions.change), min_cover=regions.areas.min_cover).compute()
+        export.to_geotiff(change, path, variable=CHANGE_BANDS, overwrite=self.replace.value)
+
+    def _chosen_regions(self) -> Regions | None:
+        """The choices of the step Areas, if any were made; else those of the run stay."""
+        regions: Regions | None = self.session.regions
+        if regions is None or regions.store not in self.session.stores:
+            return None
+        return regions if regions.areas.polygons or regions.areas.gates or regions.change.wanted else None
+
     def _run_file(self, path: Path) -> None:
         if self.session.config is None:
             raise ParameterError("run file", rule="needs a run", fix="take the Python program instead")
-        self._write(path, without_secrets(dump(self.session.config)))
+        config, regions = self.session.config, self._chosen_regions()
+        if regions is not None:
+            config = config.model_copy(update={"areas": regions.areas, "change": regions.change})
+        self._write(path, without_secrets(dump(config)))
 
     def _script(self, path: Path) -> None:
         config, stores = self.session.config, {n: str(p) for n, p in self.session.stores.items()}
         # Stores in the folder of the run were made by it; others were opened as they are.
         home = None if config is None else Path(config.output).resolve()
         ran = any(Path(place).resolve().parent == home for place in stores.values())
-        self._write(path, script(config if ran else None, stores, self._view()))
+        self._write(path, script(config if ran else None, stores, self._view(), self._chosen_regions()))
 
     def _write(self, path: Path, text: str) -> None:
         with export.replacing(path, overwrite=self.replace.value) as part:

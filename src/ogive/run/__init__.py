@@ -33,10 +33,13 @@ from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import lengths_of
 from . import _reasons, summary
+from ._areas import check_areas, check_periods, choose_dataset
+from ._checks import check_errors
 from ._choices import Choices, choose, load_choices, save_choices
 from ._second_core import compiling_ahead
 from ._series import plan_series
-from ._stable import check_masks, find_ground, ice_mask, save_ground, stable_mask
+from ._stable import check_masks, find_ground, ice_mask, outlined_ice, save_ground, stable_mask
+from ._sunlight import correct_sunlight
 from ._survey import Survey, survey_speed
 from .config import (
     CHOICES,
@@ -54,7 +57,7 @@ from .config import (
     load,
     pair_rules,
 )
-from .result import RunResult
+from .result import CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
 
 log = logging.getLogger("ogive")
 
@@ -62,8 +65,9 @@ _OTHER_OUTPUT = "choose another output, or delete this folder to compute everyth
 
 __all__ = [
     "MATCHES", "SERIES", "VELOCITY", "CubeSection", "InvertSection", "RunConfig", "RunResult", "SearchSection",
-    "Section", "StableSection", "aligned", "apply_filters", "client_of", "correct_and_filter", "find", "find_ground",
-    "ice_mask", "keep", "load", "pair_rules", "prepare", "report", "run", "stable_mask", "without_empty",
+    "Section", "StableSection", "aligned", "apply_filters", "client_of", "correct_and_filter",
+    "correct_sunlight", "find", "find_ground", "ice_mask", "keep", "load", "pair_rules", "prepare", "report", "run",
+    "stable_mask", "without_empty",
 ]  # fmt: skip
 
 
@@ -120,7 +124,9 @@ def prepare(
     velocity = track(cube, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths)
     # What follows the matching is tried on the lazy cube: a wrong filter or mask must not show up hours later.
     check_masks(config, velocity)
-    plan_series(config, apply_filters(config, velocity))
+    series, _ = plan_series(config, apply_filters(config, velocity))
+    check_areas(config, velocity)
+    check_periods(config, velocity if series is None else series)
     cube.encoding["choices"] = choices
     return cube, velocity
 
@@ -308,6 +314,32 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     ParameterError
         The folder holds no run.
     """
+    config, velocity, series = open_results(output)
+    output = Path(output)
+    step("drawing figures and report")
+    raw = store.open_velocity(output / MATCHES)
+    stable, ice = stable_mask(config, raw), ice_mask(config, raw)
+    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
+    notes = _reasons.list_reasons(config, raw, velocity, series)
+    check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
+    notes[FAILED_CHECK if check.failed else CHECK] = check.text
+    if check.table is not None:
+        tables[CHECK_TABLE] = check.table
+    if check.failed:
+        log.warning("%s", check.text)
+    section: list[Any] = []
+    area_tables, files = dict[str, pd.DataFrame](), list[Path]()
+    if config.areas.sources() or config.change.wanted:
+        from ._area_report import report_areas  # loads matplotlib
+
+        section, area_tables, notes["Areas"], files = report_areas(config, choose_dataset(velocity, series))
+    path = summary.write(output, config, raw, velocity, series, tables, notes, section)
+    stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
+    return RunResult(*stores, path, tables | area_tables, notes, tuple(files))
+
+
+def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset | None]:
+    """The settings of the run in a folder, its corrected pairs, and its series if it has one; errors as of `report`."""
     output = Path(output)
     try:
         with understood(f"file {output / 'run.json'}", ParameterError):
@@ -315,19 +347,16 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     except FileNotFoundError:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml") from None
     config = as_begun(config.model_copy(update={"output": str(output)}))
-    step("drawing figures and report")
-    raw, velocity = (store.open_velocity(output / name) for name in (MATCHES, VELOCITY))
+    velocity = store.open_velocity(output / VELOCITY)
     # A series of an earlier run, before the section was taken out, is not part of this one.
     wanted = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
-    series = store.open_velocity(output / SERIES) if wanted else None
-    tables = {**(extra or {}), **summary.tables(raw, velocity, stable_mask(config, raw), ice_mask(config, raw))}
-    notes = _reasons.list_reasons(config, raw, velocity, series)
-    path = summary.write(output, config, raw, velocity, series, tables, notes)
-    return RunResult(output / MATCHES, output / VELOCITY, output / SERIES if wanted else None, path, tables, notes)
+    return config, velocity, store.open_velocity(output / SERIES) if wanted else None
 
 
 def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
-    """Stable-ground correction, if there is stable ground, then the filters in their order; lazy.
+    """Stable-ground correction, the filters in their order, then the correction for sunlight if it is wanted; lazy.
+
+    Without stable ground the pairs stay uncorrected, and their registration error is estimated last.
 
     Raises
     ------
@@ -339,7 +368,10 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     mask = stable_mask(config, velocity)
     if mask is not None:
         velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
-    return apply_filters(config, velocity)
+    velocity = apply_filters(config, velocity)
+    if config.correct.sunlight:
+        velocity = correct_sunlight(velocity, outlined_ice(config, velocity))
+    return velocity if mask is not None else correct.add_registration_error(velocity)
 
 
 def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

@@ -6,24 +6,38 @@ import xarray as xr
 
 from .. import grid as grids
 from .. import ground, provenance, store
+from .._vector_errors import registration_error
+from ..clean._registration import Source
+from ..cube import masks
 from ..kernels import Multipass
 from ..track.ladder import ANNUAL, baselines, on_rung
 from ._choices import Choices, chooses_pairs, load_choices
 from ._series import plan_series
 from ._stable import load_ground
+from ._sunlight import describe_sunlight
 from .config import MATCHES, RunConfig
 from .report import format_value
+
+_SOURCES = {
+    Source.STABLE_GROUND: "measured on stable ground",
+    Source.ICE: "estimated from the ice itself",
+    Source.OTHER_PAIRS: "taken from the offsets of the other pairs",
+    Source.SENSOR: "assumed from the sensor's usual accuracy",
+}
 
 
 def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> dict[str, str]:
     """The `notes` of a `RunResult`."""
     choices = load_choices(config.output) or Choices()
     warning = store.search_warning(f"{config.output}/{MATCHES}")
+    sunlight = describe_sunlight(velocity)
     return {
         **({"Warning": warning} if warning else {}),
         "Matching": _matching(config, raw, choices),
         "Pairs": _pairs(config, raw, choices),
         "Stable ground": stable_ground(config, velocity),
+        "Registration": registration(velocity),
+        **({"Sunlight": sunlight} if sunlight else {}),
         "Time series": _series(config, velocity, series),
     }
 
@@ -86,6 +100,23 @@ def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
     return (
         f"The pairs are uncorrected: the offset between two images looks like flow. {why} "
         "To correct them, name outlines in stable.ice or stable.rock."
+    )
+
+
+def registration(velocity: xr.Dataset) -> str:
+    """The size of the error that all cells of a pair share, for each of its sources."""
+    if "registration_source" not in velocity:
+        return "An earlier version made these errors, which may lack the offset between the images. Run it again."
+    rates = np.sqrt(sum(registration_error(velocity, name).values ** 2 for name in ("vx", "vy")) / 2)
+    pixels = rates * velocity["date_dt"].values / grids.YEAR_DAYS / masks.image_pixel(velocity)
+    sources, parts = velocity["registration_source"].values, []
+    for source, text in _SOURCES.items():
+        if count := int((pairs := sources == source).sum()):
+            size, rate = (format_value(np.median(values[pairs]), digits=2) for values in (pixels, rates))
+            parts.append(f"{size} px ({rate} m/yr) in {count} pair{'s' * (count > 1)}, {text}")
+    return (
+        f"The offset that may remain between the images of a pair is {'; '.join(parts)} (median 1σ per component). "
+        "It is part of every stated error, and no mean over an area reduces it."
     )
 
 

@@ -23,6 +23,7 @@ PATHS: dict[str, tuple[str, ...]] = {
     "search": ("source", "aoi", "outlines", "files"),
     "kernel": ("weights",),
     "stable": ("ice", "rock", "water", "dem"),
+    "areas": ("polygons", "lines", "gates", "glaciers"),
 }
 """Fields that name files or folders, by section."""
 _VARIABLE = r"\$(\w+|\{[^}]*\})"

@@ -32,6 +32,11 @@ def ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     return None if part.rock is None else ~masks.outlines(part.rock, grid, crs=part.crs)
 
 
+def outlined_ice(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
+    """Ice by its own outlines only: what is merely not rock may be any other ground."""
+    return None if config.stable.ice is None else ice_mask(config, grid)
+
+
 def find_ground(
     velocity: xr.Dataset,
     *,

@@ -15,6 +15,7 @@ import xarray as xr
 from .. import flags, grid, ground
 from .config import RunConfig
 from .report import Exhibit, format_value
+from .result import CHECK_TABLE
 
 VALID = (
     "A vector is the velocity of one grid cell from one image pair. It is valid if the match passed every test and "
@@ -27,8 +28,8 @@ ERRORS = (
     "equals the standard deviation for normal errors. Components x and y follow the axes of the map."
 )
 UNCORRECTED = (
-    "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities and the errors "
-    "are modelled, not measured."
+    "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities. The stated "
+    "errors include an estimate of them."
 )
 _SHARES = {
     "valid in all cells": ("Vectors, whole area", "every cell in every pair"),
@@ -44,6 +45,10 @@ _SCORES = (
 _PAIRS = (
     "Valid: share of the cells of that area that have a valid vector. An offset is the median velocity of stable "
     "ground, which was subtracted. The file pairs.csv lists every pair."
+)
+_CHECK = (
+    "If the stated errors are right, 68 % and 95 % of the values lie within those intervals, and the factor needed is "
+    "1. Width: the mean full 95 % interval. All figures are per component."
 )
 _NOTES = {
     "Stable ground": "Medians over the pairs of each pair's offset and NMAD; with several pairs, of absolute offsets. "
@@ -160,6 +165,8 @@ def exhibit(name: str, table: pd.DataFrame) -> Exhibit:
     """A table of a run with its caption."""
     if name == "Flags":
         table = table.assign(meaning=table["reason"].map({flags.MEANINGS[bit]: text for bit, text in _FLAGS.items()}))
+    if name == CHECK_TABLE:
+        return Exhibit(name, table.drop(columns=["check", "images", "values"]), _CHECK)
     return Exhibit(name, readable(name, table), _NOTES.get(name, ""))
 
 
@@ -258,7 +265,7 @@ def _cleaning(velocity: xr.Dataset) -> str:
         shifted, pairs = np.count_nonzero(velocity["stable_shift_flag"].values), velocity.sizes["mid_date"]
         text = f"The median velocity of stable ground was subtracted from {shifted} of {_counted(pairs, 'pair')}."
         if shifted < pairs:
-            text += " The rest had too few valid vectors there; they keep their offset and have a modelled error."
+            text += " The rest had too few valid vectors there; they keep their offset, which counts as error."
     filters = []
     for step in json.loads(velocity.attrs["provenance"]).get("steps", []):
         kind, _, name = step.pop("step").partition(".")

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
+from pydantic import Field, ValidationError, field_validator
 
 from .._trust import understood
 from ..errors import ParameterError, listed
@@ -25,6 +25,8 @@ from ..storage._ledger import attributes_of, is_store
 from ..track import radar
 from ..track.pairs import PairRules
 from ._said import read, several
+from ._sections import AreasSection, ChangeSection, CorrectSection
+from ._sections import Section as Section
 
 log = logging.getLogger("ogive")
 
@@ -32,14 +34,10 @@ MATCHES, VELOCITY, SERIES = "matches.zarr", "velocity.zarr", "series.zarr"
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
 """Beside them: what the run chose before matching, and the stable ground that it found."""
+AREAS = "areas"
+"""The folder there with the tables and figures of the sections `areas` and `change`."""
 _FIXED_BUFFER = 320.0
 """`stable.buffer` of runs that were begun without `CHOICES` [m]."""
-
-
-class Section(BaseModel):
-    """A section of the run file: fields that are checked, and can be given no others."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True)
 
 
 class SearchSection(Section):
@@ -162,7 +160,10 @@ class RunConfig(Section):
     unreadable: str = Field("flag", description="flag or fail: blocks whose scenes can never be read")
     stable: StableSection = StableSection()
     filters: dict[str, dict[str, Any]] = Field(default={"local_median": {}}, description="in this order")
+    correct: CorrectSection = CorrectSection()
     invert: InvertSection | None = InvertSection()
+    areas: AreasSection = AreasSection()
+    change: ChangeSection = ChangeSection()
     points: dict[str, tuple[float, float]] = Field(
         default_factory=dict, description="name: [x, y], for the series plot"
     )
@@ -186,6 +187,13 @@ class RunConfig(Section):
         if not isinstance(given, dict):
             return given
         return {name: {} if parameters is None else parameters for name, parameters in given.items()}
+
+    @field_validator("correct", mode="before")
+    @classmethod
+    def _switched_on(cls, given: Any) -> Any:
+        """Names alone switch their corrections on."""
+        names = several(given, always=True)
+        return {str(name): True for name in names} if isinstance(names, list) else given
 
     @field_validator("invert", mode="before")
     @classmethod
@@ -250,6 +258,17 @@ class RunConfig(Section):
             return KERNELS[name](**parameters)
 
 
+_SECTIONS: dict[str, type[Section]] = {
+    "search": SearchSection,
+    "cube": CubeSection,
+    "stable": StableSection,
+    "correct": CorrectSection,
+    "invert": InvertSection,
+    "areas": AreasSection,
+    "change": ChangeSection,
+}
+
+
 def load(path: str | Path) -> RunConfig:
     """Read and check a run file; relative paths in it are taken from its own folder.
 
@@ -290,17 +309,19 @@ def _told(error: Any) -> str:
     field = f"{'.'.join([*section, name]):.80}"
     if error["type"] == "extra_forbidden":
         near = get_close_matches(name.lower(), _names(), 1)
+        if near == [name] and not section:
+            near = [f"{key}.{name}" for key, kind in _SECTIONS.items() if name in kind.model_fields]
         return f"{field}: is not known" + (f" (perhaps {near[0]})" if near else "")
     if error["type"] in ("dict_type", "model_type"):
         return f"{field}: needs names with values below it"
-    return f"{field}: {error['msg']:.100}" + (f" ({error['input']!r:.40})" if isinstance(error["input"], str) else "")
+    message = error["msg"].removeprefix("Value error, ")
+    return f"{field}: {message:.100}" + (f" ({error['input']!r:.40})" if isinstance(error["input"], str) else "")
 
 
 @cache
 def _names() -> tuple[str, ...]:
     """The names of all sections and fields."""
-    sections = (SearchSection, CubeSection, StableSection, InvertSection)
-    return (*RunConfig.model_fields, *(name for section in sections for name in section.model_fields))
+    return (*RunConfig.model_fields, *(name for section in _SECTIONS.values() for name in section.model_fields))
 
 
 def as_begun(config: RunConfig) -> RunConfig:

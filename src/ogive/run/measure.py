@@ -7,9 +7,13 @@ from os import PathLike, fspath
 from pathlib import Path
 from typing import Any
 
+import geopandas as gpd
+import numpy as np
+import pandas as pd
 from shapely.geometry import mapping
 
 from .._steps import announcing
+from ..areas import read_places
 from ..errors import ParameterError
 from ..kernels import KERNELS
 from ..scenes.aoi import resolve_aoi
@@ -51,7 +55,7 @@ def measure(
     progress : bool
         Name each step on standard error.
     **settings
-        Any section or field of a run file, such as `stable={"ice": "rgi.gpkg"}`, `pairs={"days": (10, 60)}` or
+        Any section or field of a run file, such as `stable={"ice": "rgi.gpkg"}`, `correct={"sunlight": True}` or
         `invert=None`, and any field of its section `search`, such as `sensor` or `max_cloud`. `kernel` also takes a
         kernel or a function, and `pairs` takes `PairRules`.
 
@@ -97,6 +101,8 @@ def measure(
         kernel = matcher(settings["kernel"])
         settings["kernel"] = described(kernel)
     settings = {name: value for name, value in settings.items() if value is not None or name == "invert"}
+    if isinstance(settings.get("areas"), Mapping):
+        settings["areas"] = _plain_places(settings["areas"], settings["areas"])
     content = _plain({**settings, "search": query, "output": Path(output).expanduser().resolve()})
     for section, names in PATHS.items():
         part = content.get(section) if section else content
@@ -109,6 +115,20 @@ def measure(
     with announcing("measuring the ice velocity", progress):
         items = None if scenes is None else find(config, source=scenes)
         return run(config, client=client, progress=progress, kernel=kernel, items=items)
+
+
+def _plain_places(value: Any, section: Mapping[str, Any]) -> Any:
+    """The geometries in the section `areas` as GeoJSON, and arrays as lists, so that `run.json` holds them."""
+    if isinstance(value, Mapping):
+        return {name: _plain_places(part, section) for name, part in value.items()}
+    if isinstance(value, gpd.GeoDataFrame | gpd.GeoSeries):
+        column, crs = section.get("names"), section.get("crs")
+        names = column if isinstance(column, str) and column in getattr(value, "columns", ()) else None
+        places = read_places(value, names=names, crs=crs).to_crs(crs or 4326)
+        return places[["name", "geometry"]].to_geo_dict(drop_id=True)
+    if isinstance(value, pd.DataFrame) and {"x", "y"} <= set(value):
+        return value[["x", "y"]].to_numpy().tolist()
+    return value.tolist() if isinstance(value, np.ndarray) else getattr(value, "__geo_interface__", value)
 
 
 def _plain(value: Any) -> Any:

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MISSING = "–"
+_LONGEST_ENTRY = 300
+"""Characters of an entry of a list in the provenance, which may be a whole outline."""
 _TIMES = (np.datetime64, pd.Timestamp, type(pd.NaT))
 
 
@@ -213,7 +215,8 @@ def _flat(tree: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]
             yield from _flat(value, f"{prefix}{key}.")
         elif isinstance(value, list | tuple):
             long = len(value) > 6
-            entries = ", ".join(map(str, value[:3] if long else value))
+            texts = map(str, value[:3] if long else value)
+            entries = ", ".join(text if len(text) <= _LONGEST_ENTRY else f"{text[:_LONGEST_ENTRY]}…" for text in texts)
             yield f"{prefix}{key}", f"{len(value)} entries: {entries}, …" if long else entries
         else:
             yield f"{prefix}{key}", MISSING if value is None else str(value)

@@ -12,6 +12,11 @@ import xarray as xr
 from .. import store
 from ..errors import ParameterError
 
+CHECK, FAILED_CHECK = "Errors", "Errors too small"
+"""Keys of `RunResult.notes` for the check of a run's errors; a run has one of them."""
+CHECK_TABLE = "Check of the errors"
+"""Key of `RunResult.tables` for its figures."""
+
 
 @dataclass(frozen=True, repr=False)
 class RunResult:
@@ -28,8 +33,11 @@ class RunResult:
     report : Path
     tables : dict of DataFrame
     notes : dict of str to str
-        What was chosen and why, under the keys "Matching", "Pairs", "Stable ground" and "Time series"; and
-        "Warning" where the ice left the search range.
+        What was chosen and why, under the keys "Matching", "Pairs", "Stable ground", "Registration", "Sunlight" (if
+        wanted) and "Time series". "Warning" is there if the ice left the search range. The check of the errors is under
+        "Errors", or under "Errors too small" if they failed it. "Areas" sums up the means and the change.
+    files : tuple of Path
+        The tables, maps and figures of the sections `areas` and `change`.
     """
 
     matches: Path
@@ -38,6 +46,7 @@ class RunResult:
     report: Path
     tables: dict[str, pd.DataFrame]
     notes: dict[str, str] = field(default_factory=dict)
+    files: tuple[Path, ...] = ()
 
     @property
     def map(self) -> Path:

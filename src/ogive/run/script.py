@@ -9,7 +9,9 @@ from .._trust import without_secrets
 from ..ground import GROUND
 from ..kernels import KERNELS
 from ..track._metres import lengths_of
+from ._areas import CHANGE_BANDS
 from ._choices import Choices, chooses_pairs, load_choices
+from ._sections import AreasSection, ChangeSection
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, as_begun, pair_rules
 
 
@@ -38,7 +40,21 @@ class View:
     line: tuple[float, float] | None = None
 
 
-def script(config: RunConfig | None = None, stores: Mapping[str, Any] | None = None, view: View | None = None) -> str:
+@dataclass(frozen=True)
+class Regions:
+    """The name of a store, and the means and the change that are wanted of it, as sections of a run file."""
+
+    store: str
+    areas: AreasSection
+    change: ChangeSection
+
+
+def script(
+    config: RunConfig | None = None,
+    stores: Mapping[str, Any] | None = None,
+    view: View | None = None,
+    regions: Regions | None = None,
+) -> str:
     """A Python program that repeats a session: the run, if there was one, and the pictures of what was looked at.
 
     It names every value, so that it can be read, changed and published; addresses have lost their passwords and
@@ -52,6 +68,8 @@ def script(config: RunConfig | None = None, stores: Mapping[str, Any] | None = N
         Other stores that were looked at.
     view : View, optional
         What was looked at; default the median speed.
+    regions : Regions, optional
+        Default: those of the run.
 
     Returns
     -------
@@ -79,6 +97,9 @@ def script(config: RunConfig | None = None, stores: Mapping[str, Any] | None = N
     made = {"matches", "velocity", "series"} if config is not None else set()
     lines += [f"{_name(n)} = og.open_velocity({_text(p)})" for n, p in (stores or {}).items() if n not in made]
     lines += _pictures(view or View(_shown(config, stores)))
+    if config is not None and regions is None:
+        regions = Regions(_shown(config, stores), config.areas, config.change)
+    lines += [] if regions is None else _regions(regions)
     body = "".join(f"    {line}\n" if line else "\n" for line in lines)
     plain = sorted({line for line in imports if "ogive" not in line})
     head = "\n".join([*plain, *([""] if plain else []), "import ogive as og", *sorted({*imports} - {*plain})])
@@ -163,6 +184,14 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
         lines += [*filtering, f"stable = {_call('find_ground', 'velocity', known)}"]
         lines += [f"velocity = {corrected} if stable.any() else matches"]
     lines += filtering
+    if config.correct.sunlight:
+        imports.append("from ogive.run import correct_sunlight")
+        ice = _call("og.masks.ice", f"{_text(ground.ice)}, velocity", {"crs": ground.crs})
+        lines += [f"velocity = correct_sunlight(velocity{'' if ground.ice is None else f', {ice}'})"]
+    if ground.finds:
+        lines += ["if not stable.any():", "    velocity = og.correct.add_registration_error(velocity)"]
+    elif not ground.named:
+        lines += ["velocity = og.correct.add_registration_error(velocity)"]
     lines += [f"og.write(velocity, folder / {_text(VELOCITY)}, overwrite=True, resume=True{write if where else ')'}",
               f"velocity = og.open_velocity(folder / {_text(VELOCITY)})"]  # fmt: skip
     if config.invert is not None and _has_series(config):
@@ -185,6 +214,26 @@ def _pictures(view: View) -> list[str]:
         x, y = (round(float(c), 2) for c in view.line)
         line = [f"line = og.flowline({store}, {x}, {y})", f'og.view.hovmoller({store}, line, path="through-time.png")']
     return out + line
+
+
+def _regions(regions: Regions) -> list[str]:
+    """Lines that write the tables of places and the change."""
+    store, part, periods, lines = _name(regions.store), regions.areas, dict(regions.change), []
+    cover = {"min_cover": part.min_cover}
+    for kind, source in part.sources().items():
+        options = {"names": part.column(kind), "crs": part.crs, **cover}
+        calls = {kind: _call("og.areas.table", f"{store}, places", {"every": part.every, **options})}
+        if regions.change.wanted:
+            calls[f"{kind}-change"] = _call("og.areas.change_table", f"{store}, places", periods | options)
+        lines += ["", f"places = {_text(source)}"]
+        for name, call in calls.items():
+            lines += [f"table = {call}"]
+            lines += [f'og.areas.write_table(table, "{name}-table.{end}", overwrite=True)' for end in part.formats]
+    if regions.change.wanted:
+        lines += ["", f"change = {_call('og.areas.change', store, periods | cover)}.compute()"]
+        lines += [f'og.export.to_geotiff(change, "change.tif", variable={CHANGE_BANDS}, overwrite=True)']
+        lines += ['og.view.difference_map(change, path="change.png")']
+    return lines
 
 
 def _call(function: str, first: str, options: Mapping[str, Any]) -> str:
@@ -213,3 +262,4 @@ def _name(store: str) -> str:
 
 
 _TAKEN = {"og", "items", "cube", "pairs", "kernel", "stable", "area", "folder", "points", "line", "client", "main"}
+_TAKEN |= {"places", "table", "change"}

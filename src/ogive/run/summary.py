@@ -2,6 +2,7 @@
 
 import json
 import math
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,7 @@ from ..validate._why import coverage
 from . import _wording
 from ._background import background as background
 from .report import Exhibit, write_report
+from .result import CHECK, FAILED_CHECK
 
 if TYPE_CHECKING:
     from .config import RunConfig
@@ -36,6 +38,9 @@ FILTERS = (
 """Filters that a run file may name."""
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
+_ACCURACY = ("Registration", CHECK, FAILED_CHECK)
+_ELSEWHERE = ("Warning", "Sunlight", "Areas", *_ACCURACY)
+"""Notes that have a place of their own in the report."""
 
 
 def tables(
@@ -156,10 +161,11 @@ def _median(values: "pd.Series[float]") -> float:
 def write(
     output: Path, config: "RunConfig", raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None,
     found: dict[str, pd.DataFrame], notes: dict[str, str] | None = None,
+    areas: Sequence[str | Exhibit] = (),
 ) -> Path:  # fmt: skip
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
-    `found` are the tables of `tables`, `notes` those of `RunResult`.
+    `found` are the tables of `tables`, `notes` those of `RunResult`, `areas` the section on means and change.
 
     Returns
     -------
@@ -196,7 +202,8 @@ def write(
     shares["map"] = float(speed["v"].notnull().mean())
     sections: dict[str, list[str | Exhibit]] = {
         "Surface speed": [*results, *profile],
-        "What was chosen, and why": [f"{topic}. {text}" for topic, text in notes.items() if topic != "Warning"],
+        "Areas and change": list(areas),
+        "What was chosen, and why": [f"{topic}. {text}" for topic, text in notes.items() if topic not in _ELSEWHERE],
         "Data and method": [*_wording.method(config, raw, corrected, series)],
         "Coverage": [
             _wording.VALID,
@@ -205,15 +212,21 @@ def write(
             _figures.flag_map(corrected, outlines),
             *reasons,
         ],
-        "Accuracy": [_wording.ERRORS if "Stable ground" in found else _wording.UNCORRECTED, *exhibits.values()],
+        "Accuracy": [
+            _wording.ERRORS if "Stable ground" in found else _wording.UNCORRECTED,
+            *(notes[topic] for topic in _ACCURACY if topic in notes),
+            *exhibits.values(),
+        ],
         "Image pairs": [*([_figures.pair_network(raw)] if len(pairs) > 1 else []), *listing],
     }
     findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
     if series is None and config.invert is not None and "Time series" in notes:
         findings.append(notes["Time series"])
+    findings += [f"{topic}. {notes[topic]}" for topic in ("Sunlight", "Areas") if topic in notes]
+    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", FAILED_CHECK) if topic in notes]
     return write_report(
         output / "report.html", title=config.title, tables={}, figures={}, sections=sections,
-        summary=[f"Warning: {notes['Warning']}", *findings] if "Warning" in notes else findings,
+        summary=[*warnings, *findings],
         provenance={**json.loads(raw.attrs["provenance"]), "run": config.model_dump()},
     )  # fmt: skip
 

@@ -1,0 +1,1 @@
+"""Groups of commands, and what all commands share. `ogive.cli` registers them."""

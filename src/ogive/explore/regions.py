@@ -1,0 +1,317 @@
+"""The step *Areas*: means of polygons, lines and glaciers through time, and the change between two periods.
+
+It works on the store that *Look* shows. Its numbers are those of `areas.mean`, `change` and `change_table`.
+"""
+
+import html
+import json
+from typing import Any
+
+import geopandas as gpd
+import ipyleaflet
+import ipywidgets
+import pandas as pd
+import shapely
+import xarray as xr
+from shapely.geometry import mapping, shape
+
+from .. import areas, grid
+from .._maps import time_dimension
+from ..areas._source import bounds_of
+from ..errors import MaskError, ParameterError, listed
+from ..run._area_report import describe_change, readable_table
+from ..run._areas import parse_places
+from ..run.config import checked
+from ..run.report import headings, rows
+from ..run.script import Regions
+from ..view import style
+from ..view.layers import layer
+from ..view.series import plot_series
+from . import _areas
+from ._forms import button, label
+from ._map import GridMap
+from ._notice import Notice, guarded
+from ._outlines import NAMES
+from ._page import columns, height, line, named
+from ._session import Session
+from ._source import Source
+
+MOST_PLACES = 4
+"""In the chart and on the map; the table of glaciers has no limit."""
+_EVERY = [("each window or pair", None), ("month", "month"), ("year", "year")]
+_HOW = "Draw a polygon or a line on the map, click on a glacier, or type its name."
+
+
+class Areas:
+    """Choose places and periods. Sets `session.regions`, from which *Take away* writes the tables.
+
+    Parameters
+    ----------
+    session : Session
+
+    Attributes
+    ----------
+    widget : ipywidgets.Widget
+    places : dict of str to geometry
+        Polygons and lines on the map of the store.
+    means, change : xr.Dataset or None
+        Of `areas.mean` for the places, and of `areas.change`.
+    """
+
+    title = "Areas"
+
+    def __init__(self, session: Session) -> None:
+        self.session, self.notice = session, Notice()
+        self.source: Source | None = None
+        self.places: dict[str, Any] = {}
+        self.means: xr.Dataset | None = None
+        self.change: xr.Dataset | None = None
+        self._periods: dict[str, str] = {}
+        self._glaciers: gpd.GeoDataFrame | None = None
+        self._outlines: str | None = None
+        self.map = GridMap(self.clicked, lambda: None)
+        self.map.leaflet.layout.height = height(200)
+        self.map.leaflet.add_class("ogive-areas-map")
+        # Leaflet would measure lengths as if the coordinates were degrees.
+        drawing = {"shapeOptions": _areas.AREA, "showLength": False}
+        self.draw = ipyleaflet.DrawControl(polygon=drawing, polyline=drawing, circlemarker={}, edit=False, remove=False)
+        self.draw.on_draw(self.drawn)
+        self.map.leaflet.add(self.draw)
+        self._widgets()
+
+    def _widgets(self) -> None:
+        def text(name: str, placeholder: str, **layout: str) -> Any:
+            return named(ipywidgets.Text(placeholder=placeholder, continuous_update=False, layout=layout), name)
+
+        wide = {"flex": "1 1 0", "width": "0"}
+        self.text = text("Glacier, file or points", "glacier, file, or x,y x,y …", **wide)
+        self.before, self.after = text("Period before", "2021", **wide), text("Period after", "2022", **wide)
+        self.every = named(_areas.choice(_EVERY, None), "Means by")
+        self.every.layout.width = "165px"
+        self.cover = named(ipywidgets.BoundedIntText(50, min=0, max=100, step=5), "Least cover in percent")
+        self.cover.layout.width = "60px"
+        self.layer = ipywidgets.ToggleButtons(options=("speed", "change"), style={"button_width": "auto"})
+        self.picture = _areas.Picture("areas-picture", height(330), "Chart of the mean speed of the areas")
+        self.table = ipywidgets.HTML(_HOW, layout={"overflow": "auto", "max_height": "255px"}).add_class(
+            "ogive-areas-table"
+        )
+        self.text.observe(lambda _: self.typed(), "value")
+        self.layer.observe(lambda _: self.draw_map(), "value")
+        for control in (self.every, self.cover):
+            control.observe(lambda change: self.recompute(periods=change["owner"] is self.cover), "value")
+        compare = button("Compare", "compare", self.compare, tooltip="map the change from one period to the other")
+        left = [self.layer, self.map.widget, line(label("before"), self.before, label("after"), self.after, compare)]
+        right = [
+            line(self.text, button("Forget all", "forget-areas", self.forget)),
+            line(label("means by"), self.every, label("least cover %"), self.cover),
+            self.picture.widget,
+            self.table,
+        ]
+        self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, (500, 410))])
+        self.widget.add_class("ogive-look").add_class("ogive-areas")
+
+    @guarded
+    def refresh(self) -> None:
+        """The step is opened: follow the store that Look shows. Places on its grid stay."""
+        if self.session.shown is None:
+            raise ParameterError("store", rule="there is none to look at yet", fix="run step 5, or wait for step 6")
+        source, glaciers, path = self.session.shown
+        if source is self.source:
+            return
+        geobox, old = grid.geobox_of(source.full), self.source
+        same_map = old is not None and grid.geobox_of(old.full).crs == geobox.crs
+        self.places = {n: p for n, p in self.places.items() if same_map and p.intersects(geobox.extent.geom)}
+        self.source, self._glaciers, self._outlines = source, glaciers, path
+        self.change, self._periods, self.layer.value = None, {}, "speed"
+        self._suggest_periods(source.full)
+        self._draw_map()
+        self.map.draw_outlines(glaciers)
+        self._take(self.places)
+
+    def _suggest_periods(self, dataset: xr.Dataset) -> None:
+        """The two halves of the data, to show how a period is written."""
+        bounds = bounds_of(dataset)
+        if bounds is not None:
+            ends = bounds[:, 1]
+            middle = ends[abs(ends - (bounds.min() + (bounds.max() - bounds.min()) / 2)).argmin()]
+            first, middle, last = (f"{pd.Timestamp(date):%Y-%m-%d}" for date in (bounds.min(), middle, bounds.max()))
+            self.before.value, self.after.value = (
+                (f"{first}/{middle}", f"{middle}/{last}") if middle < last else ("", "")
+            )
+
+    @property
+    def dataset(self) -> xr.Dataset:
+        """The store, lazily and in full."""
+        if self.source is None:
+            raise ParameterError("store", rule="there is none to look at yet", fix="run step 5")
+        return self.source.full
+
+    @guarded
+    def drawn(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
+        """A polygon or a line was drawn."""
+        if action == "created":
+            self.draw.clear()
+            self._add_shape(shape(geo_json["geometry"]))
+
+    @guarded
+    def clicked(self, x: float, y: float) -> None:
+        """Add the glacier under a click."""
+        if self._glaciers is not None:
+            self._add_glaciers(self._glaciers[self._glaciers.intersects(shapely.Point(x, y))].head(1))
+
+    @guarded
+    def typed(self) -> None:
+        """Add a glacier by its name or id, the features of a file, or points."""
+        text = self.text.value.strip()
+        if not text:
+            return
+        if self._glaciers is not None:
+            cells = self._glaciers.select_dtypes(["object", "string"]).astype("string")
+            for test in (lambda c: c == text.casefold(), lambda c: c.str.contains(text.casefold(), regex=False)):
+                hits = [test(cells[name].str.casefold()).fillna(False) for name in cells]
+                if isinstance(parse_places(text), str) and any(hit.any() for hit in hits):
+                    self._add_glaciers(self._glaciers[pd.concat(hits, axis=1).any(axis=1)])
+                    self.text.value = ""
+                    return
+        places = areas.read_places(parse_places(text), grid.geobox_of(self.dataset))
+        if isinstance(parse_places(text), str):
+            self._add(places)
+        else:
+            self._add_shape(places.geometry.iloc[0])
+        self.text.value = ""
+
+    def _add_shape(self, geometry: Any) -> None:
+        kind = "polygon" if shapely.get_dimensions(geometry) == 2 else "line"
+        name = next(name for k in range(1, len(self.places) + 2) if (name := f"{kind} {k}") not in self.places)
+        geobox = grid.geobox_of(self.dataset)
+        self._add(areas.read_places({name: geometry}, geobox, crs=str(geobox.crs)))
+
+    def _add_glaciers(self, glaciers: gpd.GeoDataFrame) -> None:
+        if len(glaciers):
+            called = next((name for name in NAMES if name in glaciers and glaciers[name].notna().all()), None)
+            self._add(areas.read_places(glaciers, grid.geobox_of(self.dataset), names=called))
+
+    def _add(self, places: gpd.GeoDataFrame) -> None:
+        """Add places; beyond `MOST_PLACES` the oldest give way."""
+        inside = places[places.intersects(grid.geobox_of(self.dataset).extent.geom)]
+        if inside.empty:
+            fix = "draw it on the map, or type x,y as the map shows them, or longitude,latitude"
+            raise MaskError("place", rule="must lie on the map", value=listed(places["name"]), fix=fix)
+        if len(inside) > MOST_PLACES:
+            fix = "name fewer; Take away writes the table of all glaciers"
+            raise MaskError("places", rule=f"must be at most {MOST_PLACES}", value=listed(inside["name"]), fix=fix)
+        names = inside["name"]
+        if not names.is_unique:
+            names = names + [f" ({k + 1})" for k in range(len(names))]
+        added = dict(zip(names, inside.geometry, strict=True))
+        self._take(dict([*{**self.places, **added}.items()][-MOST_PLACES:]))
+
+    @guarded
+    def forget(self) -> None:
+        """Remove all places."""
+        self._take({})
+
+    @guarded
+    def recompute(self, *, periods: bool = False) -> None:
+        """The windows or the least cover have changed; the latter changes the map of `periods`, too."""
+        if periods and self._periods:
+            self._compare(self._periods)
+        self._take(self.places)
+
+    @guarded
+    def compare(self) -> None:
+        """Map the change between the two periods."""
+        self._compare({"before": self.before.value.strip(), "after": self.after.value.strip()})
+        self.layer.value = "change"
+        self._take(self.places)
+
+    def _compare(self, periods: dict[str, str]) -> None:
+        change = areas.change(self.dataset, **periods, min_cover=self.cover.value / 100)
+        self.notice.news("Computing the change …")
+        self.change, self._periods = change.compute(), periods
+        self.notice.clear()
+        self._draw_map()
+
+    @guarded
+    def draw_map(self) -> None:
+        """Show the median speed or the change."""
+        self._draw_map()
+
+    def _draw_map(self) -> None:
+        if self.layer.value == "change" and self.change is None:
+            self.layer.value = "speed"
+            raise ParameterError("change", rule="is not computed yet", fix="enter two periods and press Compare")
+        if self.layer.value == "change" and self.change is not None:
+            self.map.show(layer(self.change, "change"), "After minus before; faded where not significant")
+        elif self.source is not None:
+            self.map.show(self.source.median("speed"), f"{self.source.name}, median speed", arrows=False)
+
+    def _take(self, places: dict[str, Any]) -> None:
+        """Compute and show the means of these places; the old ones stay if that fails."""
+        dataset = self.dataset
+        options: dict[str, Any] = {"crs": str(grid.geobox_of(dataset).crs), "min_cover": self.cover.value / 100}
+        means, parts = None, [] if self.change is None else [f"<p>{html.escape(describe_change(self.change))}</p>"]
+        if places:
+            means = areas.mean(dataset, places, every=self.every.value, **options)
+            bounds = bounds_of(dataset)
+            if self._periods:
+                table = areas.change_table(dataset, places, **self._periods, **options)
+            else:
+                whole = None if bounds is None else [bounds.min(), bounds.max()]
+                table = areas.table(dataset, places, every=whole, **options)
+            shown = readable_table(table).drop(columns=["From", "To"], errors="ignore")
+            if "start" in table:
+                parts += [f"<p>Mean from {table['start'].iloc[0]:%Y-%m-%d} to {table['end'].iloc[0]:%Y-%m-%d}</p>"]
+            parts += [_as_html(shown), f"<p>{html.escape(means.attrs['error_note'])}</p>"]
+        self.places, self.means = places, means
+        self.table.value = "".join(parts) + ("" if places else f"<p>{_HOW}</p>")
+        self._draw_places()
+        self._publish()
+
+    def _draw_places(self) -> None:
+        self.map.draw_shapes(list(self.places.values()))
+        pins = {}
+        for k, (name, place) in enumerate(self.places.items()):
+            is_line = shapely.get_dimensions(place) == 1
+            point = shapely.get_coordinates(place if is_line else place.representative_point())[0]
+            pins[name] = (float(point[0]), float(point[1])), style.LINES[k % len(style.LINES)], ""
+        self.map.draw_pins(pins)
+        if self.means is None or time_dimension(self.means) is None:
+            self.picture.clear()
+            return
+        figure = plot_series(self.means, together=len(self.places) > 1)
+        figure.set_size_inches(5.6, 3.8)
+        self.picture.show(figure, tight=False)
+
+    def _publish(self) -> None:
+        """Note the choices as sections of a run file."""
+        assert self.source is not None
+        polygons, gates = (
+            {name: _plain(place) for name, place in self.places.items() if shapely.get_dimensions(place) == dimension}
+            for dimension in (2, 1)
+        )
+        wanted = {"polygons": polygons or None, "gates": gates or None, "glaciers": self._outlines}
+        wanted |= {"every": self.every.value, "min_cover": self.cover.value / 100}
+        config = checked({"areas": wanted, "change": self._periods}, "areas")
+        self.session.regions = Regions(self.source.name, config.areas, config.change)
+        if self.places or self._periods:
+            self.session.mark("regions", "done", "The next step downloads these means, all glaciers and the change.")
+        else:
+            self.session.mark("regions", "open", _HOW)
+
+
+def _plain(place: Any) -> Any:
+    """A geometry as a run file writes it: its points, or GeoJSON where it has holes or parts."""
+    if place.geom_type == "LineString" or (place.geom_type == "Polygon" and not place.interiors):
+        return shapely.get_coordinates(place).tolist()
+    return json.loads(json.dumps(mapping(place)))
+
+
+def _as_html(table: pd.DataFrame) -> str:
+    """A column for each place, since there are few."""
+    cells = zip(headings(table), zip(*rows(table), strict=True), strict=True)
+    lines = (
+        f"<tr><th>{html.escape(heading)}</th>{''.join(f'<td>{html.escape(cell)}</td>' for cell in row)}</tr>"
+        for heading, row in cells
+    )
+    return f'<table class="ogive-table">{"".join(lines)}</table>'

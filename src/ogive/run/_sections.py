@@ -1,0 +1,124 @@
+"""The sections of a run file that act on the finished velocities: `correct`, `areas` and `change`."""
+
+from collections.abc import Mapping
+from typing import Any, Literal, Self
+
+from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
+
+from ..areas import period
+from ..errors import ParameterError
+from ._said import several
+
+KINDS = ("polygons", "lines", "gates", "glaciers")
+"""The keys of `areas` that name places."""
+_FORMATS = {"geopackage": "gpkg", "geoparquet": "parquet"}
+
+
+class Section(BaseModel):
+    """A section of the run file: fields that are checked, and can be given no others."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True)
+
+
+class CorrectSection(Section):
+    """Corrections in addition to that by stable ground."""
+
+    sunlight: bool = Field(
+        False, description="remove the seasonal drift of shading on ice; needs a climbing and a sinking sun"
+    )
+
+
+class AreasSection(Section):
+    """Means over places, with errors; points are longitude and latitude, or coordinates of the map."""
+
+    polygons: Any = Field(None, description="vector file, or name: [[x, y], [x, y], [x, y], ...]")
+    lines: Any = Field(None, description="vector file, or name: [[x, y], [x, y], ...]; for the mean speed along them")
+    gates: Any = Field(None, description="as lines; for the mean velocity across them")
+    glaciers: Any = Field(None, description="vector file of outlines, for a table of all glaciers")
+    names: str | dict[str, str] | None = Field(
+        None, description="column of the files with the names, or {gates: column}; empty: rgi_id, name or id"
+    )
+    crs: str | None = Field(None, description="coordinate system of points and files that name none")
+    every: str | None = Field(None, description="year, month or a pandas offset; empty: each window of the series")
+    min_cover: float = Field(0.5, ge=0, le=1, description="least covered share of a place and of a period's days")
+    formats: list[Literal["csv", "gpkg", "parquet"]] = Field(
+        default=["csv"], min_length=1, description="of the tables: csv, gpkg, parquet"
+    )
+
+    @field_validator("polygons", "lines", "gates", mode="before")
+    @classmethod
+    def _places(cls, given: Any, info: Any) -> Any:
+        """Points as lists; those of a polygon are closed."""
+        closed = info.field_name == "polygons"
+        if not isinstance(given, Mapping) or isinstance(given.get("type"), str):
+            return _points(given, closed) if isinstance(given, list | tuple) else given
+        if any(isinstance(place, str) for place in given.values()):
+            raise ValueError("a name needs points, [[x, y], ...]; a vector file stands alone")
+        return {str(name): _points(place, closed) for name, place in given.items()} or None
+
+    @field_validator("names")
+    @classmethod
+    def _kinds(cls, given: Any) -> Any:
+        if isinstance(given, dict) and not set(given) <= set(KINDS):
+            raise ValueError(f"its keys are {', '.join(KINDS)}")
+        return given
+
+    @field_validator("formats", mode="before")
+    @classmethod
+    def _suffixes(cls, given: Any) -> Any:
+        names = several(given, always=True)
+        if not isinstance(names, list | tuple):
+            return given
+        return list(dict.fromkeys(_FORMATS.get(name, name) for name in (str(n).lower().lstrip(".") for n in names)))
+
+    def sources(self) -> dict[str, Any]:
+        """The places that are named, by key."""
+        return {kind: getattr(self, kind) for kind in KINDS if getattr(self, kind) is not None}
+
+    def column(self, kind: str) -> str | None:
+        """The column with the names in the file of this key."""
+        if isinstance(self.names, dict):
+            return self.names.get(kind)
+        return self.names if isinstance(getattr(self, kind), str) else None
+
+
+class ChangeSection(Section):
+    """The change between two periods, as a map and for every place of the section areas."""
+
+    before: str | None = Field(None, description="2019, 2019-07, or 2019-06-01/2019-09-01 without its last day")
+    after: str | None = Field(None, description="the later period, likewise")
+
+    @field_validator("before", "after", mode="before")
+    @classmethod
+    def _period(cls, given: Any) -> Any:
+        if given is None:
+            return None
+        dates = several(given)
+        text = "/".join(map(str, dates)) if isinstance(dates, list | tuple) else str(dates)
+        try:
+            period(text)
+        except ParameterError:
+            raise ValueError("must be a year, a month, or start/end, as 2019-06-01/2019-09-01") from None
+        return text
+
+    @model_validator(mode="after")
+    def _in_order(self) -> Self:
+        if (self.before is None) != (self.after is None):
+            raise ValueError("needs both before and after")
+        if self.wanted and period(self.before)[1] > period(self.after)[0]:
+            raise ValueError("before must have ended when after starts")
+        return self
+
+    @property
+    def wanted(self) -> bool:
+        """Whether periods are named."""
+        return self.before is not None
+
+
+def _points(place: Any, closed: bool) -> Any:
+    """A list of points in the form in which `run.json` holds it; a box or GeoJSON as it is."""
+    if not isinstance(place, list | tuple):
+        return place
+    points = [list(point) if isinstance(point, tuple) else several(point) for point in place]
+    is_open = len(points) > 2 and isinstance(points[0], list) and points[0] != points[-1]
+    return [*points, list(points[0])] if closed and is_open else points
