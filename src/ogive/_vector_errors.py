@@ -49,8 +49,8 @@ def total_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
     own, pair, missing = error_parts(velocity, name)
     if own is pair:
         return pair
-    whole = own if missing is None else np.sqrt(own * own + missing * missing)
-    return xr.DataArray(whole.where(own.notnull(), pair.astype(own.dtype)))
+    whole = own if missing is None else (own * own + missing * missing) ** 0.5
+    return whole.where(own.notnull(), pair.astype(own.dtype))
 
 
 def error_parts(velocity: xr.Dataset, name: str) -> tuple[xr.DataArray, xr.DataArray, xr.DataArray | None]:

@@ -32,7 +32,7 @@ class Network(NamedTuple):
 
     def select(self, pairs: NDArray[np.bool_]) -> "Network":
         """Some of the pairs."""
-        return Network(*(field[pairs] for field in self))
+        return Network(self.first[pairs], self.second[pairs], self.days[pairs], self.sensor[pairs])
 
     def incidence(self) -> sparse.csr_array:
         """(M, images): a pair's offset is the misplacement of its second image less that of its first."""

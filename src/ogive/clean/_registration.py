@@ -215,13 +215,13 @@ def with_registration(velocity: xr.Dataset, registration: Registration, rock: Ro
         )
         # The error of an uncorrected pair, modelled or stated by its maker, allows for some offset.
         pair = velocity[f"{name}_error"]
-        whole = np.hypot(pair, np.sqrt(np.maximum(error**2 - held**2, 0)))
-        whole = whole.where(xr.Variable("mid_date", rock.corrected), np.fmax(pair, floor))
+        grown = np.hypot(pair, np.sqrt(np.maximum(error**2 - held**2, 0)))
+        whole = xr.DataArray(grown).where(xr.Variable("mid_date", rock.corrected), np.fmax(pair, floor))
         out[f"{name}_error"] = labelled(whole.astype(pair.dtype), pair.attrs)
         if f"{name}_error_px" in velocity:
             own = velocity[f"{name}_error_px"]
-            whole = np.hypot(own * scale, floor).astype(own.dtype)
-            out[f"{name}_error_px"] = labelled(whole, own.attrs | {"description": _WHOLE})
+            sized = np.hypot(own * scale, floor).astype(own.dtype)
+            out[f"{name}_error_px"] = labelled(sized, own.attrs | {"description": _WHOLE})
             text = f"by what the kernel's errors of {name} were multiplied"
             scale = scale * velocity.get(f"{name}_error_scale", np.float32(1))
             out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": text}
@@ -240,7 +240,7 @@ def with_registration(velocity: xr.Dataset, registration: Registration, rock: Ro
 
 def order_of_dates(velocity: xr.Dataset) -> NDArray[np.intp]:
     """Positions of the pairs, sorted by their first and then their second date."""
-    return np.lexsort([velocity[f"acquisition_date_img{k}"].values for k in (2, 1)])
+    return np.asarray(np.lexsort([velocity[f"acquisition_date_img{k}"].values for k in (2, 1)]))
 
 
 def spread_evenly(positions: NDArray[np.intp], count: int) -> NDArray[np.intp]:

@@ -7,6 +7,7 @@ is the error of one vector. The raw store is never changed: this is a function o
 """
 
 import zlib
+from typing import Any
 
 import dask
 import numpy as np
@@ -181,9 +182,10 @@ def stable_ground(
     }
     out["stable_shift_flag"] = labelled(stationary.astype(np.uint8), basis)
     warn_of_drift(out, pixel)
-    settings = {"min_count": min_count, "max_count": max_count, "floor": floor, "floor_scale": floor_scale}
+    settings: dict[str, Any] = {"min_count": min_count, "max_count": max_count, "floor": floor}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
-    settings |= {"max_offset": max_offset, "stable_cells": int(mask.sum()), "mask_crc": checksum}
+    settings |= {"floor_scale": floor_scale, "max_offset": max_offset}
+    settings |= {"stable_cells": int(mask.sum()), "mask_crc": checksum}
     if ignore is not None:
         settings["ignore_crc"] = zlib.crc32(np.ascontiguousarray(ignore.values).tobytes())
     return add_smoothing_error(record(out, "correct.stable_ground", **settings))
@@ -220,7 +222,7 @@ def _stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) ->
     grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by="ogive.masks.stable(velocity)")
     iy, ix = np.nonzero(mask.values)
     if iy.size == 0 and "reason" in mask.attrs:
-        fix = "give outlines to ogive.masks.stable, or leave the pairs uncorrected where not mask.any()"
+        fix = "give outlines to ogive.masks.stable, or call correct.add_registration_error where not mask.any()"
         raise MaskError("mask", rule="must hold stable ground", value=mask.attrs["reason"], fix=fix)
     if iy.size == 0:
         rule = "a mask that covers everything leaves no stable ground"
