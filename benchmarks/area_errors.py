@@ -38,7 +38,11 @@ from ogive.testing.scenes import make_surface, make_world
 ROOT = Path(__file__).resolve().parent.parent
 DATA = Path(os.environ.get("OGIVE_DATA", ROOT.parent / "shared" / "data"))
 YEARS = np.array([["2021-01-01", "2022-01-01"], ["2022-01-01", "2023-01-01"]], "M8[ns]")
-SUMMERS = og.season(2021, 2022, "06-01", "10-01")
+CHANGES = {
+    "years": [YEARS],
+    "like seasons": [og.season(2021, 2022, *months) for months in (("04-01", "07-01"), ("07-01", "10-01"))],
+    "next months": [np.array([[f"{y}-0{m}", f"{y}-0{m + 2}"] for m in (5, 7)], "M8[ns]") for y in (2021, 2022)],
+}
 
 
 class Scores:
@@ -55,6 +59,9 @@ class Scores:
         for case, parts in self.cases.items():
             values = np.hstack(parts)
             error, sigma, independent = values[:, np.isfinite(values[0])]
+            if not len(error):
+                rows[case] = {"values": 0, "valid %": 0.0}
+                continue
             rows[case] = {
                 "values": len(error),
                 "valid %": 100 * len(error) / values.shape[1],
@@ -117,7 +124,8 @@ def score_places(scores: Scores, case: str, data: dict[str, xr.Dataset], shapes:
                 alone = independent(dataset, name, weights) if every is None else np.nan
                 scores.add(f"{label}: vx, vy", means[name] - expected[name], means[f"{name}_error"], alone)
             scores.add(f"{label}: speed", means["v"] - expected["v"], means["v_error"])
-        for label, periods in (("years", YEARS), ("summers", SUMMERS))[: 1 if kind == "annual" else 2]:
+        compared = [(label, periods) for label, some in CHANGES.items() for periods in some]
+        for label, periods in compared[:1] if kind == "annual" else compared:
             changes = og.areas.change_table(dataset, places, before=periods[0], after=periods[1])
             mapped, expected = og.areas.change(dataset, *periods), true(periods)
             for name in ("vx", "vy", "v"):
@@ -148,7 +156,7 @@ def cubes(realisations: int, cases: dict[str, Bend] | None = None, **options: An
     return scores.table()
 
 
-WORLD = WorldSpec(size_km=(2.4, 3.6), n_sentinel2=36, n_landsat=0, start="2020-12-10", end="2023-01-20", speed=80.0)
+WORLD = WorldSpec(size_km=(2.4, 3.6), n_sentinel2=44, n_landsat=0, start="2020-10-01", end="2023-04-01", speed=80.0)
 RUN_FILE = """output: result
 search: {source: world/catalog.json, aoi: RGI60-00.00001, outlines: world/outlines.geojson}
 cube: {buffer: 1000}

@@ -8,10 +8,10 @@ from numpy.typing import NDArray
 
 from ..invert._drift import remains
 from ._footprint import Footprint
-from ._gaps import Pace, fill_variance, fit_pace, misfit, pattern_of, pattern_sums, unseen_of
+from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, mean_errors
 from ._source import Source, Vectors
-from ._speed import mean_speed, without_noise
+from ._speed import Squares, without_noise
 from ._variance import coupling_of, split_series
 
 Float = NDArray[np.float64]
@@ -22,16 +22,25 @@ AT_ONCE = 2**18
 """Vectors of a place that are worked on together: some 100 MB."""
 LEAST_VALID = 0.25
 """Share of its cells that must be valid for a pair or window to count in a period."""
+RARELY = 0.1
+"""Cells that are valid less often than this share of the best cell count as never seen: they hold chance matches."""
+_ALIKE = 3
+"""Pairs or windows that count as one where their mean shows the bends: they share images."""
 _UNSEEN_CHANGE = 0.25
 """Change of ice that is never seen, as a share of how far its velocity may differ from that of the rest."""
 
 
 def seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
-    """Which cells of `block` (layers, T, n) are valid at any of these times."""
-    seen = np.zeros(block.shape[2], bool)
+    """Which cells of `block` (layers, T, n) are valid at enough of these times."""
+    count = np.zeros(block.shape[2], np.int64)
     for part in _slabs(len(times), block.shape[2]):
-        seen |= source.times.valid(block[:, times[part]]).any(axis=0)
-    return seen
+        count += source.times.valid(block[:, times[part]]).sum(axis=0)
+    return count >= max(RARELY * int(count.max()), 1)
+
+
+def _sample(count: int, cells: int) -> slice:
+    """As many of the cells as fit into memory with all times."""
+    return slice(None, None, -(-count * cells // AT_ONCE))
 
 
 def _slabs(count: int, cells: int) -> Iterator[slice]:
@@ -73,18 +82,29 @@ class Place:
         self._coupling = coupling_of(self._cells, source.correlation, source.cell)
         self._parts = list(_slabs(len(times), len(self._seen)))
         self._whole = self._read(slice(None), self._seen) if len(self._parts) == 1 else None
-        # What needs all times together comes from a sample of the cells.
-        stride = -(-len(times) * len(self._seen) // AT_ONCE)
-        sample, weights = self._whole or self._read(slice(None), self._seen[::stride]), self._cells.weights
-        weights = weights if self._whole else weights[::stride]
-        self._local, self._common = np.ones(len(times)), np.zeros(len(times))
-        if source.times.kind != "pairs":
-            self._local, self._common = split_series(sample, weights, self._coupling.mean)
-            self._common = np.minimum(self._common, 1.0 if source.times.current else np.inf)
-        self._pattern: Float | None = None
-        if self._whole is None or (sample.valid.any(axis=1) & ~sample.valid.all(axis=1)).any():
-            self._fit_pattern(fit_pace(sample, weights))
+        self._local, self._common = self._split()
+        self._pattern: Pattern | None = None
+        if self._whole is None or (self._whole.valid.any(axis=1) & ~self._whole.valid.all(axis=1)).any():
+            some = _sample(len(times), len(self._seen))
+            pace = fit_pace(self._whole or self._read(slice(None), self._seen[some]), self._cells.weights[some])
+            self._factor, self._pattern = (
+                pace.factor,
+                fit_pattern(self._vectors, self._parts, self._cells.weights, pace),
+            )
         self._summarize()
+
+    def _split(self) -> tuple[Float, Float]:
+        """Shares (W,) of the noise that vary from cell to cell, and that are common to all."""
+        times, count = self._source.times, self._block.shape[1]
+        if times.kind == "pairs":
+            return np.ones(len(self._times)), np.zeros(len(self._times))
+        # All windows of the block show how its errors divide: a period may have only one.
+        some = _sample(count, len(self._seen))
+        vectors = self._whole if len(self._times) == count else None
+        vectors = vectors or times.vectors(self._block[:, :, self._seen[some]])
+        local, common = split_series(vectors, self._cells.weights[some], self._coupling.mean)
+        # The errors of an older series lack registration, which the motion across the flow then supplies.
+        return local[self._times], np.minimum(common[self._times], 1.0 if times.current else np.inf)
 
     def _read(self, part: Any, cells: Index) -> Vectors:
         times = self._times[part]
@@ -95,59 +115,46 @@ class Place:
             return self._read(part, self._seen)
         return Vectors(*(layer[..., part, :] for layer in self._whole))
 
-    def _fit_pattern(self, pace: Pace) -> None:
-        """The pattern of all cells, and how far each departs from it as a rule."""
-        self._factor, weights = pace.factor, self._cells.weights
-        numerator, denominator = np.zeros((2, len(weights))), np.zeros(len(weights))
-        self._count, self._excess = np.zeros(len(weights)), np.zeros((2, len(weights)))
-        for part in self._parts:
-            vectors = self._vectors(part)
-            sums = pattern_sums(vectors, Pace(pace.factor[part], pace.weight[part]))
-            numerator, denominator = numerator + sums[0], denominator + sums[1]
-            self._count += vectors.valid.sum(axis=0)
-        self._pattern, total = pattern_of(numerator, denominator), np.zeros(len(weights))
-        for part in self._parts:
-            vectors = self._vectors(part)
-            excess = misfit(vectors, weights, self._pattern, pace.factor[part])[1]
-            self._excess += np.einsum("t,ctn->cn", pace.weight[part], excess)
-            total += pace.weight[part] @ vectors.valid
-        self._excess /= np.maximum(total, 1e-300)
-
     def _filled(self, vectors: Vectors, part: Any) -> tuple[Float, Float]:
         """Values (2, t, n) without gaps, and the noise (t, n) that varies from cell to cell."""
         noise = np.sqrt((vectors.noise**2).mean(axis=0) * self._local[part, None])
         if self._pattern is None:
             return vectors.values, noise
         weights = self._cells.weights
-        model = misfit(vectors, weights, self._pattern, self._factor[part])[0]
+        model = misfit(vectors, weights, self._pattern.values, self._factor[part])[0]
         usual = noise @ weights / np.maximum(vectors.valid @ weights, 1e-300)
         return np.where(vectors.valid, vectors.values, model), np.where(vectors.valid, noise, usual[:, None])
 
     def _summarize(self) -> None:
         """The place as one series of `Vectors`, with its cover, sizes and variance of filling."""
         weights, rows = self._cells.weights, []
+        flow, flow_noise, total = np.zeros((2, len(weights))), np.zeros(len(weights)), 1e-300
         # The smoothing of a chip keeps its sign along a margin and changes it across.
         aligned = 1.0 if self._cells.normals is not None else float(np.sqrt(weights @ self._coupling.overlap))
         for part in self._parts:
             vectors = self._vectors(part)
             cover = vectors.valid @ weights
             divisor = np.maximum(cover, 1e-100)
-            noise, registration, smoothing, drift, displacement = (layer @ weights / divisor for layer in vectors[2:])
+            noise, registration, smoothing, drift, way = (layer @ weights / divisor for layer in vectors[2:-1])
+            memory = np.expm1(np.log1p(vectors.memory) @ weights / divisor)  # that of a stagnant margin has no bound
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
             variance += self._common[part] * noise**2
-            values, filling = self._filled(vectors, part)[0], np.zeros(variance.shape)
+            (values, local), filling = self._filled(vectors, part), np.zeros(variance.shape)
+            precision = cover / np.maximum((noise**2 + registration**2).sum(axis=0), 1e-12)
+            flow, flow_noise = flow + precision @ values, flow_noise + precision**2 @ local**2
+            total += precision.sum()
             if self._pattern is not None:
-                excess = (misfit(vectors, weights, self._pattern, self._factor[part])[1], self._excess)
-                filling = fill_variance(
-                    vectors, weights, self._pattern, excess, self._count, variance + registration**2
-                )
+                filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + registration**2)
             scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
             means = (values @ weights, np.sqrt(variance), registration, smoothing * np.sqrt(aligned), drift)
-            rows.append((cover, *means, displacement * scale, np.sqrt(values**2 @ weights), filling))
+            rows.append((cover, *means, way * scale, memory, np.sqrt(values**2 @ weights), filling))
         self._cover, *layers, self._sizes, self._filling = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
         self._series = Vectors(self._cover > 0, *layers)
+        self._squares = Squares(self._cells, self._source.correlation, self._side)
+        if np.count_nonzero(self._cover) > _ALIKE:
+            self._squares.straighten(flow / total, np.sqrt(_ALIKE * flow_noise) / total)
 
     def at_times(self) -> Columns:
         """The means at each time."""
@@ -171,15 +178,22 @@ class Place:
         """The change from this place to the same cells at later times."""
         first, second = self._period(before), later._period(after)
         errors, weights = change_errors(first.average, second.average), self._cells.weights
-        speeds = [self._speed(m.field, m.noise, mean_errors(m.average)) for m in (first, second)]
+        (speed_before, bends), (speed_after, later_bends) = (
+            place._speed(m.field, m.noise, mean_errors(m.average)) for place, m in ((self, first), (later, second))
+        )
         channels = [self._channels(m.field) for m in (first, second)]
         difference, noise = channels[1] - channels[0], (first.noise**2 + second.noise**2) @ weights
         sizes = difference**2 + _UNSEEN_CHANGE**2 * channels[0] ** 2
         unseen = self._unseen.variance(weights, difference, noise, np.maximum(sizes @ weights - noise, 0.0))
+        unseen[2] += np.maximum(bends, later_bends)
         errors = errors._replace(flow=errors.flow + first.filling + second.filling)
         share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
-        columns = {"v_before": speeds[0], "v_after": speeds[1], "cover": np.array([min(first.cover, second.cover)])}
-        columns |= {"dv": speeds[1] - speeds[0], "dv_error": np.sqrt(errors.along(share_x) ** 2 + unseen[2])}
+        columns = {
+            "v_before": speed_before,
+            "v_after": speed_after,
+            "cover": np.array([min(first.cover, second.cover)]),
+        }
+        columns |= {"dv": speed_after - speed_before, "dv_error": np.sqrt(errors.along(share_x) ** 2 + unseen[2])}
         components = np.sqrt(errors.components() ** 2 + unseen[:2])
         columns |= {"dvx": means[0], "dvy": means[1], "dvx_error": components[0], "dvy_error": components[1]}
         if self._cells.normals is not None:
@@ -209,9 +223,10 @@ class Place:
         across = [] if normals is None else [np.einsum("cn,ctn->tn", normals, field)]
         return np.stack([*field, np.hypot(*field), *across])
 
-    def _speed(self, field: Float, noise: Float, errors: Errors) -> Float:
-        speed = mean_speed(self._cells, field, noise, self._source.correlation, self._side)
-        return without_noise(speed, errors.noise.sum(axis=0))
+    def _speed(self, field: Float, noise: Float, errors: Errors) -> tuple[Float, Float]:
+        """The mean speed (t,), and the variance that bends below the noise add to it."""
+        speed, doubt = self._squares.speed(field, noise)
+        return without_noise(speed, errors.noise.sum(axis=0)), doubt**2
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""
@@ -219,8 +234,9 @@ class Place:
         means, unseen = channels @ weights, self._unseen.variance(weights, channels, noise**2 @ weights)
         components, gaps = np.sqrt(errors.components() ** 2 + filling + unseen[:2]), filling.sum(axis=0) + unseen[2:]
         columns = {"vx": means[0], "vy": means[1], "vx_error": components[0], "vy_error": components[1]}
-        columns |= {"v": self._speed(field, noise, errors), "v_gap_error": np.sqrt(gaps[0])}
-        columns["v_error"] = np.sqrt(errors.along(_share_x(field, weights)) ** 2 + gaps[0])
+        speed, bends = self._speed(field, noise, errors)
+        columns |= {"v": speed, "v_gap_error": np.sqrt(gaps[0])}
+        columns["v_error"] = np.sqrt(errors.along(_share_x(field, weights)) ** 2 + gaps[0] + bends)
         if self._cells.normals is not None:
             error = np.sqrt(errors.along(_share_x(self._cells.normals, weights)) ** 2 + gaps[1])
             columns |= {"v_normal": means[3], "v_normal_error": error}

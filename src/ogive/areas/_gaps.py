@@ -6,6 +6,7 @@ U is the pattern of the place; pace and offset come from the cells that are vali
 cannot be filled. They are left out of the mean, and widen its error.
 """
 
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -28,6 +29,15 @@ _UNTESTED = 0.1
 """Error of a pattern that is known from one time alone, as a share of the velocity."""
 
 
+class Pattern(NamedTuple):
+    """Of n cells: U, its 1 sigma, and the mean of `misfit` over time, each (2, n); and the times (n,) behind them."""
+
+    values: Float
+    error: Float
+    excess: Float
+    times: Float
+
+
 class Pace(NamedTuple):
     """Of T times: the factor (T,), and the weight (T,) in the pattern."""
 
@@ -46,7 +56,7 @@ def fit_pace(vectors: Vectors, weights: Float) -> Pace:
     pace = Pace(np.ones(len(cover)), np.where(used.any(axis=1), 1 / variance, 0.0))
     weighted = used * vectors.values
     for _ in range(_ROUNDS):
-        pattern = pattern_of(*pattern_sums(vectors, pace))
+        pattern = pace.weight * pace.factor @ vectors.values / (pace.weight * pace.factor**2 @ vectors.valid + 1e-300)
         # Where the pattern is lost in noise, the pace stays near 1.
         prior = 0.1 * variance * cover
         factor = (np.einsum("ctn,cn->t", weighted, pattern) + prior) / (
@@ -56,18 +66,25 @@ def fit_pace(vectors: Vectors, weights: Float) -> Pace:
         change, pace = np.abs(factor - pace.factor)[pace.weight > 0].max(initial=0.0), pace._replace(factor=factor)
         if change < _TOLERANCE:
             break
-    return pace
+    # The cells may be a sample: a time at which none of them is valid still counts where nothing else does.
+    return pace._replace(weight=np.maximum(pace.weight, 1e-9 * pace.weight.max() + 1e-100))
 
 
-def pattern_sums(vectors: Vectors, pace: Pace) -> tuple[Float, Float]:
-    """Numerator (2, n) and denominator (n,) of the pattern; those of several groups of times add up."""
-    weight = pace.weight * pace.factor
-    return weight @ vectors.values, weight * pace.factor @ vectors.valid
-
-
-def pattern_of(numerator: Float, denominator: Float) -> Float:
-    """The pattern (2, n)."""
-    return numerator / np.maximum(denominator, 1e-300)
+def fit_pattern(read: Callable[[slice], Vectors], parts: Sequence[slice], weights: Float, pace: Pace) -> Pattern:
+    """The pattern of all cells, whose vectors `read` gives for some of the times at once."""
+    flow, variance, excess = np.zeros((3, 2, len(weights)))
+    precision, total, times = np.zeros((3, len(weights)))
+    for part in parts:
+        vectors, weight = read(part), pace.weight[part] * pace.factor[part]
+        flow += weight @ vectors.values
+        variance += weight**2 @ (vectors.noise**2 + vectors.registration**2)
+        precision += weight * pace.factor[part] @ vectors.valid
+        total += pace.weight[part] @ vectors.valid
+        times += vectors.valid.sum(axis=0)
+    precision += 1e-300
+    for part in parts:
+        excess += pace.weight[part] @ misfit(read(part), weights, flow / precision, pace.factor[part])[1]
+    return Pattern(flow / precision, np.sqrt(variance) / precision, excess / total, times)
 
 
 def misfit(vectors: Vectors, weights: Float, pattern: Float, factor: Float) -> tuple[Float, Float]:
@@ -79,9 +96,7 @@ def misfit(vectors: Vectors, weights: Float, pattern: Float, factor: Float) -> t
     return model, vectors.valid * ((vectors.values - model) ** 2 - vectors.noise**2)
 
 
-def fill_variance(
-    vectors: Vectors, weights: Float, pattern: Float, excess: tuple[Float, Float], count: Float, error: Float
-) -> Float:
+def fill_variance(vectors: Vectors, weights: Float, pattern: Pattern, factor: Float, error: Float) -> Float:
     """Variance (2, T) that the filling of gaps adds to the mean.
 
     Parameters
@@ -89,11 +104,9 @@ def fill_variance(
     vectors : Vectors
     weights : (n,) float
         Their sum is 1.
-    pattern : (2, n) float
-    excess : (2, T, n) and (2, n) float
-        Of `misfit`, and its mean over all times.
-    count : (n,) float
-        Times at which each cell is valid.
+    pattern : Pattern
+    factor : (T,) float
+        Of the pace.
     error : (2, T) float
         Variance of the mean of the valid cells.
     """
@@ -105,13 +118,17 @@ def fill_variance(
     starts = np.unique(np.linspace(0, len(weights), _SECTORS, endpoint=False).astype(np.int64))
     surplus = np.add.reduceat(gaps - missing[:, None] * weights, starts, axis=1)
     clouded = np.minimum(np.abs(surplus).sum(axis=1) / (2 * cover), missing)
-    otherwise = np.maximum(excess[1] @ gaps.T / missing, (used * excess[0]).sum(axis=-1) / cover).clip(0)
-    untested = (_UNTESTED * pattern / count) ** 2 @ gaps.T / missing
+    # Where the gap holds much of the flow, the pace of other times has followed it and hides its misfit.
+    energy = (pattern.values**2).sum(axis=0) + 1e-100
+    hidden = 1 / np.clip(cover * (used @ energy) / (weights @ energy), 0.05, 0.5)
+    now = (used * misfit(vectors, weights, pattern.values, factor)[1]).sum(axis=-1) / cover
+    otherwise = np.maximum(hidden**2 * (pattern.excess @ gaps.T) / missing, 4 * now).clip(0)
+    untested = (_UNTESTED * pattern.values / pattern.times) ** 2 @ gaps.T / missing
     # 2. The pace is uncertain, which matters as far as the gap is unlike the rest; and so is the pattern.
-    unlike = (pattern @ weights)[:, None] - pattern @ used.T / cover
-    size, noise = used @ (pattern**2).sum(axis=0) / cover, error.mean(axis=0)
-    variance: Float = clouded**2 * (4 * otherwise + untested) + unlike**2 * noise / (size + noise + 1e-300)
-    return variance + error * (gaps @ (1 / count)) * cover
+    unlike = (pattern.values @ weights)[:, None] - pattern.values @ used.T / cover
+    size, noise = used @ energy / cover, error.mean(axis=0)
+    variance: Float = clouded**2 * (otherwise + untested) + unlike**2 * noise / (size + noise + 1e-300)
+    return variance + (factor * (pattern.error @ gaps.T)) ** 2
 
 
 class Unseen(NamedTuple):
@@ -138,7 +155,7 @@ class Unseen(NamedTuple):
 
 def unseen_of(cells: Footprint, seen: NDArray[np.bool_], chip: float) -> Unseen:
     """From the cells of a place, which of them have a value, and the side of a chip [cells]."""
-    outside, total = max(1 - cells.weights.sum(), 0.0), cells.weights.sum()
+    outside, total = max(round(1 - float(cells.weights.sum()), 9), 0.0), cells.weights.sum()
     if seen.all():
         return Unseen(np.zeros(len(seen)), outside)
     places, weights = np.stack([cells.rows, cells.columns], 1), cells.weights[~seen]

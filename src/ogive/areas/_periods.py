@@ -27,6 +27,8 @@ MOST_OUTSIDE = 0.25
 """A pair or window may leave a period by this share of the period's length: a year takes windows of three months."""
 BY_IMAGE = 0.8
 """Share of the variance of registration that belongs to the two images. Real pairs close to 0.4 of their errors."""
+_BY_MEMBER = 0.7
+"""Most of the noise that is taken to belong to single pairs. If all does, 90 % still lie within the 95 % interval."""
 SEASON = 0.25
 """Least variation of the velocity that is assumed for days without data, as a share of it: a strong season."""
 _IRREGULAR = 0.4
@@ -213,12 +215,16 @@ class Period:
         seen = weights.sum(axis=0) / self._length
         weights /= np.maximum(weights.sum(axis=0), 1e-300)
         values = (weights * vectors.values).sum(axis=1)
-        # Errors of the images cancel along a chain of pairs and add up in a fan; others do neither. The share is known
-        # only for registration, so noise gets the larger of both.
+        # Errors of the images cancel along a chain of pairs and add up in a fan; others do neither. Their share is
+        # known only for registration, so noise gets the larger of both.
         noise, shifts = weights * vectors.noise, weights * vectors.registration
         noise_by_image, shifts_by_image = self._incidence @ noise, self._incidence @ shifts
         by_member = (noise * (noise if self._pairs else self._correlation @ noise)).sum(axis=1)
-        variance = np.maximum(by_member, (noise_by_image**2).sum(axis=1))
+        by_image = (noise_by_image**2).sum(axis=1)
+        variance = np.maximum(by_image, _BY_MEMBER * by_member + (1 - _BY_MEMBER) * by_image)
+        # Slow ice is smoothed over many windows, which then err alike.
+        alike = np.minimum(2 * ((weights * vectors.memory).sum(axis=0) / self._length) ** 2, 1.0)
+        variance = np.maximum(variance, alike * noise.sum(axis=1) ** 2)
         variance = np.minimum(variance, self._of_displacement(vectors, seen))
         variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)
         sizes = vectors.values if sizes is None else sizes

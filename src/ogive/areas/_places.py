@@ -73,7 +73,7 @@ def read_places(
         for name, place in places.items():
             frame = _read(place, f"place {str(name)!r}", geobox, names, system)
             frame["name"] = str(name) if len(frame) == 1 else f"{name}: " + frame["name"]
-            frames.append(frame.set_crs(frames[0].crs, allow_override=True) if frames else frame)
+            frames.append(frame.to_crs(frames[0].crs) if frames else frame)
         return gpd.GeoDataFrame(pd.concat(frames, ignore_index=True))
     return _read(places, str(places) if isinstance(places, str | PathLike) else "places", geobox, names, system)
 

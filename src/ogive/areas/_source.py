@@ -18,6 +18,8 @@ from ..clean._scales import scales_of
 from ..errors import ParameterError
 from ..invert._drift import remains
 from ..invert._pairs import days_of
+from ..invert._unseen import MEMORY_DAYS
+from ..invert.adaptive import AdaptiveOptions
 
 log = logging.getLogger("ogive")
 
@@ -28,6 +30,7 @@ CAUTIOUS_SHARE, CAUTIOUS_CHIPS = 0.75, 16.0
 over 2 to 6 chips; a mean of up to 8 chips gets a larger error than with any of these."""
 _USUAL_CHIP = 4.0
 """Cells along a chip that is not recorded: 32 px at a step of 8 px."""
+_SLOWEST = AdaptiveOptions().slowest
 _COMPONENTS = ("vx", "vy")
 _DATES = ("acquisition_date_img1", "acquisition_date_img2")
 
@@ -47,6 +50,8 @@ class Vectors(NamedTuple):
         1 sigma of the seasonal drift of a series, before a window averages it.
     displacement : (T, n) float
         1 sigma of the displacement of a series since its start, without drift [m]; 0 if it states none.
+    memory : (T, n) float
+        Days over which a series smooths; 0 if it does not state its smoothness.
     """
 
     valid: NDArray[np.bool_]
@@ -56,6 +61,7 @@ class Vectors(NamedTuple):
     smoothing: Float
     drift: Float
     displacement: Float
+    memory: Float
 
 
 @dataclass(frozen=True)
@@ -111,7 +117,11 @@ class Times:
         days, since = np.diff(self.spans[times]), self.since[times, None]
         noise = np.sqrt(np.maximum(total**2 - registration**2 - smoothing**2 - (remains(days) * drift) ** 2, 0.0))
         displacement = np.sqrt(np.maximum(displacement**2 - (remains(since) * since / grid.YEAR_DAYS * drift) ** 2, 0))
-        return Vectors(valid, np.where(valid, values, 0.0), noise, registration, smoothing, drift, displacement)
+        values = np.where(valid, values, 0.0)
+        # A random walk of the velocity by q a day, smoothed over h days, is left with a variance of q h / sqrt(8).
+        walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MEMORY_DAYS
+        memory = np.sqrt(8) * (noise**2).mean(axis=0) / np.where(walk > 0, walk, np.inf)
+        return Vectors(valid, values, noise, registration, smoothing, drift, displacement, memory)
 
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
@@ -208,7 +218,8 @@ def source_of(dataset: xr.Dataset) -> Source:
     spans = np.zeros((1, 2)) if bounds is None else days_of(bounds)
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
-    optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"] + ["drift_error", "d_error"] * (kind == "series")
+    optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
+    optional += ["drift_error", "d_error", "kappa"] * (kind == "series")
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
     if "flag" in layers and layers["flag"].dtype.kind == "f":
         layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)

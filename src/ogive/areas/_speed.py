@@ -5,7 +5,8 @@ only where they differ in direction by more than their noise explains. Straight 
 mean vector, a fast bend the mean of the speeds.
 """
 
-from typing import Any
+import itertools
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,20 +16,22 @@ from ._footprint import Footprint, z_order
 
 Float = NDArray[np.float64]
 
-_SIGNIFICANT = 2.0
-"""A bend counts where it adds this many times what noise would add: noise alone passes in 1 % of the squares."""
+
+class _Level(NamedTuple):
+    """Squares of one size: where each starts among the smaller ones, its sum (2, T, m), whether it is bent (T, m)."""
+
+    starts: NDArray[np.int64]
+    sums: Float
+    bent: NDArray[np.bool_]
 
 
-def mean_speed(cells: Footprint, values: Float, noise: Float, correlation: Correlation, cell: float) -> Float:
-    """Weighted mean speed (T,).
+class Squares:
+    """The cells of a place, nested in squares.
 
     Parameters
     ----------
     cells : Footprint
         With weights whose sum is 1.
-    values : (2, T, n) float
-    noise : (T, n) float
-        1 sigma of a component, without what all cells share.
     correlation : Correlation
     cell : float
         Side of a cell [m].
@@ -36,29 +39,71 @@ def mean_speed(cells: Footprint, values: Float, noise: Float, correlation: Corre
     Examples
     --------
     >>> cells = Footprint(np.array([0, 0]), np.array([0, 1]), np.array([0.5, 0.5]), None)
-    >>> opposed, independent = np.array([[[10.0, -10.0]], [[0.0, 0.0]]]), Correlation(1.0, 0.0, 1.0)
-    >>> [mean_speed(cells, opposed, np.full((1, 2), s), independent, 1.0).round(1).tolist() for s in (0.1, 10.0)]
+    >>> squares, opposed = Squares(cells, Correlation(1.0, 0.0, 1.0), 1.0), np.array([[[10.0, -10.0]], [[0.0, 0.0]]])
+    >>> [squares.speed(opposed, np.full((1, 2), noise))[0].round(1).tolist() for noise in (0.1, 10.0)]
     [[10.0], [0.0]]
     """
-    keys, count = z_order(cells.rows, cells.columns), np.ones(len(cells.rows))
-    sums = np.concatenate([values, noise[None]]) * cells.weights
-    squares, variance = sums[0] ** 2 + sums[1] ** 2, sums[2] ** 2
-    speeds, bent = np.sqrt(np.maximum(squares - variance, 0.0)), np.zeros(squares.shape, bool)
-    while len(keys) > 1:
-        keys = keys >> 2
-        starts = np.flatnonzero(np.append(True, keys[1:] != keys[:-1]))
-        if len(starts) == len(keys):
-            continue
-        inflation = variance / np.sqrt(4 * squares + variance + 1e-300)
-        quarters, inflation = np.add.reduceat(np.stack([speeds, inflation]), starts, axis=-1)
-        alone = np.diff(starts, append=len(keys)) == 1
-        keys, count, sums = keys[starts], np.add.reduceat(count, starts), np.add.reduceat(sums, starts, axis=-1)
-        squares = sums[0] ** 2 + sums[1] ** 2
-        variance = sums[2] ** 2 * _within_square(np.sqrt(count), correlation, cell)
-        whole = np.sqrt(np.maximum(squares - variance, 0.0))
-        bent = np.where(alone, bent[:, starts], quarters - whole > _SIGNIFICANT * inflation)
-        speeds = np.where(bent, quarters, whole)
-    return np.where(bent, speeds, np.sqrt(squares))[:, 0]
+
+    def __init__(self, cells: Footprint, correlation: Correlation, cell: float) -> None:
+        self._weights = cells.weights
+        self._turn: NDArray[np.complex128] | None = None
+        self._nesting: list[tuple[NDArray[np.int64], NDArray[np.bool_], Float]] = []
+        keys, count = z_order(cells.rows, cells.columns), np.ones(len(cells.rows))
+        while len(keys) > 1:
+            keys = keys >> 2
+            starts = np.flatnonzero(np.append(True, keys[1:] != keys[:-1]))
+            if len(starts) < len(keys):
+                alone = np.append(starts[1:], len(keys)) - starts == 1
+                keys, count = keys[starts], np.add.reduceat(count, starts)
+                self._nesting.append((starts, alone, _within_square(np.sqrt(count), correlation, cell)))
+
+    def straighten(self, pattern: Float, noise: Float) -> None:
+        """Take the bends of a pattern (2, n) out of all later fields: a mean over time shows them best."""
+        levels = self._climb(pattern[:, None], noise[None])[2]
+        direction, settled = levels[-1].sums[:, 0], ~levels[-1].bent[0]
+        if settled.all():
+            return
+        for upper, lower in itertools.pairwise(reversed(levels)):
+            parent = np.searchsorted(upper.starts, np.arange(lower.sums.shape[-1]), "right") - 1
+            direction = np.where(settled[parent], direction[:, parent], lower.sums[:, 0])
+            settled = settled[parent] | ~lower.bent[0]
+        self._turn = np.exp(-1j * np.arctan2(direction[1], direction[0]))
+
+    def speed(self, values: Float, noise: Float) -> tuple[Float, Float]:
+        """Weighted mean speed (T,), and by how much bends that are lost in the noise may make it larger.
+
+        Parameters
+        ----------
+        values : (2, T, n) float
+        noise : (T, n) float
+            1 sigma of a component, without what all cells share.
+        """
+        if self._turn is not None:
+            turned = (values[0] + 1j * values[1]) * self._turn
+            values = np.stack([turned.real, turned.imag])
+        speeds, doubt, levels = self._climb(values, noise)
+        return np.where(levels[-1].bent, speeds, np.hypot(*levels[-1].sums))[:, 0], doubt[:, 0]
+
+    def _climb(self, values: Float, noise: Float) -> tuple[Float, Float, list[_Level]]:
+        """From the cells to the one square that holds them all: its speed and doubt (T, 1), and all levels."""
+        sums = np.concatenate([values, noise[None]]) * self._weights
+        squares, variance = sums[0] ** 2 + sums[1] ** 2, sums[2] ** 2
+        speeds, doubt = np.sqrt(np.maximum(squares - variance, 0.0)), np.zeros(squares.shape)
+        levels = [_Level(np.zeros(0, np.int64), sums[:2], np.zeros(squares.shape, bool))]
+        for starts, alone, correlation in self._nesting:
+            # What noise adds to the speed of a quarter in one square of a hundred: sigma^2 / speed on fast ice, which
+            # is twice the mean, and up to two sigmas on stagnant ice.
+            sigma = np.sqrt(variance)
+            by_chance = variance / np.maximum(np.sqrt(squares) - 2 * sigma, sigma / 2 + 1e-300)
+            quarters, by_chance, doubt = np.add.reduceat(np.array([speeds, by_chance, doubt]), starts, axis=-1)
+            sums = np.add.reduceat(sums, starts, axis=-1)
+            squares, variance = sums[0] ** 2 + sums[1] ** 2, sums[2] ** 2 * correlation
+            whole = np.sqrt(np.maximum(squares - variance, 0.0))
+            bent = np.where(alone, levels[-1].bent[:, starts], quarters - whole > by_chance)
+            speeds = np.where(bent, quarters, whole)
+            doubt = np.where(bent | alone, doubt, np.maximum(quarters - whole, 0.0))
+            levels.append(_Level(starts, sums[:2], bent))
+        return speeds, doubt, levels
 
 
 def _within_square(side: Float, correlation: Correlation, cell: float) -> Float:

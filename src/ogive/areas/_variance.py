@@ -12,6 +12,8 @@ from ._source import Vectors
 
 Float = NDArray[np.float64]
 
+_FEWEST = 4.0
+"""Independent values from which the noise of a series is measured."""
 _DIRECT = 2**14
 """Couples of cells up to which a sum over all of them is quicker than Fourier transforms."""
 
@@ -117,7 +119,7 @@ def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> t
     explained = (right * np.linalg.solve(normal, right[..., None])[..., 0]).sum(axis=1)
     correlated = mean_correlation / (mean_correlation + (1 - mean_correlation) * cover)
     independent = np.where(cover > 0, 1 / correlated - 1, 0.0)
-    if independent.sum() < 4:
+    if independent.sum() < _FEWEST:
         return np.zeros(len(cover)), np.ones(len(cover))
     local = ((used * scores**2).sum(axis=1) - explained) / np.maximum(1 - correlated, 1e-9)
     pooled = float(independent @ local / independent.sum())

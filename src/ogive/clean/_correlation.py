@@ -181,7 +181,7 @@ def _semivariogram(scores: Float, places: Float, chip: float, extent: float) -> 
 
 
 def _fit(classes: list[tuple[Float, float]], chip: float, extent: float, values: int) -> Correlation | None:
-    """Of the candidates whose semivariogram has the measured shape, as far as so many values show it, the cautious one."""
+    """Of the candidates that have the measured shape, as far as so many values show it, the most cautious."""
     measured = np.array([semivariance for _, semivariance in classes])
     if not (measured > 0).all():
         return None

@@ -17,6 +17,7 @@ from scipy.ndimage import uniform_filter
 from .. import grid
 from .._labels import of_map
 from ..clean._correlation import Correlation
+from .glacier import season_integral
 
 Float = NDArray[np.float64]
 
@@ -38,7 +39,7 @@ class Bend:
     speed : float
         On the centre line [meter/year].
     season : float
-        Amplitude, as a share of the speed.
+        Strength of the season of `glacier.season`, a wave of a quarter of the speed with a peak in June.
     speedup : float
         At the eastern edge, as a share of the speed; it sets in over two months about New Year. None in the west.
     noise, shift : float
@@ -57,7 +58,7 @@ class Bend:
 
     shape: tuple[int, int] = (24, 48)
     speed: float = 200.0
-    season: float = 0.2
+    season: float = 1.0
     speedup: float = 0.1
     noise: float = 1.5
     shift: float = 0.7
@@ -77,8 +78,7 @@ class Bend:
         north, east = 1 - rows / self.shape[0], 2 * columns / self.shape[1] - 1
         radius = np.hypot(north, east)
         steady = self.speed * np.exp(-(((radius - 0.6) / 0.5) ** 2)) * np.stack([north, -east]) / radius
-        omega = 2 * np.pi / 365.25
-        elapsed = np.diff(days - self.season * np.sin(omega * days) / omega)
+        elapsed = np.diff(days + self.season * (season_integral(days + 366) - days))
         faster = np.diff(15 * np.logaddexp(0, (days - 365) / 15))
         way = elapsed[..., None] + self.speedup * faster[..., None] * np.maximum(east, 0)
         velocity: Float = steady[:, None] * way / np.diff(days)[..., None]
