@@ -102,6 +102,13 @@ def test_good_rock_leaves_narrow_errors_that_other_pairs_do_not_change():
     xr.testing.assert_equal(out.isel(mid_date=[4, 5]), stable_ground(velocity.isel(mid_date=[4, 5]), rock))
 
 
+def test_rock_that_is_named_later_replaces_the_registration_error():
+    velocity, _, _, rock = matches(9, offset=5.0)
+    later, at_once = stable_ground(add_registration_error(velocity), rock), stable_ground(velocity, rock)
+    for name in ("vx", "vx_error", "vx_error_px", "vy_registration_error"):
+        xr.testing.assert_allclose(later[name], at_once[name], rtol=1e-3)
+
+
 def test_a_misplaced_image_widens_its_own_pairs_alone():
     velocity, _, _, _ = matches(16, offset=2.0)
     date = np.unique(velocity["acquisition_date_img1"])[7]

@@ -238,6 +238,19 @@ def with_registration(velocity: xr.Dataset, registration: Registration, rock: Ro
     return out
 
 
+def with_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
+    """The pairs with the errors of single vectors as the kernel gave them, where a correction has sized them since."""
+    if "vx_error_floor" not in velocity:
+        return velocity
+    sized = ("error_scale", "error_floor", "registration_error", "smoothing_error", "smoothing_estimate")
+    out = velocity.drop_vars([f"{name}_{what}" for name in COMPONENTS for what in sized], errors="ignore")
+    for name in COMPONENTS:
+        whole, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
+        rest = whole**2 - velocity[f"{name}_error_floor"] ** 2 - (0 if smoothing is None else smoothing.fillna(0) ** 2)
+        out[f"{name}_error_px"] = labelled(rest.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], whole.attrs)
+    return out
+
+
 def order_of_dates(velocity: xr.Dataset) -> NDArray[np.intp]:
     """Positions of the pairs, sorted by their first and then their second date."""
     return np.asarray(np.lexsort([velocity[f"acquisition_date_img{k}"].values for k in (2, 1)]))

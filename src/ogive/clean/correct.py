@@ -38,6 +38,7 @@ from ._registration import (
     order_of_dates,
     sample_ice,
     spread_evenly,
+    with_kernel_errors,
     with_registration,
 )
 from ._registration import add_registration_error as add_registration_error
@@ -143,6 +144,7 @@ def stable_ground(
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
     if ignore is not None:
         grid.assert_mask(ignore, velocity, "ignore", true_on="cells to ignore", made_by="ogive.masks.outlines")
+    velocity = with_kernel_errors(velocity)
     # 1. The shift of each pair, and whether to believe it.
     vectors, area = _stable_vectors(velocity, mask, max_count)
     pixel, pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
