@@ -64,9 +64,11 @@ def test_no_check_comes_with_a_reason():
     raw, ice, rock = make_valley(2)
     text, table, failed = check_errors(raw, raw, None, ice)
     assert (table, failed) == (None, False)
-    assert "2 images give no direction of flow, and no stable ground corrects the run" in text
+    assert "2 images give no direction of flow, and the run has no stable ground" in text
     small = rock & (rock["x"] < rock["x"][4]) & (rock["y"] > rock["y"][20])
-    assert "too small to withhold half" in check_errors(raw, og.correct.stable_ground(raw, small), small, ice).text
+    for ground in (small, small & (rock["x"] < rock["x"][1])):
+        text = check_errors(raw, og.correct.stable_ground(raw, ground), ground, ice).text
+        assert text.endswith("to withhold half of them. Add scenes, or include more rock in the area.")
     empty = make_valley(6).velocity
     empty["vx"] = empty["vx"] * np.nan
     assert "too few cells have a clear direction" in check_errors(empty, empty, None, ice & False).text

@@ -7,7 +7,8 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from .. import provenance, validate
+from .. import validate
+from .._vector_errors import is_corrected
 from ..clean._registration import Source
 from ..errors import MaskError, ParameterError
 from ..validate._error_check import UNITS
@@ -54,26 +55,25 @@ def check_errors(
         As the run passed it to `correct.stable_ground`.
     """
     images = read_network(velocity).count_images()
-    corrected = stable is not None and provenance.correction(velocity).state != "none"
     moving = ice if ice is not None and ice.any() else None if stable is None else ~stable
 
     def on_flow() -> RunCheck | None:
         cells = int(np.clip(VECTORS_ON_ICE // velocity.sizes["mid_date"], *CELLS_ON_ICE))
         check = _attempt(lambda: validate.across_flow(velocity, moving, cells=cells))
-        return None if check is None else _describe(check, _qualify_flow(velocity), corrected=corrected)
+        return None if check is None else _describe(check, _qualify_flow(velocity), has_ground=stable is not None)
 
     def on_ground() -> RunCheck | None:
-        if stable is None or not corrected:
+        if stable is None or not is_corrected(velocity).any():
             return None
         check = _attempt(
             lambda: validate.ground_hold_out(
                 raw, stable, filtered=velocity, max_offset=max_offset, pairs=PAIRS_ON_GROUND
             )
         )
-        return None if check is None else _describe(check, _qualify_ground(stable), corrected=True)
+        return None if check is None else _describe(check, _qualify_ground(stable), has_ground=True)
 
     first, second = (on_flow, on_ground) if images >= IMAGES_FOR_FLOW else (on_ground, on_flow)
-    return first() or second() or RunCheck(_explain_absence(images, corrected=corrected), None, False)
+    return first() or second() or RunCheck(_explain_absence(images, has_ground=stable is not None), None, False)
 
 
 def _attempt(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorCheck | None:
@@ -85,12 +85,12 @@ def _attempt(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorChec
     return check if check.scores["count"] >= LEAST_VALUES else None
 
 
-def _describe(check: validate.ErrorCheck, limits: str, *, corrected: bool) -> RunCheck:
+def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> RunCheck:
     scores, failed = check.scores, check.verdict == "too small"
     multiply = f"multiply the errors by {scores['factor']:.1f} before you use them"
     remedy = (
         "Check that the stable ground stands still and lies on all sides of the ice, and leave out cloudy scenes"
-        if corrected
+        if has_ground
         else "Name outlines in stable.ice or stable.rock, so that the offsets between the images are corrected"
     )
     advice = {
@@ -139,13 +139,13 @@ def _qualify_ground(stable: xr.DataArray) -> str:
     return f"The check is not independent: this ground was chosen because it stands still in these pairs. {unseen}"
 
 
-def _explain_absence(images: int, *, corrected: bool) -> str:
-    flow = (
-        f"{images} images give no direction of flow" if images < 3 else "too few cells have a clear direction of flow"
-    )
-    ground = (
-        "the stable ground is too small to withhold half of it" if corrected else "no stable ground corrects the run"
-    )
-    scenes = "Add scenes" if images < 3 else "Add longer pairs"
-    rock = "enlarge the area to include more rock" if corrected else "name outlines in stable.ice or stable.rock"
+def _explain_absence(images: int, *, has_ground: bool) -> str:
+    if images < 3:
+        flow, scenes = f"{images} images give no direction of flow", "Add scenes"
+    else:
+        flow, scenes = "too few cells have a clear direction of flow", "Add longer pairs"
+    if has_ground:
+        ground, rock = "too few vectors lie on stable ground to withhold half of them", "include more rock in the area"
+    else:
+        ground, rock = "the run has no stable ground", "name outlines in stable.ice or stable.rock"
     return f"The errors could not be checked: {flow}, and {ground}. {scenes}, or {rock}."

@@ -182,12 +182,15 @@ def estimate_factor(z: Float, cells: NDArray[np.int64], freedom: float) -> dict[
     group = (row * z.shape[1] + component) * REGIONS_PER_SIDE**2 + region
     common = pd.Series(values).groupby(group).transform("median").to_numpy()
     # A few regions of gross errors, such as clouds, must not decide the factor of all.
-    limit = 3 * _robust_size(values)
+    size = _robust_size(values)
+    limit = 3 * size
     variances = np.array([rms(np.clip(common, -limit, limit)), _robust_size(values - common)]) ** 2
     freedom = max(freedom, 1.0)
     samples = np.array([freedom, max(values.size / VALUES_PER_SAMPLE, freedom)])
     low, high = (variances @ (samples / chdtri(samples, tail)) for tail in (FALSE_ALARMS, 1 - FALSE_ALARMS))
-    return {"factor": float(variances.sum() ** 0.5), "factor_low": float(low**0.5), "factor_high": float(high**0.5)}
+    # Never less than what brings 90 % of the values into their 90 % interval.
+    factor = max(float(variances.sum() ** 0.5), size)
+    return {"factor": factor, "factor_low": float(low**0.5), "factor_high": max(float(high**0.5), factor)}
 
 
 def count_independent_pairs(image1: NDArray[np.int64], image2: NDArray[np.int64], weights: NDArray[Any]) -> float:
