@@ -60,6 +60,13 @@ def test_the_series_states_the_drift_that_its_errors_hold():
     assert (series["vx_error"].min("time") > 0.98 * series["drift_error"]).all()
 
 
+def test_a_drift_that_a_correction_leaves_does_not_average_out():
+    velocity = velocity_cube("500")[0].isel(SOME)
+    plain, left = (og.invert(v) for v in (velocity, velocity.assign(sun_drift_error=0 * velocity["vx_error"] + 7)))
+    np.testing.assert_allclose(left["drift_error"], np.hypot(plain["drift_error"], 7), rtol=1e-6)
+    np.testing.assert_allclose(left["vx_error"], np.hypot(plain["vx_error"], 7), rtol=0.02)
+
+
 def test_few_windows_say_little_and_fewer_nothing():
     vx, vy = np.full((8, 1), 100.0), np.array([[20.0], [-20.0]] * 4)
     error = np.full((8, 1), 1.0)

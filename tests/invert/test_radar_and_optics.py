@@ -8,6 +8,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.invert import Screening
+from ogive.testing.fronts import Front
 from support.polar_year import in_summer, polar_year
 
 pytestmark = pytest.mark.slow
@@ -45,6 +46,21 @@ def test_without_radar_the_winter_is_a_gap():
     series = monthly(og.fuse([optical, radar]), screening=Screening(exclude=("S1A_S1B",)))
     assert series["v"][~in_summer(series["time"])].isnull().all()
     np.testing.assert_array_equal(series["vx_error"], series["vy_error"])
+
+
+def test_optical_pairs_that_are_noisier_along_one_axis_give_such_errors():
+    front = Front(noise=1.0, days=400)
+    pairs = front.pairs(cells=60)
+    pairs["vy"] += (
+        3
+        * pairs["vy_error"]
+        * xr.DataArray(np.random.default_rng(1).normal(size=pairs["vy"].shape), dims=pairs["vy"].dims)
+    )
+    pairs["vy_error"] *= np.sqrt(10)
+    series = og.invert(pairs)
+    off = series["vy"] - front.velocity(series["time_bnds"].values)[1][:, None, None]
+    assert (abs(off) < 1.96 * series["vy_error"]).mean() > 0.93
+    assert (series["vy_error"] > 1.5 * series["vx_error"]).mean() > 0.95
 
 
 def test_the_same_bits_in_any_blocks():

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..grid import YEAR_DAYS
+from ._cell import SCREENED, TOO_FEW
 from ._observations import Observations
 from ._series import of_pixel, speed
 
@@ -67,6 +68,8 @@ def holds_drift(estimate: Estimate) -> Estimate:
         own = _windows(observations)
         out = estimate(observations, np.concatenate([edges, own]), *arguments, **named)
         drifts = drift(*(out[name][len(edges) :] for name in ("vx", "vy", "vx_error", "vy_error")))
+        has_series = (out["flag"] & (TOO_FEW | SCREENED) == 0).all(axis=0)
+        drifts = np.hypot(drifts, observations.drift * has_series)
         asked = {name: a[: len(edges)].copy() if a.ndim > 1 else a for name, a in out.items()}
         return _widened(asked, edges, drifts) | {"drift_error": drifts.astype(np.float32)}
 

@@ -50,6 +50,8 @@ class Observations:
         What a guide says of the phase of the season: a number of that phase and of size 1 / variance [1/radian^2].
     pixel : float
         Side of a pixel of the images [m]. 10 where it is unknown: that of Sentinel-2, the finest of ITS_LIVE.
+    drift : float
+        Seasonal drift that a correction is known to leave, 1 sigma of a component [meter/year].
 
     Examples
     --------
@@ -74,6 +76,7 @@ class Observations:
     kappa: NDArray[np.float64] = field(default_factory=lambda: np.empty(0))
     season: NDArray[np.complex128] = field(default_factory=lambda: np.empty(0, np.complex128))
     pixel: float = 10.0
+    drift: float = 0.0
 
     def __post_init__(self) -> None:
         # Of one type, whatever is given: each other one would have all methods compiled anew.

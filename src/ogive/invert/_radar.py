@@ -1,4 +1,5 @@
-"""Errors of a series that rests on radar pairs, which are two to four times noisier along the flight than across it.
+"""Errors of a series whose pairs are noisier along one axis: radar two to four times along the flight, or misregistered
+optical images.
 
 The fit gives both components one weight, so its variance is the mean of the two. Here it is divided between them as the
 pairs in each window divide theirs.
@@ -26,10 +27,9 @@ _AT_ONCE = 2**16
 def by_component(
     answers: dict[str, NDArray[Any]], o: Observations, edges: NDArray[np.float64], screening: Screening | None
 ) -> dict[str, NDArray[Any]]:
-    """The answers with an error for each component; unchanged in windows without radar pairs."""
+    """The answers with an error for each component; unchanged in windows whose pairs state the same for both."""
     enters = ~np.isin(o.groups, screening.exclude if screening else ())[o.group]
-    is_radar = enters & np.isin(o.groups, RADARS)[o.group]
-    if not is_radar.any() or not len(edges):
+    if not len(edges) or np.array_equal(o.ex, o.ey, equal_nan=True):
         return answers
     weights, lean = _weights(o, edges, enters), np.zeros(answers["vx_error"].shape)
     step = max(8, _AT_ONCE // enters.size)
@@ -39,7 +39,7 @@ def by_component(
         x, y = (np.where(error > 0, error, np.nan).astype(np.float64) ** 2 for error in errors)
         valid = np.isfinite(o.vx[part] + o.vy[part] + x + y)
         with np.errstate(invalid="ignore"):
-            uneven = weights @ np.where(valid & is_radar[:, None], (x - y) / (x + y) ** 2, 0.0)
+            uneven = weights @ np.where(valid, (x - y) / (x + y) ** 2, 0.0)
             lean[part] = np.nan_to_num(uneven / (weights @ np.where(valid, 1 / (x + y), 0.0)))
     for name, excess in (("vx_error", lean), ("vy_error", -lean)):
         answers[name] *= np.sqrt(1 + np.maximum(excess, (1 - _SMOOTHING) * excess))

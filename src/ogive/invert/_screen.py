@@ -9,9 +9,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .._baselines import Baselines, baselines_of, outlasted
+from ..clean._smoothing import add_smoothing_error
 from ..errors import ParameterError
 from ._observations import Observations, Screening
 from ._pairs import by_pixel, error_of, operands, pairs_of
+from ._smoothing import smoothing_of, without_smoothing
 from ._water import find_water
 from .screening import LONG_BASELINE, MEANINGS, RANDOM_MATCH, check_groups, rules_of, screen_pixels
 
@@ -50,7 +52,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
         raise ParameterError("screening", rule="must be a Screening", value=screening)
     pairs, _, _ = pairs_of(velocity)
     check_groups(screening, pairs["groups"])
-    measured = [velocity["vx"], velocity["vy"], error_of(velocity, "vx_error"), error_of(velocity, "vy_error")]
+    measured = [velocity["vx"], velocity["vy"], *_weighting_errors(velocity)]
     arrays = [array.transpose("mid_date", ...) for array in measured]
     baselines = baselines_of(velocity) if screening.dt_max == "auto" else None
     if baselines is not None:
@@ -73,6 +75,16 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
         "grid_mapping": "mapping",
     }
     return velocity.assign(screened=(("mid_date", "y", "x"), data, attrs))
+
+
+def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
+    """The errors of vx and vy that an inversion weights by: all but the chip's smoothing."""
+    velocity = add_smoothing_error(velocity)
+    errors = [error_of(velocity, name) for name in ("vx_error", "vy_error")]
+    for k, part in enumerate(smoothing_of(velocity)[:2]):
+        total, part = errors[k].astype(np.float32), part.astype(np.float32)
+        errors[k] = xr.apply_ufunc(without_smoothing, total, part, dask="parallelized", output_dtypes=[np.float32])
+    return errors
 
 
 def _block(

@@ -14,8 +14,7 @@ bandwidth = the longest pair in knots) and a pixel costs a few band factorisatio
 6. fit random walk and sinusoid together for amplitude and phase of the season;
 7. add to all errors what every pair shares, as large as the series leaves the direction of the flow (`_drift`).
 
-Not modelled: decorrelated long pairs and open water, which robust weights cannot outvote;
-`Screening` keeps them out.
+Not modelled: decorrelated long pairs and open water, which robust weights cannot outvote; `Screening` keeps them out.
 """
 
 from dataclasses import dataclass, field
@@ -192,7 +191,7 @@ def adaptive(
     dict
         `VARIABLES`. Velocities in meter/year; `residual` is the robust residual scale in units of the given errors
         (1 = the errors are right); `count` is the sum of the robust weights of the pairs that overlap a window. The
-        error is the same for both components, because they share weights, except in windows with radar pairs.
+        components share weights, so their errors differ only as the stated errors of a window's pairs do.
 
     Notes
     -----
