@@ -1,6 +1,7 @@
 """Positions that wander with the sun: found from what ice moves across its flow, taken off, and nothing else."""
 
 import json
+import re
 from pathlib import Path
 
 import numpy as np
@@ -104,6 +105,15 @@ def test_part_of_a_year_gives_the_drift_within_its_error(dense, days):
     assert (np.abs(np.subtract(fit["metres_per_degree"], [4 / 23.44, 0])) < 2 * np.array(fit["error"])).all()
 
 
+def test_the_error_of_the_correction_reaches_the_series(dense):
+    corrected = correct.sunlight(between(dense, "05-15", "09-15")).isel(y=slice(2), x=slice(2))
+    left = float(corrected["sun_drift_error"][0])
+    assert left == pytest.approx(104 * np.sqrt(np.mean(np.square(found(corrected)["all"]["error"]))), rel=0.01)
+    with_it, without = (og.invert(pairs, every="30D") for pairs in (corrected, corrected.drop_vars("sun_drift_error")))
+    xr.testing.assert_equal(with_it["vx"], without["vx"])
+    np.testing.assert_allclose(np.sqrt(with_it["vx_error"] ** 2 - without["vx_error"] ** 2), left, rtol=0.05)
+
+
 def test_without_a_mask_the_cells_that_move_are_corrected(cube):
     velocity, truth, ice = cube
     rock = xr.DataArray(np.arange(velocity.sizes["x"]) >= 9, dims="x")
@@ -197,7 +207,8 @@ def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, large
     assert width < largest_width
     assert coverage >= 0.85
     readme = " ".join((Path(__file__).parents[2] / "README.md").read_text().split())
-    assert f" {rmse:.0f} m/yr" in readme[readme.index("**Real ice.**") : readme.index("**Speed.**")]
+    stated = re.findall(r"(\d+) m/yr", readme[readme.index("**Real ice.**") : readme.index("**Speed.**")])
+    assert rmse == pytest.approx(int(stated[sunlight]), abs=0.7)
 
 
 @pytest.mark.slow

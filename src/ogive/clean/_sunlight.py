@@ -50,6 +50,8 @@ QUARTER = np.timedelta64(91, "D")
 """Delay of the second vector."""
 TILT = 23.44
 """Of the Earth's axis [degree]."""
+CLIMB_RATE = TILT * 2 * np.pi / np.sqrt(2)
+"""Of the sun's height at noon, rms over a year [degree/year]."""
 
 NO_MOTION = "no ice moves beyond the errors of its pairs"
 TOO_FEW = "too few images have vectors on moving ice"
@@ -86,9 +88,8 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     -------
     xr.Dataset
         `vx`, `vy`, `v` corrected on ice, lazy if they were. On mid_date: `vx_sun_shift`, `vy_sun_shift`, what was
-        subtracted [meter/year]; its error is added to theirs.
-        `provenance` holds the vectors of every sensor and their errors, or the `reason` why
-        they are unknown.
+        subtracted [meter/year], and `sun_drift_error`, which `invert` adds to the errors of a series. `provenance`
+        holds the vectors of every sensor and their errors, or the `reason` why they are unknown.
 
     Raises
     ------
@@ -123,7 +124,8 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     sensors = _sensors(velocity)
     days = np.stack([velocity[f"acquisition_date_img{k}"].values.astype("M8[D]") for k in (1, 2)], axis=1)
     images = np.unique(days, return_inverse=True)[1].reshape(days.shape)
-    (shift, shift_error), by_sensor = np.zeros((2, 2, len(years))), dict[str, dict[str, Any]]()
+    shift, drift_error = np.zeros((2, len(years))), np.zeros(len(years))
+    by_sensor = dict[str, dict[str, Any]]()
     for sensor in sorted(set(sensors) - {"S1", "N1"}):
         pairs = np.flatnonzero(sensors == sensor)
         used, vx, vy = _sample(velocity, ice, pairs)
@@ -133,8 +135,7 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
         power = np.maximum((vectors**2).sum(axis=1), 1e-30)
         certain = np.maximum(0.0, 1 - (errors**2).sum(axis=1) / power)
         shift[:, pairs] = (certain[:, None] * vectors).T @ climb[pairs, :delays].T / years[pairs]
-        applied = np.where(certain[:, None] > 0, errors, 0.0)
-        shift_error[:, pairs] = np.sqrt(applied.T**2 @ climb[pairs, :delays].T ** 2) / years[pairs]
+        drift_error[pairs] = CLIMB_RATE * np.sqrt((errors[certain > 0] ** 2).sum() / 2)
         answers = {"metres_per_degree": vectors, "error": errors, "subtracted": certain}
         figures = {name: a.round(4).tolist() for name, a in answers.items()}
         by_sensor[sensor or "all"] = figures | ({"reason": reason} if reason else {})
@@ -142,17 +143,14 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
         raise _no_motion()
     out = velocity.copy()
     on_ice = xr.DataArray(ice.values, dims=("y", "x"))
-    for name, values, error in zip(("vx", "vy"), shift.astype(np.float32), shift_error, strict=True):
+    for name, values in zip(("vx", "vy"), shift.astype(np.float32), strict=True):
         text = f"shift subtracted from {name} on ice: change of the sun's height between the images"
         out[f"{name}_sun_shift"] = ("mid_date", values, {"units": "meter/year", "long_name": text})
         moved = velocity[name] - xr.DataArray(values, dims="mid_date")
         out[name] = moved.where(on_ice, velocity[name]).astype(velocity[name].dtype)
         out[name].attrs = velocity[name].attrs
-        # The error of the shift is common to all ice of a pair, as that of its registration is.
-        for key in {f"{name}_error", f"{name}_error_px", f"{name}_registration_error"} & set(velocity.data_vars):
-            before = velocity[key]
-            wider = np.hypot(before, xr.DataArray(error.astype(before.dtype), dims="mid_date"))
-            out[key] = labelled(wider.where(on_ice, before) if "x" in before.dims else wider, before.attrs)
+    text = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
+    out["sun_drift_error"] = ("mid_date", drift_error.astype(np.float32), {"units": "meter/year", "long_name": text})
     out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
     crc = zlib.crc32(np.ascontiguousarray(ice.values).tobytes())
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)
