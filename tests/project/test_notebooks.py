@@ -292,11 +292,11 @@ def test_the_table_of_speeds_follows_its_rule() -> None:
 def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     """Every April against the exact mean of that April, in published years and in the own one."""
     line = r"{}: RMSE ([\d.]+) m/yr, bias ([+-][\d.]+)%.* (\d+)% inside"
-    for source, worst in (("ITS_LIVE", 6), ("ogive", 3)):
+    for source, worst, fewest in (("ITS_LIVE", 6, 75), ("ogive", 3, 90)):
         rmse, bias, inside = numbers(executed("spring_speed"), "RMSE", line.format(source))
         assert rmse < 8
         assert abs(bias) < worst
-        assert inside >= 75
+        assert fewest <= inside <= 99
     table = text(executed("spring_speed"), 'table["inside_95"] =')
     assert len(re.findall(r"20(?:16|17|18|19|20|21|22) ", table)) == 14
 

@@ -20,11 +20,11 @@ Real = NDArray[np.float32]
 
 OFF_CENTRE = 0.15
 """At a margin, ice and rock differ in contrast, and the chip follows one of them: the variance gains this share of the
-bias times the difference across the chip. With it, ten synthetic cases with chips of 16 to 64 px hold 91 to 96 %."""
+bias times the difference across the chip. Without it, NCC holds 59 to 74 % in shear margins, not 79 to 88 %."""
 SHARPENED = 0.7
 """A half chip of `Multipass` counts as so much narrower: with its extrapolation it leaves half of the bias."""
 SIGNIFICANT = 1.5
-"""So many times the variance that noise gives is taken off the squared curvature: rock gains 3 to 6 % of error."""
+"""So many times the variance that noise gives is taken off the squared curvature: errors on rock grow by up to 6 %."""
 ROUGHEST = 6.0
 """A larger second difference [px] is a false match: over 16 px it means a shear that chips do not follow."""
 JUMP = 1.0
@@ -183,7 +183,7 @@ def _mean_around(values: Real, space: int) -> Real:
         weight = np.isfinite(neighbour) * np.float32((2 - abs(down)) * (2 - abs(right)))
         total += np.where(weight > 0, weight * neighbour, 0)
         weights += weight
-    return total / np.maximum(weights, 1)
+    return np.asarray(total / np.maximum(weights, 1), np.float32)
 
 
 def _has_chips_on_a_map(velocity: xr.Dataset) -> bool:

@@ -18,7 +18,7 @@ VARIABLES: dict[str, Variable] = {
     for name in ("vx", "vy")
 }
 BLUR = 1.5
-"""Bias per the mean of its estimates, whose neighbours have been smoothed, too: 1.4 to 1.6 against known motion."""
+"""Bias per the mean of its estimates: the neighbours have been smoothed, too, and a cell lacks the mean around it."""
 ESTIMATE_NOISE = 0.6
 """One and a half sigma of an estimate, per error of its vector. So much of the mean does not count."""
 _LEAST_SHARE = 0.01
@@ -89,7 +89,8 @@ def _of_windows(pairs: Observations, windows: NDArray[np.float64], noise: Real, 
     """
     # Pair by pair: the order of a sum must not depend on the block.
     sums, squares = np.zeros((4, len(windows), error.shape[1])), np.zeros((len(windows), error.shape[1]))
-    for k, (start, end) in enumerate(zip(pairs.t1, pairs.t2, strict=True)):
+    for k in np.flatnonzero(np.isfinite(noise).any(1)):
+        start, end = pairs.t1[k], pairs.t2[k]
         share = (np.minimum(end, windows[:, 1]) - np.maximum(start, windows[:, 0])) / (end - start)
         rows = np.flatnonzero(share > 0)
         weight = share[rows, None] / noise[k].astype(np.float64) ** 2
@@ -98,7 +99,7 @@ def _of_windows(pairs: Observations, windows: NDArray[np.float64], noise: Real, 
         squares[rows] += share[rows, None] * weight
     weights = np.where(sums[0] > 0, sums[0], np.inf)
     shown, mean_error, mean_estimate = sums[1:] / weights
-    # Noise passes for curvature in up to a third of the pairs.
+    # Noise passes for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
     seen = mean_error * (3 * shown - 1).clip(0, 1)
     hidden = BLUR * np.sqrt(np.maximum(mean_estimate**2 - ESTIMATE_NOISE**2 * squares / weights**2, 0))
     return np.maximum(seen, hidden)

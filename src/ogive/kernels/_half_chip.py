@@ -44,7 +44,7 @@ def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
 
 def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
     """Its root mean square over 3 x 3 neighbours: steadier, and not zero where the curvature changes its sign."""
-    return np.sqrt(smoothed(np.stack([bias, bias]) ** 2, plan.stride)[0])
+    return np.asarray(np.sqrt(smoothed(np.stack([bias, bias]) ** 2, plan.stride)[0]), np.float32)
 
 
 def sharpen(

@@ -93,9 +93,10 @@ def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
     >>> estimate_offset(field, source)[0, 0].tolist()
     [0.0, 2.0, 0.0, 0.0, 0.0]
     """
-    offset, cells = np.zeros_like(field), np.nonzero(source.any(0))
-    near, far = (field[:, *(np.array(cells) + source[:, *cells] // SIDE * count)] for count in (SIDE, SIDE + 1))
-    offset[:, *cells] = SIDE * np.nan_to_num(np.abs(far - near))
+    offset, (rows, columns) = np.zeros_like(field), np.nonzero(source.any(0))
+    down, right = source[:, rows, columns] // SIDE
+    near, far = (field[:, rows + count * down, columns + count * right] for count in (SIDE, SIDE + 1))
+    offset[:, rows, columns] = SIDE * np.nan_to_num(np.abs(far - near))
     return offset
 
 
