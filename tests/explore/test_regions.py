@@ -76,6 +76,17 @@ def test_places_are_clicked_named_drawn_and_typed(app: Any, series: xr.Dataset) 
     assert (step.means, step.map.lines[0].locations, step.picture.widget.value) == (None, [], b"")
 
 
+def test_the_forms_keep_and_change_the_areas_of_a_run_file() -> None:
+    areas = {"gates": {"a": [[8.0, 46.4], [8.1, 46.4]]}, "glaciers": "rgi.gpkg", "formats": ["csv", "gpkg"]}
+    config = og.run.RunConfig(areas=areas, change={"before": 2019, "after": "2020-06-01/2020-09-01"})
+    app = og.view.explore(config=config)
+    step = app.steps["parameters"]
+    assert (step.notice.text, app.session.config.areas, app.session.config.change) == ("", config.areas, config.change)
+    step.areas.controls["gates"].value = ""
+    step.correct.controls["sunlight"].value = True
+    assert (list(app.session.config.areas.sources()), app.session.config.correct.sunlight) == (["glaciers"], True)
+
+
 @pytest.mark.slow
 def test_mistakes_are_explained_and_change_nothing(app: Any) -> None:
     step, away = app.steps["regions"], app.steps["takeaway"]

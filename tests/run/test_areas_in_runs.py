@@ -16,6 +16,7 @@ import pytest
 import rasterio
 import xarray as xr
 import yaml
+from odc.geo.geobox import GeoBox
 from shapely.geometry import LineString, box
 from typer.testing import CliRunner, Result
 
@@ -25,6 +26,7 @@ from ogive.errors import ParameterError
 from ogive.run import _reasons, runfile, summary
 from ogive.run._sunlight import describe_sunlight
 from ogive.run.script import script
+from ogive.scenes import local
 from ogive.testing.drifting import drifting
 from ogive.testing.stores import contents
 from ogive.testing.velocity_cubes import velocity_cube
@@ -252,7 +254,12 @@ def test_a_run_without_outlines_removes_the_drift_and_says_so(tmp_path: Path) ->
 def test_sunlight_that_cannot_be_corrected_changes_nothing() -> None:
     velocity, _ = velocity_cube("100")
     still = velocity.assign(vx=0 * velocity["vx"], vy=0 * velocity["vy"])
-    for pairs, reason in ((still, "no ice moves"), (velocity.isel(mid_date=slice(3)), "too few images")):
+    nowhere = og.grid.geobox_of(velocity)
+    nowhere = velocity.assign_coords(
+        og.grid.georeference(GeoBox(nowhere.shape, nowhere.affine, local._local_system(None)))
+    )
+    few = velocity.isel(mid_date=slice(3))
+    for pairs, reason in ((still, "no ice moves"), (few, "too few images"), (nowhere, "no place on Earth")):
         corrected = run.correct_sunlight(pairs)
         assert reason in describe_sunlight(corrected)
         for name in ("vx", "vx_error"):

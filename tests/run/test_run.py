@@ -345,7 +345,8 @@ def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunC
     assert np.isfinite(raw["vx"]).any()
     np.testing.assert_array_equal(raw["vx"].values, velocity["vx"].values)
     assert "vx_stable_shift" not in velocity
-    assert set(result.tables) == {"Pairs", "Flags", "Check of the errors"}
+    assert set(result.tables) == {"Pairs", "Flags"}
+    assert "could not be checked" in result.notes["Errors"]
     assert "estimated from the ice itself" in result.notes["Registration"]
 
 

@@ -130,7 +130,7 @@ def test_a_dem_shows_as_relief_through_still_ground(tmp_path, field: str) -> Non
 
 
 def test_every_flag_of_a_pair_is_explained() -> None:
-    of_series = {og.flags.TOO_FEW_PAIRS, og.flags.GAP, og.flags.SCREENED}
+    of_series = {og.flags.TOO_FEW_PAIRS, og.flags.GAP, og.flags.SCREENED, og.flags.RANDOM_MATCHES}
     assert set(_wording._FLAGS) == set(og.flags.MEANINGS) - of_series
 
 

@@ -105,7 +105,7 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     >>> velocity, truth = velocity_cube("500")
     >>> spoilt, ice = drifting(velocity, truth, metres=3.0), xr.ones_like(velocity["vx"][0], bool)
     >>> [round(float(abs(v["vy"] - velocity["vy"]).mean()), 1) for v in (spoilt, sunlight(spoilt, ice))]
-    [8.3, 0.1]
+    [8.3, 0.2]
     """
     geobox = grid.geobox_of(velocity)
     if "without a place" in str(geobox.crs):

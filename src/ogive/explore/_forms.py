@@ -83,7 +83,10 @@ def control(parameter: Parameter, content: Any) -> Any:
         widget = kind(value=content, continuous_update=False, **style)
     else:
         empty = content is None or content is inspect.Parameter.empty
-        widget = ipywidgets.Text("" if empty else one_line(content), continuous_update=False, **style)
+        # A text is read back as it stands, so it must not get the quotes of YAML.
+        literal = isinstance(content, str) and str in (parameter.kind, *get_args(parameter.kind))
+        text = "" if empty else content if literal else one_line(content)
+        widget = ipywidgets.Text(text, continuous_update=False, **style)
     widget.tooltip = parameter.help
     widget.add_class(f"ogive-{parameter.name.replace('_', '-')}")
     return named(widget, f"{parameter.name.replace('_', ' ')} {parameter.unit}".strip())

@@ -10,7 +10,8 @@ from ..clean import filters
 from ..errors import OgiveError, PairError, ParameterError
 from ..grid import geobox_of
 from ..kernels import KERNELS, Custom, Kernel
-from ..run.config import CorrectSection, CubeSection, InvertSection, RunConfig, StableSection, as_begun
+from ..run._sections import AreasSection, ChangeSection, CorrectSection
+from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
 from ..run.summary import FILTERS
 from ..store import open_velocity
 from ..track import described
@@ -83,6 +84,8 @@ class Parameters:
         self.correct = Form(CorrectSection, config.correct.model_dump())
         self.series_on = ipywidgets.Checkbox(config.invert is not None, description="make a time series", indent=False)
         self.series = Form(InvertSection, {} if config.invert is None else config.invert.model_dump())
+        self.areas = Form(AreasSection, config.areas.model_dump())
+        self.change = Form(ChangeSection, config.change.model_dump())
         others = tuple(RunConfig.model_fields.keys() - set(_WHOLE))
         self.whole = Form(RunConfig, config.model_dump(), others)
         self.given |= config.filters
@@ -108,6 +111,7 @@ class Parameters:
             "Stable ground, masks and sunlight": ipywidgets.VBox([self.stable.widget, self.correct.widget]),
             "Filters and filling, in this order": ipywidgets.VBox(list(self._filter_rows.values())),
             "Time series": ipywidgets.VBox([self.series_on, self.series.widget]),
+            "Areas and change in the report": ipywidgets.VBox([self.areas.widget, self.change.widget]),
             "Stacks, and what the report shows": self.whole.widget,
         }
         accordion = ipywidgets.Accordion(list(parts.values()), selected_index=0)
@@ -129,7 +133,7 @@ class Parameters:
     def _watch(self) -> None:
         self.session.observe(self._follow_sensor, "chosen")
         self.choice.observe(self.changed, "value")
-        for form in (self.cube, self.stable, self.correct, self.series, self.whole):
+        for form in (self.cube, self.stable, self.correct, self.series, self.areas, self.change, self.whole):
             form.on_change(self.changed)
         for box in (*self.filter_on.values(), self.series_on):
             box.observe(self.changed, "value")
@@ -188,6 +192,8 @@ class Parameters:
                 kernel=written, cube=self.cube.values(), stable=self.stable.values(),
                 filters={key: self.form(key).changed() for key in used}, correct=self.correct.values(),
                 invert=self.series.values() if self.series_on.value else None,
+                areas={k: self.areas.fields[k].default if v is None else v for k, v in self.areas.values().items()},
+                change=self.change.values(),
                 **{k: self.whole.fields[k].default if v is None else v for k, v in self.whole.values().items()},
             )  # fmt: skip
 

@@ -58,7 +58,7 @@ class TakeAway:
         self._open: dict[str, Source] = {}
         self.folder = ipywidgets.Text("ogive-files", description="Folder", layout={"width": "420px"})
         self.replace = ipywidgets.Checkbox(False, description="replace files that are there", indent=False)
-        self.said, self.list = ipywidgets.HTML(), ipywidgets.HTML()
+        self.said, self.list = ipywidgets.HTML(), ipywidgets.HTML(layout={"max_height": "100px", "overflow": "auto"})
         self.link, self.preview = ipywidgets.HTML(), ipywidgets.HTML()
         for name in ("folder", "replace", "said", "list", "link"):
             getattr(self, name).add_class(f"ogive-take-{name}")
@@ -133,10 +133,10 @@ class TakeAway:
         self.written.append(path)
         self.link.value = file_link(path)
         if path.suffix == ".png":
-            size = f"max-width:100%;max-height:{height(240)}"
+            size = f"max-width:100%;max-height:{height(250)}"
             self.preview.value = f'<img alt="The downloaded map" style="{size}" src="{data_url(path.read_bytes())}">'
         self.session.mark("takeaway", "done", f"{name} is written.")
-        lines = [f"{p.resolve()} ({p.stat().st_size / 1e6:.2g} MB)" for p in dict.fromkeys(self.written)]
+        lines = [f"{p.resolve()} ({p.stat().st_size / 1e6:.2g} MB)" for p in dict.fromkeys(self.written[::-1])]
         self.list.value = "Written:<br>" + "<br>".join(map(html.escape, lines))
 
     def _view(self) -> View | None:

@@ -86,6 +86,8 @@ def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
     ------
     ParameterError
     """
+    if not (config.areas.sources() or config.change.wanted):
+        return
     bounds, wanted = require_bounds(dataset, "areas"), {}
     if config.areas.sources() and config.areas.every is not None:
         wanted["areas.every"] = periods_of(config.areas.every, bounds)
