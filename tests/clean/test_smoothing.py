@@ -12,6 +12,7 @@ from scipy import ndimage
 
 import ogive as og
 from ogive import grid
+from ogive.clean._correlation import Correlation, read_correlation
 from ogive.clean._smoothing import add_smoothing_error, estimate_smoothing
 
 SHAPE = (40, 24)
@@ -140,3 +141,9 @@ def test_pairs_that_no_correction_has_seen_give_the_same_series() -> None:
     assert series["vx_smoothing_error"][CREST].min() > 4
     xr.testing.assert_identical(series, og.invert(add_smoothing_error(velocity)))
     assert "vx_smoothing_error" not in og.invert(velocity.drop_vars("chip_size_width"))
+
+
+def test_a_series_has_the_correlation_in_space_of_its_pairs() -> None:
+    velocity, correlation = pairs(8, 100.0, 2.0).isel(y=[20], x=[9]), Correlation(320.0, 0.25, 1000.0)
+    assert read_correlation(og.invert(velocity.assign_attrs(correlation.attributes())).attrs) == correlation
+    assert read_correlation(og.invert(velocity).attrs) is None
