@@ -42,6 +42,7 @@ def areas(
     """Mean velocity of glaciers, polygons, lines or gates through time, with its error and covered share."""
     from .. import grid, view
     from ..areas import TABLE_SUFFIXES, mean, read_places, table
+    from ..run._area_report import have_values
     from ..run._areas import parse_places
 
     _check_target("--output", output, TABLE_SUFFIXES, overwrite, places)
@@ -50,7 +51,7 @@ def areas(
     rows = table(dataset, shapes, every=every, names=names, crs=crs, min_cover=min_cover)
     if figure is not None:
         frame = read_places(shapes, grid.geobox_of(dataset), names=names, crs=crs)
-        measured = frame[rows["v"].notna().to_numpy().reshape(len(frame), -1).any(axis=1)]
+        measured = frame[have_values(frame, rows)]
         if measured.empty:
             raise ParameterError("--figure", rule="needs a place with a mean", fix="lower --min-cover, or omit it")
         means = mean(dataset, measured.iloc[:_MOST_PANELS], every=every, names="name", min_cover=min_cover)

@@ -31,7 +31,7 @@ from . import _areas
 from ._forms import button, label
 from ._map import GridMap
 from ._notice import Notice, guarded
-from ._outlines import NAMES
+from ._outlines import IDS, NAMES
 from ._page import columns, height, line, named
 from ._session import Session
 from ._source import Source
@@ -66,7 +66,7 @@ class Areas:
         self.places: dict[str, Any] = {}
         self.means: xr.Dataset | None = None
         self.change: xr.Dataset | None = None
-        self._periods: dict[str, str] = {}
+        self._periods: dict[str, Any] = {}
         self._glaciers: gpd.GeoDataFrame | None = None
         self._outlines: str | None = None
         self.map = GridMap(self.clicked, lambda: None)
@@ -165,19 +165,13 @@ class Areas:
         text = self.text.value.strip()
         if not text:
             return
-        if self._glaciers is not None:
-            cells = self._glaciers.select_dtypes(["object", "string"]).astype("string")
-            for test in (lambda c: c == text.casefold(), lambda c: c.str.contains(text.casefold(), regex=False)):
-                hits = [test(cells[name].str.casefold()).fillna(False) for name in cells]
-                if isinstance(parse_places(text), str) and any(hit.any() for hit in hits):
-                    self._add_glaciers(self._glaciers[pd.concat(hits, axis=1).any(axis=1)])
-                    self.text.value = ""
-                    return
-        places = areas.read_places(parse_places(text), grid.geobox_of(self.dataset))
-        if isinstance(parse_places(text), str):
-            self._add(places)
+        source = parse_places(text)
+        if not isinstance(source, str):
+            self._add_shape(areas.read_places(source, grid.geobox_of(self.dataset)).geometry.iloc[0])
+        elif self._glaciers is not None and len(glaciers := _find_glaciers(self._glaciers, text)):
+            self._add_glaciers(glaciers)
         else:
-            self._add_shape(places.geometry.iloc[0])
+            self._add(areas.read_places(source, grid.geobox_of(self.dataset)))
         self.text.value = ""
 
     def _add_shape(self, geometry: Any) -> None:
@@ -298,6 +292,16 @@ class Areas:
             self.session.mark("regions", "done", "The next step downloads these means, all glaciers and the change.")
         else:
             self.session.mark("regions", "open", _HOW)
+
+
+def _find_glaciers(glaciers: gpd.GeoDataFrame, text: str) -> gpd.GeoDataFrame:
+    """The glaciers with this name or id in any case, or else those with it as a part of theirs."""
+    labels = [glaciers[name].astype("string").str.casefold() for name in (*IDS, *NAMES) if name in glaciers]
+    exact, partial = (pd.Series(False, glaciers.index) for _ in range(2))
+    for column in labels:
+        exact |= (column == text.casefold()).fillna(False)
+        partial |= column.str.contains(text.casefold(), regex=False, na=False)
+    return glaciers[exact if exact.any() else partial]
 
 
 def _plain(place: Any) -> Any:

@@ -5,9 +5,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 import geopandas as gpd
+import numpy as np
 import pandas as pd
 import xarray as xr
 from matplotlib.figure import Figure
+from numpy.typing import NDArray
 
 from .. import areas, view
 from ..view import style
@@ -98,7 +100,7 @@ def readable_table(table: pd.DataFrame, *, across: bool = True) -> pd.DataFrame:
 
 def _rank_places(kind: str, places: gpd.GeoDataFrame, table: pd.DataFrame, column: str) -> list[int]:
     """Positions of the places: those with values first; glaciers by their size, others in their order."""
-    empty = table[column].isna().to_numpy().reshape(len(places), -1).all(axis=1)
+    empty = ~have_values(places, table, column)
     sizes = places.area.fillna(0).to_numpy() * (kind == "glaciers")
     return sorted(range(len(places)), key=lambda k: (empty[k], -sizes[k]))
 
@@ -118,7 +120,7 @@ def _describe_means(
 ) -> list[Exhibit]:
     places, table = results.places[kind], results.means[kind]
     order, exhibits = _rank_places(kind, places, table, "v"), []
-    drawn = order[: min(MOST_PANELS, _count_places(places, table, "v"))]
+    drawn = order[: min(MOST_PANELS, int(have_values(places, table).sum()))]
     if drawn and len(table) > len(places):
         part = config.areas
         means = areas.mean(dataset, places.iloc[drawn], every=part.every, names="name", min_cover=part.min_cover)
@@ -128,15 +130,15 @@ def _describe_means(
     return [*exhibits, _table(f"Means of the {kind}", table, order, "", kind)]
 
 
-def _count_places(places: gpd.GeoDataFrame, table: pd.DataFrame, column: str) -> int:
-    """Number of places that have any value."""
-    return int(table[column].notna().to_numpy().reshape(len(places), -1).any(axis=1).sum())
+def have_values(places: gpd.GeoDataFrame, table: pd.DataFrame, column: str = "v") -> NDArray[np.bool_]:
+    """For each place, whether any of its rows in the table has a value."""
+    return np.asarray(table[column].notna().to_numpy().reshape(len(places), -1).any(axis=1))
 
 
 def _summarise(config: RunConfig, dataset: xr.Dataset, results: AreaResults) -> str:
     sentences = list(results.problems)
     if results.means:
-        counts = {kind: _count_places(results.places[kind], table, "v") for kind, table in results.means.items()}
+        counts = {kind: have_values(results.places[kind], table).sum() for kind, table in results.means.items()}
         parts = ", ".join(f"{kind} {count} of {len(results.places[kind])}" for kind, count in counts.items())
         sentences.append(f"Places with a mean from the {'series' if 'time' in dataset.dims else 'pairs'}: {parts}.")
         if not all(counts.values()):

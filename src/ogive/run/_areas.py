@@ -150,7 +150,7 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
     def tabulate(kind: str) -> None:
         results.places[kind] = _read_places(config, kind, grid.geobox_of(dataset))
         source = part.sources()[kind]
-        options = {"names": part.column(kind), "crs": part.crs, "min_cover": part.min_cover}
+        options: dict[str, Any] = {"names": part.column(kind), "crs": part.crs, "min_cover": part.min_cover}
         step(f"computing the means of the {kind}")
         results.means[kind] = save(areas.table(dataset, source, every=part.every, **options), kind)
         if config.change.wanted:
