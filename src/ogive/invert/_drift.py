@@ -22,7 +22,7 @@ from ._observations import Observations
 from ._series import of_pixel, speed
 
 Float = NDArray[np.float64]
-Answers = dict[str, NDArray[np.generic]]
+Answers = dict[str, NDArray[Any]]
 Estimate = Callable[..., Answers]
 
 WINDOW_DAYS = 30.0

@@ -49,11 +49,20 @@ def by_component(
 
 def _weights(o: Observations, edges: NDArray[np.float64], enters: NDArray[np.bool_]) -> Any:
     """How much each pair says about each window; sparse, which adds in one order whatever the number of pixels."""
-    days, step, rows = o.t2 - o.t1, max(8, _AT_ONCE // enters.size), []
+    days, step = o.t2 - o.t1, max(32, _AT_ONCE // enters.size)
+    values, columns, counts = [], [], [np.zeros(1, np.int64)]
     for first in range(0, len(edges), step):
         start, end = edges[first : first + step].T[..., None]
         # Windows shorter than a month are smoothed from the pairs of the month around them.
         margin = np.maximum(30.0 - (end - start), 0.0) / 2
-        inside = (np.minimum(o.t2, end + margin) - np.maximum(o.t1, start - margin)) / days
-        rows.append(scipy.sparse.csr_array(np.where(enters & (inside >= _LEAST_INSIDE), inside / days, 0.0) ** 2))
-    return scipy.sparse.vstack(rows, "csr")
+        start, end = start - margin, end + margin
+        short = _LEAST_INSIDE * days <= (end - start).max() + 1.0
+        near = np.flatnonzero(enters & short & (o.t2 > start.min()) & (o.t1 < end.max()))
+        inside = (np.minimum(o.t2[near], end) - np.maximum(o.t1[near], start)) / days[near]
+        used = inside >= _LEAST_INSIDE
+        pairs = near[used.nonzero()[1]]
+        values.append((inside[used] / days[pairs]) ** 2)
+        columns.append(pairs)
+        counts.append(used.sum(axis=1))
+    parts = np.concatenate(values), np.concatenate(columns), np.concatenate(counts).cumsum()
+    return scipy.sparse.csr_array(parts, shape=(len(edges), enters.size))
