@@ -43,6 +43,7 @@ CHANGES = {
     "like seasons": [og.season(2021, 2022, *months) for months in (("04-01", "07-01"), ("07-01", "10-01"))],
     "next months": [np.array([[f"{y}-0{m}", f"{y}-0{m + 2}"] for m in (5, 7)], "M8[ns]") for y in (2021, 2022)],
 }
+CUBES = {"fast": Bend(), "slow": Bend(speed=8.0), "sparse": Bend(every=45.0, longest=140.0)}
 
 
 class Scores:
@@ -145,7 +146,7 @@ def with_series(pairs: xr.Dataset, methods: tuple[str, ...] = ("series", "annual
 def cubes(realisations: int, cases: dict[str, Bend] | None = None, **options: Any) -> pd.DataFrame:
     """Squares of 2 and 4 chips, the whole bend, and a gate [meter/year]."""
     scores = Scores()
-    for case, bend in (cases or {"fast": Bend(), "slow": Bend(speed=8.0)}).items():
+    for case, bend in (cases or CUBES).items():
         (height, width), box = bend.shape, bend.geobox
         corners = [(r, c, s) for s in (8, 16) for r in range(0, height - s + 1, s) for c in range(0, width - s + 1, 16)]
         shapes = [box[r : r + s, c : c + s].extent.geom for r, c, s in corners] + [box.extent.geom]

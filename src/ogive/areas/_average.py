@@ -11,7 +11,7 @@ from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, mean_errors
 from ._source import Source, Vectors
-from ._speed import Squares, without_noise
+from ._speed import Squares, widening, without_noise
 from ._variance import coupling_of, split_series
 
 Float = NDArray[np.float64]
@@ -87,10 +87,8 @@ class Place:
         if self._whole is None or (self._whole.valid.any(axis=1) & ~self._whole.valid.all(axis=1)).any():
             some = _sample(len(times), len(self._seen))
             pace = fit_pace(self._whole or self._read(slice(None), self._seen[some]), self._cells.weights[some])
-            self._factor, self._pattern = (
-                pace.factor,
-                fit_pattern(self._vectors, self._parts, self._cells.weights, pace),
-            )
+            self._factor = pace.factor
+            self._pattern = fit_pattern(self._vectors, self._parts, self._cells.weights, pace)
         self._summarize()
 
     def _split(self) -> tuple[Float, Float]:
@@ -113,7 +111,7 @@ class Place:
     def _vectors(self, part: Any) -> Vectors:
         if self._whole is None:
             return self._read(part, self._seen)
-        return Vectors(*(layer[..., part, :] for layer in self._whole))
+        return Vectors._make(layer[..., part, :] for layer in self._whole)
 
     def _filled(self, vectors: Vectors, part: Any) -> tuple[Float, Float]:
         """Values (2, t, n) without gaps, and the noise (t, n) that varies from cell to cell."""
@@ -188,12 +186,14 @@ class Place:
         unseen[2] += np.maximum(bends, later_bends)
         errors = errors._replace(flow=errors.flow + first.filling + second.filling)
         share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
+        variances = [mean_errors(m.average).noise.sum(axis=0) for m in (first, second)]
+        along = errors.along(share_x) * widening([speed_before, speed_after], variances)
         columns = {
             "v_before": speed_before,
             "v_after": speed_after,
             "cover": np.array([min(first.cover, second.cover)]),
         }
-        columns |= {"dv": speed_after - speed_before, "dv_error": np.sqrt(errors.along(share_x) ** 2 + unseen[2])}
+        columns |= {"dv": speed_after - speed_before, "dv_error": np.sqrt(along**2 + unseen[2])}
         components = np.sqrt(errors.components() ** 2 + unseen[:2])
         columns |= {"dvx": means[0], "dvy": means[1], "dvx_error": components[0], "dvy_error": components[1]}
         if self._cells.normals is not None:

@@ -19,7 +19,7 @@ from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of,
 from ._periods import Period, change_errors, mean_errors, period, period_text
 from ._places import read_places
 from ._source import Source, Times, source_of, with_time
-from ._speed import without_noise
+from ._speed import widening, without_noise
 
 LEVEL = 0.05
 """A change is significant where chance gives one as large less often than this."""
@@ -88,7 +88,7 @@ def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = M
             for array in source.arrays
         ]
         chunks, meta = ((len(names),), cells["y"], cells["x"]), np.empty((0, 0, 0), np.float32)
-        maps = da.map_blocks(_change_block, *layers, chunks=chunks, meta=meta, **options)  # type: ignore[attr-defined]
+        maps = da.map_blocks(_change_block, *layers, chunks=chunks, meta=meta, **options)
     labels = {name: {**RATE, "long_name": text} for name, text in VARIABLES.items()}
     labels |= {name: {"units": "1", "grid_mapping": "mapping", "long_name": text} for name, text in _SHARES.items()}
     variables = {name: (("y", "x"), maps[k], labels[name]) for k, name in enumerate(names)}
@@ -187,9 +187,11 @@ def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], mi
         times.drop_outlasted(block)
         before, after = (part.average(times.vectors(block[:, part.members], part.members)) for part in periods)
         errors, cover = change_errors(before, after), np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
-        speeds = [without_noise(np.hypot(*m.values), mean_errors(m).noise.sum(axis=0)) for m in (before, after)]
+        variances = np.array([mean_errors(m).noise.sum(axis=0) for m in (before, after)])
+        speeds = without_noise(np.array([np.hypot(*m.values) for m in (before, after)]), variances)
         squares = before.values**2 + after.values**2 + 1e-100
-        sigmas = np.stack([errors.along(squares[0] / squares.sum(axis=0)), *errors.components()])
+        along = errors.along(squares[0] / squares.sum(axis=0)) * widening(speeds, variances)
+        sigmas = np.stack([along, *errors.components()])
         sigmas = sigmas if "vx_error" in times.layers else np.full(sigmas.shape, np.nan)
         dv = speeds[1] - speeds[0]
         values = np.stack([dv, *(after.values - before.values), *sigmas, *speeds, cover, _p_value(dv, sigmas[0])])

@@ -112,7 +112,7 @@ def _read(arrays: Sequence[xr.Variable], window: tuple[slice, ...], rows: Any, c
     ]
     shape = tuple(part.stop - part.start for part in window)
     values = np.empty((len(arrays), shape[0], len(rows)), np.float32)
-    for layer, part in zip(values, dask.compute(*parts), strict=True):  # type: ignore[attr-defined]
+    for layer, part in zip(values, dask.compute(*parts), strict=True):  # type: ignore[attr-defined, no-untyped-call]
         layer[:] = np.broadcast_to(part, shape)[:, rows, columns]
     return values
 

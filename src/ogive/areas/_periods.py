@@ -93,7 +93,7 @@ def periods_of(every: Any, bounds: Dates) -> Dates:
         raise ParameterError("every", rule="is not understood", value=repr(every), fix=fix) from error
     # The first and the last period need not be whole: their cover says so.
     edges = windows(bounds[:, 0], bounds[:, 1], every=every, start=step.rollback(first.floor("D")), end=last + step)
-    return edges[edges[:, 0] < bounds.max()]
+    return np.asarray(edges[edges[:, 0] < bounds.max()])
 
 
 def members_of(spans: Float, bounds: Any) -> NDArray[np.int64]:
@@ -162,7 +162,8 @@ class Errors(NamedTuple):
 
     def along(self, share_x: Any) -> Float:
         """1 sigma in a direction whose squared x is `share_x`."""
-        return np.sqrt(share_x * self.noise[0] + (1 - share_x) * self.noise[1] + self.flow.sum(axis=0))
+        sigma: Float = np.sqrt(share_x * self.noise[0] + (1 - share_x) * self.noise[1] + self.flow.sum(axis=0))
+        return sigma
 
 
 class Period:
@@ -222,8 +223,9 @@ class Period:
         by_member = (noise * (noise if self._pairs else self._correlation @ noise)).sum(axis=1)
         by_image = (noise_by_image**2).sum(axis=1)
         variance = np.maximum(by_image, _BY_MEMBER * by_member + (1 - _BY_MEMBER) * by_image)
-        # Slow ice is smoothed over many windows, which then err alike.
-        alike = np.minimum(2 * ((weights * vectors.memory).sum(axis=0) / self._length) ** 2, 1.0)
+        # Slow ice is smoothed over many windows, which then err alike: by the covariance of a smoothing spline.
+        spans = np.clip(self._length / (np.sqrt(2) * (weights * vectors.memory).sum(axis=0) + 1e-100), 1e-3, 1e6)
+        alike = (1 - np.exp(-spans) * (np.cos(spans) + np.sin(spans))) / spans**2
         variance = np.maximum(variance, alike * noise.sum(axis=1) ** 2)
         variance = np.minimum(variance, self._of_displacement(vectors, seen))
         variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)

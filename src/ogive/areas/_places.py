@@ -69,7 +69,7 @@ def read_places(
     if isinstance(places, Mapping) and not isinstance(places.get("type"), str):
         if not places:
             raise MaskError("places", rule="must hold at least one", fix="pass {'name': geometry}")
-        frames = []
+        frames: list[gpd.GeoDataFrame] = []
         for name, place in places.items():
             frame = _read(place, f"place {str(name)!r}", geobox, names, system)
             frame["name"] = str(name) if len(frame) == 1 else f"{name}: " + frame["name"]
@@ -165,7 +165,7 @@ def _repaired(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
     """Each shape as valid polygons or as lines, None where it is neither; and what was wrong with it."""
     shapes, notes = shapes.copy(), [""] * len(shapes)
     polygons = np.isin(shapely.get_type_id(shapes), (3, 6)) & ~shapely.is_empty(shapes)
-    finite = np.isfinite(shapely.bounds(shapes)).all(axis=1)
+    finite = np.asarray(np.isfinite(shapely.bounds(shapes)).all(axis=1))
     sound = polygons & finite
     sound[sound] = shapely.is_valid(shapes[sound])
     for k in np.flatnonzero(~sound):
@@ -173,7 +173,7 @@ def _repaired(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
             shapes[k], notes[k] = None, NO_GEOMETRY if shapes[k] is None or shapes[k].is_empty else OUTSIDE
             continue
         # Closed lines are polygons, as in `masks.outlines`.
-        parts = [shapely.Polygon(p) if _is_ring(p) else p for p in _parts(shapes[k])]
+        parts: list[Any] = [shapely.Polygon(p) if _is_ring(p) else p for p in _parts(shapes[k])]
         areas = [p for p in parts if p.geom_type == "Polygon"]
         lines = [p for p in parts if p.geom_type == "LineString" and p.length > 0]
         if areas:

@@ -127,5 +127,17 @@ def without_noise(speed: Any, variance: Any) -> Float:
     >>> without_noise(np.array([1.0, 3.0, 10.0]), 2.0).round(2).tolist()
     [0.0, 2.75, 10.0]
     """
-    ratio = np.minimum(speed**2 / np.maximum(8 * variance, 1e-100), 100.0)
-    return np.sqrt(np.maximum(speed**2 - variance * np.exp(-(ratio**2)), 0.0))
+    reduced: Float = np.sqrt(np.maximum(speed**2 - variance * _near_noise(speed, variance), 0.0))
+    return reduced
+
+
+def widening(speeds: Any, variances: Any) -> Float:
+    """Factor on the error of a difference of two speeds of `without_noise`, which is a fifth steeper near the noise."""
+    factor: Float = 1 + 0.2 * _near_noise(np.asarray(speeds), np.asarray(variances)).mean(axis=0)
+    return factor
+
+
+def _near_noise(speed: Any, variance: Any) -> Float:
+    """1 for a speed within the noise, 0 far above it."""
+    near: Float = np.exp(-(np.minimum(speed**2 / np.maximum(8 * variance, 1e-100), 100.0) ** 2))
+    return near

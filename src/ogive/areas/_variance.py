@@ -14,6 +14,8 @@ Float = NDArray[np.float64]
 
 _FEWEST = 4.0
 """Independent values from which the noise of a series is measured."""
+_SMOOTHED = 0.25
+"""Share of the variance of a smoothing spline that is its smoothing, where data are dense."""
 _DIRECT = 2**14
 """Couples of cells up to which a sum over all of them is quicker than Fourier transforms."""
 
@@ -89,7 +91,7 @@ def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> t
 
     A series states one error. In it are the noise of matching, and what neighbours share: the registration of the
     images, the smoothing in time, days that were not seen. Ice keeps its direction, so what a window has across the
-    mean direction is error. As far as that varies between the cells it is noise. The rest of the stated error is
+    mean direction is error. As far as that varies between the cells it is noise. What is left of the stated error is
     common. Without enough windows or cells to see this, all is common.
 
     Parameters
@@ -127,4 +129,8 @@ def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> t
     upper = local * (1 + 2 * np.sqrt(2 / np.maximum(independent, 1e-9)))
     local = np.where(cover > 0, np.clip(np.minimum(pooled, upper), 0.0, 1.0), 0.0)
     measured = float(cover @ (explained - pooled * correlated) / cover.sum())
-    return local, np.maximum(1 - local, measured)
+    # Stated errors allow for false matches, which a robust series has rejected: up to as much again as is measured is
+    # such caution, and no error. The smoothing in time keeps its least share.
+    allowance = max(measured, 0.0) + (max(measured, 0.0) + pooled * correlated) * np.sqrt(2 / max(cover.sum() - 1, 0.5))
+    unexplained = np.maximum(1 - 2 * (local + max(measured, 0.0)), _SMOOTHED)
+    return local, np.maximum(np.minimum(allowance + unexplained, 1 - local), measured)

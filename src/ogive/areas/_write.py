@@ -58,7 +58,7 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
         raise StoreError(str(target), rule="is a folder", fix="choose another path")
     if suffix == ".parquet":
         assert_installed(target.name, "pyarrow", extra="search", error=StoreError)
-    rows = table.copy()
+    rows: gpd.GeoDataFrame = table.copy()
     if (note := table.attrs.get("error_note")) and len(rows):
         rows["error_note"] = [note] + [""] * (len(rows) - 1)
     try:
@@ -76,7 +76,7 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
 
 
 def _write_csv(rows: pd.DataFrame, path: Path) -> None:
-    rows = pd.DataFrame(rows.drop(columns=rows.select_dtypes("geometry").columns))
+    rows = pd.DataFrame(rows.drop(columns=[name for name in rows if rows[name].dtype.name == "geometry"]))
     for column in rows.select_dtypes(["object", "string", "category"]):
         rows[column] = rows[column].map(lambda cell: shielded(cell) if isinstance(cell, str) else cell)
     # The mark lets a spreadsheet read names that are not ASCII.

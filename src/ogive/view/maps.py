@@ -50,6 +50,7 @@ _REASON_COLOURS = {
     flags.TOO_FEW_PAIRS: "#332288",
     flags.GAP: "#555555",
     flags.SCREENED: "#999933",
+    flags.RANDOM_MATCHES: "#44aa99",
     flags.NOT_COMPUTED: "#000000",
     flags.UNREADABLE: "#ddcc77",
 }
