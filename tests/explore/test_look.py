@@ -471,10 +471,12 @@ def test_everything_can_be_taken_away(look: Look, session: Session, tmp_path: Pa
     look.keep.click()
     step = taken(session, tmp_path / "files")
     assert "series, speed" in step.said.value
+    refusals = {"run.yaml": "needs a run", "areas.csv": "are none yet", "glaciers.csv": "need outlines"}
+    refusals |= dict.fromkeys(("areas-change.csv", "glaciers-change.csv", "change.tif"), "needs two periods")
     for name, button in step.buttons.items():
         button.click()
-        if name == "run.yaml":
-            assert "needs a run" in step.notice.text
+        if name in refusals:
+            assert refusals[name] in step.notice.text
         else:
             assert step.notice.text == ""
             assert (tmp_path / "files" / name).stat().st_size > 100
