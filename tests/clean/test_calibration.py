@@ -36,6 +36,16 @@ def test_without_errors_of_single_vectors_the_floor_is_the_whole_error():
     assert calibrate(3 * NOISE, ERRORS * np.nan, Y, X).floor == pytest.approx(3, rel=0.05)
 
 
+def test_a_kernel_without_errors_of_single_vectors_gets_the_floor_as_the_error_of_its_pair():
+    velocity, _, rock = make_valley(2, honest=False)
+    tilted = velocity.assign(
+        vx=velocity["vx"] + 2 * velocity["vx_error"] * np.sign(velocity["x"] - velocity["x"].mean())
+    )
+    tilted = tilted.drop_vars(["vx_error_px", "vy_error_px"])
+    ours, theirs = (stable_ground(tilted.assign_attrs(provenance=p), rock) for p in ('{"kernel": {}}', "{}"))
+    assert ours["vx_error"].item() > theirs["vx_error"].item() > 2 * velocity["vx_error"].item()
+
+
 def test_false_matches_do_not_size_the_errors():
     velocity, _, rock = make_valley(4, honest=False)
     clean = stable_ground(velocity, rock)["vx_error_px"]

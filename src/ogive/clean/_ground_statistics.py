@@ -153,5 +153,5 @@ def _rows(*arrays: Float, places: tuple[Float, Float], area: float, floor: float
             row[7 + c], row[10 + c] = sized.scale, sized.floor
             shift_error, error = row[3 * c + 1 : 3 * c + 3]
             row[3 * c + 1] = max(shift_error, sized.shift_error)
-            row[3 * c + 2] = max(np.sqrt(error**2 - shift_error**2 + row[3 * c + 1] ** 2), sized.floor)
+            row[3 * c + 2] = np.sqrt(error**2 - shift_error**2 + row[3 * c + 1] ** 2)
     return table

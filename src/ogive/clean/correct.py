@@ -199,7 +199,9 @@ def _subtract(velocity: xr.Dataset, seen: dict[str, xr.DataArray], stationary: x
     for name in COMPONENTS:
         shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
         out[name] = labelled((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
-        error = seen[f"{name}_error"].where(stationary, velocity[f"{name}_error"])
+        # Our kernels without errors of single vectors need the floor here. Products of others keep the plain scatter.
+        least = seen[f"{name}_floor"] if has_bare_errors(velocity) else 0.0
+        error = seen[f"{name}_error"].clip(least).where(stationary, velocity[f"{name}_error"])
         shift_error = seen[f"{name}_shift_error"].where(stationary)
         out[f"{name}_error"] = _rate(error, ATTRIBUTES[f"{name}_error"]["long_name"], _SEEN)
         out[f"{name}_stable_shift"] = _rate(shift, f"shift subtracted from {name}: median of stable ground")
