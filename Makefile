@@ -127,6 +127,8 @@ bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % 
 bench-errors: $(VENV)/.installed  ## whether the 95 % intervals hold: vectors and series on real images, means and changes
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/errors.py
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/area_errors.py
+	$(BIN)/python benchmarks/curved_flow.py
+	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/series_errors.py
 
 bench-pairs: $(VENV)/.installed  ## the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_pairs.py $(if $(PICTURE),--picture $(PICTURE))

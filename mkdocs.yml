@@ -25,11 +25,13 @@ nav:
       - Your own images: own-images.md
       - Radar: radar.md
       - Velocities of others: others.md
+      - Areas and changes: areas.md
       - Worked examples: examples.md
   - Methods:
       - Feature tracking: tracking.md
       - Optical flow: flow.md
       - Time series: inversion.md
+      - Errors: errors.md
   - Reference:
       - Functions: api.md
       - Stores and variables: stores.md
