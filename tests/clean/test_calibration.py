@@ -38,12 +38,13 @@ def test_without_errors_of_single_vectors_the_floor_is_the_whole_error():
 
 def test_a_kernel_without_errors_of_single_vectors_gets_the_floor_as_the_error_of_its_pair():
     velocity, _, rock = make_valley(2, honest=False)
-    tilted = velocity.assign(
-        vx=velocity["vx"] + 2 * velocity["vx_error"] * np.sign(velocity["x"] - velocity["x"].mean())
+    rng = np.random.default_rng(0)
+    tails = np.where(rng.random(velocity["vx"].shape) < 0.15, rng.normal(0, 4, velocity["vx"].shape), 0)
+    pair = velocity.assign(vx=velocity["vx"] + tails * velocity["vx_error_px"]).drop_vars(
+        ["vx_error_px", "vy_error_px"]
     )
-    tilted = tilted.drop_vars(["vx_error_px", "vy_error_px"])
-    ours, theirs = (stable_ground(tilted.assign_attrs(provenance=p), rock) for p in ('{"kernel": {}}', "{}"))
-    assert ours["vx_error"].item() > theirs["vx_error"].item() > 2 * velocity["vx_error"].item()
+    ours, theirs = (stable_ground(pair.assign_attrs(provenance=p), rock) for p in ('{"kernel": {}}', "{}"))
+    assert ours["vx_error"].item() > 1.2 * theirs["vx_error"].item()
 
 
 def test_false_matches_do_not_size_the_errors():

@@ -258,7 +258,7 @@ def order_of_dates(velocity: xr.Dataset) -> NDArray[np.intp]:
 
 def spread_evenly(positions: NDArray[np.intp], count: int) -> NDArray[np.intp]:
     """At most so many of these, from the first to the last."""
-    return positions[np.linspace(0, positions.size - 1, min(count, positions.size)).round().astype(int)]
+    return positions[np.linspace(0, positions.size - 1, min(count, positions.size)).round().astype(np.intp)]
 
 
 def correlation_of(vectors: xr.Dataset, z: Float) -> Correlation | None:
