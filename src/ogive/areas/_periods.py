@@ -33,7 +33,8 @@ SEASON = 0.25
 """Least variation of the velocity that is assumed for days without data, as a share of it: a strong season."""
 _IRREGULAR = 0.4
 """Part of that variation which does not repeat from year to year."""
-_OMEGA = 2 * np.pi / 365.25
+_YEAR = 365.25
+_OMEGA = 2 * np.pi / _YEAR
 _FORMS = "write a year (2019), a month ('2019-07'), or start and end (['2019-06-01', '2019-09-01'])"
 
 
@@ -127,6 +128,10 @@ class Average(NamedTuple):
         Share of the period that is not seen, or stands for days outside it.
     variation
         Of the velocity through time.
+    span : (float, float)
+        Start and end [day].
+    memory : (n,) float
+        Days over which a series smooths.
     """
 
     weights: Float
@@ -140,6 +145,8 @@ class Average(NamedTuple):
     season: NDArray[np.complex128]
     irregular: Float
     variation: Float
+    span: tuple[float, float]
+    memory: Float
 
 
 class Errors(NamedTuple):
@@ -182,7 +189,7 @@ class Period:
         self.members = members_of(spans, bounds)
         self._pairs, own = pairs, spans[self.members]
         start, end = days_of(np.asarray(bounds))
-        self._length, self._days = end - start, np.diff(own)
+        self._span, self._length, self._days = (start, end), end - start, np.diff(own)
         inside = np.clip(own, start, end)
         edges = np.unique(inside)
         self._pieces = np.diff(edges)[:, None]
@@ -224,9 +231,8 @@ class Period:
         by_image = (noise_by_image**2).sum(axis=1)
         variance = np.maximum(by_image, _BY_MEMBER * by_member + (1 - _BY_MEMBER) * by_image)
         # Slow ice is smoothed over many windows, which then err alike: by the covariance of a smoothing spline.
-        spans = np.clip(self._length / (np.sqrt(2) * (weights * vectors.memory).sum(axis=0) + 1e-100), 1e-3, 1e6)
-        alike = (1 - np.exp(-spans) * (np.cos(spans) + np.sin(spans))) / spans**2
-        variance = np.maximum(variance, alike * noise.sum(axis=1) ** 2)
+        memory = (weights * vectors.memory).sum(axis=0)
+        variance = np.maximum(variance, _alike(self._length, memory) / self._length**2 * noise.sum(axis=1) ** 2)
         variance = np.minimum(variance, self._of_displacement(vectors, seen))
         variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)
         sizes = vectors.values if sizes is None else sizes
@@ -244,6 +250,8 @@ class Period:
             (weights * self._waves).sum(axis=0) - self._wave,
             np.maximum(1 - seen, 0.0) + (weights * self._outside).sum(axis=0),
             np.sqrt(np.maximum((weights * scatter).sum(axis=1), (SEASON * size) ** 2)),
+            self._span,
+            memory,
         )
 
     def _of_displacement(self, vectors: Vectors, seen: Float) -> Float:
@@ -264,6 +272,13 @@ class Period:
         return variance
 
 
+def _alike(days: float, memory: Float) -> Float:
+    """Variance of the way in so many days, where a smoothing spline has a velocity of variance 1 [day^2]."""
+    spans = np.maximum(days / (np.sqrt(2) * np.maximum(memory, 1e-3)), 1e-3)
+    variance: Float = days**2 * (1 - np.exp(-spans) * (np.cos(spans) + np.sin(spans))) / spans**2
+    return variance
+
+
 def _wave(spans: Float) -> NDArray[np.complex128]:
     """Mean of a yearly wave over each span."""
     waves: NDArray[np.complex128] = np.exp(1j * _OMEGA * spans.mean(axis=1))
@@ -281,7 +296,16 @@ def change_errors(before: Average, after: Average) -> Errors:
     # An image that ends one period and starts the other enters the change twice.
     _, first, second = np.intersect1d(before.images, after.images, assume_unique=True, return_indices=True)
     covariance = (before.by_image[:, first] * after.by_image[:, second]).sum(axis=1)
-    covariance = np.clip(covariance, -np.sqrt(before.variance * after.variance), 0.0)
+    sigmas = np.sqrt(before.variance * after.variance)
+    covariance = np.clip(covariance, -sigmas, 0.0)
+    # A series that is smoothed across both periods errs alike in both. But it has smoothed its season away as well,
+    # and that error repeats only in the same part of another year.
+    (a, b), (c, d), memory = before.span, after.span, np.minimum(before.memory, after.memory)
+    shared = (_alike(d - a, memory) + _alike(c - b, memory) - _alike(c - a, memory) - _alike(d - b, memory)) / 2
+    correlation = shared / np.sqrt(_alike(b - a, memory) * _alike(d - c, memory))
+    years = max(round((c - a) / _YEAR), 1) * _YEAR
+    correlation *= max(abs(c - a - years), abs(d - b - years)) < WINDOW_DAYS / 2
+    covariance = np.where(correlation > 0.01, np.minimum(correlation, 0.99) * sigmas, covariance)
     noise = before.variance + after.variance - 2 * covariance + np.abs(after.drift - before.drift) ** 2
     unseen = np.abs(after.season * after.variation - before.season * before.variation) ** 2
     unseen += sum((_IRREGULAR * mean.irregular * mean.variation) ** 2 for mean in (before, after))
