@@ -109,6 +109,15 @@ def test_rock_that_is_named_later_replaces_the_registration_error():
         xr.testing.assert_allclose(later[name], at_once[name], rtol=1e-3)
 
 
+def test_sliding_that_lasts_for_weeks_is_not_taken_for_offsets():
+    """All ice gains the same velocity for a while. That looks like an offset, but one that grows with the baseline."""
+    velocity, _, ice, rock = matches(16, offset=5.0)
+    middle = velocity["mid_date"].values.astype("M8[D]").astype(float)
+    sliding = xr.DataArray(8 * np.sin((middle - middle.mean()) / 40), dims="mid_date")
+    out = stable_ground(velocity.assign(vy=velocity["vy"] + sliding * ice), rock)
+    assert (out["registration_source"] == Source.STABLE_GROUND).all()
+
+
 def test_a_misplaced_image_widens_its_own_pairs_alone():
     velocity, _, _, _ = matches(16, offset=2.0)
     date = np.unique(velocity["acquisition_date_img1"])[7]

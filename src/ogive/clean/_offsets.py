@@ -18,6 +18,8 @@ MISPLACED = 3.0
 """A pair whose offset exceeds so many robust sigmas has a misplaced image. Its error is its own offset."""
 ANISOTROPY = 3.0
 """Offsets along the flow count up to so many times those across it. More is ice that slides faster as a whole."""
+FEWEST_PAIRS = 10
+"""The shorter half of the pairs gives the size of the offsets, but at least so many."""
 UNIFORM = 0.25
 """Ice whose velocity varies by less than this share of its mean shows a pair's own offset only across the flow."""
 
@@ -76,8 +78,12 @@ def errors_by_ice(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network, *,
     direction = known.days / np.linalg.norm(known.days)
     hidden = float(np.sum((known.incidence().T @ direction) ** 2) / (2 * len(direction)))
     offsets = fit.offsets[pairs]
-    seen = _variance((offsets - direction * (direction @ offsets)) / known.sensor, fit.flow)
-    whole, freedom = seen / (1 - hidden), known.freedom() - 1
+    offsets = (offsets - direction * (direction @ offsets)) / known.sensor
+    # An offset is as large in a short pair as in a long one; a change of the pattern of flow, which fakes one, is not.
+    short = known.days <= np.sort(known.days)[min(max(len(offsets) // 2, FEWEST_PAIRS), len(offsets)) - 1]
+    seen = _variance(offsets[short], fit.flow)
+    absorbed = hidden * np.mean(known.days[short] ** 2) / np.mean(known.days**2)
+    whole, freedom = seen / (1 - absorbed), known.freedom() - 1
     whole = whole if corrected else (1 + freedom * whole) / (1 + freedom)
     # As a velocity, the hidden part is the same in all pairs.
     growth = hidden * np.mean(known.sensor**2) * network.days**2 / np.mean(known.days**2)
