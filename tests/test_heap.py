@@ -25,9 +25,11 @@ def block(linger):
     return held()
 
 start = psutil.Process().memory_info().rss
-with memory_reused(), ThreadPoolExecutor(1) as pool:
-    within_a_run = pool.submit(block, 0).result()
-between_blocks = [block(600), block(0.5)][0]
+# In a thread, as Dask runs blocks: the heap of the main thread keeps only 64 MB, and what chance pins below that.
+with ThreadPoolExecutor(1) as pool:
+    with memory_reused():
+        within_a_run = pool.submit(block, 0).result()
+    between_blocks = list(pool.map(block, (600, 0.5)))[0]
 end = time.monotonic() + 30
 while held() > 100 and time.monotonic() < end:
     time.sleep(0.05)
