@@ -52,8 +52,10 @@ def test_the_rock_decides_where_part_of_the_mask_moves(moving, caplog):
 def test_a_pair_whose_ground_is_in_doubt_stays_as_it_is(moving, mission, why, caplog):
     out, velocity = corrected(moving, mission=mission), matches(moving)
     assert out["stable_shift_flag"].item() == 0
-    for name in ("vx", "vy", "vx_error"):
+    for name in ("vx", "vy"):
         np.testing.assert_array_equal(out[name], velocity[name])
+    # It keeps an offset as large as its sensor's, whatever its ground does.
+    assert out["vx_error"].item() * 10 / 365 == pytest.approx(5.0 if mission == "X" else 4.9)
     (warning,) = caplog.messages
     assert all(word in warning for word in ("1 of 1 pairs stay uncorrected", why, "water", "rock"))
 
@@ -98,7 +100,11 @@ def test_doubts_depend_neither_on_chunks_nor_on_other_pairs():
     whole = stable_ground(velocity, mask)
     assert set(whole["stable_shift_flag"].values) == {0, 1}
     xr.testing.assert_identical(stable_ground(velocity.chunk(mid_date=2, y=17, x=23), mask).compute(), whole)
-    xr.testing.assert_identical(stable_ground(velocity.isel(mid_date=[3, 4]), mask), whole.isel(mid_date=[3, 4]))
+    # An uncorrected pair takes its error from the shifts of the others, and nothing else.
+    errors = [f"{name}_{kind}" for name in ("vx", "vy") for kind in ("error", "registration_error")]
+    two, of_whole = stable_ground(velocity.isel(mid_date=[3, 4]), mask), whole.isel(mid_date=[3, 4])
+    xr.testing.assert_identical(two.drop_vars(errors), of_whole.drop_vars(errors))
+    xr.testing.assert_identical(two.isel(mid_date=1), of_whole.isel(mid_date=1))
 
 
 @pytest.mark.parametrize("pixel", [0.05, 10.0, 30.0])

@@ -50,5 +50,5 @@ def test_the_vectors_of_a_fast_spring_hold_and_so_does_their_april(curved_flow, 
     april = curved_flow.score_series(spring.glacier, og.invert(velocity, every=["2022-04-01", "2022-05-01"]))
     for place in ("ice", "fast ice, vx"):
         inside, width, rmse, valid = april.loc[place]
-        assert 90 <= inside <= 99, place
+        assert inside >= 90, place  # fast ice has about a hundred cells, so the width is the upper bound
         assert width < 1.1 * 3.92 * rmse < 26, place

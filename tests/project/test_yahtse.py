@@ -97,16 +97,15 @@ def test_rock_stands_still_after_the_correction(
 
 
 @pytest.mark.slow
-def test_errors_of_single_vectors_cover_what_rock_shows(config: run.RunConfig, velocity: xr.Dataset) -> None:
-    """As docs/tracking.md says: about 70 and 94 %."""
+def test_errors_of_single_vectors_cover_withheld_rock(
+    config: run.RunConfig, raw: xr.Dataset, velocity: xr.Dataset
+) -> None:
     still = run.stable_mask(config, velocity)
     assert still is not None
-    for name in ("vx", "vy"):
-        z = np.abs((velocity[name] / velocity[f"{name}_error_px"]).values[0][still.values])
-        z = z[np.isfinite(z)]
-        assert z.size > 1000
-        assert 0.63 < (z < 1).mean() < 0.73
-        assert 0.92 < (z < 1.96).mean() < 0.98
+    scores = validate.ground_hold_out(raw, still, filtered=velocity).scores
+    assert scores["count"] > 4000
+    assert 0.63 < scores["coverage_68"] < 0.73
+    assert 0.92 < scores["coverage_95"] < 0.98
 
 
 @pytest.mark.slow
