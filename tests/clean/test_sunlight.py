@@ -107,9 +107,11 @@ def test_part_of_a_year_gives_the_drift_within_its_error(dense, days):
 
 def test_the_error_of_the_correction_reaches_the_series(dense):
     corrected = correct.sunlight(between(dense, "05-15", "09-15")).isel(y=slice(2), x=slice(2))
-    left = float(corrected["sun_drift_error"][0])
+    left = float(corrected["v_sun_drift_error"][0])
     assert left == pytest.approx(104 * np.sqrt(np.mean(np.square(found(corrected)["all"]["error"]))), rel=0.01)
-    with_it, without = (og.invert(pairs, every="30D") for pairs in (corrected, corrected.drop_vars("sun_drift_error")))
+    with_it, without = (
+        og.invert(pairs, every="30D") for pairs in (corrected, corrected.drop_vars("v_sun_drift_error"))
+    )
     xr.testing.assert_equal(with_it["vx"], without["vx"])
     np.testing.assert_allclose(np.sqrt(with_it["vx_error"] ** 2 - without["vx_error"] ** 2), left, rtol=0.05)
 

@@ -56,14 +56,14 @@ def test_ice_that_all_but_stops_in_winter_is_not_stagnant():
 def test_the_series_states_the_drift_that_its_errors_hold():
     velocity, truth = velocity_cube("500")
     series = og.invert(drifting(velocity, truth, towards=None, turned=90.0).isel(SOME), every="30D")
-    assert (abs(series["drift_error"] - 13) < 3).all()
-    assert (series["vx_error"].min("time") > 0.98 * series["drift_error"]).all()
+    assert (abs(series["v_drift_error"] - 13) < 3).all()
+    assert (series["vx_error"].min("time") > 0.98 * series["v_drift_error"]).all()
 
 
 def test_a_drift_that_a_correction_leaves_does_not_average_out():
     velocity = velocity_cube("500")[0].isel(SOME)
-    plain, left = (og.invert(v) for v in (velocity, velocity.assign(sun_drift_error=0 * velocity["vx_error"] + 7)))
-    np.testing.assert_allclose(left["drift_error"], np.hypot(plain["drift_error"], 7), rtol=1e-6)
+    plain, left = (og.invert(v) for v in (velocity, velocity.assign(v_sun_drift_error=0 * velocity["vx_error"] + 7)))
+    np.testing.assert_allclose(left["v_drift_error"], np.hypot(plain["v_drift_error"], 7), rtol=1e-6)
     np.testing.assert_allclose(left["vx_error"], np.hypot(plain["vx_error"], 7), rtol=0.02)
 
 

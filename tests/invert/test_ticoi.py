@@ -307,7 +307,7 @@ def test_without_errors_all_else_is_the_same():
     o, edges = network(8), edges_of(0, 600, 30, 30)
     a, b = (ticoi(o, edges, TicoiOptions(error_propagation=p)) for p in (True, False))
     for name in a:
-        if name == "drift_error":
+        if name == "v_drift_error":
             assert (b[name] == 0).all()
         elif name.endswith("error"):
             assert np.isnan(b[name]).all()

@@ -20,7 +20,7 @@ def test_many_images_are_checked_across_the_flow():
     assert text.startswith(f"Motion across the flow: {int(100 * scores['coverage_95'])} % of")
     assert "The errors pass this check." in text
     assert "multiply" not in text
-    assert table["in 95 % interval"].item() == 100 * scores["coverage_95"]
+    assert table["within ±1.96σ"].item() == 100 * scores["coverage_95"]
     assert "| RMSE (m/yr) |" in to_markdown(table)
 
 
@@ -93,7 +93,7 @@ def test_the_errors_of_the_matcher_alone_fail_on_perito_moreno(data, tmp_path):
     bare = raw.assign({f"{name}_registration_error": 0 * raw["vx_error"] for name in ("vx", "vy")})
     check = check_errors(raw, bare, None, None)
     assert check.failed
-    assert check.table["in 95 % interval"].item() < 50
+    assert check.table["within ±1.96σ"].item() < 50
     assert og.validate.across_flow(bare).scores["rmse_m"] > 4
     assert og.validate.images_hold_out(bare).verdict == "too small"
     assert check_errors(raw, og.correct.add_registration_error(raw), None, None).table["errors"].item() == "consistent"

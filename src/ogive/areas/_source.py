@@ -110,7 +110,7 @@ class Times:
         values, total, valid = both(""), both("_error"), self.valid(block)
         smoothing, drift, displacement = (
             np.where(valid & np.isfinite(part), part, 0.0)
-            for part in (both("_smoothing_error"), layer.get("drift_error", zero), layer.get("d_error", zero))
+            for part in (both("_smoothing_error"), layer.get("v_drift_error", zero), layer.get("d_error", zero))
         )
         total = np.where(valid, total, 0.0)
         registration = np.minimum(self.registration[:, times, None], total)
@@ -219,7 +219,7 @@ def source_of(dataset: xr.Dataset) -> Source:
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
-    optional += ["drift_error", "d_error", "kappa"] * (kind == "series")
+    optional += ["v_drift_error", "d_error", "kappa"] * (kind == "series")
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
     if "flag" in layers and layers["flag"].dtype.kind == "f":
         layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)

@@ -88,7 +88,7 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     -------
     xr.Dataset
         `vx`, `vy`, `v` corrected on ice, lazy if they were. On mid_date: `vx_sun_shift`, `vy_sun_shift`, what was
-        subtracted [meter/year], and `sun_drift_error`, which `invert` adds to the errors of a series. `provenance`
+        subtracted [meter/year], and `v_sun_drift_error`, which `invert` adds to the errors of a series. `provenance`
         holds the vectors of every sensor and their errors, or the `reason` why they are unknown.
 
     Raises
@@ -150,7 +150,7 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
         out[name] = moved.where(on_ice, velocity[name]).astype(velocity[name].dtype)
         out[name].attrs = velocity[name].attrs
     text = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
-    out["sun_drift_error"] = ("mid_date", drift_error.astype(np.float32), {"units": "meter/year", "long_name": text})
+    out["v_sun_drift_error"] = ("mid_date", drift_error.astype(np.float32), {"units": "meter/year", "long_name": text})
     out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
     crc = zlib.crc32(np.ascontiguousarray(ice.values).tobytes())
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)

@@ -35,7 +35,9 @@ touches zero at 1.4; at 2.5 it keeps 43 % of its mean."""
 STAGNANT_SPEEDS = (30.0, 60.0)
 """The same for the mean speed [meter/year]. Features move by up to 0.2 m per degree of sun elevation, which is 30 m/yr
 at the equinoxes; twice that is flow."""
-DRIFT = {"drift_error": of_pixel("meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component")}
+DRIFT = {
+    "v_drift_error": of_pixel("meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component")
+}
 """The variable that `holds_drift` adds; 0 without a series. Errors hold it times `remains` of their window."""
 _JULIAN_YEAR = 365.25
 
@@ -71,7 +73,7 @@ def holds_drift(estimate: Estimate) -> Estimate:
         has_series = (out["flag"] & (TOO_FEW | SCREENED) == 0).all(axis=0)
         drifts = np.hypot(drifts, observations.drift * has_series)
         asked = {name: a[: len(edges)].copy() if a.ndim > 1 else a for name, a in out.items()}
-        return _widened(asked, edges, drifts) | {"drift_error": drifts.astype(np.float32)}
+        return _widened(asked, edges, drifts) | {"v_drift_error": drifts.astype(np.float32)}
 
     return with_drift
 

@@ -46,8 +46,8 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
         "t1": days_of(t1), "t2": days_of(t2), "image1": image1, "image2": image2, "group": group, "groups": groups,
         "source": source, "sources": sources, "pixel": provenance.pixel_size(velocity) or Observations.pixel,
     }  # fmt: skip
-    if "sun_drift_error" in velocity:
-        fields["drift"] = float(np.sqrt(np.mean(np.nan_to_num(velocity["sun_drift_error"].values) ** 2)))
+    if "v_sun_drift_error" in velocity:
+        fields["drift"] = float(np.sqrt(np.mean(np.nan_to_num(velocity["v_sun_drift_error"].values) ** 2)))
     return fields, t1, t2
 
 

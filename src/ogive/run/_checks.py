@@ -102,8 +102,8 @@ def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> R
         "images": int(scores["images"]),
         "values": int(scores["count"]),
         "valid": 100 * scores["valid"],
-        "in 68 % interval": 100 * scores["coverage_68"],
-        "in 95 % interval": 100 * scores["coverage_95"],
+        "within ±1σ": 100 * scores["coverage_68"],
+        "within ±1.96σ": 100 * scores["coverage_95"],
         "width": scores["width"],
         "RMSE": scores["rmse"],
         "bias": scores["bias"],
@@ -113,7 +113,7 @@ def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> R
         "errors": check.verdict,
     }
     table = pd.DataFrame([row])
-    table.attrs["units"] = dict.fromkeys(("valid", "in 68 % interval", "in 95 % interval"), "%") | {
+    table.attrs["units"] = dict.fromkeys(("valid", "within ±1σ", "within ±1.96σ"), "%") | {
         column: UNITS[column.lower()] for column in ("width", "RMSE", "bias")
     }
     return RunCheck(" ".join(filter(None, (str(check), advice, limits))), table, failed)

@@ -47,7 +47,7 @@ _PAIRS = (
     "ground, which was subtracted. The file pairs.csv lists every pair."
 )
 _CHECK = (
-    "If the stated errors are right, 68 % and 95 % of the values lie within those intervals, and the factor needed is "
+    "If the stated errors are right, 68 % and 95 % of the values lie within those bounds, and the factor needed is "
     "1. Width: the mean full 95 % interval. All figures are per component."
 )
 _NOTES = {
