@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pyproj
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from shapely.geometry import Point, shape
 
@@ -107,6 +107,7 @@ def test_every_real_sentinel_2_tile_is_found_and_its_grid_is_exact(real: list[di
 
 @pytest.mark.slow
 @given(st.floats(-179.9, 179.9), st.floats(-79, 81.5))
+@example(76.4375, 76.453125)
 def test_every_place_is_covered_and_inside_what_is_said(lon: float, lat: float) -> None:
     found = query_pathrow(lon, lat)
     assert {"landsat", "sentinel-2"} == set(found["sensor"])

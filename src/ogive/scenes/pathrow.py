@@ -119,11 +119,16 @@ def _wrs2(lon: float, lat: float) -> list[tuple[Any, ...]]:
 
 def _frame(lon: float, lat: float, heading: float) -> shapely.Polygon:
     """The nominal outline of a scene."""
-    corners = np.array([(1, 1), (1, -1), (-1, -1), (-1, 1)]) * (_HALF_LENGTH, _HALF_WIDTH)
-    azimuth = heading + np.degrees(np.arctan2(corners[:, 1], corners[:, 0]))
-    distance = 1000 * np.hypot(*corners.T)
-    x, y, _ = _ELLIPSOID.fwd(np.full(4, lon), np.full(4, lat), azimuth, distance)
+    along, across = _ring(-_HALF_LENGTH, -_HALF_WIDTH, _HALF_LENGTH, _HALF_WIDTH)
+    azimuth = heading + np.degrees(np.arctan2(across, along))
+    distance = 1000 * np.hypot(along, across)
+    x, y, _ = _ELLIPSOID.fwd(np.full(along.size, lon), np.full(along.size, lat), azimuth, distance)
     return _whole(np.asarray(x), np.asarray(y))
+
+
+def _ring(left: float, bottom: float, right: float, top: float) -> NDArray[np.float64]:
+    """Points (2, n) around a rectangle. In degrees its sides bend, by up to 5 km near the poles."""
+    return shapely.get_coordinates(shapely.box(left, bottom, right, top).segmentize((right - left) / 8)).T
 
 
 def _whole(x: NDArray[np.float64], y: NDArray[np.float64]) -> shapely.Polygon:
@@ -170,8 +175,8 @@ def _tiles(lon: float, lat: float) -> list[tuple[Any, ...]]:
             inside = min(x - left, right - x, y - bottom, top - y)
             name = tile_name(zone, north, square) if inside >= 0 else None
             if name is not None:
-                ring = np.array(shapely.box(*bounds).exterior.coords)
-                lonlat = utm.transform(ring[:, 0], ring[:, 1], direction="INVERSE")
+                east, northing = _ring(*bounds)
+                lonlat = utm.transform(east, northing, direction="INVERSE")
                 tiles.append(("sentinel-2", name, pd.NA, pd.NA, inside / 1000, _whole(*map(np.asarray, lonlat))))
     return tiles
 
