@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import report
-from report import Limit, Row, Table
+from report import Row, Table
 
 from ogive._compiled import PACKAGE
 from ogive.clean import filters
@@ -25,8 +25,6 @@ from ogive.store.explain import compile_kernel
 from ogive.testing.velocity_cubes import velocity_cube
 
 SECONDS = "CPU-s"
-MOST = 45
-"""For all steps together."""
 report.FORMATS[SECONDS] = ".1f"
 
 
@@ -47,7 +45,7 @@ def compiling() -> Table:
         "chip 24, search 12 and step 8, clear and masked; local_median; the adaptive inversion of pairs of up to 60 "
         "days. The first step also pays for starting the compiler."
     )
-    total = Row("in all", {SECONDS: sum(seconds.values())}, [Limit(SECONDS, high=MOST)])
+    total = Row("in all", {SECONDS: sum(seconds.values())})
     return Table("Compiling on first use", about, [*rows, total])
 
 

@@ -4,6 +4,7 @@ import ast
 import dataclasses
 import math
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -13,13 +14,19 @@ from types import SimpleNamespace
 import pytest
 from numba.core.errors import NumbaWarning
 
-from ogive import _compiled
+from ogive import _code_cache, _compiled
 from ogive._compiled import PACKAGE, _source, made_of, source_stamp
 from ogive.invert import METHODS, _walk, invert
 from ogive.precompile import signatures
 from ogive.testing.velocity_cubes import velocity_cube
 
-CALLER = "from .invert._median import median\nfrom numba import njit\n\n@njit(cache=True)\ndef twice(values, count):\n"
+CALLER = """
+from ._compiled import njit
+from .invert._median import median
+
+@njit(cache=True)
+def twice(values, count):
+"""
 PROGRAM = """
 import numpy as np
 from ogive._caller import twice
@@ -59,6 +66,49 @@ def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Pa
     assert (len(before), len(after), before & after) == (1, 1, set())
 
 
+OTHER_NUMBA = """
+import logging, numba
+from numba.core import caching
+logging.basicConfig()
+{change}
+from ogive._caller import twice
+print(twice(), sum(twice._cache_hits.values()))
+"""
+CHANGES = {
+    "classes vanish": ("del caching.CompileResultCacheImpl, caching._CacheLocator", True),
+    "other parameters": ("caching.FunctionCache._index_key = lambda self, a, b, c=0: (a, b.magic_tuple())", True),
+    "fails when used": ("caching.FunctionCache.__init__ = lambda self, function: self.renamed", False),
+    "no cache at all": ("del caching.IndexDataCacheFile", False),
+}
+"""What a later numba may do, and whether compiled code can still be cached."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
+def test_with_other_private_classes_in_numba_no_code_is_stale(tmp_path: Path, change: str, is_cached: bool) -> None:
+    package = tmp_path / "site" / "ogive"
+    package.mkdir(parents=True)
+    for name in ("_compiled.py", "_code_cache.py"):
+        shutil.copy(PACKAGE / name, package)
+    (package / "__init__.py").write_text("")
+    caller = "from ._compiled import njit\nfrom ._factor import FACTOR\n\n@njit(cache=True)\ndef twice():\n"
+    (package / "_caller.py").write_text(caller + "    return 2 * FACTOR\n")
+    answers = []
+    for factor in (2, 2, 3) if is_cached else (2,):
+        (package / "_factor.py").write_text(f"FACTOR = {factor}\n")  # numba alone would not see this change
+        done = printed(package, OTHER_NUMBA.format(change=change), NUMBA_CACHE_DIR=str(tmp_path / "kept"))
+        assert done.stderr.count("compiled code cannot be kept") == (not is_cached), done.stderr
+        answers.append(done.stdout)
+    assert answers == (["4 0\n", "4 1\n", "6 0\n"] if is_cached else ["4 0\n"]), done.stderr
+    assert bool(list(tmp_path.rglob("*.nbc"))) == is_cached
+
+
+def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
+    assert isinstance(_walk.fit._cache, _code_cache.CodeCache)
+    direct = re.compile(rb"from numba import [^\n]*jit\b|@numba\.")
+    assert not [path for path in PACKAGE.rglob("*.py") if direct.search(path.read_bytes())]
+
+
 def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its file, those of the functions that it calls, its options and constants, and nothing else that they import."""
     fit = _walk.fit.py_func
@@ -82,7 +132,7 @@ def test_code_that_cannot_be_kept_is_named() -> None:
     """As numba does with functions that hold addresses."""
     compiled = SimpleNamespace(lifted=[SimpleNamespace(can_cache=False)], fndesc=SimpleNamespace(qualname="fit"))
     with pytest.warns(NumbaWarning, match='Cannot cache compiled function "fit"'):
-        assert not _compiled._Place(_walk.fit.py_func).check_cachable(compiled)
+        assert not _code_cache._Place(_walk.fit.py_func, "stamp").check_cachable(compiled)
 
 
 @pytest.mark.slow

@@ -250,9 +250,9 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
     for name in names.split():
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
-from ogive import _compiled, cli, write
+from ogive import _code_cache, cli, write
 from ogive.testing.stores import lazy_velocity
-_compiled._Place(lazy_velocity)
+_code_cache._Place(lazy_velocity, "stamp")
 write(lazy_velocity(), "v.zarr", progress=False)
 sys.argv[1:] = ["init", "\\u0141\\xf3d\\u017a.yaml"]
 cli.main()

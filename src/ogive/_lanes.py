@@ -31,16 +31,9 @@ _PERMUTE = "llvm.x86.avx512.permvar.sf.512" if WIDTH == 16 else "llvm.x86.avx2.p
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
-LEAN: dict[str, Any] = {
-    "error_model": "numpy",
-    "nogil": True,
-    "cache": True,
-    "_nrt": False,
-    "fastmath": False,
-    "wraparound": False,
-}
-"""Options of functions that make no array and have no negative index. They count no references, which costs more than a
-short loop, and their arithmetic is strict whoever calls them first: numba would hand on the caller's."""
+LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
+"""Options of functions that make no array. They count no references, which costs more than a short loop, and their
+arithmetic is strict whoever calls them first: numba would hand on the caller's."""
 _LINE = 64
 """Bytes of a line of the cache."""
 _ROOMY: WeakValueDictionary[int, NDArray[Any]] = WeakValueDictionary()

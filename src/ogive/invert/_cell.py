@@ -12,8 +12,7 @@ Int = NDArray[np.int64]
 
 FASTMATH = {"contract", "nsz"}
 """What may be fused. Nothing is re-ordered, so sums do not depend on how a loop is compiled."""
-JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False, "wraparound": False}
-"""For functions in which no index is negative."""
+JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False}
 FUSED: dict[str, Any] = {**JIT, "fastmath": FASTMATH}
 
 TOO_FEW, GAP, SCREENED = (np.uint16(bit) for bit in (flags.TOO_FEW_PAIRS, flags.GAP, flags.SCREENED))

@@ -21,6 +21,7 @@ from .._lanes import (
     WIDTH,
     filled,
     floor,
+    fused,
     lane,
     larger,
     load,
@@ -34,7 +35,11 @@ from .._lanes import (
 )  # fmt: skip
 
 CHIP: dict[str, Any] = {**LEAN, "fastmath": {"contract"}}
-"""Options of loops inside one chip: they never see the tile, so the compiler may fuse products and sums."""
+"""Options of loops inside one chip: they never see the tile, so the compiler may fuse products and sums.
+
+Write a sum of two products of float32 with `fused`. The compiler may fuse either, and chooses anew in each caller's
+copy of a function, so that the last bit would depend on which copy a process has loaded first.
+"""
 T, GY, GX, W, G, Y, X, WHOLE, GYY, GYX, GXY, GXX = range(12)
 """Planes of `work`: template, its gradients, weight; image 2 sampled, then the residual; offsets from the centre; the
 weight where nothing is masked; gradients times offsets, for the affine fit alone."""
@@ -247,7 +252,7 @@ def sample(second: Any, chip: Any, dy: Any, dx: Any, work: Any) -> Any:
         c = _along(second, at + 2 * line, tx, level)
         for j in range(width):
             d = _along(second, at + (j + 3) * line, tx, level)
-            store(work, G * gap + j * work.shape[2] + i, ty[0] * a + ty[1] * b + ty[2] * c + ty[3] * d)
+            store(work, G * gap + j * work.shape[2] + i, fused(ty[0], a, ty[1] * b) + ty[2] * c + ty[3] * d)
             a, b, c = b, c, d
 
 
@@ -356,8 +361,8 @@ def icgn_fixed(images: Any, about: Any, chip: Any, dy: Any, dx: Any, e: Any, rou
 def _bent(e: Any, bend: Any, y: Any, x: Any) -> Any:
     """Displacement (dy, dx) relative to the centre at the offsets (y, x)."""
     return (
-        x * (e[2] + 0.5 * bend[3] * x + bend[4] * y) + y * (e[3] + 0.5 * bend[5] * y),
-        x * (e[0] + 0.5 * bend[0] * x + bend[1] * y) + y * (e[1] + 0.5 * bend[2] * y),
+        fused(y, e[3] + 0.5 * bend[5] * y, x * (e[2] + 0.5 * bend[3] * x + bend[4] * y)),
+        fused(y, e[1] + 0.5 * bend[2] * y, x * (e[0] + 0.5 * bend[0] * x + bend[1] * y)),
     )
 
 
@@ -372,7 +377,7 @@ def offset(about: Any, e: Any, bend: Any, work: Any) -> Any:
     for q in range(0, size, WIDTH):
         gy, gx = load(work, GY * gap + q), load(work, GX * gap + q)
         dy, dx = _bent(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
-        change = (gy + about.mean_y) * dy + (gx + about.mean_x) * dx
+        change = fused(gy + about.mean_y, dy, (gx + about.mean_x) * dx)
         along_y += gy * change
         along_x += gx * change
     return solved(about, total(along_y), total(along_x))
@@ -418,5 +423,5 @@ def deform(e: Any, bend: Any, shift: Any, work: Any) -> Any:
     size, gap = extent(work)
     for q in range(0, size, WIDTH):
         dy, dx = _bent(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
-        explained = load(work, GY * gap + q) * (dy - shift[0]) + load(work, GX * gap + q) * (dx - shift[1])
+        explained = fused(load(work, GY * gap + q), dy - shift[0], load(work, GX * gap + q) * (dx - shift[1]))
         store(work, G * gap + q, load(work, G * gap + q) + explained)

@@ -24,7 +24,7 @@ AGREEMENT, NORMALISED, MAD, VECTOR = range(4)
 """Tests."""
 MIN_NEIGHBOURS = 5
 """A median of fewer is one vote."""
-JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True, "wraparound": False}
+JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
 
 Field = NDArray[np.floating[Any]]
 Verdict = NDArray[np.uint8]
