@@ -26,14 +26,14 @@ npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel
 # The parts of the suite. A name stands for a folder of tests and for the doctests of the package of that name.
 folders = $(wildcard $(addprefix tests/,$(1)) $(addprefix src/ogive/,$(1)))
 SCIENCE := $(call folders,kernels track clean invert products areas validate radar testing)
-IO := $(call folders,scenes cube formats storage store catalog faults)
-APPS := $(call folders,run view explore learn commands *.py) $(dir $(wildcard src/ogive/_*/__init__.py))
+IO := $(call folders,scenes cube formats core store catalog faults)
+APPS := $(call folders,run view explore learn cli *.py)
 RELEASE := $(call folders,project cluster support golden)
 # Files that `make quick` leaves out: they cannot be imported without PyTorch, Voila, moto or the packages of a hub.
 NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/learn/test_finetune.py \
 	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/project/test_deploy.py tests/project/test_hub.py \
-	src/ogive/kernels/_flow_nets.py src/ogive/kernels/_flow_torch.py src/ogive/explore/_voila.py \
-	$(patsubst %,src/ogive/learn/%.py,_steps card files finetune judge losses progress raft raft_files train)
+	src/ogive/kernels/_networks/layers.py src/ogive/kernels/_networks/torch_net.py src/ogive/explore/_app/voila.py \
+	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune judge losses progress raft raft_files train)
 pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
 
 .PHONY: test-science test-io test-apps test-release torch

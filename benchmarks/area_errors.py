@@ -29,8 +29,8 @@ from rasterio.transform import from_origin
 
 import ogive as og
 from ogive import grid, run
-from ogive._vector_errors import total_error
 from ogive.areas._footprint import footprint
+from ogive.core._velocity.vector_errors import total_error
 from ogive.testing.correlated import Bend
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_surface, make_world

@@ -17,8 +17,8 @@ from pathlib import Path
 import report
 from report import Row, Table
 
-from ogive._compiled import PACKAGE
 from ogive.clean import filters
+from ogive.core._jit.cache import PACKAGE
 from ogive.invert import invert
 from ogive.kernels import NCC
 from ogive.store.explain import compile_kernel

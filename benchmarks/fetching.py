@@ -19,8 +19,8 @@ import scale_paper
 from report import Limit, Row, Table
 from speed import Setting
 
-from ogive.cube._memory import Kept
-from ogive.cube._pixels import Pieces
+from ogive.cube._io.cache_policy import Kept
+from ogive.cube._io.tile_cache import Pieces
 from ogive.store.explain import MOST_KEPT
 from ogive.track import _regions
 from ogive.track.blocks import Blocks
@@ -96,7 +96,7 @@ class _NoPixels:
         return _NoPixels(tuple(len(range(n)[side]) for n, side in zip(self.shape, window, strict=True)), self.itemsize)
 
 
-@mock.patch("ogive.cube._pixels._apart", lambda piece: piece)
+@mock.patch("ogive.cube._io.tile_cache._apart", lambda piece: piece)
 def _fetched_in_region(
     given: scale_paper.Assumptions, pairs: Any, layout: Blocks, kept: Kept, region: Sequence[range]
 ) -> float:

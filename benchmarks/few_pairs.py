@@ -17,7 +17,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ogive.grid import YEAR_DAYS
+from ogive.core.grid import YEAR_DAYS
 from ogive.invert import METHODS, Observations, Screening
 from ogive.run.report import to_markdown
 from ogive.testing.velocity_cubes import JULIAN_YEAR, VelocityTruth, decimal_year

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import ogive as og
-from ogive.grid import geobox_of
+from ogive.core.grid import geobox_of
 from ogive.kernels import FlowNet
-from ogive.kernels._flow_weights import card
+from ogive.kernels._networks.weights import card
 from ogive.learn.finetune import Tuning, finetune, judged, loaded
 from ogive.learn.scenes import Scenes, Split, triplets_of
 from ogive.run.demo import pair_scores

@@ -23,11 +23,12 @@ from report import RATIO, Limit, Row, Table
 from speed import Setting, tiled
 
 import ogive as og
-from ogive.cube import SceneStack, _meaning, quality
-from ogive.store import _running
-from ogive.store._running import Runner
-from ogive.testing.items import make_item
+from ogive.cube import SceneStack, quality
+from ogive.cube._io import decode
+from ogive.store import _runner
+from ogive.store._runner import Runner
 from ogive.testing.plan import ScenePlan
+from ogive.testing.render.items import make_item
 from ogive.track.blocks import Windows
 
 FIRST = np.datetime64("2021-07-01T10:20:31", "ns")
@@ -109,8 +110,8 @@ def spent(call: Callable[[], None]) -> dict[str, float]:
 
     with (
         timed(og.NCC, "prepare"), timed(og.NCC, "match"), timed(Runner, "compute", time.process_time),
-        timed(Windows, "__call__"), timed(SceneStack, "__getitem__"), timed(_meaning, "pixels"),
-        timed(quality, "usable"), timed(_running, "end"),
+        timed(Windows, "__call__"), timed(SceneStack, "__getitem__"), timed(decode, "pixels"),
+        timed(quality, "usable"), timed(_runner, "end"),
     ):  # fmt: skip
         start = time.process_time()
         call()

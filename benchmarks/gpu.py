@@ -32,9 +32,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 import ogive as og
-from ogive.kernels import NCC, _gpu_source, _ncc_cupy
-from ogive.kernels._gpu_device import GpuError
-from ogive.kernels._gpu_scenes import SHELF
+from ogive.kernels import NCC
+from ogive.kernels._gpu import ncc
+from ogive.kernels._gpu import source as _gpu_source
+from ogive.kernels._gpu.device import GpuError
+from ogive.kernels._gpu.scenes import SHELF
 from ogive.testing.pairs import truth_pair
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
@@ -195,13 +197,13 @@ def main() -> None:
     parser.add_argument("--dry-run", action="store_true", help="the CUDA source on the CPU, a small image")
     given = parser.parse_args()
     try:
-        device = Cpu() if (dry := given.dry_run) else _ncc_cupy.card()
+        device = Cpu() if (dry := given.dry_run) else ncc.card()
     except GpuError as error:
         parser.exit(1, f"{error}\n--dry-run shows whether this program works.\n")
     pair = cases.cut(truth_pair("P1", 256), 48) if dry else truth_pair("P1")
     block, tiles, repeats = [pair.image1, pair.image2], *((1, 1) if dry else (given.tiles, given.repeats))
     images = [np.tile(image, (tiles, tiles)) for image in block]
-    with mock.patch.object(_ncc_cupy, "card", return_value=device):
+    with mock.patch.object(ncc, "card", return_value=device):
         result: Figures = {
             "device": shown(about(device)),
             "matches": [

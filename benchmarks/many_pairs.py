@@ -24,7 +24,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import grid
-from ogive._maps import map_at
+from ogive.core._velocity.median_map import map_at
 from ogive.run import summary
 from ogive.run.config import RunConfig
 from ogive.testing.velocity_cubes import velocity_cube

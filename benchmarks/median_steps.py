@@ -12,7 +12,7 @@ import numpy as np
 import pandas as pd
 
 import ogive as og
-from ogive._maps import map_at, median_valid
+from ogive.core._velocity.median_map import map_at, median_valid
 from ogive.run.demo import SPEC
 from ogive.run.report import to_markdown
 from ogive.testing.scenes import make_surface

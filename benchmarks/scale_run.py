@@ -32,13 +32,13 @@ from odc.geo.geobox import GeoBox
 from scale_paper import KERNEL, Assumptions
 
 import ogive as og
+from ogive.cluster._affinity import Task
 from ogive.cluster._dispatch import AHEAD
 from ogive.cluster._execute import execute
-from ogive.cluster._rows import Task
-from ogive.storage import _ledger, ledger, storage_of
+from ogive.core._storage import _ledger, ledger, storage_of
 from ogive.store import _tasks
+from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.pairs import truth_pair
-from ogive.testing.readers import FakeReader
 from ogive.track.blocks import OUTPUTS
 
 TILE_PX = Assumptions.size

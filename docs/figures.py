@@ -10,7 +10,7 @@ from matplotlib.patches import Rectangle
 
 import ogive as og
 from ogive.kernels import KERNELS, enhance
-from ogive.kernels._ncc_reference import peak, surface
+from ogive.kernels._correlation.reference import peak, surface
 from ogive.testing.flow_pairs import flow_pair
 from ogive.testing.flow_scores import EDGE, prepared
 from ogive.testing.glacier import Glacier

@@ -21,7 +21,7 @@ from hypothesis import HealthCheck, settings
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from support import DATA, once, programs
 from support.items import GRID, make_item
 

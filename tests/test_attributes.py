@@ -11,11 +11,11 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import correct, filters, flags, grid
+from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.invert import METHODS, screen
 from ogive.products.flowline import along
 from ogive.products.overview import coarse
 from ogive.testing.velocity_cubes import velocity_cube
-from ogive.track import ATTRIBUTES, PAIR_ATTRIBUTES
 from support import LONG
 
 STRANGER = {"units": "furlong", "grid_mapping": "mapping"}

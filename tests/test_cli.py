@@ -23,13 +23,13 @@ from rich.console import Console
 from typer.testing import CliRunner, Result
 
 from ogive import __version__, cli, store
-from ogive._packages import install_command
+from ogive.core._runtime.extras import install_command
+from ogive.core._storage._ledger import seal
 from ogive.run.config import RunConfig
 from ogive.run.runfile import template
-from ogive.storage._ledger import seal
+from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from ogive.testing.stores import contents
 from ogive.testing.velocity_cubes import velocity_cube
 
 SCRIPT = Path(sys.executable).with_name("ogive")
@@ -121,7 +121,7 @@ def refused(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str])
 
 
 def test_the_explorer_names_what_it_needs(refused: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ogive._packages.find_spec", lambda name: None)
+    monkeypatch.setattr("ogive.core._runtime.extras.find_spec", lambda name: None)
     said = refused("explore", code=2)
     assert "needs voila, ipykernel, ipyleaflet" in said
     assert "ogive[notebook]" in said
@@ -474,11 +474,11 @@ def test_scenes_keep_id_and_date_in_80_columns(world: World, monkeypatch: pytest
 def test_advice_to_install_names_the_packages_and_this_python(monkeypatch: pytest.MonkeyPatch) -> None:
     """ogive itself is not on PyPI."""
     monkeypatch.setattr(sys, "executable", "/my env/python")
-    monkeypatch.setattr("ogive._packages.find_spec", lambda name: True)
+    monkeypatch.setattr("ogive.core._runtime.extras.find_spec", lambda name: True)
     words = shlex.split(install_command("notebook"))
     assert words[:4] == ["/my env/python", "-m", "pip", "install"]
     assert {Requirement(word).name for word in words[4:]} & {"ogive", "voila", "ipyleaflet"} == {"voila", "ipyleaflet"}
     markers = [Requirement(word).marker for word in shlex.split(install_command("icechunk"))[4:]]
     assert sorted(marker.evaluate() for marker in markers) == [False, True]
-    monkeypatch.setattr("ogive._packages.find_spec", lambda name: None)
+    monkeypatch.setattr("ogive.core._runtime.extras.find_spec", lambda name: None)
     assert install_command("flow").startswith('uv pip install --python "/my env/python" "onnxruntime')

@@ -9,7 +9,7 @@ import pytest
 import rasterio
 
 import ogive as og
-from ogive._trust import understood
+from ogive.core._inputs.untrusted import understood
 from ogive.errors import OgiveError, ParameterError, ReadError, command
 
 PASTED = "8.00001 46.40000 " * 3000

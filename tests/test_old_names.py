@@ -10,9 +10,9 @@ import zipfile
 import numpy as np
 import pytest
 import xarray as xr
+from ogive.testing.readers import FakeReader
 
 from ogive.cube import _read
-from ogive.testing.readers import FakeReader
 from support import GOLDEN
 from support.runs import READER
 

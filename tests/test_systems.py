@@ -17,15 +17,15 @@ import rasterio
 from affine import Affine
 
 import ogive as og
-from ogive import _files
-from ogive._addresses import is_url, lies_in, plain_href
-from ogive._trust import check_href
+from ogive.core import _files
+from ogive.core._inputs.untrusted import check_href
+from ogive.core._inputs.urls import is_url, lies_in, plain_href
+from ogive.core._storage.lock import _dead, _me, only_writer
+from ogive.core._storage.objects import Folder
 from ogive.errors import ItemError, StoreError, WriteError, command
-from ogive.scenes._documents import absolute
+from ogive.scenes._remote.documents import absolute
 from ogive.scenes.local import write_items
-from ogive.storage._lock import _dead, _me, only_writer
-from ogive.storage._objects import Folder
-from ogive.testing.stores import COMPUTED, lazy_velocity
+from ogive.testing.fakes.stores import COMPUTED, lazy_velocity
 from support.same_arrays import find_differences, read_arrays
 
 SOURCE = Path(og.__file__).parent
@@ -133,7 +133,7 @@ def test_stores_are_written_by_any_spelling(folder, caplog):
 
 def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
     code = (
-        "import os, sys, pathlib; from ogive.storage._lock import _locked_file\n"
+        "import os, sys, pathlib; from ogive.core._storage.lock import _locked_file\n"
         "with _locked_file(pathlib.Path(sys.argv[1])): print(os.getpid(), flush=True); input()"
     )
     store, pipe = Folder(tmp_path / f"{NAME}.zarr"), subprocess.PIPE
@@ -155,7 +155,7 @@ def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
 STOPS_AT_THE_THIRD_BLOCK = """
 import contextlib, itertools, sys, threading, ogive
 from ogive.store import _tasks
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 block_lock, calls, one_at_a_time = _tasks.block_lock, itertools.count(1), threading.Lock()
 @contextlib.contextmanager
 def lock_and_stop(ledger):
@@ -251,7 +251,7 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
 from ogive import _code_cache, cli, write
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 _code_cache._Place(lazy_velocity, "stamp")
 write(lazy_velocity(), "v.zarr", progress=False)
 sys.argv[1:] = ["init", "\\u0141\\xf3d\\u017a.yaml"]

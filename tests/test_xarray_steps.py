@@ -20,7 +20,7 @@ from xarray.core.indexing import LazilyIndexedArray
 
 import ogive as og
 from ogive import flags
-from ogive._datasets import standard_input, variables
+from ogive.core._datasets import standard_input, variables
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
 from ogive.invert import METHODS

@@ -10,14 +10,22 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from . import _addresses as _addresses  # first: from here on no library logs a secret
-from . import _old_names
+from .core import _old_names
+from .core._inputs import urls as _urls  # noqa: F401  # from here on no library logs a secret
 
 if TYPE_CHECKING:
     from . import areas, catalog, cluster, learn, validate, view
+    from . import errors as errors
+    from . import flags as flags
     from .catalog.itslive import itslive_cubes
     from .clean import correct, filters
     from .clean.align import align
+    from .core import grid as grid
+    from .core import ground as ground
+    from .core import limits as limits
+    from .core import options as options
+    from .core import parameters as parameters
+    from .core import provenance as provenance
     from .cube import masks, open_cube
     from .cube.cover import scene_cover
     from .errors import OgiveError

@@ -24,7 +24,7 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import cli
 from ogive.catalog import _trial
-from ogive.cube._read import Asset, unpaid_error
+from ogive.cube._io.read import Asset, unpaid_error
 from ogive.errors import ParameterError, SearchError
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world

@@ -20,12 +20,12 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import catalog
+from ogive.core.grid import geobox_of
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
-from ogive.grid import geobox_of
 from ogive.scenes._sources import _file
+from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
-from ogive.testing.stores import lazy_velocity
 from support import DATA, ROOT
 from support.servers import remote_range_server
 

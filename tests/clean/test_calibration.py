@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from ogive.clean._calibration import calibrate
+from ogive.clean._ground.calibration import calibrate
 from ogive.clean.correct import stable_ground
 from ogive.testing.image_errors import make_valley
 

@@ -10,7 +10,7 @@ import ogive as og
 from ogive import provenance
 from ogive.clean.correct import stable_ground
 from ogive.errors import ParameterError
-from ogive.store._same import step_changes
+from ogive.store._identity.metadata import step_changes
 from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, mask_of, matches, scatter, shifts
 
 OFFSET = 0.3 - 0.2j

@@ -5,7 +5,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.clean import _find_ground
+from ogive.clean._ground import find
 from ogive.clean.correct import find_stable_ground, stable_ground
 from ogive.errors import MaskError, ParameterError
 from support import ROOT
@@ -106,7 +106,7 @@ def test_the_mask_depends_neither_on_chunks_nor_on_the_order_and_few_pairs_are_r
 
 
 def test_a_large_grid_is_thinned(monkeypatch):
-    monkeypatch.setattr(_find_ground, "MAX_CELLS", 600)
+    monkeypatch.setattr(find, "MAX_CELLS", 600)
     mask = find_stable_ground(matches(VALLEY))
     assert mask.shape == SHAPE
     assert mask.values[~GLACIER].mean() > 0.6

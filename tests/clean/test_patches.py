@@ -13,7 +13,7 @@ import ogive as og
 from ogive import flags, provenance
 from ogive.clean import filters
 from ogive.errors import ParameterError
-from ogive.store._same import step_changes
+from ogive.store._identity.metadata import step_changes
 from support.velocities import coordinates
 
 EVERY_FILTER = pytest.mark.parametrize("name", ["patches", "local_median", "outliers", "agreement", "vector_median"])

@@ -28,10 +28,10 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import cluster, options, store
 from ogive.cluster import _dispatch
+from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import execute
-from ogive.cluster._rows import Rows
 from ogive.errors import ClusterError, ParameterError, StoreError
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 QUIET = {"silence_logs": 50}

@@ -24,7 +24,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import cluster
 from ogive.errors import ClusterError, StoreError
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.gateway import GatewayServer, gateway_server
 
 WAIT = 240.0

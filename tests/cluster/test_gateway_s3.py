@@ -12,7 +12,7 @@ from moto.server import ThreadedMotoServer
 
 import ogive as og
 from ogive import cluster
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 from support.gateway import gateway_server
 
 WAIT = 240.0

@@ -15,10 +15,11 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import _notes, flags, run
+from ogive import flags, run
+from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.pods import HOME, pods, worker
 
@@ -45,7 +46,7 @@ def shared(client) -> Iterator[Path]:
 
 @pytest.fixture
 def _told_anew(monkeypatch) -> None:
-    monkeypatch.setattr(_notes, "_warned", set())
+    monkeypatch.setattr(unreadable, "_warned", set())
 
 
 @pytest.mark.slow

@@ -14,8 +14,8 @@ import ogive as og
 from ogive.cube import quality
 from ogive.cube.cover import SHARES, each_cover, ice_within, thumbnails
 from ogive.errors import ParameterError, ReadError, SearchError
+from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.plan import WorldSpec
-from ogive.testing.readers import FakeReader
 from ogive.testing.scenes import World, make_world
 from support.items import GRID, make_item
 

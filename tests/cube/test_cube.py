@@ -20,9 +20,9 @@ from ogive import cube as cubes
 from ogive import grid as grids
 from ogive import options
 from ogive.cube import quality
-from ogive.cube._read import relation
+from ogive.cube._io.read import relation
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from support.servers import range_server
 
 GRID = GeoBox((300, 320), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")

@@ -12,7 +12,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ogive import grid, limits, masks
-from ogive.cube import _near
+from ogive.cube import _clip
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.scenes.aoi import projected, resolve_aoi
 from support import DATA
@@ -143,9 +143,9 @@ def test_of_a_region_only_what_is_near_is_read(tmp_path):
     assert 400 < int(expected.sum()) < expected.size
     for crs, name in ((32632, "a.gpkg"), (4326, "b.gpkg"), (3413, "c.shp")):
         region.to_crs(crs).to_file(tmp_path / name)
-        assert len(_near.outlines_near(tmp_path / name, name, BOX, 100.0, None)) < 20
+        assert len(_clip.outlines_near(tmp_path / name, name, BOX, 100.0, None)) < 20
         xr.testing.assert_identical(masks.outlines(tmp_path / name, BOX, buffer=40.0), expected)
-    assert len(_near.near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
+    assert len(_clip.near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
 
 
 def test_there_may_be_no_water(tmp_path):
@@ -166,11 +166,11 @@ def test_elevations_are_read_where_the_grid_is(monkeypatch):
         np.add.outer(wave, wave), {**grid.coordinates(box), "spatial_ref": grid.mapping(box)}, ("y", "x")
     )
     whole = dem.odc.reproject(BOX, resampling="bilinear", dst_nodata=np.nan).values
-    rows, columns = _near._window(dem, BOX)
+    rows, columns = _clip._window(dem, BOX)
     assert (rows.stop - rows.start) * (columns.stop - columns.start) < dem.size / 20
-    for piece in (_near._PIECE, 100):
-        monkeypatch.setattr(_near, "_PIECE", piece)
-        np.testing.assert_allclose(_near.elevations(dem, BOX), whole, atol=1e-2)
+    for piece in (_clip._PIECE, 100):
+        monkeypatch.setattr(_clip, "_PIECE", piece)
+        np.testing.assert_allclose(_clip.elevations(dem, BOX), whole, atol=1e-2)
     monkeypatch.setattr(limits, "ELEVATIONS", replace(limits.ELEVATIONS, most=100))
     with pytest.raises(MaskError, match="at most 100 pixels"):
         masks.slope(dem, BOX)
@@ -186,4 +186,4 @@ def test_bounds_of_a_grown_region(tmp_path):
     for margin in (0.0, 10.0, 5000.0):
         expected = united.buffer(margin).bounds if margin else united.bounds
         for aoi in (region, str(tmp_path / "region.gpkg"), region.union_all(), region.union_all().__geo_interface__):
-            assert _near.bounds_of(aoi, "EPSG:32632", margin) == pytest.approx(expected, abs=1e-5)
+            assert _clip.bounds_of(aoi, "EPSG:32632", margin) == pytest.approx(expected, abs=1e-5)

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 from support.servers import remote_range_server
 
 CUBE = "itslive_v2_single_glacier_se_tibet.zarr"

@@ -9,7 +9,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.cube._own import OwnFile
+from ogive.cube._io.rasters import OwnFile
 from ogive.scenes.local import local_items
 
 WAVES = np.random.default_rng(2).normal(size=(3, 60)) * np.array([[0.4], [0.4], [3.0]])

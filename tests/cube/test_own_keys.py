@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 import ogive as og
+from ogive.core._storage import storage_of
 from ogive.errors import ReadError, StoreError
-from ogive.scenes import _access
-from ogive.storage import storage_of
-from ogive.testing.stores import lazy_velocity
+from ogive.scenes._remote import signing
+from ogive.testing.fakes.stores import lazy_velocity
 from support import azure
 from support.chaos import archive
 from support.servers import range_server
@@ -78,8 +78,8 @@ def test_results_in_azure_have_an_account_of_their_own(monkeypatch) -> None:
 
 def test_archives_of_aws_are_at_aws() -> None:
     for name in ("usgs", "aws-requester-pays"):
-        assert _access.signer(name).settings["AWS_S3_ENDPOINT"] == "s3.amazonaws.com"
-    assert _access.s3_settings()["AWS_S3_ENDPOINT"] == "127.0.0.1:1"
+        assert signing.signer(name).settings["AWS_S3_ENDPOINT"] == "s3.amazonaws.com"
+    assert signing.s3_settings()["AWS_S3_ENDPOINT"] == "127.0.0.1:1"
 
 
 def test_what_nobody_agreed_to_pay_is_refused_before_the_first_block(tmp_path, monkeypatch) -> None:

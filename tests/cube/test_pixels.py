@@ -12,10 +12,10 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ogive import options
-from ogive.cube import _memory, _pixels
-from ogive.cube._ahead import read_ahead
-from ogive.cube._memory import Kept
-from ogive.cube._read import Asset, OdcReader, _item, read
+from ogive.cube._io import cache_policy, tile_cache
+from ogive.cube._io.cache_policy import Kept
+from ogive.cube._io.prefetch import read_ahead
+from ogive.cube._io.read import Asset, OdcReader, _item, read
 from ogive.errors import ReadError
 from support.servers import range_server, remote_range_server
 
@@ -45,14 +45,14 @@ def asset(request: pytest.FixtureRequest, tmp_path: Path) -> Asset:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many pixels each read has decoded."""
     counts = []
-    usual = _pixels._Source.read
+    usual = tile_cache._Source.read
 
     def read(self, rows, columns):
         values = usual(self, rows, columns)
         counts.append(values.size)
         return values
 
-    monkeypatch.setattr(_pixels._Source, "read", read)
+    monkeypatch.setattr(tile_cache._Source, "read", read)
     return counts
 
 
@@ -69,13 +69,13 @@ def test_pixels_are_those_of_the_loader(asset: Asset, parts: int) -> None:
         for window in windows(GRID.zoom_out(1 / parts))
     ]
     for most in (0, 2**20, 2**28):
-        with _memory.of_run(f"same {most} {parts}", Kept(most, margins=WHOLE)):
+        with cache_policy.of_run(f"same {most} {parts}", Kept(most, margins=WHOLE)):
             for window, loaded in expected:
                 np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), loaded)
 
 
 def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
-    with _memory.of_run("once", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(4) as pool:
+    with cache_policy.of_run("once", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(4) as pool:
         for read in [pool.submit(copy_context().run, OdcReader().read, asset, w, "cubic") for w in windows(GRID)]:
             read.result()
     assert sum(decoded) == 700 * 900
@@ -84,14 +84,14 @@ def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
 @pytest.mark.parametrize("parts", [1, 2])
 def test_what_no_neighbour_wants_is_not_kept(asset: Asset, decoded: list[int], parts: int, monkeypatch) -> None:
     """Two blocks side by side, with a halo of 20 px."""
-    pieces, grid = _pixels.Pieces(), GRID.zoom_out(1 / parts)
-    monkeypatch.setattr(_pixels, "PIECES", pieces)
+    pieces, grid = tile_cache.Pieces(), GRID.zoom_out(1 / parts)
+    monkeypatch.setattr(tile_cache, "PIECES", pieces)
     blocks = {(0, 300): grid[:, : 600 * parts], (560, 0): grid[:, 560 * parts :]}
     expected = [OdcReader().read(asset, window, "nearest") for window in blocks.values()]
     decoded.clear()
-    with _memory.of_run("spent", Kept(2**28)):
+    with cache_policy.of_run("spent", Kept(2**28)):
         for (beside, window), pixels in zip(blocks.items(), expected, strict=True):
-            with _memory.around(((0, 0), (parts * beside[0], parts * beside[1])), shared=40 * parts):
+            with cache_policy.around(((0, 0), (parts * beside[0], parts * beside[1])), shared=40 * parts):
                 np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), pixels)
     assert sum(decoded) == 700 * 900
     assert sum(piece.nbytes for piece in pieces._pieces.values()) == pieces._size == 2 * (700 * 900 - 512 * 512)
@@ -104,19 +104,19 @@ def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
         asked.append((rows.start, rows.stop, columns.start, columns.stop))
         return np.zeros((rows.stop - rows.start, columns.stop - columns.start), np.uint8)
 
-    _pixels.Pieces().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
+    tile_cache.Pieces().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
     assert asked == [(0, 1024, 0, 1024), (0, 512, 1024, 2048), (512, 1024, 1024, 2048), (1024, 1536, 0, 2048)]
 
 
 def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
-    pieces = _pixels.Pieces()
-    monkeypatch.setattr(_pixels, "PIECES", pieces)
-    with _memory.of_run("little", Kept(500_000, margins=WHOLE)):
+    pieces = tile_cache.Pieces()
+    monkeypatch.setattr(tile_cache, "PIECES", pieces)
+    with cache_policy.of_run("little", Kept(500_000, margins=WHOLE)):
         for window in 2 * windows(GRID):
             OdcReader().read(asset, window, "cubic")
             assert sum(piece.nbytes for piece in pieces._pieces.values()) == pieces._size <= 500_000
     assert sum(decoded) > 700 * 900
-    monkeypatch.setattr(_pixels, "_IDLE", 0.0)
+    monkeypatch.setattr(tile_cache, "_IDLE", 0.0)
     pieces._sweep()
     assert not pieces._pieces
 
@@ -124,7 +124,7 @@ def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monk
 def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
     seen = []
     for run in ("first", "second"):
-        with _memory.of_run(run, Kept(2**28)):
+        with cache_policy.of_run(run, Kept(2**28)):
             seen.append(OdcReader().read(asset, GRID[:300, :300], "cubic"))
         with rasterio.open(asset.href, "r+") as file:
             file.write(np.full(GRID.shape, 77, np.uint16), 1)
@@ -133,15 +133,15 @@ def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
 
 
 def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual, failures = _pixels._Source.read, iter([OSError("lost")])
+    usual, failures = tile_cache._Source.read, iter([OSError("lost")])
 
     def read(self, rows, columns):
         if error := next(failures, None):
             raise error
         return usual(self, rows, columns)
 
-    monkeypatch.setattr(_pixels._Source, "read", read)
-    with _memory.of_run("torn", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
+    monkeypatch.setattr(tile_cache._Source, "read", read)
+    with cache_policy.of_run("torn", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
         reads = [pool.submit(copy_context().run, OdcReader().read, asset, GRID[:300, :300], "cubic") for _ in range(3)]
         errors = [read.exception(timeout=60) for read in reads]
     assert sorted(map(repr, errors)) == ["None", "None", "OSError('lost')"]
@@ -151,9 +151,9 @@ def test_scenes_of_an_archive_are_read_ahead(asset: Asset, tmp_path: Path) -> No
     """What the region wants is fetched once, in few requests, by the time that its blocks ask for it."""
     with remote_range_server(tmp_path) as server:
         remote = Asset("a", f"{server.url}/a.tif", GRID)
-        with _memory.of_run("ahead", Kept(2**28)):
+        with cache_policy.of_run("ahead", Kept(2**28)):
             first = GRID[:300, :300]
-            with _memory.around(((0, 400), (0, 600))):
+            with cache_policy.around(((0, 400), (0, 600))):
                 for _ in range(2):
                     read_ahead([remote], first, "cubic", None)
                 for window in (first, GRID[200:700, 500:]):
@@ -164,7 +164,7 @@ def test_scenes_of_an_archive_are_read_ahead(asset: Asset, tmp_path: Path) -> No
 
 
 def test_what_cannot_be_read_ahead_is_said_by_who_wants_it(tmp_path: Path) -> None:
-    with range_server(tmp_path) as server, _memory.of_run("gone", Kept(2**28)), options.using(attempts=1):
+    with range_server(tmp_path) as server, cache_policy.of_run("gone", Kept(2**28)), options.using(attempts=1):
         lost = Asset("a", f"{server.url}/a.tif", GRID)
         read_ahead([lost], GRID, "cubic", None)
         with pytest.raises(ReadError, match="404"):

@@ -25,12 +25,12 @@ from odc.geo.geobox import GeoBox
 from rasterio.enums import Resampling
 
 from ogive import catalog, options
-from ogive.cube import _read
-from ogive.cube._read import Asset, OdcReader, StackstacReader, read, relation
+from ogive.cube._io import read as _read
+from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read, relation
 from ogive.errors import GridError, ParameterError, ReadError
-from ogive.scenes import _access
-from ogive.scenes._access import S3Signer, TokenSigner
-from ogive.testing.readers import FakeReader
+from ogive.scenes._remote import signing
+from ogive.scenes._remote.signing import S3Signer, TokenSigner
+from ogive.testing.fakes.readers import FakeReader
 from support.buckets import s3_server
 from support.servers import Faults, range_server
 
@@ -515,7 +515,7 @@ def test_a_signer_that_fails_is_a_read_error_too() -> None:
 
 @pytest.fixture
 def _no_tokens(monkeypatch):
-    monkeypatch.setattr(_access, "_tokens", {})
+    monkeypatch.setattr(signing, "_tokens", {})
 
 
 @pytest.mark.slow
@@ -547,15 +547,15 @@ def test_a_token_endpoint_in_trouble_is_a_fault_that_passes(scenes) -> None:
 
 def test_signers_of_the_catalog() -> None:
     landsat = "https://landsatlook.usgs.gov/data/collection02/a.TIF"
-    usgs = _access.signer("usgs")
+    usgs = signing.signer("usgs")
     assert usgs is not None
     assert usgs(landsat) == "s3://usgs-landsat/collection02/a.TIF"
     assert usgs.settings["AWS_REQUEST_PAYER"] == "requester"
-    assert _access.signer("cdse").settings["AWS_S3_ENDPOINT"] == "eodata.dataspace.copernicus.eu"
+    assert signing.signer("cdse").settings["AWS_S3_ENDPOINT"] == "eodata.dataspace.copernicus.eu"
     assert {e.signer for e in catalog.endpoints().values()} - {None} <= set(catalog.signers())
-    assert all(pickle.loads(pickle.dumps(_access.signer(name))) == _access.signer(name) for name in catalog.signers())
+    assert all(pickle.loads(pickle.dumps(signing.signer(name))) == signing.signer(name) for name in catalog.signers())
     with pytest.raises(ParameterError, match=r"callable or .*none, planetary-computer"):
-        _access.signer("nobody")
+        signing.signer("nobody")
 
 
 # --- S3 -------------------------------------------------------------------------------------------------------------
@@ -634,7 +634,7 @@ def test_every_request_for_a_jpeg_2000_is_made_as_asked(reader, tmp_path, monkey
     rasterio.shutil.copy(tmp_path / "a.tif", tmp_path / "scenes" / "a.jp2", driver="JP2OpenJPEG", **how)
     with range_server(tmp_path) as server:
         # For such threads, too: they must not ask anybody else.
-        for name, value in _access.s3_settings(server.url).items():
+        for name, value in signing.s3_settings(server.url).items():
             monkeypatch.setenv(name, value)
         sign, window = S3Signer(server.url, requester_pays=True), np.s_[300:1500, 300:1500]
         asset = Asset("a", "s3://scenes/a.jp2", grid)

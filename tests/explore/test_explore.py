@@ -14,21 +14,21 @@ from shapely.geometry import box, mapping
 import ogive as og
 from ogive import run, store, view
 from ogive.errors import CancelledError, ClusterError, OgiveError, ParameterError
-from ogive.explore._areas import AreaMap, choice
-from ogive.explore._forms import Form
-from ogive.explore._notice import Notice, guarded
 from ogive.explore._session import Session
-from ogive.explore._table import PAGE, TickTable
+from ogive.explore._widgets.areas import AreaMap, choice
+from ogive.explore._widgets.forms import Form
+from ogive.explore._widgets.notice import Notice, guarded
+from ogive.explore._widgets.table import PAGE, TickTable
 from ogive.explore.pairs import Pairs
 from ogive.explore.parameters import OWN, READY, Parameters
 from ogive.explore.running import Running
 from ogive.explore.scenes import Scenes
 from ogive.explore.where import Where
 from ogive.kernels import KERNELS
+from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
-from ogive.testing.stores import contents
 from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
 
@@ -601,7 +601,7 @@ def test_small_parts() -> None:
 
 
 def test_missing_packages_are_named_with_the_line_that_installs_them(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ogive._packages.find_spec", lambda name: None)
+    monkeypatch.setattr("ogive.core._runtime.extras.find_spec", lambda name: None)
     with pytest.raises(OgiveError, match=r"ogive\[explore\]"):
         og.view.explore()
 

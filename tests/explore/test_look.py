@@ -22,15 +22,15 @@ from PIL import Image
 import ogive as og
 from ogive import grid, view
 from ogive.errors import ParameterError
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.velocity_cubes import velocity_cube
 from support.places import PLACES, box_at
 
 pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
 
-from ogive.explore._map import HEIGHT, WIDTH, GridMap
 from ogive.explore._session import Session
 from ogive.explore._source import Source
+from ogive.explore._widgets.grid_map import HEIGHT, WIDTH, GridMap
 from ogive.explore.look import HERE, Look
 from ogive.explore.takeaway import TakeAway
 from ogive.run.config import RunConfig
@@ -210,7 +210,7 @@ def test_a_damaged_address_is_named_and_the_map_still_shown(session: Session, fi
 
 
 def test_a_file_too_large_for_the_browser_stays_in_its_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ogive.explore._page.LARGEST_DOWNLOAD", 10)
+    monkeypatch.setattr("ogive.explore._widgets.page.LARGEST_DOWNLOAD", 10)
     step = taken(Session(config=RunConfig()), tmp_path)
     step.buttons["run.yaml"].click()
     assert f"Copy it from {tmp_path / 'run.yaml'}" in step.link.value

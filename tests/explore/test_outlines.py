@@ -11,9 +11,9 @@ import shapely
 
 from ogive import limits
 from ogive.errors import ParameterError, SearchError
-from ogive.explore._areas import AreaMap
-from ogive.explore._outlines import Outlines
 from ogive.explore._session import Session
+from ogive.explore._widgets.areas import AreaMap
+from ogive.explore._widgets.outlines import Outlines
 from ogive.explore.where import Where
 
 

@@ -9,7 +9,7 @@ import pytest
 
 import ogive as og
 from ogive import flags
-from ogive._notes import noting
+from ogive.core._runtime.unreadable import noting
 from ogive.errors import ParameterError, ReadError
 from support.chaos import archive
 
@@ -24,7 +24,7 @@ def lost(scene: str, permanent: bool = True) -> ReadError:
 @pytest.fixture
 def broken(moving, monkeypatch):
     """A cube of four scenes whose second cannot be read."""
-    monkeypatch.setattr("ogive._notes._warned", set())
+    monkeypatch.setattr("ogive.core._runtime.unreadable._warned", set())
     cube, _ = moving(DATES)
     scene = str(cube["scene_id"].values[1])
 
@@ -32,7 +32,7 @@ def broken(moving, monkeypatch):
         error = lost(scene, permanent)
         # What `read` raises: the tests of reading show when it is permanent.
         monkeypatch.setattr(
-            "ogive.cube._meaning.read",
+            "ogive.cube._io.decode.read",
             lambda r, asset, *rest: _raise(error) if asset.scene == scene else r.read(asset, *rest[:2]),
         )
         return cube, scene

@@ -9,8 +9,9 @@ import numpy as np
 import pytest
 
 from ogive import options
-from ogive.cube import _memory, _read
-from ogive.cube._read import Asset, OdcReader, read
+from ogive.cube._io import cache_policy
+from ogive.cube._io import read as _read
+from ogive.cube._io.read import Asset, OdcReader, read
 from ogive.errors import ReadError
 from support.chaos.archive import GRID, scenes
 from support.servers import Faults, range_server
@@ -31,7 +32,7 @@ def pixels(href: str, window: Any = WINDOW) -> Any:
 
 def test_a_file_that_was_just_read_is_asked_for_pixels_alone(scene: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
-    with range_server(scene.parent) as server, options.using(attempts=1), _memory.of_run("a"):
+    with range_server(scene.parent) as server, options.using(attempts=1), cache_policy.of_run("a"):
         for fault, window in (("", WINDOW), ("", WINDOW), ("", RIGHT), ("404", BELOW), ("", BELOW)):
             before = len(server.requests)
             monkeypatch.setattr(Faults, "draw", lambda self, what, fault=fault: fault)
@@ -55,12 +56,12 @@ def test_a_file_that_has_changed_is_read_anew_by_the_next_run(tmp_path: Path) ->
     path = Path(item.assets["nir"].href)
     with range_server(tmp_path) as server:
         url = f"{server.url}/{path.name}"
-        with _memory.of_run("a"):
+        with cache_policy.of_run("a"):
             before = [pixels(url), pixels(url)]
         (other,) = scenes(tmp_path, 1, level=7000)
         assert other.assets["nir"].href == str(path)
         after = [pixels(url)]
-        with _memory.of_run("b"):
+        with cache_policy.of_run("b"):
             after += [pixels(url), pixels(url)]
     assert all(np.mean(found) < 5000 for found in before)
     assert all(np.mean(found) > 6000 for found in after)

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 import ogive as og
+from ogive.core._storage import storage_of
+from ogive.core._storage._ledger import TEMPLATE, Books, Plan
 from ogive.errors import StoreError
-from ogive.storage import storage_of
-from ogive.storage._ledger import TEMPLATE, Books, Plan
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._template import being_written
-from ogive.testing.stores import COMPUTED, contents, lazy_velocity
+from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 
 
 @pytest.fixture

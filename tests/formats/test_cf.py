@@ -7,7 +7,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive._datasets import check_directions
+from ogive.core._datasets import check_directions
 from ogive.errors import GridError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 

@@ -18,7 +18,7 @@ from zarr.storage import LocalStore
 import ogive as og
 from ogive import export, flags, grid
 from ogive.errors import GridError, StoreError
-from ogive.formats import _lattice, _point_tables
+from ogive.formats import _grids, _point_tables
 from ogive.testing.velocity_cubes import velocity_cube
 
 SE_TIBET = "cubes/itslive_v2_single_glacier_se_tibet.zarr"
@@ -193,7 +193,7 @@ def test_blocks_are_whole_chunks_of_the_file() -> None:
     def of(pairs: int, native: dict[str, int]) -> tuple[int, int]:
         array = xr.DataArray(np.broadcast_to(np.float32(0), (pairs, 833, 833)), dims=("mid_date", "y", "x"))
         array.encoding["preferred_chunks"] = {"mid_date": 20000, **native}
-        chunks = _lattice.blocks(array)
+        chunks = _grids.blocks(array)
         assert chunks["mid_date"] == -1
         return chunks["y"], chunks["x"]
 

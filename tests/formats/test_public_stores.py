@@ -7,7 +7,7 @@ import xarray as xr
 from obstore.store import HTTPStore, S3Store
 
 import ogive as og
-from ogive.storage._objects import Bucket
+from ogive.core._storage.objects import Bucket
 from ogive.testing.velocity_cubes import velocity_cube
 from support.servers import range_server
 

@@ -13,7 +13,7 @@ from odc.geo.xr import xr_zeros
 import ogive as og
 from ogive import flags
 from ogive.errors import GridError, ParameterError, StoreError
-from ogive.formats import _goff
+from ogive.formats._nisar import goff
 from support.goff import METADATA, OFFSETS, Frame, write_goff
 
 FRAME = Frame()
@@ -179,7 +179,7 @@ def test_frames_side_by_side_in_any_tiles(product, tmp_path, monkeypatch):
     assert whole["vx"].shape == (2, 14, 18)
     assert (whole["flag"] == flags.OUTSIDE).sum(("y", "x")).values.tolist() == [14 * 18 - 12 * 14] * 2
     np.testing.assert_allclose(whole["v"][0, 2:, :14], 500, rtol=1e-3)
-    monkeypatch.setattr(_goff, "_TILE", 13)
+    monkeypatch.setattr(goff, "_TILE", 13)
     tiled = og.open_velocity([product, beside], dem=tmp_path / "dem.tif")
     xr.testing.assert_identical(pickle.loads(pickle.dumps(tiled)).compute(), whole)
 

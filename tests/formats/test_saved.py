@@ -11,7 +11,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import export, flags, grid, provenance
-from ogive._labels import PAIR_ATTRIBUTES
+from ogive.core._attrs import PAIR_ATTRIBUTES
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.formats import open_foreign
 from ogive.formats._readings import Given

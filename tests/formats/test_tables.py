@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from ogive import limits
+from ogive.core._tables.table import Table
 from ogive.errors import OgiveError, ParameterError
-from ogive.formats._tables import Table
 
 KNOWN = ("stake", "lon", "lat", "date", "time", "v", "x", "y", "v_error")
 PLAIN = "stake,lon,lat,date,v\nHöhe,8.0312,46.4521,2021-06-03,112.5\n01,8.0412,46.4621,2021-06-13,1098.25\n"

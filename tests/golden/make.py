@@ -19,7 +19,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import grid
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from support.runs import READER
 
 GRID = GeoBox((80, 96), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")

@@ -8,8 +8,9 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import _maps, flags
-from ogive._baselines import baselines_of, outlasted_pairs
+from ogive import flags
+from ogive.core._velocity import median_map
+from ogive.core._velocity.baselines import baselines_of, outlasted_pairs
 from ogive.errors import ParameterError
 from ogive.invert import screen, screening
 from support.velocities import coordinates
@@ -112,12 +113,12 @@ def test_chunks_and_selections_do_not_matter():
 @pytest.mark.parametrize("adjust", [False, True])
 @pytest.mark.parametrize("sample", [2**22, 2000])
 def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample, monkeypatch):
-    monkeypatch.setitem(_maps._SAMPLE, "mid_date", sample)
+    monkeypatch.setitem(median_map._SAMPLE, "mid_date", sample)
     velocity = velocity_of(900.0, success=0.2)
     velocity = velocity.isel(mid_date=(velocity["days"] > 100) | (velocity["days"] == 50))
     assert (velocity["vx"].median("mid_date") < 700).mean() > 0.9
     for cube in (velocity, velocity.chunk(mid_date=9, y=4)):
-        assert abs(_maps.map_at(cube, ["v"], adjust_pairs=adjust)["v"] - 900).max() < 30
+        assert abs(median_map.map_at(cube, ["v"], adjust_pairs=adjust)["v"] - 900).max() < 30
 
 
 def test_why_names_the_baseline():

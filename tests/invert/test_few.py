@@ -7,8 +7,8 @@ import pytest
 from scipy import stats
 
 from ogive import flags
-from ogive.invert import METHODS, Observations, Screening, _few
-from ogive.invert._few import SHARED, STATED, Limits, answer_few
+from ogive.invert import METHODS, Observations, Screening, _sparse
+from ogive.invert._sparse import SHARED, STATED, Limits, answer_few
 
 EDGES = np.array([[0.0, 30.0], [30.0, 60.0], [60.0, 90.0]])
 
@@ -121,7 +121,7 @@ def test_a_cell_does_not_depend_on_the_others(monkeypatch):
     o = scattered(60)
     whole = answer(o)
     assert (whole["flag"] == 0).mean() > 0.5
-    monkeypatch.setattr(_few, "_ENTRIES", 500)
+    monkeypatch.setattr(_sparse, "_ENTRIES", 500)
     for cells in (np.arange(60), np.arange(7, 8), np.arange(20, 43)):
         part = answer(replace(o, **{name: getattr(o, name)[:, cells] for name in ("vx", "vy", "ex", "ey")},
                               kappa=o.kappa[cells], season=o.season[cells]))  # fmt: skip

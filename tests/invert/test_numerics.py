@@ -4,9 +4,9 @@ from itertools import product
 
 import numpy as np
 
-from ogive._lanes import TWO
-from ogive.invert._banded import PIVOTS, factorise, padded, solve
-from ogive.invert._median import median
+from ogive.core._jit.simd import TWO
+from ogive.invert._numerics.banded import PIVOTS, factorise, padded, solve
+from ogive.invert._numerics.median import median
 
 
 def test_bands_of_any_size():

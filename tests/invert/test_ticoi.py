@@ -14,7 +14,7 @@ from scipy.signal import savgol_filter
 from ogive import export, flags
 from ogive.invert import Observations
 from ogive.invert._pairs import pairs_of
-from ogive.invert._prior import savitzky_golay
+from ogive.invert._ticoi_fit.prior import savitzky_golay
 from ogive.invert.ticoi import TICOI, TicoiOptions, ticoi
 from ogive.testing.velocity_cubes import velocity_cube
 from support import LONG

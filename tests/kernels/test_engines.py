@@ -13,9 +13,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from numpy.typing import NDArray
 
-from ogive.kernels import NCC, _ncc_cpu, _ncc_dense, _search
-from ogive.kernels._ncc_dense import search_dense
-from ogive.kernels._ncc_fft import search_fft
+from ogive.kernels import NCC, _ncc_cpu
+from ogive.kernels._correlation import dense
+from ogive.kernels._correlation import search as _search
+from ogive.kernels._correlation.dense import search_dense
+from ogive.kernels._correlation.fft import search_fft
 from ogive.track.blocks import OUTPUTS
 from support.matching import match
 
@@ -150,8 +152,8 @@ def test_a_tile_without_a_clear_point_is_left_out_and_no_seam_is_seen(monkeypatc
     images[2][:30] = False
     expected = match(kernel, *images)
     assert 0.3 < np.isfinite(expected["dy"]).mean() < 0.9
-    monkeypatch.setattr(_ncc_dense, "_TILE_POINTS", 9)
-    monkeypatch.setattr(_ncc_dense, "_TILE_BYTES", 1)
+    monkeypatch.setattr(dense, "_TILE_POINTS", 9)
+    monkeypatch.setattr(dense, "_TILE_BYTES", 1)
     got = match(kernel, *images)
     for name in OUTPUTS:
         assert got[name].tobytes() == expected[name].tobytes(), name

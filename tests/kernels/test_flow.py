@@ -18,9 +18,11 @@ from scipy.ndimage import map_coordinates
 import ogive as og
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.kernels import FlowNet, HornSchunck, HornSchunckReference, Raft, _flow_field, _flow_solver
-from ogive.kernels._flow_features import features
-from ogive.kernels._flow_judge import WIDEST
+from ogive.kernels import FlowNet, HornSchunck, HornSchunckReference, Raft
+from ogive.kernels._dense_flow import field as _flow_field
+from ogive.kernels._dense_flow import solver
+from ogive.kernels._dense_flow.features import features
+from ogive.kernels._dense_flow.quality import WIDEST
 from ogive.testing.flow_pairs import LEVELS, FlowPair, flow_pair
 from ogive.testing.pairs import truth_pair
 from ogive.testing.textures import fractal_scene
@@ -49,7 +51,7 @@ def test_relaxation_solves_the_equations() -> None:
     constant = np.einsum("cdyx,dyx->cyx", inverse, rhs)
     system = np.stack([alpha * inverse[0, 0], alpha * inverse[0, 1], alpha * inverse[1, 1], *constant]).astype(F)
     flow = np.zeros((2, h + 2, w + 2), F)
-    flow, _ = _flow_solver.relax(flow, flow.copy(), system, _flow_solver.accelerations(400))
+    flow, _ = solver.relax(flow, flow.copy(), system, solver.accelerations(400))
     matrix = np.zeros((2, h, w, 2, h, w))
     for y, x in np.ndindex(h, w):
         matrix[:, y, x, :, y, x] += j[:, :, y, x]
@@ -68,7 +70,7 @@ def test_sampling_is_exact_on_quadratics() -> None:
         return 0.3 * y * y - 0.2 * x * x + y * x - 2 * y + 3
 
     plane = value(y, x).astype(F)
-    got = _flow_solver.sample(plane, 4, 3, _flow_solver._taps(F(0.37)), _flow_solver._taps(F(0.81)))
+    got = solver.sample(plane, 4, 3, solver._taps(F(0.37)), solver._taps(F(0.81)))
     v, u = 4.37, 3.81
     np.testing.assert_allclose(got, (value(v, u), 0.6 * v + u - 2, -0.4 * u + v), rtol=1e-4)
 

@@ -19,7 +19,8 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import cli, flags
 from ogive.errors import OgiveError, ParameterError
-from ogive.kernels import FlowNet, HornSchunck, _flow_volume, _flow_weights
+from ogive.kernels import FlowNet, HornSchunck
+from ogive.kernels._networks import cost_volume, weights
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.flow_scores import figures, prepared
 from ogive.testing.textures import fractal_scene
@@ -124,12 +125,12 @@ def sample() -> Any:
 
 def shown(one: Any, two: Any, flow: Any) -> Any:
     kernel = HornSchunck()
-    return _flow_volume.volume(one, two, flow, kernel.limit(), kernel.fall)
+    return cost_volume.volume(one, two, flow, kernel.limit(), kernel.fall)
 
 
 @pytest.mark.parametrize("motion", [0, 1])
 def test_volume_and_network_turn_with_the_images(sample, motion) -> None:
-    from ogive.kernels._flow_nets import ANSWER, VOLUME, FlowNetwork
+    from ogive.kernels._networks.layers import ANSWER, VOLUME, FlowNetwork
 
     def along(kind: Any, values: Any) -> Any:
         values = values[kind.places[motion].numpy()] * kind.signs[motion].numpy()[:, None, None]
@@ -181,7 +182,7 @@ def test_both_backends_agree() -> None:
 
 @pytest.fixture
 def copied(tmp_path: Path) -> Path:
-    for path in _flow_weights.MODELS.glob("flow-net-1.*"):
+    for path in weights.MODELS.glob("flow-net-1.*"):
         shutil.copy(path, tmp_path)
     return tmp_path / "flow-net-1.json"
 
@@ -194,16 +195,16 @@ def test_weights_that_are_not_those_of_the_card_are_refused(copied, backend, suf
     content[-1] ^= 1
     path.write_bytes(content)
     with pytest.raises(OgiveError, match=rf"flow-net-1\{suffix}: .*checksum of its card, sha256 .*Fix: "):
-        _flow_weights.network(kernel._card, backend)
+        weights.network(kernel._card, backend)
 
 
 def test_a_missing_package_is_named_with_the_line_that_installs_it(copied, monkeypatch) -> None:
     monkeypatch.setitem(sys.modules, "onnxruntime", None)
     with pytest.raises(OgiveError, match=r"needs onnxruntime.*ogive\[flow\]"):
-        _flow_weights.network(FlowNet(weights=str(copied))._card, "onnx")
+        weights.network(FlowNet(weights=str(copied))._card, "onnx")
     monkeypatch.setitem(sys.modules, "torch", None)
     with pytest.raises(OgiveError, match=r"needs torch.*ogive\[torch\]"):
-        _flow_weights.network(FlowNet(weights=str(copied))._card, "torch")
+        weights.network(FlowNet(weights=str(copied))._card, "torch")
 
 
 @pytest.mark.slow
@@ -221,7 +222,7 @@ def test_a_store_says_which_weights_made_it(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube, days=[9, 11]), FlowNet(search=5))
     kernel = json.loads(velocity.attrs["provenance"])["kernel"]
-    card = json.loads((_flow_weights.MODELS / "flow-net-1.json").read_text())
+    card = json.loads((weights.MODELS / "flow-net-1.json").read_text())
     assert kernel["name"] == "flow_net"
     assert kernel["weights"] == card["name"] == "flow-net-1"
     assert kernel["weights_sha256.onnx"] == card["sha256"][".onnx"]
@@ -248,7 +249,7 @@ def test_a_store_says_which_weights_made_it(moving) -> None:
 def test_a_spoiled_card_is_refused(tmp_path, spoiled, message) -> None:
     path = tmp_path / "spoiled.json"
     if isinstance(spoiled, dict):
-        spoiled = json.dumps(json.loads((_flow_weights.MODELS / "flow-net-1.json").read_text()) | spoiled)
+        spoiled = json.dumps(json.loads((weights.MODELS / "flow-net-1.json").read_text()) | spoiled)
     path.write_text(spoiled)
     with pytest.raises(ParameterError, match=message):
         FlowNet(weights=str(path))

@@ -15,10 +15,11 @@ from distributed import Client, LocalCluster
 import ogive as og
 from ogive.cluster._dispatch import Dispatch
 from ogive.cluster._execute import execute
-from ogive.kernels import NCC, _gpu_device, _ncc_cupy
-from ogive.kernels._geometry import Pass
-from ogive.kernels._gpu_device import GpuError
-from ogive.kernels._gpu_scenes import SHELF
+from ogive.kernels import NCC
+from ogive.kernels._correlation.geometry import Pass
+from ogive.kernels._gpu import device, ncc
+from ogive.kernels._gpu.device import GpuError
+from ogive.kernels._gpu.scenes import SHELF
 from ogive.store._gpu import needs
 from support.cuda import Cpu
 from support.cupy_on_cpu import CuPy, install
@@ -38,7 +39,7 @@ def _as_before(monkeypatch):
 
 def working(**options) -> CuPy:
     install(cupy := CuPy(**options))
-    assert _ncc_cupy.available()
+    assert ncc.available()
     cupy.launched, cupy.uploaded, cupy.downloads = [], [], 0
     return cupy
 
@@ -66,7 +67,7 @@ def test_a_card_that_cannot_match_is_not_taken_and_asking_for_it_says_why(fault,
 
 def test_a_worker_that_has_promised_a_card_warns_once(monkeypatch, caplog) -> None:
     worker = SimpleNamespace(state=SimpleNamespace(total_resources={"GPU": 1}))
-    monkeypatch.setattr(_ncc_cupy, "this_worker", lambda: worker)
+    monkeypatch.setattr(ncc, "this_worker", lambda: worker)
     with caplog.at_level(logging.WARNING, "ogive"):
         assert [NCC()._backend() for _ in range(3)] == ["numba"] * 3
     assert caplog.text.count("no GPU works") == 1
@@ -92,12 +93,12 @@ def test_a_worker_with_one_card_takes_a_block_for_each_thread_and_is_tried_first
 
 
 def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(moving, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(_ncc_cupy, "card", Cpu)
+    monkeypatch.setattr(ncc, "card", Cpu)
     cube, _ = moving(tuple(f"2021-07-{day:02d}" for day in range(1, 10)), grid=GRID[:24, :24])
     pairs, path = og.make_pairs(cube, days=(0.5, 30)), tmp_path / "v.zarr"
     kernel = NCC(8, 4, 8, refine="quadric", backend="cupy")
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("ogive.store._computation.source_stamp", lambda _: "earlier")
+        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda _: "earlier")
         og.write(og.track(cube, pairs, kernel, batch=32), path, progress=False)
     stored = og.open_velocity(og.write(og.track(cube, pairs, kernel), path, progress=False))
     assert stored["vx"].chunks[0] == (32, 4)
@@ -153,14 +154,14 @@ def test_a_full_card_gets_smaller_tiles_and_at_last_an_error() -> None:
 def test_tiles_of_a_wide_search_cover_all_cells_within_their_memory() -> None:
     pair = tuple(scene.search for scene in scenes(2, NCC(64, 100, refine="quadric")))
     covered = np.zeros((300, 700), int)
-    for tile in _ncc_cupy.tiles([pair], Pass(100, covered[None] == 0), _ncc_cupy.TILE_BYTES):
+    for tile in ncc.tiles([pair], Pass(100, covered[None] == 0), ncc.TILE_BYTES):
         covered[tile.top : tile.top + tile.rows, tile.left : tile.left + tile.columns] += 1
-        assert 4 * 6 * np.prod(tile.sums) + 8 * tile.correlations <= _ncc_cupy.TILE_BYTES
+        assert 4 * 6 * np.prod(tile.sums) + 8 * tile.correlations <= ncc.TILE_BYTES
     assert (covered == 1).all()
 
 
 def test_few_of_many_threads_are_on_the_card_at_once(monkeypatch) -> None:
-    monkeypatch.setattr(_gpu_device, "STREAMS", 2)
+    monkeypatch.setattr(device, "STREAMS", 2)
     cupy = working()
     with ThreadPoolExecutor(6) as pool:
         assert len(set(pool.map(bits, [scenes(2)] * 6))) == 1
@@ -179,7 +180,7 @@ def test_a_broken_context_ends_its_worker_and_not_the_run() -> None:
     def block(doomed: int) -> int:
         if os.getpid() == doomed:
             install(CuPy("broken"))
-            _ncc_cupy.card = _gpu_device.Gpu
+            ncc.card = device.Gpu
             try:
                 kernel.match(*pair)
             except GpuError:  # as a block would, which then fails

@@ -13,9 +13,11 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive._lanes import WIDTH, roomy
-from ogive.kernels import NCC, _block_sums, _ncc_numba, _ncc_reference, _peaks, _search
-from ogive.kernels._geometry import Geometry, Scene
+from ogive.core._jit.simd import WIDTH, roomy
+from ogive.kernels import NCC
+from ogive.kernels._correlation import block_sums, direct, peaks, reference
+from ogive.kernels._correlation import search as _search
+from ogive.kernels._correlation.geometry import Geometry, Scene
 from ogive.kernels.subpixel import quadric
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene
@@ -96,7 +98,7 @@ def test_for_other_chips_and_steps_nothing_is_compiled_anew() -> None:
     signatures = []
     for chip, step in ((16, 8), (21, 7), (15, 5)):
         compare(NCC(chip, 2, step, "none", backend="numba"), seed=0, holes=0.01)
-        signatures.append(len(_ncc_numba.match.signatures))
+        signatures.append(len(direct.match.signatures))
     assert 0 < signatures[0] == signatures[-1]
 
 
@@ -190,8 +192,8 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
         _search.Points(one, two, geometry, kind, 16.0), slice(0, 1), slice(0, 1), (0, 0), radius
     )
     surfaces = roomy(tile.size**2 * WIDTH)
-    _block_sums.sum_down(sums, 0)
-    assert _ncc_numba.surfaces(sums, tile, 0, 0, surfaces)
+    block_sums.sum_down(sums, 0)
+    assert direct.surfaces(sums, tile, 0, 0, surfaces)
     size = search.shape[0] - c + 1
     return surfaces[::WIDTH].reshape(2 * radius + 1, -1)[:size, :size]
 
@@ -205,7 +207,7 @@ def reference_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.fl
 def _reference_surface(chip: bytes, search: bytes, *widths: int) -> NDArray[np.float64]:
     """Surfaces with and without the mean are of the same images."""
     one, two = (np.frombuffer(image).reshape(width, width) for image, width in zip((chip, search), widths, strict=True))
-    return _ncc_reference.surface(one, np.ones(one.shape, bool), two, np.ones(two.shape, bool), 16)
+    return reference.surface(one, np.ones(one.shape, bool), two, np.ones(two.shape, bool), 16)
 
 
 @pytest.mark.slow
@@ -241,7 +243,7 @@ def test_low_contrast_has_a_full_peak_where_opencv_gives_none(data) -> None:
     chip, search = arrays["chip"], arrays["search"]
     assert about["variant"] == "lowcontrast"
     assert (arrays["expected"] == 0).all()
-    got = _ncc_reference.surface(chip, np.ones(chip.shape, bool), search, np.ones(search.shape, bool), 16)
+    got = reference.surface(chip, np.ones(chip.shape, bool), search, np.ones(search.shape, bool), 16)
     assert got.max() == pytest.approx(1, abs=1e-6)
 
 
@@ -254,10 +256,10 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
         surface = np.fromfile(folder / "surface.bin", np.float32)
         size = meta["arrays"]["surface"]["shape"][0]
         # Each value among displacements that have none: the peak stays on its whole pixel.
-        apart = np.full((2 * size, 2 * size, WIDTH), _peaks.NOTHING)
+        apart = np.full((2 * size, 2 * size, WIDTH), peaks.NOTHING)
         apart[::2, ::2] = surface.reshape(size, size, 1)
         out = np.empty((8, 2), np.float32)[:, :1]
-        _peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, size * size, (0, 0), out)
+        peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, size * size, (0, 0), out)
         assert (out[:2, 0] / 2).tolist() == meta["params"]["row_col_0based"]
         assert float(out[2, 0]) == meta["params"]["maxval"]
         assert float(out[4, 0]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
@@ -277,7 +279,7 @@ def test_the_quadric_is_exact_on_a_paraboloid(dy, dx, curvature, stretch, skew, 
     assert got[:2] == pytest.approx((dy, dx), abs=1e-9)
     # The reference reads correlations, and takes their logarithm.
     correlations = np.exp(r[1:4, 1:4] - r.max())
-    whole = _ncc_reference.peak(correlations)
+    whole = reference.peak(correlations)
     if np.argmax(correlations) == 4 and correlations.min() > 0.1:
         assert whole[:2] == pytest.approx((dy, dx), abs=1e-9)
 
@@ -292,9 +294,9 @@ def test_the_quadric_refuses_what_has_no_maximum(r) -> None:
 def test_the_second_peak_is_looked_for_outside_a_box_of_five() -> None:
     r = np.full((11, 11), 0.1)
     r[5, 5], r[5, 7], r[2, 8] = 0.9, 0.8, 0.4
-    assert _ncc_reference.peak(r)[3] == 0.4
+    assert reference.peak(r)[3] == 0.4
     r[5, 8] = 0.6
-    assert _ncc_reference.peak(r)[3] == 0.6
+    assert reference.peak(r)[3] == 0.6
 
 
 # --- accuracy on pairs of known displacement ---

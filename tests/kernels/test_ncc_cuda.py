@@ -21,8 +21,9 @@ from numpy.typing import NDArray
 
 from ogive import flags
 from ogive.errors import OgiveError
-from ogive.kernels import NCC, _ncc_cupy
-from ogive.kernels._gpu_source import OPTIONS, source
+from ogive.kernels import NCC
+from ogive.kernels._gpu import ncc
+from ogive.kernels._gpu.source import OPTIONS, source
 from support import LONG, ROOT
 from support.backends import on
 from support.cuda import Cpu, compiled, kernels_in
@@ -94,7 +95,7 @@ def device(request: pytest.FixtureRequest) -> Any:
         return Cpu()
     if "gpu" not in request.config.getoption("markexpr"):
         pytest.skip("needs a CUDA device: pytest -m gpu")
-    return _ncc_cupy.card()
+    return ncc.card()
 
 
 def white(shape: tuple[int, int], holes: float, seed: int = 0) -> list[NDArray[Any]]:
@@ -223,7 +224,7 @@ def bits(device: Any, kernel: NCC = SMALL) -> bytes:
 def test_how_the_work_is_cut_up_changes_no_bit(device, monkeypatch, limits) -> None:
     expected = bits(device)
     for name, value in limits.items():
-        monkeypatch.setattr(_ncc_cupy, name, value)
+        monkeypatch.setattr(ncc, name, value)
     assert bits(device) == expected
 
 

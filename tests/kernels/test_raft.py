@@ -15,8 +15,11 @@ from numpy.typing import NDArray
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.kernels import Raft, _flow_field, _flow_weights, _raft_lookup
-from ogive.kernels._raft_lookup import CELL, RADIUS, SEEN, SPACINGS
+from ogive.kernels import Raft
+from ogive.kernels._dense_flow import field
+from ogive.kernels._networks import raft_lookup
+from ogive.kernels._networks import weights as _flow_weights
+from ogive.kernels._networks.raft_lookup import CELL, RADIUS, SEEN, SPACINGS
 from ogive.testing.flow_pairs import flow_pair
 from ogive.testing.flow_scores import figures
 from ogive.testing.textures import fractal_scene
@@ -45,9 +48,9 @@ def features() -> Any:
     """Features of two images at half a cell, the pooled ones, and flows of up to 9 px."""
     rng = np.random.default_rng(3)
     fine, fine2 = (rng.standard_normal((5, 24, 28)).astype(F) for _ in range(2))
-    cells, cells2 = _raft_lookup.pooled(fine), _raft_lookup.pooled(fine2)
+    cells, cells2 = raft_lookup.pooled(fine), raft_lookup.pooled(fine2)
     flow = rng.uniform(-9, 9, (2, 12, 14)).astype(F)
-    return fine, fine2, cells, cells2, _raft_lookup.smoothed(cells2), flow
+    return fine, fine2, cells, cells2, raft_lookup.smoothed(cells2), flow
 
 
 def by_hand(features: Any, i: int, j: int, level: int) -> NDArray[Any]:
@@ -68,11 +71,11 @@ def by_hand(features: Any, i: int, j: int, level: int) -> NDArray[Any]:
             for q, wx in ((0, 1 - fx), (1, fx)):
                 shift = [apart * (int(n) + k - RADIUS + m) for n, k, m in ((v, a, p), (u, b, q))]
                 out[a, b] += wy * wx * sum(one[:, y, x] @ at(y + shift[0], x + shift[1]) for y, x in starts)
-    return _raft_lookup.SCALES[level] * out.ravel()
+    return raft_lookup.SCALES[level] * out.ravel()
 
 
 def test_a_lookup_is_what_is_found_by_hand(features) -> None:
-    found = _raft_lookup.lookup(*features, 0)
+    found = raft_lookup.lookup(*features, 0)
     assert found.shape == (SEEN, 12, 14)
     size = (2 * RADIUS + 1) ** 2
     for i, j in ((0, 0), (5, 6), (11, 13), (7, 2)):
@@ -80,7 +83,7 @@ def test_a_lookup_is_what_is_found_by_hand(features) -> None:
             truth = by_hand(features, i, j, level)
             assert np.abs(truth).max() > 0.01
             np.testing.assert_allclose(found[level * size : (level + 1) * size, i, j], truth, atol=2e-5)
-    part = _raft_lookup.lookup(*features[:5], np.ascontiguousarray(features[5][:, 3:-3, 3:-3]), 3)
+    part = raft_lookup.lookup(*features[:5], np.ascontiguousarray(features[5][:, 3:-3, 3:-3]), 3)
     np.testing.assert_array_equal(part, found[:, 3:-3, 3:-3])
 
 
@@ -88,7 +91,7 @@ def test_training_looks_up_the_same_in_the_correlations_of_all_pairs(features) -
     fine, fine2, *_, flow = (torch.from_numpy(a)[None] for a in features)
     volumes = [learn.Volume(level) for level in learn.correlations(fine, fine2)]
     seen = torch.cat([learn.looked_up(volume, flow, s) for volume, s in zip(volumes, SPACINGS)], 1)
-    found, size = _raft_lookup.lookup(*features, 0), (2 * RADIUS + 1) ** 2
+    found, size = raft_lookup.lookup(*features, 0), (2 * RADIUS + 1) ** 2
     np.testing.assert_allclose(seen[0, size:], found[size:], atol=1e-5)
     # Patches across the upper or left edge are left out in training.
     np.testing.assert_allclose(seen[0, :size, 4:, 4:], found[:size, 4:, 4:], atol=1e-5)
@@ -264,7 +267,7 @@ def test_a_part_of_a_sample_is_where_its_truth_says() -> None:
         one, two, truth, weight = learn.shown(made, rng)
         n = learn.SIZE // CELL
         assert truth.shape == (2, n, n)
-        flow = _flow_field.spread(truth, 0, CELL, 1, (learn.SIZE, learn.SIZE))[:, 1:-1, 1:-1]
+        flow = field.spread(truth, 0, CELL, 1, (learn.SIZE, learn.SIZE))[:, 1:-1, 1:-1]
         y, x = (np.mgrid[: learn.SIZE, : learn.SIZE] + np.rint(flow)).astype(int)
         inside = (y >= 0) & (x >= 0) & (y < learn.SIZE) & (x < learn.SIZE)
         y, x = y.clip(0, learn.SIZE - 1), x.clip(0, learn.SIZE - 1)

@@ -11,12 +11,15 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ogive import filters
-from ogive._lanes import WIDTH
-from ogive.kernels import NCC, _icgn, _refine, _strain, enhance
-from ogive.kernels._affine import SMALLEST
-from ogive.kernels._icgn import planes
-from ogive.kernels._refine import PIXELS, reach, refine
-from ogive.kernels._refine_scene import Scene, gradients, prepare, spline
+from ogive.core._jit.simd import WIDTH
+from ogive.kernels import NCC, enhance
+from ogive.kernels._refinement import gradient as _strain
+from ogive.kernels._refinement import icgn
+from ogive.kernels._refinement import refine as _refine
+from ogive.kernels._refinement.affine import SMALLEST
+from ogive.kernels._refinement.icgn import planes
+from ogive.kernels._refinement.refine import PIXELS, reach, refine
+from ogive.kernels._refinement.scene import Scene, gradients, prepare, spline
 from ogive.testing.pairs import TruthPair, uniform_field
 from ogive.testing.textures import fractal_scene
 from support.matching import cached_pair, nmad
@@ -25,7 +28,7 @@ EVEREST = Path("imagery", "everest_landsat7_20001030", "LE71400412000304SGS00_B4
 STRAIN = ("dxdx", "dxdy", "dydx", "dydy")
 
 
-def images_of(one: NDArray[Any], two: NDArray[Any], masks: Any = ()) -> _icgn.Images:
+def images_of(one: NDArray[Any], two: NDArray[Any], masks: Any = ()) -> icgn.Images:
     images = _refine._images(prepare(one), prepare(two))[0]
     return images._replace(valid1=masks[0], valid2=masks[1]) if masks else images
 
@@ -113,7 +116,7 @@ def test_one_chip_is_registered_as_by_the_slow_form(chip, holes) -> None:
     for y0, x0 in rng.integers(12, 80 - chip, (20, 2)):
         start = (2.3 + rng.uniform(-0.4, 0.4), -1.6 + rng.uniform(-0.4, 0.4))
         expected = slow_icgn(one, two, y0, x0, chip, start, *(masks if holes else ()))
-        got = _icgn.icgn(images, holes > 0, (y0, x0, chip), *start, work)
+        got = icgn.icgn(images, holes > 0, (y0, x0, chip), *start, work)
         if got[3] == 0 and max(abs(expected[0] - start[0]), abs(expected[1] - start[1])) > 1:
             continue  # a small chip in noise may well walk away
         # The iteration stops early: within a fifth of the smallest error that a vector states, 0.0027 px.
@@ -127,7 +130,7 @@ def test_gain_and_offset_of_either_image_change_nothing() -> None:
     one, two = scene_pair(64, lambda y, x: (y - 0.3, x + 0.4), noise=0.05)
     answers = []
     for a, b in ((one, two), (300 * one + 9000, two), (one, 0.01 * two - 5), (one, -two)):
-        found = _icgn.icgn(images_of(a, b), False, (16, 16, 32), 0.0, 0.0, planes(32))
+        found = icgn.icgn(images_of(a, b), False, (16, 16, 32), 0.0, 0.0, planes(32))
         answers.append(found[:4])
     assert answers[0][:2] == pytest.approx((0.3, -0.4), abs=0.02)
     assert answers[1] == pytest.approx(answers[0], abs=1e-4)
@@ -158,11 +161,11 @@ def test_a_sheared_chip_samples_what_scipy_samples(e) -> None:
     image = np.random.default_rng(1).standard_normal((80, 80)).astype(np.float32)
     chip, y0, x0, dy, dx = 21, 28, 30, 1.37, -2.81
     work = planes(chip)
-    _icgn.warp(images_of(image, image)._replace(second=image), (y0, x0, chip), dy, dx, e, _icgn.G, work)
+    icgn.warp(images_of(image, image)._replace(second=image), (y0, x0, chip), dy, dx, e, icgn.G, work)
     y, x = np.mgrid[:chip, :chip] - (chip - 1) / 2
     places = (y + y0 + 10 + dy + e[3] * y + e[2] * x, x + x0 + 10 + dx + e[1] * y + e[0] * x)
     expected = ndimage.map_coordinates(image.astype(float), places, order=3, prefilter=False)
-    got = work[_icgn.G, :chip, :chip]
+    got = work[icgn.G, :chip, :chip]
     level = image[y0 + 1 + chip // 2, x0 - 2 + chip // 2]
     np.testing.assert_allclose(got + level, expected, atol=2e-5)
 
@@ -172,10 +175,10 @@ def test_the_offset_of_a_deformed_chip_is_what_its_translation_is_off() -> None:
     y0, work = (size - chip) // 2, planes(chip)
     for e in ((0.0, 0.0, 0.0, 0.0), (0.004, -0.003, 0.002, 0.005), (-0.006, 0.004, 0.008, -0.002)):
         one, two = scene_pair(size, sheared(size, e, 0.2, -0.3))
-        dy, dx, _, k, about, _ = _icgn.icgn(images_of(one, two), False, (y0, y0, chip), 0.2, -0.3, work)
+        dy, dx, _, k, about, _ = icgn.icgn(images_of(one, two), False, (y0, y0, chip), 0.2, -0.3, work)
         assert k > 0
-        off = _icgn.offset(about, e, _icgn.STRAIGHT, work)
-        assert np.matmul(e, _icgn.leverage(about, work)) == pytest.approx(off, abs=1e-5)
+        off = icgn.offset(about, e, icgn.STRAIGHT, work)
+        assert np.matmul(e, icgn.leverage(about, work)) == pytest.approx(off, abs=1e-5)
         found.append((dy, dx, *off))
     still, *moved = np.array(found)
     assert (still[2:] == 0).all()

@@ -18,7 +18,9 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import cli, run
 from ogive.errors import GridError, OgiveError, PairError, ParameterError
-from ogive.kernels import FlowNet, HornSchunck, _flow_field, _flow_weights
+from ogive.kernels import FlowNet, HornSchunck
+from ogive.kernels._dense_flow import field
+from ogive.kernels._networks import weights as _flow_weights
 from ogive.run.demo import pair_scores
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.plan import WorldSpec
@@ -29,7 +31,7 @@ from ogive.track import blocks
 torch = pytest.importorskip("torch", reason="PyTorch comes with make, and with the extra train")
 tuned = pytest.importorskip("ogive.learn.finetune")
 
-from ogive.kernels import _flow_nets as nets  # noqa: E402
+from ogive.kernels._networks import layers as nets  # noqa: E402
 from ogive.learn import files, judge, losses, scenes, train  # noqa: E402
 
 F = np.float32
@@ -101,7 +103,7 @@ def shifted(dy: float, dx: float, size: int = 64) -> tuple[Any, Any, Any]:
 
 def test_spread_is_that_of_the_kernel() -> None:
     cells = np.random.default_rng(0).standard_normal((2, 7, 9)).astype(F)
-    kernel = _flow_field.spread(cells, 0, 4, 1, (28, 36))[:, 1:-1, 1:-1]
+    kernel = field.spread(cells, 0, 4, 1, (28, 36))[:, 1:-1, 1:-1]
     np.testing.assert_allclose(losses.spread(torch.from_numpy(cells)[None])[0].numpy(), kernel, atol=1e-6)
 
 

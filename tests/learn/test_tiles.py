@@ -20,8 +20,9 @@ from ogive.cube import quality
 from ogive.errors import GridError, MaskError, PairError, ParameterError, StoreError
 from ogive.kernels import Custom
 from ogive.kernels.enhance import high_pass
-from ogive.learn import _sources, _store, tiles
-from ogive.learn._split import SPLITS, assign
+from ogive.learn import tiles
+from ogive.learn._dataset import sources, store
+from ogive.learn._dataset.split import SPLITS, assign
 from ogive.scenes.local import local_items
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
@@ -133,9 +134,9 @@ def test_glaciers_on_the_same_ground_are_one_for_the_splits(source, tmp_path) ->
     assert by_year.tolist() == [1, 1, 1]
     left, right, overlapping = [(0, 0), (64, 0)], [(0, 64), (64, 64)], [(0, 32)]
     other, third = (replace(source, glacier=name) for name in ("b", "c"))
-    assert len(set(_sources._areas([source, other], [left, right], 64))) == 2
-    assert len(set(_sources._areas([source, source], [left, right], 64))) == 1
-    assert len(set(_sources._areas([source, other, third], [left, right, overlapping], 64))) == 1
+    assert len(set(sources._areas([source, other], [left, right], 64))) == 2
+    assert len(set(sources._areas([source, source], [left, right], 64))) == 1
+    assert len(set(sources._areas([source, other, third], [left, right, overlapping], 64))) == 1
 
 
 def cost(tiles: dict[Any, int], found: dict[Any, str], ratios: tuple[float, ...]) -> float:
@@ -243,7 +244,7 @@ def test_a_window_is_read_once_for_all_its_pairs(moving, tmp_path) -> None:
 @pytest.mark.slow
 def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
-    monkeypatch.setattr(_store, "SHARD", 5)
+    monkeypatch.setattr(store, "SHARD", 5)
     learn.export_tiles([source], tmp_path / "b", **OPTIONS)
     for split in SPLITS:
         pair = [learn.read_tiles(tmp_path / name, split) for name in "ab"]
@@ -268,7 +269,7 @@ def test_an_export_that_fails_leaves_nothing(source, tmp_path, monkeypatch) -> N
     assert len(calls) == 3
     assert list(tmp_path.iterdir()) == []
     monkeypatch.setattr(tiles, "tiles_of", real)
-    monkeypatch.setattr(_store.Split, "flush", full_disk)
+    monkeypatch.setattr(store.Split, "flush", full_disk)
     with pytest.raises(StoreError, match=r"cannot be written.*No space left"):
         learn.export_tiles([source], tmp_path / "a", **OPTIONS)
     assert list(tmp_path.iterdir()) == []

@@ -23,9 +23,9 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import export, flags, grid
+from ogive.core._attrs import ATTRIBUTES
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive
-from ogive.track import ATTRIBUTES
 from support import DATA, programs
 
 # Edges off the round numbers, as in real cubes: a reader that mixes up centres and edges is caught.

@@ -8,7 +8,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import provenance
-from ogive.provenance import correction
+from ogive.core.provenance import correction
 from ogive.view import layers
 from support.coasts import GLACIER, VALLEY, mask_of, matches, scatter
 

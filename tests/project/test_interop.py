@@ -12,7 +12,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import export, flags, grid
-from ogive.store._layout import completed
+from ogive.store._schema import completed
 from ogive.testing.velocity_cubes import velocity_cube
 
 ITS_LIVE = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"

@@ -25,8 +25,8 @@ import ogive as og
 from ogive import catalog, cli, options, run
 from ogive.errors import ItemError, OgiveError, ParameterError, ReadError, SearchError, StoreError
 from ogive.scenes.local import write_items
+from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.plan import WorldSpec
-from ogive.testing.readers import FakeReader
 from ogive.testing.scenes import World, make_world
 from support import ROOT
 from support.servers import range_server, remote_range_server

@@ -164,7 +164,7 @@ def test_wheel_holds_everything(wheel: Path) -> None:
     wanted |= {
         f"ogive/catalogs/{p.relative_to(ROOT / 'catalogs').as_posix()}" for p in (ROOT / "catalogs").rglob("*.yaml")
     }
-    assert {"ogive/py.typed", "ogive/templates/report.html.j2", "ogive/catalogs/stac.yaml"} <= wanted
+    assert {"ogive/py.typed", "ogive/run/_html/report.html.j2", "ogive/catalogs/stac.yaml"} <= wanted
     assert wanted <= names
     # And nothing else: no tests, no caches, no notes.
     assert all(n in wanted or ".dist-info/" in n for n in names), sorted(names - wanted)

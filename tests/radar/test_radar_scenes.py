@@ -11,8 +11,10 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.errors import ItemError, PairError
-from ogive.scenes import _api, _endpoints, _gcov, sensors
+from ogive.scenes import sensors
+from ogive.scenes._files import gcov
 from ogive.scenes._query import Query
+from ogive.scenes._remote import endpoints, stac_api
 from ogive.scenes.local import LEFT_OUT, write_items
 from ogive.testing.radar import REPEAT, START, radar_grid, radar_series, write_rtc
 from ogive.track import stack_rows
@@ -90,11 +92,11 @@ def test_beside_optical_scenes_radar_is_asked_for_and_has_no_cloud():
     assert list(og.search(None, source=items, sensor="sentinel-1", max_cloud=10)) == items[2:]
     with pytest.raises(PairError, match="fuse"):
         og.track(og.open_cube(items[2:]), og.make_pairs(items, same_orbit=False))
-    url, levels = _endpoints.endpoints()["planetary-computer"].url, tuple(p.name for p in sensors.products())
+    url, levels = endpoints.endpoints()["planetary-computer"].url, tuple(p.name for p in sensors.products())
     for sensor in (None, "sentinel-1"):
-        assert ("sentinel-1-rtc" in _api._chosen(url, Query(None, (None, None), sensor, levels, None), set())) == bool(
-            sensor
-        )
+        assert (
+            "sentinel-1-rtc" in stac_api._chosen(url, Query(None, (None, None), sensor, levels, None), set())
+        ) == bool(sensor)
 
 
 def test_products_without_terrain_correction_are_refused():
@@ -207,7 +209,7 @@ def test_gcov_as_the_processor_writes_it(data, tmp_path):
     (tmp_path / "NISAR_L2_PR_GCOV_005_003_A_155_4005_DHDH_A_20120717T143647.h5").write_bytes(source.read_bytes())
     found = og.open_cube(og.local_items(tmp_path))["image"][0].compute()
     with h5py.File(source) as file:
-        grids = file[_gcov.GRIDS]
+        grids = file[gcov.GRIDS]
         for axis in "xy":
             np.testing.assert_array_equal(found[axis], grids[f"{axis}Coordinates"])
         valid = found.notnull().values
@@ -220,8 +222,8 @@ def test_bad_files_are_named_and_the_rest_is_taken(tmp_path):
     good, short, linked = (write_gcov(tmp_path, cycle) for cycle in range(3))
     short.write_bytes(short.read_bytes()[:3000])
     with h5py.File(linked, "r+") as file:
-        del file[_gcov.GRIDS]
-        file[_gcov.GRIDS] = h5py.ExternalLink(str(good), _gcov.GRIDS)
+        del file[gcov.GRIDS]
+        file[gcov.GRIDS] = h5py.ExternalLink(str(good), gcov.GRIDS)
     _, twin = (write_rtc(tmp_path / folder / "S1A_20220103T172241_VV.tif", POWER) for folder in "ab")
     unnamed = write_rtc(tmp_path / "S1A_20220115T172241.tif", POWER)
     items = og.local_items(tmp_path)

@@ -24,11 +24,11 @@ import ogive as og
 from ogive import cli, run
 from ogive.errors import ParameterError
 from ogive.run import _reasons, runfile, summary
-from ogive.run._sunlight import describe_sunlight
+from ogive.run._steps.sunlight import describe_sunlight
 from ogive.run.script import script
 from ogive.scenes import local
 from ogive.testing.drifting import drifting
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from ogive.testing.velocity_cubes import velocity_cube
 from support.images import valley, write_images
 from support.runs import plain_report

@@ -14,7 +14,7 @@ import ogive as og
 from ogive import run
 from ogive.cube import _bands
 from ogive.errors import OgiveError, ParameterError
-from ogive.run._alignment import ALIGNMENT
+from ogive.run._steps.alignment import ALIGNMENT
 from support.own_scenes import save, sentinel, texture
 
 pytestmark = pytest.mark.slow

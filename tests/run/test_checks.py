@@ -7,7 +7,7 @@ from affine import Affine
 from PIL import Image
 
 import ogive as og
-from ogive.run._checks import check_errors
+from ogive.run._steps.checks import check_errors
 from ogive.run.report import to_markdown
 from ogive.testing.image_errors import make_valley
 

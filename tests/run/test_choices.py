@@ -19,9 +19,10 @@ from shapely.geometry import box
 import ogive as og
 from ogive import run, store
 from ogive.errors import PairError, ParameterError, StoreError
-from ogive.run import _choices, _survey, runfile, summary
+from ogive.run import runfile, summary
+from ogive.run._defaults import choices, survey
 from ogive.run.script import script
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from ogive.track.ladder import ANNUAL, DAILY, ladder_pairs
 from support import programs
 from support.images import ICE, speed_of, valley, write_images
@@ -78,7 +79,7 @@ def test_the_kernel_of_a_run_file(sections: dict[str, Any], kernel: Any) -> None
 def test_the_template_leaves_the_choices_open(tmp_path: Path) -> None:
     (tmp_path / "run.yaml").write_text(runfile.template())
     config = run.load(tmp_path / "run.yaml")
-    assert (config.kernel, _choices.chooses_pairs(config), config.stable.finds) == ({}, True, True)
+    assert (config.kernel, choices.chooses_pairs(config), config.stable.finds) == ({}, True, True)
     assert config.for_sensors(["sentinel-1"]).kernel_name() == "speckle"
 
 
@@ -154,16 +155,16 @@ def test_the_survey_reads_with_either_loader(tmp_path: Path) -> None:
 
 def test_an_unknown_speed_gets_both_and_very_fast_ice_daily_pairs() -> None:
     candidates = pd.DataFrame({"date_dt": [1.0, 5.0, 20.0, 60.0, 365.0]})
-    assert ANNUAL in _choices.choose_rungs(candidates, None, None)
-    assert ANNUAL in _choices.choose_rungs(candidates, 1.0, None)
-    assert _choices.choose_rungs(candidates, 10.0, False)[0] == DAILY
+    assert ANNUAL in choices.choose_rungs(candidates, None, None)
+    assert ANNUAL in choices.choose_rungs(candidates, 1.0, None)
+    assert choices.choose_rungs(candidates, 10.0, False)[0] == DAILY
 
 
 @pytest.mark.slow
 def test_the_survey_of_a_large_area_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_images(tmp_path / "images", DAYS, [(slice(100, 400), 3000.0)], shape=(512, 768))
-    monkeypatch.setattr(_survey, "_MOST_SIDE", 256)
-    with mock.patch.object(_survey, "track", wraps=_survey.track) as track:
+    monkeypatch.setattr(survey, "_MOST_SIDE", 256)
+    with mock.patch.object(survey, "track", wraps=survey.track) as track:
         cube, _ = run.prepare(config_of(tmp_path))
     assert track.call_args.args[0].sizes["x"] == 256
     assert cube.encoding["choices"].survey.fastest == pytest.approx(3000, rel=0.1)

@@ -14,13 +14,13 @@ import rasterio
 import yaml
 
 from ogive import cluster, run, store
-from ogive.cube import _read
+from ogive.cube._io import read as _read
 from ogive.errors import ClusterError, MaskError, OgiveError, PairError, ParameterError, StoreError
 from ogive.kernels import FlowNet
 from ogive.run import runfile, summary
+from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from ogive.testing.stores import contents
 from support.runs import plain_report
 from support.servers import remote_range_server, stac_server
 

@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel
 
 from ogive import limits, run
-from ogive._text import plain_yaml
+from ogive.core._inputs.text import plain_yaml
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import runfile
 

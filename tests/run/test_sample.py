@@ -17,10 +17,11 @@ from numba.core import event
 from typer.testing import CliRunner
 
 import ogive as og
-from ogive import _steps, cli
+from ogive import cli
 from ogive import run as runs
+from ogive.core._runtime import progress
 from ogive.errors import CancelledError, ParameterError
-from ogive.run import _second_core
+from ogive.run import _warmup
 from support.sample import shared_sample
 
 
@@ -58,12 +59,12 @@ def compile_something():
 
 def test_a_long_step_says_how_far_it_is_and_that_it_compiles(monkeypatch):
     lines, threads = Queue(), set(threading.enumerate())
-    monkeypatch.setattr(_steps, "PAUSE", 0.01)
-    monkeypatch.setattr(_steps, "sys", SimpleNamespace(stderr=SimpleNamespace(write=lines.put)))
-    with _steps.announcing("hidden", show=False):
+    monkeypatch.setattr(progress, "PAUSE", 0.01)
+    monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=SimpleNamespace(write=lines.put)))
+    with progress.announcing("hidden", show=False):
         assert lines.empty()
-    with _steps.announcing("reading"):
-        assert list(_steps.counted("ab", 3)) == ["a", "b"]
+    with progress.announcing("reading"):
+        assert list(progress.counted("ab", 3)) == ["a", "b"]
         later = (compile_something() or lines.get(timeout=60) for _ in range(40))
         assert any("still reading, 2 of 3 (compiling" in line for line in later)
     assert set(threading.enumerate()) <= threads
@@ -76,9 +77,9 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
         started.append(popen([sys.executable, "-c", "import time; time.sleep(600)"], **options))
         return started[-1]
 
-    monkeypatch.setattr(_second_core, "CPU_COUNT", 2)
+    monkeypatch.setattr(_warmup, "CPU_COUNT", 2)
     monkeypatch.setattr(subprocess, "Popen", start)
-    with pytest.raises(KeyboardInterrupt), _second_core.compiling_ahead():
+    with pytest.raises(KeyboardInterrupt), _warmup.compiling_ahead():
         assert started == []
         compile_something()
         raise KeyboardInterrupt
@@ -90,12 +91,12 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypatch, has_series):
     config = runs.load(shared_sample().folder / "run.yaml")
     config = config.model_copy(update={"output": str(tmp_path / "result"), **({} if has_series else {"invert": None})})
-    monkeypatch.setattr(_second_core, "CPU_COUNT", 2)
-    monkeypatch.setattr(_second_core, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
+    monkeypatch.setattr(_warmup, "CPU_COUNT", 2)
+    monkeypatch.setattr(_warmup, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
 
     def helpers():
         commands = psutil.process_iter(["ppid", "cmdline"])
-        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": _second_core._COMMAND}]
+        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": _warmup._COMMAND}]
 
     def before_the_first_block(*_):
         compile_something()
@@ -110,5 +111,5 @@ def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypat
 def test_the_second_process_has_a_program_that_runs():
     """Its failure would show only as a slower first run."""
     names = {}
-    exec(_second_core._COMMAND[-1], names)
-    assert names["module"] is _second_core
+    exec(_warmup._COMMAND[-1], names)
+    assert names["module"] is _warmup

@@ -10,9 +10,9 @@ from ogive import run
 from ogive.run import summary
 from ogive.run.config import RunConfig
 from ogive.run.script import View, script
+from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
-from ogive.testing.stores import contents
 from support import programs
 from support.runs import plain_report
 

@@ -8,8 +8,8 @@ import pytest
 
 import ogive as og
 from ogive import run
-from ogive._labels import ORBITS
-from ogive.options import using
+from ogive.core._attrs import ORBITS
+from ogive.core.options import using
 from ogive.scenes import _time_of_day
 from ogive.scenes.local import write_items
 from ogive.track.pairs import EVERY_TILE

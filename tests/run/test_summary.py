@@ -15,7 +15,9 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import grid
 from ogive.errors import ParameterError
-from ogive.run import _background, _figures, _wording, summary
+from ogive.run import summary
+from ogive.run._html import background, figures
+from ogive.run._html import text as _wording
 from ogive.run.config import RunConfig
 
 
@@ -106,14 +108,14 @@ def test_the_telling_place_is_fast_and_often_measured(moving) -> None:
 
 
 def test_a_fine_background_is_read_no_finer_than_it_is_drawn(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(_background, "MOST_PIXELS", 22)
+    monkeypatch.setattr(background, "MOST_PIXELS", 22)
     assert summary.background(raster(tmp_path / "a.tif", BOX.pad(9)), GRID).shape == (17, 22)
 
 
 @pytest.mark.parametrize(("east", "north", "lit"), [(0, 0, 0.5**0.5), (1, -1, 1.0), (-1, 1, 0.0), (1, 1, 0.5)])
 def test_slopes_that_face_north_west_are_brightest(east: int, north: int, lit: float) -> None:
     dem = (north * GRID["y"] + east * GRID["x"]) / 2**0.5
-    np.testing.assert_allclose(_background.hillshade(dem), lit, atol=1e-3)
+    np.testing.assert_allclose(background.hillshade(dem), lit, atol=1e-3)
 
 
 @pytest.mark.slow
@@ -122,7 +124,7 @@ def test_a_dem_shows_as_relief_through_still_ground(tmp_path, field: str) -> Non
     ridge = raster(tmp_path / "dem.tif", BOX.pad(9), lambda easting: 3000 - abs(easting - 602_000) / 2)
     config = RunConfig(**{field: {"dem": ridge} if field == "stable" else ridge})
     still = GRID.assign(dict.fromkeys(("vx", "vy"), (("y", "x"), np.zeros(BOX.shape))))
-    figure = _figures.speed_map(tmp_path, config, still, still, {r"$\no formula$": (600_500, 5_099_800)}, None)
+    figure = figures.speed_map(tmp_path, config, still, still, {r"$\no formula$": (600_500, 5_099_800)}, None)
     assert "hillshade of dem.tif" in figure.note
     picture = imread(tmp_path / "map.png")[..., :3].mean(-1)
     west, east = (picture[len(picture) // 2, int(share * picture.shape[1])] for share in (0.3, 0.66))
@@ -148,6 +150,6 @@ def test_a_run_without_a_valid_vector_says_so(moving) -> None:
 @pytest.mark.slow
 def test_a_profile_that_the_series_misses_comes_from_the_pairs(tmp_path) -> None:
     pair = GRID.assign(dict.fromkeys(("vx", "vy"), (("y", "x"), np.ones(BOX.shape))))
-    figure, table = _figures.profile(tmp_path, pair * np.nan, pair, [(600_500, 5_099_000), (603_000, 5_099_000)])
+    figure, table = figures.profile(tmp_path, pair * np.nan, pair, [(600_500, 5_099_000), (603_000, 5_099_000)])
     assert "speed of the pairs" in figure.note
     np.testing.assert_allclose(table["vx"], 1)

@@ -19,7 +19,7 @@ from ogive import flags, run, store
 from ogive.cli import app
 from ogive.errors import GridError, OgiveError, ParameterError, StoreError
 from ogive.run.update import SERIES_NEXT
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support import programs
 from support.runs import INVERTED, READER, counted_run, run_file, unreadable
 
@@ -283,7 +283,7 @@ import dask
 from ogive import _storage, run, store
 import ogive as og
 from support.runs import counted_run, run_file
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 finished, folder = Path({finished!r}), Path({folder!r})
 steps, last = [0], [0]
 # Threads do not survive a fork.

@@ -12,7 +12,7 @@ import shapely
 
 from ogive import catalog
 from ogive.cube import open_cube
-from ogive.cube._lost import innermost
+from ogive.cube._unreadable import innermost
 from ogive.errors import SearchError
 from ogive.scenes._acquisitions import versions_of
 from ogive.scenes._sources import _file

@@ -8,7 +8,7 @@ import pytest
 import ogive as og
 from ogive import cluster, options
 from ogive.errors import StoreError
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.keyed import REFUSAL, keyed_server
 

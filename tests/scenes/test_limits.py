@@ -14,10 +14,10 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ogive import cluster, options
-from ogive.cube._read import Asset, OdcReader, StackstacReader, read
-from ogive.scenes import _access
-from ogive.scenes._access import S3Signer
-from ogive.scenes._limits import Limit
+from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
+from ogive.scenes._remote import signing
+from ogive.scenes._remote.rate_limits import Limit
+from ogive.scenes._remote.signing import S3Signer
 from support.servers import Faults, remote_range_server
 
 GRID = GeoBox((3000, 768), Affine(10, 0, 340000, 0, -10, 5100000), "EPSG:32632")
@@ -94,7 +94,9 @@ def test_connections_and_requests_stay_below_the_limit(folder, place, request) -
 def test_every_request_is_counted_and_none_is_logged(folder, reader, caplog, monkeypatch) -> None:
     waited = []
     # The module's own clock: `time.sleep` itself also serves the threads that earlier tests have left idle.
-    monkeypatch.setattr("ogive.scenes._limits.time", SimpleNamespace(monotonic=time.monotonic, sleep=waited.append))
+    monkeypatch.setattr(
+        "ogive.scenes._remote.rate_limits.time", SimpleNamespace(monotonic=time.monotonic, sleep=waited.append)
+    )
     with remote_range_server(folder) as server, options.using(backoff=0.01):
         look(5, server.url, Limit("counted", 1, 1), reader)  # one request a minute
     assert sum(waited) == pytest.approx(60 * len(server.requests), rel=0.05)
@@ -103,5 +105,5 @@ def test_every_request_is_counted_and_none_is_logged(folder, reader, caplog, mon
 
 
 def test_the_catalog_states_the_limit_of_copernicus() -> None:
-    assert _access.signer("cdse").limit == Limit("cdse", connections=4, requests=2000)
-    assert _access.signer("usgs").limit is None
+    assert signing.signer("cdse").limit == Limit("cdse", connections=4, requests=2000)
+    assert signing.signer("usgs").limit is None

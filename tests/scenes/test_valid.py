@@ -6,7 +6,7 @@ from pathlib import Path
 import pystac
 import pytest
 
-from ogive.scenes._valid import used
+from ogive.scenes._stac_schema import used
 from ogive.scenes.local import local_items, write_items
 from ogive.scenes.search import search
 from ogive.scenes.sensors import product_of, sensors

@@ -15,11 +15,11 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import grid, store
+from ogive.core._storage import lock, storage_of
+from ogive.core._storage._ledger import Books
 from ogive.errors import ParameterError, StoreError
-from ogive.storage import _lock, storage_of
-from ogive.storage._ledger import Books
-from ogive.store._growth import coming
-from ogive.testing.stores import COMPUTED, contents, velocity_of_pairs
+from ogive.store._append_state import coming
+from ogive.testing.fakes.stores import COMPUTED, contents, velocity_of_pairs
 from support import programs
 from support.buckets import bucket_server
 
@@ -346,7 +346,7 @@ import numpy as np
 import xarray as xr
 import ogive as og
 from ogive import _storage
-from ogive.testing.stores import contents, velocity_of_pairs
+from ogive.testing.fakes.stores import contents, velocity_of_pairs
 
 old, folder, OLD, ALL = {old!r}, {folder!r}, {first}, {last}
 # Threads do not survive a fork.
@@ -425,7 +425,7 @@ def test_killed_at_any_step_it_is_the_old_or_the_new_store_and_goes_on(old, tmp_
 
 @pytest.mark.slow
 def test_it_is_the_same_in_a_bucket(whole, monkeypatch) -> None:
-    monkeypatch.setattr(_lock, "BEAT", 0.2)
+    monkeypatch.setattr(lock, "BEAT", 0.2)
     with bucket_server() as bucket:
         url = f"{bucket}/append/v.zarr"
         write(velocity_of_pairs(0, OLD), url)

@@ -3,7 +3,7 @@
 import pytest
 from numba.core import event
 
-from ogive.store._running import _bar
+from ogive.store._runner import _bar
 
 
 def test_the_bar_of_a_store_says_when_it_waits_for_the_compiler(capsys: pytest.CaptureFixture[str]) -> None:

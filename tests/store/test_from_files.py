@@ -12,9 +12,10 @@ from odc.geo.geobox import GeoBox
 from rasterio.env import get_gdal_config
 
 import ogive as og
-from ogive.cube import _ahead
+from ogive.cube._io import prefetch
 from ogive.errors import CancelledError
-from ogive.kernels import _ncc_cpu, _tables
+from ogive.kernels import _ncc_cpu
+from ogive.kernels._correlation import tables
 from ogive.store import _template
 from ogive.track import blocks
 from support.chaos.archive import scenes
@@ -51,7 +52,7 @@ def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items,
             raise CancelledError("enough")
 
     with monkeypatch.context() as earlier_release, pytest.raises(CancelledError):
-        earlier_release.setattr("ogive.store._computation.source_stamp", lambda _: "earlier")
+        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda _: "earlier")
         og.write(og.track(cube, pairs.iloc[:1], KERNEL), path, workers=1, progress=False, watch=interrupt)
     monkeypatch.setattr(blocks, "_LEAST_WIDE_TILES", 1)
     first, second = (og.track(cube, pairs.iloc[[k]], KERNEL) for k in (0, 1))
@@ -68,7 +69,7 @@ def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items,
 @pytest.mark.slow
 def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, monkeypatch) -> None:
     missing, fetched, cache = {item.id for item in items}, threading.Event(), get_gdal_config("GDAL_CACHEMAX")
-    fill, prepare, caches = _ahead.fill, og.NCC.prepare, []
+    fill, prepare, caches = prefetch.fill, og.NCC.prepare, []
 
     def noted(href, *arguments):
         fill(href, *arguments)
@@ -81,13 +82,13 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
         assert fetched.wait(60)
         return prepare(*arguments)
 
-    monkeypatch.setattr(_ahead, "fill", noted)
+    monkeypatch.setattr(prefetch, "fill", noted)
     monkeypatch.setattr(og.NCC, "prepare", compiling)
     with remote_range_server(folder) as server:
         remote = served(items, folder, server)
         cube = og.open_cube(remote)
         og.write(og.track(cube, og.make_pairs(cube), KERNEL), tmp_path / "v.zarr", workers=1, progress=False)
-    assert set(caches) == {min(cache, _ahead._SmallCache.MOST)}
+    assert set(caches) == {min(cache, prefetch._SmallCache.MOST)}
     assert get_gdal_config("GDAL_CACHEMAX") == cache
 
 
@@ -113,10 +114,10 @@ def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
 
 @pytest.mark.slow
 def test_tables_are_made_once_for_a_scene_and_freed_before_its_last_refinement(items, monkeypatch) -> None:
-    cube, phases, refined, made, kept = og.open_cube(items), _tables.phases, _ncc_cpu._refined, [], []
+    cube, phases, refined, made, kept = og.open_cube(items), tables.phases, _ncc_cpu._refined, [], []
     scenes, prepare = [], og.NCC.prepare
     monkeypatch.setattr(og.NCC, "prepare", lambda *given: scenes.append(prepare(*given)) or scenes[-1])
-    monkeypatch.setattr(_tables, "phases", lambda *given: made.append(1) or phases(*given))
+    monkeypatch.setattr(tables, "phases", lambda *given: made.append(1) or phases(*given))
 
     def noted(*given) -> None:
         kept.append(["phased" in vars(scene.search) for scene in scenes])

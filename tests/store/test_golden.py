@@ -10,11 +10,11 @@ import xarray as xr
 
 import ogive as og
 from ogive import grid
+from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
+from ogive.core._storage import ledger
 from ogive.errors import StoreError
 from ogive.invert import METHODS
-from ogive.storage import ledger
-from ogive.store._same import contradiction
-from ogive.track import ATTRIBUTES, PAIR_ATTRIBUTES
+from ogive.store._identity.metadata import contradiction
 from support import GOLDEN
 
 SCHEMAS = sorted(GOLDEN.glob("schema-*.zip"))

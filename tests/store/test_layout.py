@@ -10,7 +10,7 @@ import xarray as xr
 import ogive as og
 from ogive import grid
 from ogive.store import _resume
-from ogive.testing.stores import lazy_velocity, velocity_of_pairs
+from ogive.testing.fakes.stores import lazy_velocity, velocity_of_pairs
 from support.servers import range_server
 
 PROBES = {".zgroup", ".zattrs", ".zmetadata"}

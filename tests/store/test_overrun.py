@@ -16,7 +16,7 @@ import ogive as og
 from ogive.kernels import NCC, Custom, Multipass
 from ogive.store import _overrun, search_warning
 from ogive.store._append import append
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from support import buckets
 from support.items import GRID, make_item
 

@@ -20,11 +20,12 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import _checksums, store
+from ogive import store
+from ogive.core._tokenize import values
 from ogive.errors import StoreError
-from ogive.store import _computation
-from ogive.store._computation import computation
-from ogive.testing.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
+from ogive.store._identity import graph
+from ogive.store._identity.graph import computation
+from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 from ogive.testing.velocity_cubes import velocity_cube
 
 HERE = Path(__file__).parent
@@ -264,7 +265,7 @@ def test_another_process_sees_the_same_computation(moving: Callable[..., Any], t
 
 def every_kind() -> list[str]:
     """Fingerprints of matches, filtered velocities, series, and fields of a function and of numbers of one's own."""
-    from ogive.testing.readers import FakeReader
+    from ogive.testing.fakes.readers import FakeReader
     from support.items import make_item
 
     items = [make_item(k, date) for k, date in enumerate(("2021-07-01", "2021-07-11", "2021-07-21"))]
@@ -289,7 +290,7 @@ def test_nothing_is_computed_or_read_to_compare(moving: Callable[..., Any]) -> N
 
 
 def test_of_very_large_arrays_a_part_is_compared_and_the_user_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_checksums, "_LARGE", 10_000)
+    monkeypatch.setattr(values, "_LARGE", 10_000)
     numbers = np.arange(100_000.0)
     one, two = (xr.Dataset({"vx": ("x", da.from_array(n, chunks=50_000))}) for n in (numbers, numbers + 1))
     assert "999 of 1000 values" in computation(one).unseen[0]
@@ -308,7 +309,7 @@ def test_a_release_of_a_library_locks_no_unfinished_run(
     interrupted(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=8), path, 4)
     before = {p: p.stat().st_mtime_ns for p in path.with_name("v.zarr.ledger").glob("[0-9]*.json")}
     newer = {name: f"{version(name)}.post1" for name in ("numpy", "xarray", "zarr", "numba", "dask")}
-    for module in ("ogive.track", "ogive.store._computation"):
+    for module in ("ogive.track", "ogive.store._identity.graph"):
         monkeypatch.setattr(sys.modules[module], "version", lambda name: newer.get(name) or version(name))
     write(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=8), path)
     assert {p: p.stat().st_mtime_ns for p in before} == before
@@ -322,7 +323,7 @@ def test_where_steps_cannot_be_compared_between_releases_the_user_is_told(
     path = tmp_path / "v.zarr"
     interrupted(times(1), path, 3)
     done = og.status(path)["done"]
-    monkeypatch.setattr("ogive.store._computation.version", lambda _: "2099.1")
+    monkeypatch.setattr("ogive.store._identity.graph.version", lambda _: "2099.1")
     COMPUTED.clear()
     # As if the new release gave the same computation other steps.
     write(times(1).assign(vx=times(1)["vx"] + 0), path)
@@ -343,7 +344,7 @@ def test_another_version_of_ogive_goes_on_and_says_so(
 ) -> None:
     path = tmp_path / "v.zarr"
     interrupted(times(1), path, 3)
-    monkeypatch.setattr(_computation, "source_stamp", lambda file: "another release")
+    monkeypatch.setattr(graph, "source_stamp", lambda file: "another release")
     write(times(1), path)
     assert told(caplog, "another version of ogive .*overwrite=True")
     COMPUTED.clear()

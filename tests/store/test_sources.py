@@ -9,12 +9,13 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import _checksums
 from ogive.clean.align import moved
+from ogive.core._storage import storage_of
+from ogive.core._storage._ledger import NOTE, Books, seal
+from ogive.core._tokenize import values
 from ogive.errors import StoreError
-from ogive.storage import storage_of
-from ogive.storage._ledger import NOTE, Books, seal
-from ogive.store import _computation, _scene_files
+from ogive.store._identity import graph as _computation
+from ogive.store._identity import scene_files
 from ogive.store._resume import noted
 from support import programs
 from support.own_scenes import GRID, save, sentinel, texture
@@ -118,15 +119,15 @@ def test_files_of_appended_pairs_are_watched_too(images, tmp_path, caplog):
 def test_large_files_are_sampled_from_end_to_end(tmp_path, changed):
     file, data = tmp_path / "large.tif", np.random.default_rng(0).integers(0, 255, 1_000_003, np.uint8)
     file.write_bytes(data)
-    record = _scene_files.record_files([file], _scene_files.sample_size(10**6))
+    record = scene_files.record_files([file], scene_files.sample_size(10**6))
     assert record[file.name]["sampled"] < data.size / 3
     file.touch()
-    assert _scene_files.changed_files([file], record) == []
+    assert scene_files.changed_files([file], record) == []
     data[changed] += 1
     file.unlink()
-    assert _scene_files.changed_files([file], record) == []
+    assert scene_files.changed_files([file], record) == []
     file.write_bytes(data)
-    assert _scene_files.changed_files([file], record) == [file.name]
+    assert scene_files.changed_files([file], record) == [file.name]
 
 
 def test_a_world_file_belongs_to_its_image(tmp_path, caplog):
@@ -165,7 +166,7 @@ def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
 def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
-        patch.setattr(_computation, "Look", lambda version=1: _checksums.Look(version))
+        patch.setattr(_computation, "Look", lambda version=1: values.Look(version))
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
     books = Books(storage_of(path))
@@ -183,14 +184,14 @@ def test_arrays_of_a_users_function_count_by_their_bytes():
     def using(array):
         return lambda: array
 
-    one, two = (_checksums.code_of(using(masked(*squares)["kept"].values)) for squares in (DIAGONAL, CROSSED))
+    one, two = (values.code_of(using(masked(*squares)["kept"].values)) for squares in (DIAGONAL, CROSSED))
     # The first entry is the one that earlier stores hold.
     assert [one[name] == two[name] for name in one] == [True, False]
 
 
 def test_filter_defaults_are_compared_in_a_fresh_process(tmp_path):
     script = """
-from ogive.store._same import step_changes
+from ogive.store._identity.metadata import step_changes
 print(step_changes([{"step": "filters.fill"}], [{"step": "filters.fill", "min_neighbours": 6}]))
 print(step_changes([{"step": "filters.fill"}], [{"step": "filters.fill", "min_neighbours": 5}]))
 """

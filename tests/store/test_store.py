@@ -22,8 +22,8 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import flags, grid, options, store
 from ogive.errors import StoreError
-from ogive.testing.readers import FakeReader
-from ogive.testing.stores import COMPUTED, contents, lazy_velocity
+from ogive.testing.fakes.readers import FakeReader
+from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import programs
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
@@ -285,8 +285,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 import ogive as og
 from support.items import make_item
-from ogive.testing.readers import FakeReader
-from ogive.testing.stores import COMPUTED, contents, lazy_velocity
+from ogive.testing.fakes.readers import FakeReader
+from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 
 def pixels(scene, y, x):
     time.sleep(0.002)  # blocks long enough to be hit in the middle

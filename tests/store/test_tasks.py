@@ -6,9 +6,9 @@ import pandas as pd
 import pytest
 
 import ogive as og
-from ogive.cube._lost import innermost
+from ogive.cube._unreadable import innermost
 from ogive.store import _graph
-from ogive.store._layout import completed
+from ogive.store._schema import completed
 from ogive.store._tasks import BlockGrid
 from support.items import GRID
 

@@ -3,7 +3,7 @@
 from dataclasses import asdict, dataclass
 
 from ogive.kernels import NCC
-from ogive.kernels._gpu_device import Device
+from ogive.kernels._gpu.device import Device
 from support.cuda import Cpu
 
 

@@ -23,8 +23,8 @@ import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
 from ogive.errors import OgiveError, Quoted
-from ogive.kernels import _gpu_source
-from ogive.kernels._gpu_device import typed
+from ogive.kernels._gpu import source as _gpu_source
+from ogive.kernels._gpu.device import typed
 
 GUARD = 256
 """Bytes before and after every array that nobody may write."""

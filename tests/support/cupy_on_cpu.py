@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-from ogive.kernels import _gpu_source, _ncc_cupy
+from ogive.kernels._gpu import ncc, source
 from support.cuda import Cpu
 
 
@@ -48,7 +48,7 @@ class CuPy:
 
     def RawModule(self, code: str, options: tuple[str, ...]) -> Any:
         """The kernels."""
-        assert (code, options) == (_gpu_source.source(), ("--fmad=false",))
+        assert (code, options) == (source.source(), ("--fmad=false",))
         return SimpleNamespace(get_function=lambda name: partial(self._launch, name))
 
     def _launch(self, name: str, grid: Any, block: Any, args: Any, shared_mem: int) -> None:
@@ -80,4 +80,4 @@ class CuPy:
 def install(cupy: Any) -> None:
     """Give this process that module; None: none."""
     sys.modules["cupy"] = cupy
-    _ncc_cupy._tried.cache_clear()
+    ncc._tried.cache_clear()

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ogive.invert import AdaptiveOptions, Observations
-from ogive.invert._shared import signs
+from ogive.invert._robust_fit.image_errors import signs
 
 Float = NDArray[np.float64]
 

@@ -6,8 +6,8 @@ import numpy as np
 
 import ogive as og
 from ogive import flags
+from ogive.core._attrs import ATTRIBUTES
 from ogive.testing.velocity_cubes import velocity_cube
-from ogive.track import ATTRIBUTES
 
 
 def write(folder: Path) -> None:

@@ -21,8 +21,8 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import cli
-from ogive._files import write_file
-from ogive.commands.shell import console
+from ogive.cli._shell import console
+from ogive.core._files import write_file
 from ogive.run.report import write_report
 from ogive.scenes.local import write_items
 from ogive.testing.velocity_cubes import velocity_cube

@@ -8,7 +8,7 @@ import rioxarray
 from numba.core.registry import cpu_target
 
 import ogive
-from ogive.testing import stores
+from ogive.testing.fakes import stores
 
 for _name in ogive.__all__:
     getattr(ogive, _name)

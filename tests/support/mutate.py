@@ -28,17 +28,17 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ogive import catalog, grid, run, store
+from ogive.core._storage import _ledger
 from ogive.cube import open_cube
 from ogive.errors import OgiveError
 from ogive.run import runfile
 from ogive.scenes import _sources
 from ogive.scenes.search import scene_table, search
 from ogive.scenes.sensors import catalog_folder
-from ogive.storage import _ledger
-from ogive.testing.items import make_item
+from ogive.testing.fakes.readers import FakeReader
+from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec, plan_scenes
-from ogive.testing.readers import FakeReader
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.render.items import make_item
 from ogive.track.pairs import make_pairs
 
 PLANTED = "planted-secret.tif"

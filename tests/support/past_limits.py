@@ -18,8 +18,8 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import limits
-from ogive.explore._areas import AreaMap
-from ogive.explore._outlines import Outlines
+from ogive.explore._widgets.areas import AreaMap
+from ogive.explore._widgets.outlines import Outlines
 from ogive.run import load
 from ogive.scenes.aoi import resolve_aoi
 from support.endless import AREA, Api, block, scene, serving

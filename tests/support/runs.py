@@ -17,11 +17,11 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from shapely.geometry import box
 
-from ogive.cube import _read
-from ogive.invert import _block
+from ogive.cube._io import read as _read
+from ogive.invert._invert import _block
 from ogive.run import summary
 from ogive.scenes.local import write_items
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from ogive.track import blocks
 
 GRID = GeoBox((128, 260), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")

@@ -6,8 +6,8 @@ import shapely
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ogive.core.grid import coordinates
 from ogive.errors import ParameterError
-from ogive.grid import coordinates
 from ogive.testing.glacier import Glacier, days, season, season_integral
 
 GLACIER = Glacier()

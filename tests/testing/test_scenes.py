@@ -14,13 +14,13 @@ import rasterio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ogive.core.grid import coordinates
 from ogive.errors import ParameterError
-from ogive.grid import coordinates
 from ogive.testing import scenes
-from ogive.testing.items import processing_baseline
 from ogive.testing.plan import OFFSET_DATE, WorldSpec, plan_scenes
+from ogive.testing.render.items import processing_baseline
+from ogive.testing.render.sky import make_sky, sun_position
 from ogive.testing.scenes import make_surface, make_world, render, write_cog
-from ogive.testing.sky import make_sky, sun_position
 
 TINY = WorldSpec(size_km=(2.4, 3.0), n_sentinel2=6, n_landsat=4, cloud=0.3)
 PAIR = ("20210708", "20210822")  # one orbit, 45 days

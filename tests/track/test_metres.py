@@ -15,8 +15,8 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import ground, run
+from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError, StoreError
-from ogive.grid import geobox_of
 from ogive.kernels import Custom
 from ogive.store._append import pair_names
 from ogive.track._metres import lengths_of

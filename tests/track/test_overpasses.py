@@ -15,7 +15,7 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.errors import PairError
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from ogive.track.ladder import ladder_pairs
 from support.items import make_item
 

@@ -9,9 +9,9 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import run
-from ogive._off_map import find_slip
+from ogive.core._inputs.off_map import find_slip
 from ogive.errors import ParameterError
-from ogive.run._areas import check_periods
+from ogive.run._steps.areas import check_periods
 
 # Patagonia as Landsat has it: a northern zone, with negative northings.
 BOX = GeoBox.from_bbox((600_000, -5_402_000, 602_000, -5_400_000), "EPSG:32618", resolution=200)

@@ -9,10 +9,10 @@ import xarray as xr
 from numpy.typing import NDArray
 from scipy.special import erfc
 
-from .. import grid, provenance
-from .._chunks import few_cells
-from .._datasets import standard_input
-from .._labels import RATE
+from ..core import grid, provenance
+from ..core._attrs import RATE
+from ..core._chunks import few_cells
+from ..core._datasets import standard_input
 from ..errors import ParameterError, enough_memory
 from ._average import AT_ONCE, Columns, Place, seen_cells
 from ._footprint import Footprint

@@ -10,10 +10,10 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import ground, provenance
-from .._datasets import standard_input
-from .._labels import TIME
-from .._maps import time_dimension
+from ..core import ground, provenance
+from ..core._attrs import TIME
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import time_dimension
 from ..errors import MaskError, ParameterError, enough_memory
 from ..invert._pairs import days_of
 from ._average import AT_ONCE, Columns, Place, seen_cells

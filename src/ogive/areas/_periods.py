@@ -11,10 +11,10 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from .._dates import DAY, as_stamps, split_period
-from .._dates import spans as read_spans
+from ..core._dates import DAY, as_stamps, split_period
+from ..core._dates import spans as read_spans
+from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ..grid import YEAR_DAYS
 from ..invert._drift import WINDOW_DAYS
 from ..invert._pairs import days_of
 from ..invert._windows import step_of, windows

@@ -16,8 +16,8 @@ from odc.geo.geobox import GeoBox
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
-from .._files import expand_home
-from .._trust import understood
+from ..core._files import expand_home
+from ..core._inputs.untrusted import understood
 from ..errors import MaskError, ParameterError, listed
 from ..scenes.aoi import read_vector, resolve_aoi
 

@@ -9,16 +9,17 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, ground, provenance
-from .._baselines import Baselines, baselines_of, outlasted
-from .._maps import time_dimension
-from .._vector_errors import registration_error, total_error
+from .. import flags
 from ..clean._correlation import Correlation, read_correlation
 from ..clean._scales import scales_of
+from ..core import grid, ground, provenance
+from ..core._velocity.baselines import Baselines, baselines_of, outlasted
+from ..core._velocity.median_map import time_dimension
+from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._drift import remains
 from ..invert._pairs import days_of
-from ..invert._unseen import MEMORY_DAYS
+from ..invert._robust_fit.gap_errors import MEMORY_DAYS
 from ..invert.adaptive import AdaptiveOptions
 
 log = logging.getLogger("ogive")

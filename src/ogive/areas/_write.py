@@ -7,11 +7,11 @@ import geopandas as gpd
 import pandas as pd
 import pyogrio
 
-from .._arguments import accepts_text
-from .._files import replacing
-from .._packages import assert_installed
+from ..core._files import replacing
+from ..core._inputs.arguments import accepts_text
+from ..core._runtime.extras import assert_installed
+from ..core._tables.table import shielded
 from ..errors import ParameterError, StoreError
-from ..formats._tables import shielded
 
 TABLE_SUFFIXES = (".csv", ".gpkg", ".parquet")
 """What `write_table` writes."""

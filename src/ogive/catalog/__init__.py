@@ -8,7 +8,7 @@ import sys
 from types import ModuleType
 from typing import Any
 
-from ..scenes._endpoints import Endpoint, endpoints, signers
+from ..scenes._remote.endpoints import Endpoint, endpoints, signers
 from ..scenes.sensors import (
     LARGEST,
     Platform,

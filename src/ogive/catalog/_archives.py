@@ -15,7 +15,7 @@ from typing import Any
 
 import pandas as pd
 
-from .._trust import without_secrets
+from ..core._inputs.untrusted import without_secrets
 from ..errors import ParameterError, SearchError
 from ._intake import Mosaic, StacCube, StacItems, Velocity, open_catalog
 

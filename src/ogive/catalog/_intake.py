@@ -18,11 +18,11 @@ from intake.readers import datatypes
 from intake.readers.entry import Catalog
 from intake.readers.readers import BaseReader
 
-from .. import grid
-from .._addresses import is_http
-from .._files import expand_home
-from .._text import plain_yaml, read_yaml_file
-from .._trust import assert_image, check_href, understood
+from ..core import grid
+from ..core._files import expand_home
+from ..core._inputs.text import plain_yaml, read_yaml_file
+from ..core._inputs.untrusted import assert_image, check_href, understood
+from ..core._inputs.urls import is_http
 from ..errors import ParameterError, SearchError, listed
 from ..scenes.sensors import catalog_folder
 

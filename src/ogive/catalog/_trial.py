@@ -23,14 +23,14 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.errors import RasterioError
 
-from .. import options
-from .._trust import without_secrets
+from ..core import options
+from ..core._inputs.untrusted import without_secrets
 from ..cube import open_cube
-from ..cube._lost import innermost
-from ..cube._read import Asset, OdcReader
+from ..cube._io.read import Asset, OdcReader
+from ..cube._unreadable import innermost
 from ..scenes import sensors
-from ..scenes._access import Sign
-from ..scenes._endpoints import buckets
+from ..scenes._remote.endpoints import buckets
+from ..scenes._remote.signing import Sign
 from ..scenes.search import scene_table, search
 
 WINDOW = 16
@@ -145,7 +145,7 @@ def pays(address: str, sign: Sign | None) -> bool:
 
     Examples
     --------
-    >>> from ogive.scenes._access import signer
+    >>> from ogive.scenes._remote.signing import signer
     >>> pays("s3://usgs-landsat/a.TIF", signer("usgs")), pays("s3://eodata/a.jp2", signer("cdse"))
     (True, False)
     """

@@ -5,7 +5,7 @@ from typing import Any
 
 import geopandas as gpd
 
-from .._arguments import accepts_text
+from ..core._inputs.arguments import accepts_text
 from ..errors import SearchError, listed
 from ..scenes.aoi import projected, resolve_aoi
 from ._intake import open_catalog

@@ -10,10 +10,11 @@ import numpy as np
 import xarray as xr
 from numpy.typing import DTypeLike, NDArray
 
-from .. import flags, grid
-from .._labels import flag_attributes, labelled
+from .. import flags
+from ..core import grid
+from ..core._attrs import flag_attributes, labelled
+from ..core.provenance import record
 from ..kernels import _neighbours as neighbours
-from ..provenance import record
 from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, patch_halo, small_patches
 from ._scales import NOISE, TOLERANCE, USUAL_CHIP, Scales, chip_cells, scales_of
 

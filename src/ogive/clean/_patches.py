@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from .._compiled import njit
-from .._lanes import LEAN
+from ..core._jit.cache import njit
+from ..core._jit.simd import LEAN
 
 AREA = 3.0
 """Least area of a patch [chips]. 3: one false peak is seen from an area of one chip, and seldom meets a second one."""

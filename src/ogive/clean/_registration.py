@@ -11,21 +11,21 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid, ground
-from .._datasets import standard_input
-from .._datasets.needs import provide
-from .._labels import labelled
-from .._vector_errors import is_corrected, sensor_error
+from ..core import grid, ground
+from ..core._attrs import labelled
+from ..core._datasets import standard_input
+from ..core._datasets.needs import provide
+from ..core._velocity.vector_errors import is_corrected, sensor_error
+from ..core.provenance import record
 from ..cube import masks
 from ..errors import ParameterError
-from ..provenance import record
-from ._calibration import FEWEST, fit_errors
 from ._correlation import Correlation, fit_correlation
-from ._doubt import APART
-from ._ground_statistics import MISMATCH
-from ._offsets import Network, errors_by_ice, errors_by_shifts, with_misplaced
+from ._ground.calibration import FEWEST, fit_errors
+from ._ground.doubt import APART
+from ._ground.offsets import Network, errors_by_ice, errors_by_shifts, with_misplaced
+from ._ground.statistics import MISMATCH
+from ._ground.steady import Complex, Float, SteadyFit, fit_steady
 from ._smoothing import add_smoothing_error
-from ._steady import Complex, Float, SteadyFit, fit_steady
 from ._sunlight import NMAD
 
 COMPONENTS = ("vx", "vy")

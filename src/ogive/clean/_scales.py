@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import numpy as np
 import xarray as xr
 
-from .. import grid, ground, provenance
+from ..core import grid, ground, provenance
 from ._patches import Links
 
 NOISE = 0.2

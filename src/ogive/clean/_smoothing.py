@@ -11,8 +11,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid, provenance
-from .._labels import labelled
+from ..core import grid, provenance
+from ..core._attrs import labelled
 from ._filtering import windows
 from ._scales import chip_cells, scales_of
 

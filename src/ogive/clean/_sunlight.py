@@ -14,13 +14,13 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
-from .._chunks import in_memory, uncut
-from .._datasets import standard_input
-from .._labels import labelled, of_map
-from .._maps import median_valid
+from ..core import grid
+from ..core._attrs import labelled, of_map
+from ..core._chunks import in_memory, uncut
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import median_valid
+from ..core.provenance import record
 from ..errors import GridError, MaskError
-from ..provenance import record
 
 Float = NDArray[np.float64]
 

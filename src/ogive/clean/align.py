@@ -18,15 +18,15 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import grid as grids
-from .. import ground
-from .._affine import joined
+from ..core import grid as grids
+from ..core import ground
+from ..core._affine import joined
 from ..cube import masks, open_cube, quality
 from ..errors import GridError, MaskError, ParameterError
 from ..kernels import NCC
 from ..scenes import _acquisitions, _assets, sensors
-from ..scenes._with_band import with_band
-from ._rigid import find_populations
+from ..scenes._missing_band import with_band
+from ._ground.rigid import find_populations
 
 log = logging.getLogger("ogive")
 

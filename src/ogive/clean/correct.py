@@ -14,20 +14,21 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid, ground
-from .._datasets import standard_input
-from .._labels import ATTRIBUTES, labelled, of_map
-from .._vector_errors import has_bare_errors
+from ..core import grid, ground
+from ..core._attrs import ATTRIBUTES, labelled, of_map
+from ..core._datasets import standard_input
+from ..core._velocity.vector_errors import has_bare_errors
+from ..core.provenance import record
 from ..cube import masks
 from ..errors import MaskError, ParameterError
-from ..provenance import record
 from ..track._pair_error import modelled_error as modelled_error
-from ._calibration import scale as scale
 from ._correlation import Correlation
-from ._doubt import Ground, warn_of_drift, warn_of_ground
-from ._find_ground import find_stable_ground as find_stable_ground
-from ._ground_statistics import COLUMNS, tabulate
-from ._ground_statistics import stable_statistics as stable_statistics
+from ._ground.calibration import scale as scale
+from ._ground.doubt import Ground, warn_of_drift, warn_of_ground
+from ._ground.find import find_stable_ground as find_stable_ground
+from ._ground.rigid import largest_offsets
+from ._ground.statistics import COLUMNS, tabulate
+from ._ground.statistics import stable_statistics as stable_statistics
 from ._registration import (
     COMPONENTS,
     CORRELATED_PAIRS,
@@ -43,7 +44,6 @@ from ._registration import (
     with_registration,
 )
 from ._registration import add_registration_error as add_registration_error
-from ._rigid import largest_offsets
 from ._smoothing import add_smoothing_error
 from ._sunlight import NMAD as NMAD
 from ._sunlight import sunlight as sunlight

@@ -17,10 +17,10 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from .._datasets import standard_input
+from ..core._datasets import standard_input
+from ..core.provenance import record
 from ..errors import ParameterError
 from ..kernels import _neighbours as neighbours
-from ..provenance import record
 from . import _scales
 from ._filtering import Plan, Step, add, agreement_step, judged, median_test, planned, rejections, replaced, windows
 from ._patches import AREA

@@ -22,11 +22,11 @@ from queue import Empty, SimpleQueue
 from typing import Any
 from uuid import uuid4
 
-from .. import options
-from .._notes import IN_ROW
+from ..core import options
+from ..core._runtime.unreadable import IN_ROW
 from ..errors import ClusterError
-from . import SCHEDULER, _answers, described, differences, mismatch, silent_of, some_of, workers_of
-from ._rows import Rows, Task
+from ._affinity import Rows, Task
+from ._connect import SCHEDULER, _answers, described, differences, mismatch, silent_of, some_of, workers_of
 
 log = logging.getLogger("ogive")
 

@@ -10,8 +10,8 @@ from typing import Any
 
 from dask.system import CPU_COUNT
 
+from ._affinity import Rows, Task
 from ._dispatch import Dispatch
-from ._rows import Rows, Task
 
 
 def execute(

@@ -18,7 +18,7 @@ import cloudpickle
 import dask
 from distributed import Client
 
-from .._packages import assert_installed
+from ..core._runtime.extras import assert_installed
 from ..errors import ClusterError
 
 log = logging.getLogger("ogive")

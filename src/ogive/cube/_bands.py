@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
-from .._trust import understood
+from ..core._inputs.untrusted import understood
 from ..scenes import _assets, sensors
 
 PREFIX = "band_of_"

@@ -17,15 +17,16 @@ from odc.geo.geobox import GeoBox
 from odc.geo.geom import BoundingBox
 from shapely.geometry.base import BaseGeometry
 
-from .._files import expand_home
-from .._notes import note
+from ..core._files import expand_home
+from ..core._runtime.unreadable import note
 from ..errors import ParameterError, ReadError, SearchError
 from ..scenes import sensors
-from ..scenes._access import Sign
+from ..scenes._remote.signing import Sign
 from ..scenes.aoi import projected, resolve_aoi
-from . import masks, open_cube, quality
-from ._near import outlines_near
-from ._read import Reader, for_a_look
+from . import masks, quality
+from ._clip import outlines_near
+from ._io.read import Reader, for_a_look
+from ._open import open_cube
 
 _MERCATOR = 85.0
 """Latitude at which maps of the web end [degrees]."""

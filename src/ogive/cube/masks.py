@@ -22,13 +22,13 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import grid as grids
-from .. import ground, provenance
-from .._datasets import standard_input
-from .._files import expand_home
+from ..core import grid as grids
+from ..core import ground, provenance
+from ..core._datasets import standard_input
+from ..core._files import expand_home
 from ..errors import MaskError, ParameterError
 from ..scenes.aoi import resolve_aoi
-from ._near import elevations, near, outlines_near
+from ._clip import elevations, near, outlines_near
 
 log = logging.getLogger("ogive")
 

@@ -5,7 +5,7 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from .._trust import understood
+from ..core._inputs.untrusted import understood
 from ..errors import ParameterError
 
 _CHOICES = ("store", "layer", "minus", "scale", "what")

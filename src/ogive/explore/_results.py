@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from .._text import decoded
-from .._trust import understood
+from ..core._inputs.text import decoded
+from ..core._inputs.untrusted import understood
 from ..errors import ParameterError
 from ..run import MATCHES, SERIES, VELOCITY
 from ..run.config import RunConfig, checked

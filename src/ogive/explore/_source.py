@@ -11,9 +11,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._maps import map_at, time_dimension
+from ..core._storage.objects import is_url
+from ..core._velocity.median_map import map_at, time_dimension
 from ..products.overview import SMALL, beside, open_overview, overview, quick, state
-from ..storage._objects import is_url
 from ..store import open_velocity
 from ..view.layers import Layer, layer
 

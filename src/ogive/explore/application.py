@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from .._packages import assert_installed
+from ..core._runtime.extras import assert_installed
 
 UNFIT = ("@jupyter-notebook/lab-extension", "@jupyterhub/jupyter-server-proxy", "dask-labextension")
 """Extensions of JupyterLab that Voila would load, if they are installed, and cannot."""
@@ -49,7 +49,14 @@ def application(
     assert_installed("ogive explore", "voila", "ipykernel", "ipyleaflet", extra="notebook")
     arguments = ", ".join(f"{name}={value!r}" for name, value in options.items() if value is not None)
     step = "where" if options.get("source") is None else "look"
-    command = [sys.executable, "-P", "-m", "ogive.explore._server", "--Voila.ip=127.0.0.1", "--Voila.auto_token=True"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "ogive.explore._app.server",
+        "--Voila.ip=127.0.0.1",
+        "--Voila.auto_token=True",
+    ]
     command += [*SETTINGS, "--VoilaConfiguration.show_tracebacks=True", "--VoilaExecutor.startup_timeout=300"]
     command += [] if browser else ["--no-browser"]
     command += [] if port is None else [f"--port={port}"]

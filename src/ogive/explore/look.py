@@ -21,10 +21,11 @@ import xarray as xr
 from matplotlib.colors import LogNorm
 from matplotlib.figure import Figure
 
-from .. import flags, grid, validate
-from .._affine import placed
-from .._dates import stamp
-from .._maps import locate, map_at
+from .. import flags, validate
+from ..core import grid
+from ..core._affine import placed
+from ..core._dates import stamp
+from ..core._velocity.median_map import locate, map_at
 from ..errors import OgiveError, ParameterError
 from ..products.flowline import flowline
 from ..products.fuse import regrid
@@ -36,14 +37,14 @@ from ..view.layers import Layer, difference, layer
 from ..view.series import pair_network, plot_series, speed_profile
 from ..view.spacetime import hovmoller
 from . import _bookmark, _results
-from ._areas import Picture
-from ._forms import button
-from ._map import GridMap
-from ._notice import Notice, complaint, guarded
-from ._page import columns, file_link, height, named
-from ._page import line as row_of
 from ._session import Session
 from ._source import Source, open_source
+from ._widgets.areas import Picture
+from ._widgets.forms import button
+from ._widgets.grid_map import GridMap
+from ._widgets.notice import Notice, complaint, guarded
+from ._widgets.page import columns, file_link, height, named
+from ._widgets.page import line as row_of
 
 HERE = "here"
 """The name of the place clicked last; kept ones are A, B, C."""

@@ -5,20 +5,20 @@ from typing import Any
 
 import ipywidgets
 
+from ..core.parameters import parameters
 from ..errors import OgiveError
-from ..parameters import parameters
-from ..run._choices import Choices, chooses_pairs
+from ..run._defaults.choices import Choices, chooses_pairs
 from ..run.config import as_begun
 from ..scenes.sensors import sensor_of
 from ..store.explain import explain
 from ..track import radar
 from ..track.pairs import PairRules
 from ..view import pair_network
-from . import _areas
-from ._forms import label
-from ._notice import Notice, guarded
-from ._page import columns, height, line, named
 from ._session import MATCHING, Session
+from ._widgets import areas
+from ._widgets.forms import label
+from ._widgets.notice import Notice, guarded
+from ._widgets.page import columns, height, line, named
 from .scenes import chosen_items, prepared
 
 _MONTHS = ("any", "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
@@ -58,9 +58,9 @@ class Pairs:
             "season": ipywidgets.HBox(
                 [ipywidgets.Dropdown(options=[*months, *more], value=k) for k, more in zip(season, (_SUMMER, ()))]
             ),
-            "years_apart": _areas.choice([("any", None), *((str(k), k) for k in range(11))], rules.years_apart),
+            "years_apart": areas.choice([("any", None), *((str(k), k) for k in range(11))], rules.years_apart),
             "max_per_scene": ipywidgets.IntSlider(rules.max_per_scene or 0, 0, 30),
-            "reference": _areas.choice([("any", None)], None),
+            "reference": areas.choice([("any", None)], None),
         }
         lines = []
         for rule in parameters(PairRules):
@@ -81,7 +81,7 @@ class Pairs:
         self.automatic.add_class("ogive-pairs-automatic").observe(self.changed, "value")
         lines.insert(0, line(self.automatic))
         self.count = ipywidgets.HTML().add_class("ogive-pair-count")
-        self.picture = _areas.Picture("network", height(90), "The pairs along the time axis")
+        self.picture = areas.Picture("network", height(90), "The pairs along the time axis")
         self.widget = columns([*lines, self.notice.widget], [self.count, self.picture.widget])
         self.widget.children[0].layout.flex = "0 1 440px"
         self._priced: list[Any] = []

@@ -7,8 +7,8 @@ import ipywidgets
 
 from ..catalog.itslive import itslive_cubes
 from ..clean import filters
+from ..core.grid import geobox_of
 from ..errors import OgiveError, PairError, ParameterError
-from ..grid import geobox_of
 from ..kernels import KERNELS, Custom, Kernel
 from ..run._sections import AreasSection, ChangeSection, CorrectSection
 from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
@@ -17,11 +17,11 @@ from ..store import open_velocity
 from ..track import described
 from ..track.tile import try_tile
 from ..view.jobs import tile_map
-from . import _areas
-from ._forms import Form, button, label
-from ._notice import Notice, guarded
-from ._page import columns, height, line, named
 from ._session import Session
+from ._widgets import areas
+from ._widgets.forms import Form, button, label
+from ._widgets.notice import Notice, guarded
+from ._widgets.page import columns, height, line, named
 from .scenes import prepared
 
 READY = "its_live"
@@ -232,12 +232,12 @@ class Trial:
 
     def __init__(self, session: Session, notice: Notice, kernel: Any, basemap: Any = None) -> None:
         self.session, self.notice, self.kernel = session, notice, kernel
-        self.map = _areas.AreaMap("trial-map", f"calc({height(100)} / 2)", basemap, self.run)
+        self.map = areas.AreaMap("trial-map", f"calc({height(100)} / 2)", basemap, self.run)
         self.map.follow(session)
-        self.pair = _areas.choice([("no pairs yet", None)], None).add_class("ogive-trial-pair")
+        self.pair = areas.choice([("no pairs yet", None)], None).add_class("ogive-trial-pair")
         self.pair.layout.width = "280px"
         self.size = ipywidgets.BoundedIntText(32, min=4, max=128, step=4, layout={"width": "60px"})
-        self.picture = _areas.Picture("tile", f"calc({height(130)} / 2)", "Speed, correlation and gaps of the tile")
+        self.picture = areas.Picture("tile", f"calc({height(130)} / 2)", "Speed, correlation and gaps of the tile")
         self._tried: list[Any] = []
         self._place = (0.0, 0.0)
         self.again = button("Try again", "try-again", lambda: self.run(*self._place))
@@ -284,7 +284,7 @@ class Trial:
             return
         items = {item.id: item for item in self.session.items}
         item = items[self.session.pairs["id1"].iloc[k]]
-        self.map.put(_areas.scene_picture(item, area, "image 1", pixels=400))
+        self.map.put(areas.scene_picture(item, area, "image 1", pixels=400))
         self.map.put_area(area, 300)
 
     @guarded
@@ -300,7 +300,7 @@ class Trial:
         self.picture.show(tile_map(tile))
         self._tried, self._place = self._settings(), (lon, lat)
         self._mark()
-        self.map.put(_areas.layer(geobox_of(tile).extent.to_crs("EPSG:4326").geom, _areas.AREA, "tile"))
+        self.map.put(areas.layer(geobox_of(tile).extent.to_crs("EPSG:4326").geom, areas.AREA, "tile"))
         self.notice.clear()
 
 

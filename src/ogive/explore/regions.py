@@ -15,26 +15,27 @@ import shapely
 import xarray as xr
 from shapely.geometry import mapping, shape
 
-from .. import areas, grid
-from .._maps import time_dimension
+from .. import areas
 from ..areas._source import bounds_of
+from ..core import grid
+from ..core._velocity.median_map import time_dimension
 from ..errors import MaskError, ParameterError, listed
-from ..run._area_report import describe_change, readable_table
-from ..run._areas import parse_places
+from ..run._html.areas import describe_change, readable_table
+from ..run._steps.areas import parse_places
 from ..run.config import checked
 from ..run.report import headings, rows
 from ..run.script import Regions
 from ..view import style
 from ..view.layers import layer
 from ..view.series import plot_series
-from . import _areas
-from ._forms import button, label
-from ._map import GridMap
-from ._notice import Notice, guarded
-from ._outlines import IDS, NAMES
-from ._page import columns, height, line, named
 from ._session import Session
 from ._source import Source
+from ._widgets import areas as _areas
+from ._widgets.forms import button, label
+from ._widgets.grid_map import GridMap
+from ._widgets.notice import Notice, guarded
+from ._widgets.outlines import IDS, NAMES
+from ._widgets.page import columns, height, line, named
 
 MOST_PLACES = 4
 """In the chart and on the map; the table of glaciers has no limit."""

@@ -11,19 +11,19 @@ from typing import Any
 import ipywidgets
 
 from .. import run as runs
-from .._files import write_file
-from .._trust import without_secrets
+from ..core._files import write_file
+from ..core._inputs.untrusted import without_secrets
+from ..core._storage import status
 from ..errors import CancelledError, ParameterError
 from ..run.result import CHECK, FAILED_CHECK
 from ..run.runfile import dump
-from ..storage import status
 from ..store.explain import duration, explain
 from ..view.jobs import block_map
-from . import _areas
-from ._forms import button, label
-from ._notice import Notice, complaint, guarded
-from ._page import columns, height, line, named
 from ._session import MATCHING, Session
+from ._widgets import areas
+from ._widgets.forms import button, label
+from ._widgets.notice import Notice, complaint, guarded
+from ._widgets.page import columns, height, line, named
 from .scenes import chosen_items, prepared
 
 _REDRAW = 3.0
@@ -62,12 +62,12 @@ class Running:
         self.name = ipywidgets.Text(config.title, continuous_update=False)
         self.folder = ipywidgets.Text(config.output, continuous_update=False)
         places = {config.cluster: (str(config.cluster), ""), **_PLACES}
-        self.where = _areas.choice([(text, place) for place, (text, _) in places.items()], config.cluster)
+        self.where = areas.choice([(text, place) for place, (text, _) in places.items()], config.cluster)
         self.threads = ipywidgets.Text("" if config.workers is None else str(config.workers))
         self.where.observe(lambda _: setattr(self.threads, "placeholder", places[self.where.value][1]), "value")
         self.threads.placeholder = places[config.cluster][1]
         if client is not None:
-            self.where = _areas.choice([("the client that was given", config.cluster)], config.cluster)
+            self.where = areas.choice([("the client that was given", config.cluster)], config.cluster)
             self.where.disabled = True
         self.price = ipywidgets.HTML().add_class("ogive-price")
         self.measure = button("Price tag", "explain", self.explain, icon="tag")
@@ -77,7 +77,7 @@ class Running:
         self.start_button.button_style, self.stop_button.disabled = "primary", True
         self.bar = named(ipywidgets.IntProgress(layout={"width": "auto"}), "Blocks done")
         self.told = ipywidgets.HTML().add_class("ogive-progress")
-        self.picture = _areas.Picture("blocks", height(160), "Map of the blocks that are done")
+        self.picture = areas.Picture("blocks", height(160), "Map of the blocks that are done")
         self.file = ipywidgets.HTML().add_class("ogive-run-file")
         fields = {"title": self.name, "folder": self.folder, "where": self.where, "workers": self.threads}
         for name, control in fields.items():

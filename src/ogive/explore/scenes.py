@@ -17,12 +17,12 @@ from ..errors import OgiveError, SearchError
 from ..run import find, prepare
 from ..run.config import SearchSection
 from ..scenes.search import scene_table
-from . import _areas
-from ._forms import Form, button, label
-from ._notice import Notice, guarded
-from ._page import columns, height, named
 from ._session import Session
-from ._table import TickTable
+from ._widgets import areas
+from ._widgets.forms import Form, button, label
+from ._widgets.notice import Notice, guarded
+from ._widgets.page import columns, height, named
+from ._widgets.table import TickTable
 
 
 def _share(given: float) -> str:
@@ -68,14 +68,14 @@ class Scenes:
         self.form.controls["datetime"].placeholder = "2021-06/2022-10"
         self.form.controls["max_cloud"].placeholder = "60"
         sensors = [("all", None), *((name, name) for name in catalog.sensors())]
-        self.form.controls["sensor"] = _areas.choice(sensors, query.get("sensor")).add_class("ogive-sensor")
+        self.form.controls["sensor"] = areas.choice(sensors, query.get("sensor")).add_class("ogive-sensor")
         source = ipywidgets.Combobox(value=str(query.get("source", "earth-search")), options=list(catalog.endpoints()))
         self.form.controls["source"] = source.add_class("ogive-source")
         self.search_button = button("Search", "search", self.search, icon="search", button_style="primary")
         self.cover_button = button("Cloud and snow on the ice", "cover", self.cover, icon="cloud")
         self.progress = named(ipywidgets.IntProgress(layout={"width": "60px", "visibility": "hidden"}), "Scenes read")
         self.table = TickTable(COLUMNS, self.ticked, self.show)
-        self.map = _areas.AreaMap("scene-map", height(150), basemap)
+        self.map = areas.AreaMap("scene-map", height(150), basemap)
         self.map.follow(session)
         self.shown = ipywidgets.HTML("Click on a date to see the scene.").add_class("ogive-shown")
         fields = [self._labelled(name) for name in ("source", "datetime", "sensor", "max_cloud")]
@@ -161,9 +161,9 @@ class Scenes:
     def _show(self, name: str) -> None:
         item = next(item for item in self.session.items if item.id == name)
         outline = shape(item.geometry)
-        self.map.put(_areas.layer(outline, _areas.FOOTPRINT, "footprint"))
+        self.map.put(areas.layer(outline, areas.FOOTPRINT, "footprint"))
         area = outline if self.session.aoi is None else self.session.aoi
-        self.session.scene = _areas.scene_picture(item, area, "scene", pixels=512)
+        self.session.scene = areas.scene_picture(item, area, "scene", pixels=512)
         self.map.put(self.session.scene)
         if self.session.aoi is None:
             self.map.show_area(area.bounds)

@@ -13,24 +13,24 @@ import ipywidgets
 import xarray as xr
 
 from .. import areas
-from .._files import write_file
-from .._trust import without_secrets
+from ..core._files import write_file
+from ..core._inputs.untrusted import without_secrets
 from ..errors import ParameterError
 from ..products import export
-from ..run._areas import CHANGE_BANDS
 from ..run._sections import AreasSection, ChangeSection
+from ..run._steps.areas import CHANGE_BANDS
 from ..run.runfile import dump
 from ..run.script import Regions, View, script
 from ..store import open_velocity
 from ..view import maps, style
 from ..view.animation import speed_animation
 from ..view.layers import layer_map
-from ._areas import choice, data_url
-from ._forms import button
-from ._notice import Notice, guarded
-from ._page import columns, file_link, height, line, named
 from ._session import Session
 from ._source import Source, open_source
+from ._widgets.areas import choice, data_url
+from ._widgets.forms import button
+from ._widgets.notice import Notice, guarded
+from ._widgets.page import columns, file_link, height, line, named
 
 _FORMATS = [("tables as CSV", ".csv"), ("tables as GeoPackage", ".gpkg"), ("tables as GeoParquet", ".parquet")]
 

@@ -14,12 +14,13 @@ from ..scenes._antimeridian import joined
 from ..scenes.aoi import read_aoi, resolve_aoi
 from ..scenes.gazetteer import doubt
 from ..scenes.pathrow import query_pathrow
-from . import _areas, _ground
-from ._forms import button, label
-from ._notice import Notice, guarded
-from ._outlines import IDS, NAMES, Outlines
-from ._page import columns, height, line, named
 from ._session import Session
+from ._widgets import areas
+from ._widgets import basemap as _ground
+from ._widgets.forms import button, label
+from ._widgets.notice import Notice, guarded
+from ._widgets.outlines import IDS, NAMES, Outlines
+from ._widgets.page import columns, height, line, named
 
 _HOW = "For any area, draw on the map, or type <i>lon, lat</i> or <i>west, south, east, north</i>."
 _REACH = 4
@@ -43,13 +44,13 @@ class Where:
     def __init__(self, session: Session, *, outlines: Any = None, basemap: Any = None) -> None:
         self.session, self.notice, self.outlines = session, Notice(), outlines
         self.drawn_outlines: Outlines | None = None
-        self.map = _areas.AreaMap("where-map", height(40), None, self._pointed)
+        self.map = areas.AreaMap("where-map", height(40), None, self._pointed)
         if basemap is not None:
             session.basemap = _ground.tiles(basemap)
         self.map.follow(session)
         self._label: str | None = None
         self._suggested = ""
-        drawing = {"shapeOptions": _areas.AREA}
+        drawing = {"shapeOptions": areas.AREA}
         self.draw = ipyleaflet.DrawControl(
             rectangle=drawing, polygon=drawing, polyline={}, circlemarker={}, edit=False, remove=False
         )
@@ -79,7 +80,7 @@ class Where:
         options: list[tuple[str, Any]] = [("coasts and outlines (offline)", None)]
         options += [(f"{name} (online, from {source.name})", name) for name, source in _ground.BASEMAPS.items()]
         options += [] if own is None else [(own.name or "your basemap", own)]
-        choice = named(_areas.choice(options, own), "Background").add_class("ogive-basemap")
+        choice = named(areas.choice(options, own), "Background").add_class("ogive-basemap")
         choice.observe(lambda _: setattr(self.session, "basemap", _ground.tiles(choice.value)), "value")
         return choice
 

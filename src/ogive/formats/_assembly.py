@@ -11,8 +11,9 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, provenance
-from .._labels import ATTRIBUTES, PAIR_ATTRIBUTES, RATE, of_map
+from .. import flags
+from ..core import grid, provenance
+from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, RATE, of_map
 from ._itslive import token_date
 
 MAPS = ("vx", "vy", "v")

@@ -14,15 +14,15 @@ import xarray as xr
 import zarr
 from numpy.typing import NDArray
 
-from .. import provenance
-from .._addresses import is_url
+from ..core import provenance
+from ..core._inputs.urls import is_url
+from ..core._storage.objects import CONNECTIONS
+from ..core._tables.units import unit_of
 from ..errors import StoreError
-from ..storage._objects import CONNECTIONS
 from ._assembly import CODES, ERRORS, INTEGERS, MAPS, PER_PAIR, RADAR, assemble
-from ._lattice import blocks, on_grid
+from ._grids import blocks, on_grid
 from ._readings import Given, reading_of
 from ._ticoi_layout import NAMES
-from ._units import unit_of
 
 _MISSIONS = {"Landsat": "L", "Sentinel": "S"}
 _MASKS = {"landice": "ice on land", "floatingice": "floating ice"}

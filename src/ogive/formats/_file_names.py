@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._dates import Span, read_together
+from ..core._dates import Span, read_together
 from ..errors import ParameterError
 
 _SPELLINGS = {

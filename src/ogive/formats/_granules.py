@@ -8,10 +8,10 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from .._dates import stamp
+from ..core._dates import stamp
 from ..errors import StoreError
 from ._assembly import INTEGERS, MAPS, RADAR, assemble
-from ._lattice import Sheet, common_projection, on_grid, projection_of, stacked
+from ._grids import Sheet, common_projection, on_grid, projection_of, stacked
 from ._readings import Given, Reading, open_raw, reading_of
 
 _TYPES: dict[str, tuple[Any, Any]] = {**dict.fromkeys((*MAPS, *RADAR), (np.float32, np.nan)), **INTEGERS}

@@ -18,8 +18,9 @@ import pyproj
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import flags, grid
-from .._labels import labelled
+from .. import flags
+from ..core import grid
+from ..core._attrs import labelled
 from ..errors import ParameterError
 
 MISSING = -32767

@@ -10,10 +10,10 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..core._tables.table import Table
 from ..errors import StoreError, listed
 from ._assembly import ERRORS, MAPS, assemble
 from ._readings import NOTHING, UNDERSTOOD, Given, reading_of
-from ._tables import Table
 
 CELL = 120.0
 """Cells of the ITS_LIVE grid [m]."""

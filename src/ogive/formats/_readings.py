@@ -13,13 +13,13 @@ import xarray as xr
 import zarr
 from numpy.typing import NDArray
 
-from .._addresses import is_url
-from .._dates import stamps
-from .._packages import assert_installed
-from .._trust import assert_codecs, assert_image, without_secrets
+from ..core._dates import stamps
+from ..core._inputs.untrusted import assert_codecs, assert_image, without_secrets
+from ..core._inputs.urls import is_url
+from ..core._runtime.extras import assert_installed
+from ..core._storage.objects import Bucket
+from ..core._tables.units import factor_of
 from ..errors import ParameterError, StoreError
-from ..storage._objects import Bucket
-from ._units import factor_of
 
 UNDERSTOOD = (
     "ogive stores; ITS_LIVE cubes (Zarr or netCDF, mid_date or time), image pairs (netCDF, one file or a list of them) "

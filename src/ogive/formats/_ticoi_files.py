@@ -11,12 +11,13 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, provenance
-from .._labels import RATE, TIME, labelled, of_map
+from .. import flags
+from ..core import grid, provenance
+from ..core._attrs import RATE, TIME, labelled, of_map
+from ..core._tables.units import metres_in, unit_of
 from ._assembly import attributes, microseconds
-from ._lattice import on_grid
+from ._grids import on_grid
 from ._readings import Given, Reading, reading_of
-from ._units import metres_in, unit_of
 
 _CELLS = 64
 """Cells along a block: series are short."""

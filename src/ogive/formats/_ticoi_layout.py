@@ -10,8 +10,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import flags, grid
-from .._labels import PAIR_ATTRIBUTES, TIME, UTC, of_map
+from .. import flags
+from ..core import grid
+from ..core._attrs import PAIR_ATTRIBUTES, TIME, UTC, of_map
 from ..errors import ParameterError
 from ._itslive import DAYS
 

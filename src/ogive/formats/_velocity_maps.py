@@ -17,7 +17,7 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import grid
+from ..core import grid
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble
 from ._cf import (
@@ -30,7 +30,7 @@ from ._cf import (
     read_periods,
 )
 from ._file_names import component_in, dates_in, product_of
-from ._lattice import Sheet, common_projection, on_grid, projection_of, stacked
+from ._grids import Sheet, common_projection, on_grid, projection_of, stacked
 from ._readings import Given, open_geotiff, open_raw, periods, reading_of
 
 GEOTIFF = (".tif", ".tiff")

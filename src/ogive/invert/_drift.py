@@ -16,8 +16,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ..grid import YEAR_DAYS
-from ._cell import SCREENED, TOO_FEW
+from ..core.grid import YEAR_DAYS
+from ._numerics.structs import SCREENED, TOO_FEW
 from ._observations import Observations
 from ._series import of_pixel, speed
 

@@ -16,7 +16,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..errors import ParameterError
-from ._season import OMEGA
+from ._robust_fit.season import OMEGA
 
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]

@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple, Protocol, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from .._arguments import read_fields
+from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
 
 Real = NDArray[np.float32]

@@ -8,9 +8,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import provenance
-from .._dates import stamps
-from .._vector_errors import total_error
+from ..core import provenance
+from ..core._dates import stamps
+from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ._observations import Observations
 

@@ -8,9 +8,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._baselines import Baselines, baselines_of, outlasted
-from .._datasets import standard_input
 from ..clean._smoothing import add_smoothing_error
+from ..core._datasets import standard_input
+from ..core._velocity.baselines import Baselines, baselines_of, outlasted
 from ..errors import ParameterError
 from ._observations import Observations, Screening
 from ._pairs import by_pixel, error_of, operands, pairs_of

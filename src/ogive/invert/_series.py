@@ -7,8 +7,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from .._labels import labelled
-from .._vector_errors import error_parts
+from ..core._attrs import labelled
+from ..core._velocity.vector_errors import error_parts
 from ..errors import ParameterError
 from ._observations import Variable
 

@@ -7,7 +7,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
+from ..core import grid
 from ._observations import Observations, Variable
 from ._series import in_time
 

@@ -24,12 +24,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from .._compiled import njit
-from ..grid import YEAR_DAYS
-from ._cell import JIT
-from ._median import filled, median
+from ..core._jit.cache import njit
+from ..core.grid import YEAR_DAYS
+from ._numerics.median import filled, median
+from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
-from ._pixel import ENOUGH
+from ._robust_fit.pixel import ENOUGH
 from .screening import reasons_alone, rules_of
 
 Float = NDArray[np.float64]

@@ -11,8 +11,8 @@ import pandas as pd
 from numpy.typing import NDArray
 from pandas.tseries.offsets import BaseOffset
 
-from .._arguments import accepts_text
-from .._dates import as_stamps, midnight, read_days_of_year, stamp, stamps
+from ..core._dates import as_stamps, midnight, read_days_of_year, stamp, stamps
+from ..core._inputs.arguments import accepts_text
 from ..errors import ParameterError
 
 _FIX = (

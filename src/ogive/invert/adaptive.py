@@ -23,18 +23,20 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from .._arguments import read_fields
-from .._compiled import njit
-from .._lanes import VECTOR
-from ..grid import YEAR_DAYS
-from ._banded import PIVOTS
-from ._cell import GAP, JIT, Cell, Network, Reads, Tuning
+from ..core._inputs.arguments import read_fields
+from ..core._jit.cache import njit
+from ..core._jit.simd import VECTOR
+from ..core.grid import YEAR_DAYS
 from ._drift import DRIFT, holds_drift
-from ._few import Limits, answer_few
 from ._guide import together
-from ._median import filled
+from ._numerics.banded import PIVOTS
+from ._numerics.median import filled
+from ._numerics.structs import GAP, JIT, Cell, Network, Reads, Tuning
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
-from ._pixel import (
+from ._radar import by_component
+from ._robust_fit.gap_errors import add_unseen
+from ._robust_fit.image_errors import variances
+from ._robust_fit.pixel import (
     MIN_PAIRS,
     aligned,
     by_time,
@@ -46,11 +48,9 @@ from ._pixel import (
     without_fit,
     workspace,
 )
-from ._radar import by_component
-from ._season import JULIAN_YEAR, OMEGA, harmonic, season
+from ._robust_fit.season import JULIAN_YEAR, OMEGA, harmonic, season
 from ._series import COMMON, in_time, of_pixel, speed
-from ._shared import variances
-from ._unseen import add_unseen
+from ._sparse import Limits, answer_few
 from ._water import leaves_out_water
 from .screening import Screened, rules_of, screen_pixels
 

@@ -13,17 +13,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from .._arguments import read_fields
-from .._dates import stamp
+from ..core._dates import stamp
+from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
-from ._annual_itslive import Dates, itslive_pixels, waves
-from ._annual_robust import KNOTS, SPACING, answers_of, robust_pixels
-from ._cell import Annual, Years
-from ._few import Limits, answer_few
+from ._annual_fit.itslive import Dates, itslive_pixels, waves
+from ._annual_fit.robust import KNOTS, SPACING, answers_of, robust_pixels
+from ._numerics.structs import Annual, Years
 from ._observations import Method, Observations, Options, Screening, Variable
-from ._pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
-from ._season import JULIAN_YEAR, OMEGA
+from ._robust_fit.pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
+from ._robust_fit.season import JULIAN_YEAR, OMEGA
 from ._series import COMMON, of_pixel, speed
+from ._sparse import Limits, answer_few
 from ._water import leaves_out_water
 from .adaptive import AdaptiveOptions, tuning_of
 from .screening import ITS_LIVE, REFERENCE_GROUP, Screened, rules_of, screen_pixels

@@ -14,11 +14,11 @@ from typing import Any, NamedTuple, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from .._compiled import njit
+from ..core._jit.cache import njit
+from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ..grid import YEAR_DAYS
-from ._cell import JIT
-from ._median import filled, median, median_of_copy
+from ._numerics.median import filled, median, median_of_copy
+from ._numerics.structs import JIT
 from ._observations import DIRECTIONS, Arrays, Observations, Screening
 from ._pairs import GROUPS
 

@@ -27,15 +27,15 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._arguments import read_fields
+from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
 from ._drift import DRIFT, holds_drift
-from ._few import Limits, answer_few
 from ._observations import Method, Observations, Options, Screening, Variable
-from ._pixel import MIN_PAIRS
-from ._prior import calendar
+from ._robust_fit.pixel import MIN_PAIRS
 from ._series import COMMON, in_time, of_pixel, speed
-from ._ticoi import Network, Settings, ticoi_pixels
+from ._sparse import Limits, answer_few
+from ._ticoi_fit.pixel import Network, Settings, ticoi_pixels
+from ._ticoi_fit.prior import calendar
 from ._water import leaves_out_water
 from .screening import rules_of, screen_pixels
 

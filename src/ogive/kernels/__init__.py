@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._arguments import read_fields
-from .._checksums import code_of
+from ..core._inputs.arguments import read_fields
+from ..core._tokenize.values import code_of
 from ..cube.quality import finite
 from ..errors import ParameterError
 from ._contract import Displacements, Guided, Kernel, KernelBase, Multiband

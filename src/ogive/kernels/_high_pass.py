@@ -5,8 +5,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._compiled import njit
-from .._lanes import LEAN, WIDTH, absolute, filled, load, roomy, store, where
+from ..core._jit.cache import njit
+from ..core._jit.simd import LEAN, WIDTH, absolute, filled, load, roomy, store, where
 
 Image = NDArray[np.float32]
 TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)

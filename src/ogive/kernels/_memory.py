@@ -10,10 +10,11 @@ from dataclasses import dataclass
 import numpy as np
 from scipy import fft
 
-from .._lanes import WIDTH, filled
-from . import _block_sums, _ncc_dense, _ncc_fft, _search
-from ._geometry import Geometry
-from ._simd import LANES
+from ..core._jit.simd import WIDTH, filled
+from ._correlation import block_sums, dense, search
+from ._correlation import fft as _ncc_fft
+from ._correlation.geometry import Geometry
+from ._correlation.simd import LANES
 
 PREPARE = 24
 """Bytes a pixel while a window is read, decoded and filtered."""
@@ -67,7 +68,7 @@ def polyphase(shape: Shape, step: int) -> float:
 
 
 def searched(
-    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int | None = None, whole: Shape = _search._TILE
+    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int | None = None, whole: Shape = search._TILE
 ) -> Footprint:
     """The search of whole pixels: everywhere, or within `limit` of a prior; the mean of `pairs` surfaces.
 
@@ -88,12 +89,12 @@ def searched(
 
 def _work(geometry: Geometry, cells: Shape, pairs: int, limit: int | None, whole: Shape) -> float:
     """What the engine of one chip size works in."""
-    engine = "blocks" if limit is not None or pairs > 1 else _search.engine_of(geometry)
+    engine = "blocks" if limit is not None or pairs > 1 else search.engine_of(geometry)
     tile = _tile(geometry, cells, whole, geometry.search)
     if limit is not None:
-        return max(tile, _tile(geometry, cells, _search._TILE, min(2 * limit, geometry.search)))
+        return max(tile, _tile(geometry, cells, search._TILE, min(2 * limit, geometry.search)))
     if engine == "blocks":
-        widest = max(columns.stop - columns.start for columns in _search.strips(geometry, geometry.search, cells[1]))
+        widest = max(columns.stop - columns.start for columns in search.strips(geometry, geometry.search, cells[1]))
         return max(tile, _tile(geometry, cells, (cells[0], widest), geometry.search, pairs))
     return max(tile, _dense(geometry, cells) if engine == "dense" else _transforms(geometry))
 
@@ -102,14 +103,14 @@ def precise(geometry: Geometry, cells: Shape, pairs: int, limit: int | None) -> 
     """The search of faint chips in float64: tiles of a pair, within `limit` of a prior, or strips of a stack."""
     radius, work = geometry.search if limit is None else min(2 * limit, geometry.search), 0.0
     for size in geometry.sizes:
-        most = _search._TILE if pairs == 1 else (cells[0], next(_search.strips(size, size.search, cells[1])).stop)
+        most = search._TILE if pairs == 1 else (cells[0], next(search.strips(size, size.search, cells[1])).stop)
         work = max(work, _tile(size, cells, most, radius, pairs), _tile(size, cells, (4, 4), size.search))
     return Footprint(match=2 * work + FOUND * len(geometry.chips) * cells[0] * cells[1])
 
 
 def ring(geometry: Geometry, radius: int, nx: int, products: int) -> float:
     """Sums of blocks, of their columns, and of the chips of one vector of points."""
-    blocks, columns = _block_sums.shapes(geometry, radius, nx, products)
+    blocks, columns = block_sums.shapes(geometry, radius, nx, products)
     side = 2 * radius + int(np.diff(geometry.cuts).max())
     return 4 * (math.prod(blocks) + math.prod(columns) + (products + 2) * side**2 * WIDTH)
 
@@ -122,9 +123,9 @@ def _tile(geometry: Geometry, cells: Shape, most: Shape, radius: int, pairs: int
 
 def _dense(geometry: Geometry, cells: Shape) -> float:
     """All correlations of a tile of the dense engine."""
-    points = min(_ncc_dense._TILE_POINTS, cells[1]) + 3 * LANES
+    points = min(dense._TILE_POINTS, cells[1]) + 3 * LANES
     size = 2 * geometry.search + 1
-    return max(_ncc_dense._TILE_BYTES, 4 * 16 * size * size * points)
+    return max(dense._TILE_BYTES, 4 * 16 * size * size * points)
 
 
 def _transforms(geometry: Geometry) -> float:

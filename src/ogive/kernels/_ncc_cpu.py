@@ -7,14 +7,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from . import _ncc_reference, _refine, _refine_scene, _search
 from ._contract import Displacements
-from ._geometry import Geometry, Pass, Scene
-from ._judge import GRADIENT, MIN_VALID, Rules, judged
-from ._ncc_numba import CLEAN, EMPTY, MASKED
+from ._correlation import reference
+from ._correlation import search as _search
+from ._correlation.direct import CLEAN, EMPTY, MASKED
+from ._correlation.geometry import Geometry, Pass, Scene
+from ._correlation.quality import GRADIENT, MIN_VALID, Rules, judged
+from ._correlation.search import Kinds, Points
+from ._correlation.tables import eroded
 from ._neighbours import REJECTED, agreement
-from ._search import Kinds, Points
-from ._tables import eroded
+from ._refinement import refine
+from ._refinement import scene as _refine_scene
 
 Pairs = Sequence[tuple[Scene, Scene]]
 Fine = tuple[_refine_scene.Scene, _refine_scene.Scene]
@@ -108,10 +111,10 @@ def _slow(points: Points, centre: NDArray[np.int64], limit: int) -> Peaks:
         v, u = y + int(centre[0, i, j]) - limit, x + int(centre[1, i, j]) - limit
         cut, window = np.s_[y : y + chip, x : x + chip], chip + 2 * limit
         moved = np.s_[v : v + window, u : u + window]
-        surface = _ncc_reference.surface(
+        surface = reference.surface(
             first.image[cut], first.valid[cut], second.image[moved], second.valid[moved], int(points.least)
         )
-        out[:, i, j] = _ncc_reference.peak(surface) if np.isfinite(surface).any() else -2
+        out[:, i, j] = reference.peak(surface) if np.isfinite(surface).any() else -2
         out[:2, i, j] += centre[:, i, j]
     return out
 
@@ -124,12 +127,12 @@ def _refined(chosen: Displacements, fine: Fine, g: Geometry, rules: Rules) -> No
         # A gross error must not tell its neighbours how they are sheared. Several chips have been judged before.
         accepted &= agreement(dy, dx, 1, tolerance=1.0) != REJECTED
     # The outermost cells have judged their neighbours, and no vector needs them any more.
-    edge = _refine.reach(g.chips[-1], g.step)
+    edge = refine.reach(g.chips[-1], g.step)
     spare = rules.margin - edge
     dy, dx, accepted, chip = (part[spare:-spare, spare:-spare] for part in (dy, dx, accepted, chosen["chip"]))
-    better = _refine.refine(
+    better = refine.refine(
         *fine, dy, dx, accepted, chip.astype(np.int64), centre=g.origin + (g.chips[-1] - 1) / 2 + spare * g.step,
-        step=g.step, mode=cast(_refine.Mode, rules.refine), edge=edge,
+        step=g.step, mode=cast(refine.Mode, rules.refine), edge=edge,
     )  # fmt: skip
     done = better.pop("iterations") > 0
     better["corr"] = np.minimum(better["corr"], np.float32(1))  # rounding

@@ -15,8 +15,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._compiled import njit
-from .._lanes import LEAN, WIDTH, larger, load, smaller, store
+from ..core._jit.cache import njit
+from ..core._jit.simd import LEAN, WIDTH, larger, load, smaller, store
 
 PASSED, REJECTED, ALONE = 0, 1, 2
 """Verdicts: fits, or nothing to test; does not fit; passed because there are too few neighbours to ask."""

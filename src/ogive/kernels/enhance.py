@@ -24,7 +24,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.special import ndtri
 
-from .._compiled import njit
+from ..core._jit.cache import njit
 from ..errors import ParameterError
 from ._high_pass import less_mean
 

@@ -23,16 +23,15 @@ from numpy.typing import NDArray
 from scipy.ndimage import median_filter
 
 from .. import flags
-from .._arguments import read_fields
+from ..core._inputs.arguments import read_fields
 from ..cube.quality import finite
 from ..errors import ParameterError
-from . import _flow_field as field
-from . import _flow_judge as judge
-from . import _flow_solver as solver
 from ._contract import Displacements, KernelBase
-from ._flow_features import STRENGTH, features, halved, sampled_where, slopes
-from ._geometry import check_window
-from ._judge import MIN_VALID
+from ._correlation.geometry import check_window
+from ._correlation.quality import MIN_VALID
+from ._dense_flow import field, solver
+from ._dense_flow import quality as judge
+from ._dense_flow.features import STRENGTH, features, halved, sampled_where, slopes
 from ._memory import CHOSEN, Footprint
 from .ncc import NCC
 from .orientation import OrientationCorrelation

@@ -13,13 +13,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import ParameterError
-from . import _flow_field as field
-from . import _flow_judge as judge
 from ._contract import Displacements
-from ._flow_volume import CELL, CHANNELS, REACH, SHIFTS, volume
-from ._flow_weights import SUFFIXES, network, patched
-from ._learned import Learned
+from ._dense_flow import field
+from ._dense_flow import quality as judge
 from ._memory import Footprint
+from ._networks.base import Learned
+from ._networks.cost_volume import CELL, CHANNELS, REACH, SHIFTS, volume
+from ._networks.weights import SUFFIXES, network, patched
 from .flow import Prepared
 
 PATCH = 64

@@ -7,19 +7,21 @@ from functools import partial
 import numpy as np
 from numpy.typing import NDArray
 
-from .._arguments import read_fields
+from ..core._inputs.arguments import read_fields
+from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ..grid import YEAR_DAYS
-from . import _guide, _memory, _ncc_cpu, _ncc_cupy, _passes, enhance
+from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
-from ._geometry import Geometry, bounding_box, check_window
-from ._gpu_device import Device
-from ._lattice import Engine, Image, Lattice
-from ._plan import Plan
-from ._tables import zeroed
+from ._correlation.geometry import Geometry, bounding_box, check_window
+from ._correlation.tables import zeroed
+from ._gpu import ncc
+from ._gpu.device import Device
+from ._multipass import guide, passes
+from ._multipass.lattice import Engine, Image, Lattice
+from ._multipass.plan import Plan
 from .ncc import NCC
 
-COARSE_CELL = _guide.FACTORS[-1] * _guide.STEP
+COARSE_CELL = guide.FACTORS[-1] * guide.STEP
 """Side of the largest cells of the first pass [px]; they are counted from the cube's first pixel."""
 _PASSES, _CUT, _TILES = 360, 24, 20e6
 """Bytes of a match: for a cell, what all passes know of it; for a pixel that is cut out, both images with their tables
@@ -87,8 +89,8 @@ class Multipass(KernelBase):
         ):
             rule = "must be a positive speed [m/yr]"
             raise ParameterError("max_speed", rule=rule, value=self.max_speed, fix="leave it out")
-        if not isinstance(self.max_shift, int | np.integer) or self.max_shift < _guide.NEAR:
-            rule = f"must be a whole number of pixels, at least {_guide.NEAR}"
+        if not isinstance(self.max_shift, int | np.integer) or self.max_shift < guide.NEAR:
+            rule = f"must be a whole number of pixels, at least {guide.NEAR}"
             raise ParameterError("max_shift", rule=rule, value=self.max_shift, fix="leave it out")
 
     @property
@@ -105,7 +107,7 @@ class Multipass(KernelBase):
         [32, 55, 192]
         """
         pixels = self.max_speed * days / YEAR_DAYS / pixel_size
-        return max(_guide.NEAR, math.ceil(min(pixels, self.max_shift)))
+        return max(guide.NEAR, math.ceil(min(pixels, self.max_shift)))
 
     def halo(self) -> int:
         """Pixels needed beyond the output cells: the search, and the neighbours that each pass asks."""
@@ -114,7 +116,7 @@ class Multipass(KernelBase):
 
     def prepare(
         self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
-    ) -> _passes.Window:
+    ) -> passes.Window:
         """Filter and reduce one window (h, w), whose first pixel is (y, x) = `origin` of its cube.
 
         Raises
@@ -125,9 +127,9 @@ class Multipass(KernelBase):
         check_window(image, self.halo(), self.step, f"chip {self.chip} and max_shift {self.max_shift}")
         highpassed = _filtered("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _filtered(self.enhance, image, valid)
-        return _passes.Window(filtered, highpassed, _guide.reduce_window(highpassed, origin))
+        return passes.Window(filtered, highpassed, guide.reduce_window(highpassed, origin))
 
-    def match(self, first: _passes.Window, second: _passes.Window, search: int | None = None) -> Displacements:
+    def match(self, first: passes.Window, second: passes.Window, search: int | None = None) -> Displacements:
         """Displacements of the cells between two prepared windows, as `NCC.match` gives them.
 
         `search` is the range of the first pass [px], from `search_range`; by default `max_shift`.
@@ -138,8 +140,8 @@ class Multipass(KernelBase):
         rows, columns = ((n - corner) // plan.cell for n in first.image.pixels.shape)
         output = slice(start, start + (ny - 1) * every + 1, every), slice(start, start + (nx - 1) * every + 1, every)
         lattice = Lattice((corner, corner), plan.cell, (rows, columns))
-        job = _passes.Job(self._engine(), (first, second), lattice, plan, output)
-        return _passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
+        job = passes.Job(self._engine(), (first, second), lattice, plan, output)
+        return passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Upper bound of the memory of one block of so many cells."""
@@ -148,8 +150,8 @@ class Multipass(KernelBase):
         rim = (plan.searched + 1) * plan.cell + self.chips[-1] // 2 + self.max_shift
         cut = math.prod(n * self.step + 2 * rim for n in cells)
         refined = math.prod(n * self.step // plan.cell + 2 * plan.refined for n in cells)
-        coarse = Geometry((_guide.chip_of(self.chips[0]),), _guide.STEP, 0, 0)
-        sums = _memory.ring(coarse, self.max_shift // _guide.FACTORS[-1] + 1, 32, 1)
+        coarse = Geometry((guide.chip_of(self.chips[0]),), guide.STEP, 0, 0)
+        sums = _memory.ring(coarse, self.max_shift // guide.FACTORS[-1] + 1, 32, 1)
         work = (5 + _PASSES / plan.cell**2) * window + _CUT * cut + _memory.REFINED * refined
         kept = 6.25 + 5 * (self.enhance != "high_pass")
         return _memory.Footprint(scene=kept * window, prepare=_memory.PREPARE * window, match=work + sums + _TILES)
@@ -159,9 +161,9 @@ class Multipass(KernelBase):
         return Plan(self.chips, self.step)
 
     def _engine(self) -> Engine:
-        suits = all(_ncc_cupy.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)
-        if self.backend == "cupy" or (self.backend == "auto" and suits and _ncc_cupy.available()):
-            return partial(_ncc_cupy.match, fine=None, device=self._device())
+        suits = all(ncc.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)
+        if self.backend == "cupy" or (self.backend == "auto" and suits and ncc.available()):
+            return partial(ncc.match, fine=None, device=self._device())
         return partial(_ncc_cpu.match, fine=None, slow=self.backend == "reference")
 
     def _device(self) -> Device | None:

@@ -15,16 +15,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from .._arguments import read_fields
+from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
-from . import _memory, _ncc_cpu, _ncc_cupy, _refine, enhance
-from ._affine import SMALLEST
+from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
-from ._geometry import Geometry, Pass, Scene, check_centred, check_limits, check_window
-from ._gpu_device import Device
-from ._judge import GRADIENT, Rules, median_of_nine
-from ._refine_scene import prepare
-from ._tables import reduced, zeroed
+from ._correlation.geometry import Geometry, Pass, Scene, check_centred, check_limits, check_window
+from ._correlation.quality import GRADIENT, Rules, median_of_nine
+from ._correlation.tables import reduced, zeroed
+from ._gpu import ncc
+from ._gpu.device import Device
+from ._refinement import refine as _refine
+from ._refinement.affine import SMALLEST
+from ._refinement.scene import prepare
 
 log = logging.getLogger("ogive")
 REFINE = ("quadric", "translation", "fixed", "affine")
@@ -342,7 +344,7 @@ class NCC(KernelBase):
     def _backend(self) -> str:
         if self.backend != "auto":
             return self.backend
-        return "cupy" if _ncc_cupy.suits(self._geometry) and _ncc_cupy.available() else "numba"
+        return "cupy" if ncc.suits(self._geometry) and ncc.available() else "numba"
 
     def _device(self) -> Device | None:
         """Where the code for GPUs runs; None: the current device of CuPy."""
@@ -361,7 +363,7 @@ class NCC(KernelBase):
         rules, backend = self._rules(len(pairs)), self._backend()
         fine = (pairs[0][0].fine, pairs[0][1].fine) if self.refine != "quadric" and len(pairs) == 1 else None
         if backend == "cupy":
-            chosen = _ncc_cupy.match(scenes, passes, rules, fine, self._device())
+            chosen = ncc.match(scenes, passes, rules, fine, self._device())
         else:
             chosen = _ncc_cpu.match(scenes, passes, rules, fine, slow=backend == "reference")
         chosen["flag"] = chosen["flag"] | missing * np.uint16(flags.PRIOR_MISSING)

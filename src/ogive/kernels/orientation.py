@@ -15,19 +15,19 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from .._arguments import read_fields
-from .._compiled import njit
-from .._lanes import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
+from ..core._inputs.arguments import read_fields
+from ..core._jit.cache import njit
+from ..core._jit.simd import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
 from ..errors import ParameterError
 from . import enhance
-from ._block_sums import Product, begin, sum_across, sum_down
 from ._contract import Displacements, KernelBase
-from ._geometry import Geometry, Scene, check_centred, check_limits, check_window
-from ._judge import MIN_SEARCHED, MIN_VALID
+from ._correlation.block_sums import Product, begin, sum_across, sum_down
+from ._correlation.geometry import Geometry, Scene, check_centred, check_limits, check_window
+from ._correlation.peaks import NOTHING, peaks
+from ._correlation.quality import MIN_SEARCHED, MIN_VALID
+from ._correlation.search import strips
+from ._correlation.tables import phases
 from ._memory import CHOSEN, JUDGED, Footprint, polyphase, ring
-from ._peaks import NOTHING, peaks
-from ._search import strips
-from ._tables import phases
 
 _ROUNDING = np.float32(1e-6)
 """A gradient this small beside the grey value is rounding, and has no direction."""

@@ -18,11 +18,11 @@ from numpy.typing import NDArray
 from scipy import fft
 
 from .. import flags
-from .._arguments import read_fields
-from .._compiled import njit
+from ..core._inputs.arguments import read_fields
+from ..core._jit.cache import njit
 from ..errors import ParameterError
 from ._contract import Displacements, KernelBase
-from ._geometry import Scene
+from ._correlation.geometry import Scene
 from ._memory import Footprint
 from .ncc import NCC, Prepared
 from .subpixel import JIT

@@ -12,14 +12,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _flow_field as field
-from . import _flow_judge as judge
 from ._contract import Displacements
-from ._flow_features import STRENGTH
-from ._flow_weights import network, patched
-from ._learned import Learned
+from ._dense_flow import field
+from ._dense_flow import quality as judge
+from ._dense_flow.features import STRENGTH
 from ._memory import Footprint
-from ._raft_lookup import CELL, FARTHEST, lookup, pooled, smoothed
+from ._networks.base import Learned
+from ._networks.raft_lookup import CELL, FARTHEST, lookup, pooled, smoothed
+from ._networks.weights import network, patched
 from .flow import STEPS, Level, Prepared
 
 PATCH = 32

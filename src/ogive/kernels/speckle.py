@@ -14,8 +14,8 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ._contract import Displacements
-from ._geometry import Pass, Scene
-from ._judge import GRADIENT, Rules
+from ._correlation.geometry import Pass, Scene
+from ._correlation.quality import GRADIENT, Rules
 from ._memory import Footprint
 from .ncc import NCC, Prepared
 

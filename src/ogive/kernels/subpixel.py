@@ -4,7 +4,7 @@ from typing import Any
 
 import numpy as np
 
-from .._compiled import njit
+from ..core._jit.cache import njit
 
 JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
 """Options of the numba functions that take part in matching: strict arithmetic. With relaxed arithmetic the vectorised

@@ -3,7 +3,7 @@
 Its modules `train` and `finetune` need the extra `ogive[train]`; nothing here loads PyTorch.
 """
 
-from ._sources import TileSource
+from ._dataset.sources import TileSource
 from .tiles import Tiles, export_tiles, read_tiles, tile_table, turned
 
 __all__ = ["TileSource", "Tiles", "export_tiles", "read_tiles", "tile_table", "turned"]

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from .._files import write_file
+from ..core._files import write_file
 from ..kernels import KERNELS
 from ..testing.flow_pairs import LEVELS, flow_pair
 from ..testing.flow_scores import figures

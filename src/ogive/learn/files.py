@@ -12,12 +12,12 @@ import torch
 from safetensors.torch import save
 from torch import Tensor
 
-from .._files import replacing
-from .._packages import assert_installed
-from ..kernels._flow_nets import FlowNetwork, Network, answer
-from ..kernels._flow_torch import read as read
-from ..kernels._flow_volume import CHANNELS
-from ..kernels._flow_weights import SUFFIXES
+from ..core._files import replacing
+from ..core._runtime.extras import assert_installed
+from ..kernels._networks.cost_volume import CHANNELS
+from ..kernels._networks.layers import FlowNetwork, Network, answer
+from ..kernels._networks.torch_net import read as read
+from ..kernels._networks.weights import SUFFIXES
 
 OPSET, IR = 17, 8
 """Old enough for every ONNX Runtime that has wheels for Python 3.11."""

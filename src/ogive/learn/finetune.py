@@ -22,12 +22,12 @@ import xarray as xr
 from safetensors.torch import load_file
 from torch import Tensor
 
-from .._arguments import read_fields
-from .._datasets import standard_input
-from .._files import write_file
+from ..core._datasets import standard_input
+from ..core._files import write_file
+from ..core._inputs.arguments import read_fields
 from ..errors import OgiveError, PairError, ParameterError
-from ..kernels._flow_nets import FlowNetwork
-from ..kernels._flow_weights import SUFFIXES, Card, card, network
+from ..kernels._networks.layers import FlowNetwork
+from ..kernels._networks.weights import SUFFIXES, Card, card, network
 from ..kernels.flow import HornSchunck
 from ..track._scenes import located
 from . import losses

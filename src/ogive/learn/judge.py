@@ -7,9 +7,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from ..kernels import _flow_field as field
-from ..kernels._flow_nets import FlowNetwork
-from ..kernels._flow_volume import CELL, volume
+from ..kernels._dense_flow import field
+from ..kernels._networks.cost_volume import CELL, volume
+from ..kernels._networks.layers import FlowNetwork
 from ..kernels.flow import HornSchunck
 from ..testing.flow_pairs import LEVELS, flow_pair
 from ..testing.flow_scores import EDGE, FASTER

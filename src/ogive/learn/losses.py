@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..kernels._flow_volume import CELL
+from ..kernels._networks.cost_volume import CELL
 
 REACH = 3
 """Census compares each pixel with those up to so many pixels beside it: 7 x 7."""

@@ -8,8 +8,8 @@ import torch
 from safetensors import safe_open
 
 from ..errors import OgiveError
-from ..kernels._flow_nets import FlowNetwork
-from ._steps import Steps
+from ..kernels._networks.layers import FlowNetwork
+from ._optimiser import Steps
 from .judge import Score
 
 WARMED = 10

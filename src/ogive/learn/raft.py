@@ -15,10 +15,10 @@ from scipy.ndimage import gaussian_filter
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ..kernels import _flow_nets as nets
-from ..kernels._flow_features import features
-from ..kernels._flow_nets import ANSWER, Convolution, Kind, hidden, scalars, vector
-from ..kernels._raft_lookup import CELL, NODES, RADIUS, SCALES, SPACINGS
+from ..kernels._dense_flow.features import features
+from ..kernels._networks import layers as nets
+from ..kernels._networks.layers import ANSWER, Convolution, Kind, hidden, scalars, vector
+from ..kernels._networks.raft_lookup import CELL, NODES, RADIUS, SCALES, SPACINGS
 from . import losses
 from .samples import START, Sample
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import torch
 
-from ..kernels._raft_lookup import SPACINGS
+from ..kernels._networks.raft_lookup import SPACINGS
 from .files import Graph, Weights, write_both
 from .raft import OFFSETS, Raft, encode, update
 

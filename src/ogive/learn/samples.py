@@ -10,8 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.ndimage import gaussian_filter
 
-from ..kernels._flow_field import inner
-from ..kernels._flow_volume import CELL
+from ..kernels._dense_flow.field import inner
+from ..kernels._networks.cost_volume import CELL
 from ..kernels.flow import HornSchunck, Level
 from ..testing import flow_pairs
 

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from ..cube import quality
 from ..errors import GridError, PairError
-from ..kernels._flow_field import inner
+from ..kernels._dense_flow.field import inner
 from ..kernels.flow import HornSchunck, Level
 from ..track.blocks import Windows
 from ..validate.diagnose import triangles_of

@@ -20,12 +20,12 @@ import zarr
 from affine import Affine
 from numpy.typing import NDArray
 
-from .. import provenance
-from .._affine import joined
+from ..core import provenance
+from ..core._affine import joined
 from ..errors import OgiveError, ParameterError, StoreError
-from ._sources import IDS, TileSource, pairs_of, step_of, tiles_of, windows_of
-from ._split import SPLITS
-from ._store import Split, free, opened
+from ._dataset.sources import IDS, TileSource, pairs_of, step_of, tiles_of, windows_of
+from ._dataset.split import SPLITS
+from ._dataset.store import Split, free, opened
 
 TURNS = 8
 """Ways to lay a square: four quarter turns, and the same of its mirror image."""

@@ -14,13 +14,13 @@ from numpy.typing import NDArray
 from safetensors import safe_open
 from torch import Tensor
 
-from .._arguments import accepts_text, read_fields
+from ..core._inputs.arguments import accepts_text, read_fields
 from ..errors import OgiveError, ParameterError
-from ..kernels._flow_field import RIM, spread
-from ..kernels._flow_nets import FlowNetwork, reach
-from ..kernels._flow_volume import CELL, volume
+from ..kernels._dense_flow.field import RIM, spread
+from ..kernels._networks.cost_volume import CELL, volume
+from ..kernels._networks.layers import FlowNetwork, reach
 from . import files, losses, raft, raft_files
-from ._steps import Steps
+from ._optimiser import Steps
 from .samples import START, Sample, sample
 
 CHECKPOINT = "checkpoint.safetensors"

@@ -11,9 +11,9 @@ import xarray as xr
 from dask.array.core import slices_from_chunks
 from dask.base import compute, is_dask_collection
 
-from .. import grid, provenance
-from .._labels import UTC
-from .._packages import assert_installed
+from ..core import grid, provenance
+from ..core._attrs import UTC
+from ..core._runtime.extras import assert_installed
 from ..errors import StoreError
 
 COMPRESSED = {"zlib": True, "complevel": 4, "shuffle": True}

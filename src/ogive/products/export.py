@@ -19,19 +19,20 @@ import rasterio
 import xarray as xr
 from zarr.storage import LocalStore
 
-from .. import flags, grid, provenance
-from .._datasets import check_directions, standard_input
-from .._files import expand_home
-from .._files import replacing as replacing
-from .._maps import locate, map_at
-from .._maps import median_valid as median_valid
-from .._maps import time_dimension as time_dimension
-from .._packages import assert_installed
+from .. import flags
+from ..core import grid, provenance
+from ..core._datasets import check_directions, standard_input
+from ..core._files import expand_home
+from ..core._files import replacing as replacing
+from ..core._runtime.extras import assert_installed
+from ..core._tables.table import shielded
+from ..core._velocity.median_map import locate, map_at
+from ..core._velocity.median_map import median_valid as median_valid
+from ..core._velocity.median_map import time_dimension as time_dimension
 from ..errors import ParameterError, StoreError
 from ..formats import _itslive, _ticoi_layout
-from ..formats._tables import shielded
 from ..formats._velocity_maps import PERIOD
-from ..store._layout import completed, identity
+from ..store._schema import completed, identity
 from . import _netcdf
 from ._netcdf import COMPRESSED, spans, write_netcdf
 

@@ -9,12 +9,13 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import flags, grid, ground
-from .._affine import placed
-from .._compiled import njit
-from .._datasets import standard_input
-from .._labels import ATTRIBUTES, labelled
-from .._maps import locate, map_at, time_dimension
+from .. import flags
+from ..core import grid, ground
+from ..core._affine import placed
+from ..core._attrs import ATTRIBUTES, labelled
+from ..core._datasets import standard_input
+from ..core._jit.cache import njit
+from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..errors import ParameterError
 
 Float = NDArray[np.float64]

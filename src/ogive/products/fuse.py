@@ -17,12 +17,13 @@ from dask.highlevelgraph import HighLevelGraph
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, ground, provenance
-from .._chunks import side_of_blocks, uncut
-from .._datasets import projection_attribute, standard_input
-from .._labels import ATTRIBUTES, PAIR_ATTRIBUTES
-from .._maps import map_at
-from .._vector_errors import error_parts, registration_error, total_error
+from .. import flags
+from ..core import grid, ground, provenance
+from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
+from ..core._chunks import side_of_blocks, uncut
+from ..core._datasets import projection_attribute, standard_input
+from ..core._velocity.median_map import map_at
+from ..core._velocity.vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
 from ..invert._pairs import pairs_of
 from ..invert._radar import RADARS

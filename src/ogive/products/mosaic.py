@@ -11,16 +11,16 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
-from .._baselines import Baselines, baselines_of, outlasted
-from .._chunks import uncut
-from .._datasets import standard_input
-from .._labels import RATE, labelled, of_map
-from .._maps import median_valid
-from .._vector_errors import total_error
 from ..clean.correct import NMAD
+from ..core import grid
+from ..core._attrs import RATE, labelled, of_map
+from ..core._chunks import uncut
+from ..core._datasets import standard_input
+from ..core._velocity.baselines import Baselines, baselines_of, outlasted
+from ..core._velocity.median_map import median_valid
+from ..core._velocity.vector_errors import total_error
+from ..core.provenance import correction_attributes, record
 from ..errors import ParameterError
-from ..provenance import correction_attributes, record
 
 METHODS = ("mean", "median", "weighted")
 _MAP = {"grid_mapping": "mapping"}

@@ -16,14 +16,15 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, provenance
-from .._compiled import njit
-from .._datasets import standard_input
-from .._maps import time_dimension
+from .. import flags
+from ..core import grid, provenance
+from ..core._datasets import standard_input
+from ..core._jit.cache import njit
+from ..core._storage import opened, storage_of
+from ..core._storage._ledger import Books, is_store
+from ..core._storage.objects import is_url
+from ..core._velocity.median_map import time_dimension
 from ..errors import ParameterError, StoreError
-from ..storage import opened, storage_of
-from ..storage._ledger import Books, is_store
-from ..storage._objects import is_url
 from ..store import fingerprint, open_velocity, write
 from ..track.blocks import _get, pick
 
@@ -79,7 +80,7 @@ def overview(
     Examples
     --------
     >>> import tempfile
-    >>> from ogive.testing.stores import lazy_velocity
+    >>> from ogive.testing.fakes.stores import lazy_velocity
     >>> velocity = lazy_velocity((2, 40, 48)).assign(vy=lambda ds: ds["vx"])
     >>> with tempfile.TemporaryDirectory() as folder:
     ...     coarse = open_velocity(overview(velocity, f"{folder}/overview.zarr", pixels=24, progress=False)).load()

@@ -10,13 +10,13 @@ import pystac
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
-from .. import grid as grids
-from .. import ground, provenance
-from .._text import decoded
-from .._trust import understood
+from ..core import grid as grids
+from ..core import ground, provenance
+from ..core._inputs.text import decoded
+from ..core._inputs.untrusted import understood
 from ..cube._bands import band_name
 from ..errors import ItemError, OgiveError, ParameterError, listed
-from ..store._same import cube_changes
+from ..store._identity.metadata import cube_changes
 from .config import RunConfig
 
 log = logging.getLogger("ogive")

@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from ..areas import period
 from ..errors import ParameterError
-from ._said import several
+from ._parsing import several
 
 KINDS = ("polygons", "lines", "gates", "glaciers")
 """The keys of `areas` that name places."""

@@ -16,19 +16,19 @@ from typing import Any
 
 from pydantic import Field, ValidationError, field_validator, model_validator
 
-from .._arguments import read_text
-from .._files import expand_home
-from .._trust import understood
+from ..core._files import expand_home
+from ..core._inputs.arguments import read_text
+from ..core._inputs.untrusted import understood
+from ..core._storage import storage_of
+from ..core._storage._ledger import attributes_of, is_store
 from ..errors import ParameterError, listed
 from ..kernels import KERNELS, Kernel, Multipass
-from ..scenes._endpoints import endpoints
+from ..scenes._remote.endpoints import endpoints
 from ..scenes.aoi import read_aoi
 from ..scenes.sensors import radars
-from ..storage import storage_of
-from ..storage._ledger import attributes_of, is_store
 from ..track import radar
 from ..track.pairs import PairRules
-from ._said import PATHS, read, several
+from ._parsing import PATHS, read, several
 from ._sections import AreasSection, ChangeSection, CorrectSection
 from ._sections import Section as Section
 

@@ -12,11 +12,11 @@ import pandas as pd
 import xarray as xr
 import yaml
 
-from .. import grid as grids
 from .. import run as runs
 from .. import store, validate, view
-from .._files import expand_home, write_file
-from .._steps import announcing, step
+from ..core import grid as grids
+from ..core._files import expand_home, write_file
+from ..core._runtime.progress import announcing, step
 from ..invert import invert
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec

@@ -12,16 +12,17 @@ import numpy as np
 import pandas as pd
 from shapely.geometry import mapping
 
-from .._steps import announcing
 from ..areas import read_places
+from ..core._runtime.progress import announcing
 from ..errors import ParameterError
 from ..kernels import KERNELS
 from ..scenes.aoi import resolve_aoi
 from ..track import described, matcher
 from ..track.pairs import PairRules
-from . import RunResult, find, run
-from ._said import PATHS
+from ._parsing import PATHS
+from ._run import find, run
 from .config import SearchSection, checked
+from .result import RunResult
 
 _IN_MEMORY = "items given in Python"
 """Stands for the source in `run.json`."""

@@ -12,7 +12,7 @@ import jinja2
 import numpy as np
 import pandas as pd
 
-from .._files import write_file
+from ..core._files import write_file
 from ..errors import ParameterError
 
 if TYPE_CHECKING:
@@ -144,7 +144,7 @@ def _block(part: str | Exhibit) -> dict[str, Any]:
 
 @cache
 def _template() -> jinja2.Template:
-    loader = jinja2.PackageLoader("ogive", "templates")
+    loader = jinja2.PackageLoader("ogive.run", "_html")
     environment = jinja2.Environment(loader=loader, autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
     return environment.get_template("report.html.j2")
 

@@ -7,8 +7,8 @@ import pandas as pd
 import xarray as xr
 
 from .. import run as runs
-from .._files import write_file
-from .._steps import announcing
+from ..core._files import write_file
+from ..core._runtime.progress import announcing
 from ..errors import ParameterError
 from ..store import open_velocity
 from ..testing.glacier import Glacier

@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .._trust import without_secrets
-from ..ground import GROUND
+from ..core._inputs.untrusted import without_secrets
+from ..core.ground import GROUND
 from ..kernels import KERNELS
 from ..track._metres import lengths_of
-from ._areas import CHANGE_BANDS
-from ._choices import Choices, chooses_pairs, load_choices
+from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._sections import AreasSection, ChangeSection
+from ._steps.areas import CHANGE_BANDS
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, as_begun, pair_rules
 
 

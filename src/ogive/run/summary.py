@@ -10,15 +10,16 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from .. import flags, ground, validate
-from .. import grid as grids
-from .._chunks import spans
-from .._files import write_file
-from .._maps import map_at
+from .. import flags, validate
+from ..core import grid as grids
+from ..core import ground
+from ..core._chunks import spans
+from ..core._files import write_file
+from ..core._velocity.median_map import map_at
 from ..errors import enough_memory
 from ..validate._why import coverage
-from . import _wording
-from ._background import background as background
+from ._html import text as _wording
+from ._html.background import background as background
 from .report import Exhibit, write_report
 from .result import CHECK, FAILED_CHECK
 
@@ -173,7 +174,7 @@ def write(
     Path
         `report.html` in the run's folder.
     """
-    from . import _figures  # loads matplotlib, which a run does not need until here
+    from ._html import figures as _figures  # loads matplotlib, which a run does not need until here
 
     notes = notes or {}
     windows = None if series is None else _windows(series)

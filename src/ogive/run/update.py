@@ -26,32 +26,33 @@ from dask.highlevelgraph import HighLevelGraph
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, provenance, store
-from .. import grid as grids
-from .._affine import joined
-from .._arguments import accepts_text
-from .._files import expand_home
+from .. import flags, store
+from ..core import grid as grids
+from ..core import provenance
+from ..core._affine import joined
+from ..core._files import expand_home
+from ..core._inputs.arguments import accepts_text
+from ..core._storage import opened, storage_of
+from ..core._storage._ledger import COMPLETE, STATUS, Books, attributes_of, is_store
+from ..core._storage.objects import Folder
 from ..cube import open_cube, usable_share
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
 from ..scenes import sensors
 from ..scenes._acquisitions import versions_of
-from ..storage import opened, storage_of
-from ..storage._ledger import COMPLETE, STATUS, Books, attributes_of, is_store
-from ..storage._objects import Folder
 from ..store._append import announced, append, pair_names, take_back_append
-from ..store._computation import computation
-from ..store._growth import APPENDED
+from ..store._append_state import APPENDED
+from ..store._identity.graph import computation
+from ..store._identity.metadata import kernel_changes, step_changes
+from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import noted, noted_scenes, same_release
-from ..store._same import kernel_changes, step_changes
-from ..store._scene_files import SceneFiles, warn_of_replaced
 from ..track import described, stack_of, track
 from ..track._metres import lengths_of
 from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
-from . import (
-    RunResult,
-    _begun,
+from . import _begun
+from ._defaults.choices import Choices, chooses_pairs, load_choices
+from ._run import (
     client_of,
     correct_and_filter,
     find,
@@ -63,12 +64,12 @@ from . import (
     warn_if_uncorrected,
     without_empty,
 )
-from ._alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
-from ._areas import check_areas
-from ._choices import Choices, chooses_pairs, load_choices
-from ._series import plan_series
-from ._stored_pairs import after, as_stored, stored_dates, with_stored
+from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
+from ._steps.areas import check_areas
+from ._steps.series import plan_series
+from ._steps.stored_pairs import after, as_stored, stored_dates, with_stored
 from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun, load, pair_rules
+from .result import RunResult
 
 log = logging.getLogger("ogive")
 

@@ -17,8 +17,8 @@ import shapely
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
-from .._addresses import is_rooted, is_web, plain_href, scheme_of
-from .._trust import understood
+from ..core._inputs.untrusted import understood
+from ..core._inputs.urls import is_rooted, is_web, plain_href, scheme_of
 from ..errors import ItemError, listed
 from . import _passes, _time_of_day, sensors
 

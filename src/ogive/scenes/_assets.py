@@ -14,7 +14,7 @@ import pystac
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from .._affine import joined
+from ..core._affine import joined
 from ..errors import ItemError
 
 BLANK, PARTS, MEMBER, SHIFT, BITS = "ogive:blank", "ogive:parts", "ogive:member", "ogive:shift", "ogive:bits"

@@ -11,7 +11,7 @@ import shapely
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .._trust import understood
+from ..core._inputs.untrusted import understood
 from . import _assets, sensors
 from ._acquisitions import OVERPASS, date_of, footprint_of, time_error
 

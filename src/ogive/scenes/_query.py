@@ -9,7 +9,7 @@ from typing import Any
 import pystac
 from shapely.geometry.base import BaseGeometry
 
-from .._dates import Span, spans, split_period
+from ..core._dates import Span, spans, split_period
 from ..errors import ParameterError
 
 Moment = datetime | None

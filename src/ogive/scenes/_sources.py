@@ -13,14 +13,14 @@ from typing import Any
 
 import pystac
 
-from .. import limits
-from .._packages import assert_installed
-from .._trust import understood, without_secrets
+from ..core import limits
+from ..core._inputs.untrusted import understood, without_secrets
+from ..core._runtime.extras import assert_installed
 from ..errors import OgiveError, SearchError
-from . import _endpoints, _odata
-from ._documents import FolderIO, absolute, catalogue_items, features, items_below, items_of, text_of
 from ._progress import Progress
 from ._query import Query
+from ._remote import endpoints, odata
+from ._remote.documents import FolderIO, absolute, catalogue_items, features, items_below, items_of, text_of
 
 ADDRESSES = ("http://", "https://")
 
@@ -33,11 +33,11 @@ def read(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
     SearchError
         The source does not exist, does not answer, or holds no STAC items.
     """
-    if isinstance(source, str) and (source in _endpoints.endpoints() or source.startswith(ADDRESSES)):
-        from . import _api  # only here: pystac-client takes seconds to load
+    if isinstance(source, str) and (source in endpoints.endpoints() or source.startswith(ADDRESSES)):
+        from ._remote import stac_api  # only here: pystac-client takes seconds to load
 
-        known = _endpoints.endpoints().get(source)
-        return _api.remote(known.url if known else source, query), without_secrets(source)
+        known = endpoints.endpoints().get(source)
+        return stac_api.remote(known.url if known else source, query), without_secrets(source)
     if isinstance(source, str | Path):
         try:
             return _local(Path(source), query), str(source)
@@ -73,7 +73,7 @@ def _local(path: Path, query: Query) -> list[pystac.Item]:
     if not path.is_file():
         raise SearchError(
             f"source {str(path)!r}",
-            rule=f"must be an endpoint ({', '.join(_endpoints.endpoints())}), an address or an existing path",
+            rule=f"must be an endpoint ({', '.join(endpoints.endpoints())}), an address or an existing path",
             fix="check the spelling",
         )
     return _parquet(path, query) if path.suffix in (".parquet", ".geoparquet") else _file(path, True, query.files)
@@ -105,7 +105,7 @@ def _file(path: Path, strict: bool, files: Path | None = None) -> list[pystac.It
         if below is not None:
             return [absolute(item, item.get_self_href() or str(home), files or home.parent) for item in below]
         # A folder may hold other JSON beside the items; a file that the user names may not.
-        if not (strict or any(features(doc)) or _odata.is_odata(doc)):
+        if not (strict or any(features(doc)) or odata.is_odata(doc)):
             return []
         return [absolute(item, str(home), files or _folder_of(path)) for item in items_of(doc, str(home))]
 

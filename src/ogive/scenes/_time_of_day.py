@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pystac
 from shapely.geometry import shape
 
-from .._trust import understood
+from ..core._inputs.untrusted import understood
 from . import sensors
 
 log = logging.getLogger("ogive")

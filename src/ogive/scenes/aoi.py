@@ -22,10 +22,10 @@ import yaml
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
-from .. import limits
-from .._files import expand_home
-from .._text import decoded
-from .._trust import understood
+from ..core import limits
+from ..core._files import expand_home
+from ..core._inputs.text import decoded
+from ..core._inputs.untrusted import understood
 from ..errors import OgiveError, SearchError, listed
 from ._antimeridian import cut, lonlat
 from .gazetteer import if_swapped, whereabouts

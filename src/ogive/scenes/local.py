@@ -23,19 +23,21 @@ import pystac
 import rasterio
 from affine import Affine
 
-from .._arguments import accepts_text
-from .._trust import understood, unsigned
+from ..core._inputs.arguments import accepts_text
+from ..core._inputs.untrusted import understood, unsigned
 from ..errors import ItemError, OgiveError, ParameterError, Quoted, SearchError, listed
-from . import _acquisitions, _assets, _layers, _mtl, _products, _valid
-from ._band_names import bands_of
-from ._dates import Dates, one, tagged
-from ._dimap import Dimap
-from ._folder import File, Folder
-from ._gather import Image, gathered, on_one_map
-from ._headers import Header, header_of
-from ._products import Recording
+from . import _acquisitions, _assets, _stac_schema
+from ._files import layers, product_names
+from ._files import mtl as _mtl
+from ._files.band_names import bands_of
+from ._files.dates import Dates, one, tagged
+from ._files.dimap import Dimap
+from ._files.grouping import Image, gathered, on_one_map
+from ._files.headers import Header, header_of
+from ._files.listing import File, Folder
+from ._files.product_names import Recording
+from ._files.radar import radar_items
 from ._progress import Progress
-from ._radar_files import radar_items
 
 log = logging.getLogger("ogive")
 LEFT_OUT = "ogive:left_out"
@@ -150,14 +152,14 @@ class _Reader:
         self.files, self.root, self.bands, self.relative_orbit = files, root, bands, relative_orbit
         self.dates, self.pixel_size, self.crs = dates, pixel_size, crs
         self.local: str | None = None
-        self.layers: dict[File, _layers.Layer] = {}
+        self.layers: dict[File, layers.Layer] = {}
         self.left_out = dict(files.left_out)
         self.errors: list[OgiveError] = [ItemError(text) for text in files.left_out.values()]
         self.by_name = {document.name: document for document in files.documents}
         self.requests = {document.folder: document for document in files.documents if document.name == "request.json"}
         self.dimap = Dimap(files.documents)
         self.left_out |= self.dimap.left_out
-        self.sun = self._tried("documents", lambda: _products.safe_sun(files.documents)) or {}
+        self.sun = self._tried("documents", lambda: product_names.safe_sun(files.documents)) or {}
 
     def _tried(self, what: Any, make: Any) -> Any:
         """What comes of a file; None, and a reason, where nothing does."""
@@ -209,9 +211,9 @@ class _Reader:
         """List the layers as left out, but for those that a maker delivers with an image that was taken."""
         assets = (asset for made in items for asset in made.assets.values())
         taken = (File(Path(asset.href), asset.extra_fields.get(_assets.MEMBER, "")) for asset in assets)
-        products = set(map(_layers.product_key, taken))
+        products = set(map(layers.product_key, taken))
         for file, layer in self.layers.items():
-            if not layer.delivered or _layers.product_key(file) not in products:
+            if not layer.delivered or layers.product_key(file) not in products:
                 self.errors.append(layer.error(file))
                 self.left_out[str(file)] = str(self.errors[-1])
 
@@ -226,16 +228,16 @@ class _Reader:
     def _image(self, file: File) -> Image | None:
         """An image and what is known of it; None for what products have beside their bands."""
         recording = (
-            _products.sentinel2(file, self.relative_orbit)
+            product_names.sentinel2(file, self.relative_orbit)
             or self.dimap.of(file)
-            or _products.planet(file, self.by_name)
-            or _products.aster(file)
-            or _products.landsat(file)
+            or product_names.planet(file, self.by_name)
+            or product_names.aster(file)
+            or product_names.landsat(file)
         )
         if recording and any(part.endswith(".SAFE") for part in file.parts) and "IMG_DATA" not in file.parts:
             return None
-        mask = _layers.mask_key(file.stem) if recording else ""
-        if not mask and (layer := _layers.layer_named(file.stem, recording.collection if recording else "")):
+        mask = layers.mask_key(file.stem) if recording else ""
+        if not mask and (layer := layers.layer_named(file.stem, recording.collection if recording else "")):
             self.layers[file] = layer
             return None
         header = header_of(file.path, file.member, satellite=recording is not None, mask=bool(mask))
@@ -286,7 +288,7 @@ class _Reader:
             if when := tagged(text + zone.strip("\0 :"), f"file {file}, tag {tag}"):
                 return when
         request = self.requests.get(file.folder)
-        if request is not None and (found := _products.requested(request)):
+        if request is not None and (found := product_names.requested(request)):
             return one(found, f"file {file}", f"{request} asks for a time")
         return self.dates.named(file.path, file.stem)
 
@@ -317,11 +319,11 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
     """
     features = [item.to_dict(transform_hrefs=False) for item in items]
     for feature in features:
-        feature["stac_extensions"] = _valid.used(feature)
+        feature["stac_extensions"] = _stac_schema.used(feature)
         for linked in (*feature["assets"].values(), *feature["links"]):
             linked["href"] = unsigned(linked["href"])
-    _valid.add_collections(features, Path(path))
-    return _valid.replace(Path(path), {"type": "FeatureCollection", "features": features})
+    _stac_schema.add_collections(features, Path(path))
+    return _stac_schema.replace(Path(path), {"type": "FeatureCollection", "features": features})
 
 
 @accepts_text

@@ -21,8 +21,8 @@ import pandas as pd
 import pystac
 from shapely.geometry.base import BaseGeometry
 
-from .._arguments import accepts_text
-from .._trust import understood
+from ..core._inputs.arguments import accepts_text
+from ..core._inputs.untrusted import understood
 from ..errors import ItemError, ParameterError, SearchError
 from . import _acquisitions, _footprints, _sources, gazetteer, sensors
 from ._acquisitions import date_of, footprint_of

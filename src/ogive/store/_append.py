@@ -11,24 +11,24 @@ import dask.array as da
 import numpy as np
 import xarray as xr
 
-from .. import provenance
-from .._arguments import accepts_text
-from .._labels import ORBITS
+from ..core import provenance
+from ..core._attrs import ORBITS
+from ..core._inputs.arguments import accepts_text
+from ..core._storage import opened, storage_of
+from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Books, Plan, attributes_of, schema_of
+from ..core._storage.icechunk import Snapshot
+from ..core._storage.lock import only_writer
+from ..core._storage.objects import is_url
 from ..errors import StoreError
-from ..storage import opened, storage_of
-from ..storage._icechunk import Snapshot
-from ..storage._ledger import COMPLETE, NEXT, STATUS, Books, Plan, attributes_of, schema_of
-from ..storage._lock import only_writer
-from ..storage._objects import is_url
-from ._computation import Computation, computation
-from ._first_read import assert_paid
-from ._growth import APPENDED, arrays_along, coming, publish, settle, take_back
-from ._layout import completed
-from ._recut import in_tiles_of
+from ._append_state import APPENDED, arrays_along, coming, publish, settle, take_back
+from ._identity.graph import Computation, computation
+from ._identity.metadata import difference, other_lengths, pixel_difference, united
+from ._identity.scene_files import SceneFiles, warn_of_replaced
+from ._preflight.archives import assert_paid
+from ._rechunk import in_tiles_of
 from ._resume import Verdict, fingerprint, judge, note, noted, noted_scenes, same_release
-from ._running import Runner, blocks_failed
-from ._same import difference, other_lengths, pixel_difference, united
-from ._scene_files import SceneFiles, warn_of_replaced
+from ._runner import Runner, blocks_failed
+from ._schema import completed
 from ._tasks import BlockGrid
 from ._template import GROWING, described, planned, template
 from .explain import assert_fits

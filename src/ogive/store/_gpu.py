@@ -5,8 +5,8 @@ from typing import Any
 
 import xarray as xr
 
-from ..kernels import _ncc_cupy
-from ..kernels._gpu_device import GpuError
+from ..kernels._gpu import ncc
+from ..kernels._gpu.device import GpuError
 from ..track.blocks import on_gpu
 from .explain import kernel_of
 
@@ -34,7 +34,7 @@ def assert_card(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, Any]]]
 def why_no_card() -> GpuError | None:
     """What is wrong with the GPU of this process."""
     try:
-        _ncc_cupy.card()
+        ncc.card()
     except GpuError as error:
         return error
     return None

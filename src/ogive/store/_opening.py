@@ -12,16 +12,16 @@ import xarray as xr
 import zarr
 from zarr.storage import ObjectStore
 
-from .. import limits
-from .._trust import assert_codecs
+from ..core import limits
+from ..core._inputs.untrusted import assert_codecs
+from ..core._storage import opened
+from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Books, Plan, attributes_of, counts, digest
+from ..core._storage.icechunk import Snapshot
+from ..core._storage.objects import Bucket, Folder, Storage
 from ..errors import StoreError
-from ..storage import opened
-from ..storage._icechunk import Snapshot
-from ..storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Books, Plan, attributes_of, counts, digest
-from ..storage._objects import Bucket, Folder, Storage
-from ._layout import given
-from ._reach import SharedStore
+from ._preflight.shared_files import SharedStore
 from ._resume import state_of
+from ._schema import given
 from ._template import in_memory, labelled
 
 

@@ -19,14 +19,14 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid as grids
-from .. import options
-from .._trust import stumbles
+from ..core import grid as grids
+from ..core import options
+from ..core._inputs.untrusted import stumbles
+from ..core._storage import storage_of
+from ..core._storage._ledger import Books, seal, unseal
 from ..cube import quality
-from ..cube._some_scenes import with_only
+from ..cube._subset import with_only
 from ..kernels import NCC
-from ..storage import storage_of
-from ..storage._ledger import Books, seal, unseal
 from ._graph import values_of
 from ._probe import CHIP, extract_texture, find_patches
 from ._range import SearchRange, search_range, sizes_itself

@@ -6,8 +6,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid as grids
-from .. import ground
+from ..core import grid as grids
+from ..core import ground
 from ..errors import GridError
 
 

@@ -16,23 +16,23 @@ from uuid import uuid4
 
 import xarray as xr
 
-from .. import provenance
-from .._compiled import PACKAGE
-from .._labels import ORBITS
-from .._trust import stumbles
+from ..core import provenance
+from ..core._attrs import ORBITS
+from ..core._inputs.untrusted import stumbles
+from ..core._jit.cache import PACKAGE
+from ..core._storage import opened
+from ..core._storage._ledger import PRESENT, Books, Files, Plan, attributes_of, is_store, schema_of, seal, unseal
+from ..core._storage.icechunk import Snapshot
+from ..core._storage.objects import Storage
+from ..core.grid import SCHEMA_VERSION
 from ..cube import _bands
 from ..errors import StoreError
-from ..grid import SCHEMA_VERSION
-from ..storage import opened
-from ..storage._icechunk import Snapshot
-from ..storage._ledger import PRESENT, Books, Files, Plan, attributes_of, is_store, schema_of, seal, unseal
-from ..storage._objects import Storage
-from . import _layout
-from ._computation import Computation, computation
-from ._growth import APPENDED, coming, settle, take_back
-from ._recut import in_batches_of, in_tiles_of
-from ._same import difference, other_lengths, pixel_difference
-from ._scene_files import Record, SceneFiles, warn_of_replaced
+from . import _schema
+from ._append_state import APPENDED, coming, settle, take_back
+from ._identity.graph import Computation, computation
+from ._identity.metadata import difference, other_lengths, pixel_difference
+from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
+from ._rechunk import in_batches_of, in_tiles_of
 from ._tasks import BlockGrid
 from ._template import described, planned, template
 
@@ -209,7 +209,7 @@ class Job:
 
     def __init__(self, ds: xr.Dataset, replace: bool, resume: bool, schema: int = SCHEMA_VERSION) -> None:
         self.given, self.replace, self.resume, self.schema = ds, replace, resume, schema
-        self.grid = BlockGrid(_layout.completed(ds, schema))
+        self.grid = BlockGrid(_schema.completed(ds, schema))
         self.made = computation(self.grid.ds)
         self.name = fingerprint(self.grid.ds, self.made)
 

@@ -9,14 +9,14 @@ from typing import Any
 
 import cloudpickle
 
+from ..core._storage._ledger import ROOT, Books, Plan, digest, is_done
+from ..core._storage.icechunk import MAIN, Papers, Snapshot, Versions, branch_of, errors, overtaken, writing
 from ..errors import StoreError
-from ..storage._icechunk import MAIN, Papers, Snapshot, Versions, branch_of, errors, overtaken, writing
-from ..storage._ledger import ROOT, Books, Plan, digest, is_done
+from ._identity.scene_files import Record
 from ._overrun import repeat_warning
-from ._reach import regained
+from ._preflight.shared_files import regained
 from ._resume import Job, existing, note, noted_scenes
-from ._running import Runner, blocks_failed
-from ._scene_files import Record
+from ._runner import Runner, blocks_failed
 from ._template import being_written
 
 PAUSE = 60.0

@@ -17,21 +17,22 @@ from dask.highlevelgraph import HighLevelGraph
 from dask.optimization import cull
 from zarr.storage import ObjectStore
 
-from .. import options
-from .._notes import noting
+from ..cluster._affinity import Task
 from ..cluster._dispatch import SHARED
-from ..cluster._rows import Task
-from ..cube import SceneStack, _memory
-from ..cube._lost import innermost
-from ..cube._some_scenes import with_only
+from ..core import options
+from ..core._runtime.unreadable import noting
+from ..core._storage import storage_of
+from ..core._storage._ledger import NEXT, PRESENT, Blocks, Books, Plan, accepted, digests, key_of
+from ..core._storage.lock import block_lock
+from ..core._storage.objects import Storage, UnwritableError, is_url, put_all
+from ..cube import SceneStack
+from ..cube._io import cache_policy
+from ..cube._subset import with_only
+from ..cube._unreadable import innermost
 from ..errors import StoreError
-from ..storage import storage_of
-from ..storage._ledger import NEXT, PRESENT, Blocks, Books, Plan, accepted, digests, key_of
-from ..storage._lock import block_lock
-from ..storage._objects import Storage, UnwritableError, is_url, put_all
 from ..track.blocks import Windows
+from ._append_state import grown
 from ._graph import values_of
-from ._growth import grown
 from ._suspects import Limits, find_suspects
 from ._template import encoded
 
@@ -226,7 +227,7 @@ def run_block(
     settings: dict[str, float],
     kept: int = 0,
     run: str = "",
-    pixels: _memory.Kept | None = None,
+    pixels: cache_policy.Kept | None = None,
 ) -> dict[str, Any]:
     """Compute one block, write all its variables, then its ledger row: the body of a task.
 
@@ -259,7 +260,7 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        with options.using(**settings), _memory.of_run(run, pixels), noting() as notes:
+        with options.using(**settings), cache_policy.of_run(run, pixels), noting() as notes:
             values = dict(zip(keys, values_of(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row says why.
         row |= {"unreadable": notes} if notes else {}

@@ -22,11 +22,11 @@ from zarr.core.buffer import default_buffer_prototype
 from zarr.storage import MemoryStore
 
 from .. import flags
-from ..formats._saved import LABELS
-from ..grid import SCHEMA_VERSION
-from ..storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, digest, digests
-from . import _layout
-from ._computation import STORE
+from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, digest, digests
+from ..core.grid import SCHEMA_VERSION
+from ..formats._own_exports import LABELS
+from . import _schema
+from ._identity.graph import STORE
 
 FILL: dict[str, Any] = {"flag": np.uint16(flags.NOT_COMPUTED), "interp_mask": np.uint8(255)}
 """Fill values that are not NaN (floats) or 0 (sizes and counts, which are never 0 where measured)."""
@@ -51,7 +51,7 @@ def template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
     schema : int
         Of the store.
     """
-    plain = _layout.plain(ds, schema)
+    plain = _schema.plain(ds, schema)
     kind = "series" if "time" in ds.dims else "velocity"
     plain.attrs = {"kind": kind, **plain.attrs, "schema_version": schema, STATUS: COMPLETE}
     encoding = {
@@ -247,7 +247,7 @@ def _encoding(name: str, variable: xr.Variable, schema: int, kind: str) -> dict[
     if variable.chunks is None:
         chunks = tuple(GROWING.get(str(d), n) for d, n in variable.sizes.items())
         return spec | ({"chunks": chunks} if chunks else {})
-    return spec | _layout.chunks(variable, schema, by_map=kind == "overview")
+    return spec | _schema.chunks(variable, schema, by_map=kind == "overview")
 
 
 def _fill(name: str, variable: xr.Variable) -> Any:

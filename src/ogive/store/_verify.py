@@ -10,15 +10,15 @@ import pandas as pd
 if TYPE_CHECKING:
     import icechunk
 
-from .._arguments import accepts_text
-from .._trust import stumbles, understood
+from ..core._inputs.arguments import accepts_text
+from ..core._inputs.untrusted import stumbles, understood
+from ..core._storage import opened, storage_of
+from ..core._storage._ledger import NOTE, PLAN, ROOT, TEMPLATE, Books, Plan, accepted, digest, is_done, unseal
+from ..core._storage.icechunk import Snapshot
+from ..core._storage.lock import only_writer
+from ..core._storage.objects import for_all
 from ..errors import StoreError
-from ..storage import opened, storage_of
-from ..storage._icechunk import Snapshot
-from ..storage._ledger import NOTE, PLAN, ROOT, TEMPLATE, Books, Plan, accepted, digest, is_done, unseal
-from ..storage._lock import only_writer
-from ..storage._objects import for_all
-from ._growth import coming, settle, take_back
+from ._append_state import coming, settle, take_back
 from ._snapshots import reopen
 from ._template import being_written
 

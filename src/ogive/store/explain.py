@@ -14,19 +14,19 @@ from dask.highlevelgraph import HighLevelGraph
 from dask.local import get_sync
 from dask.system import CPU_COUNT
 
-from .._arguments import accepts_text
 from ..cluster import assert_room, least_memory
+from ..core._inputs.arguments import accepts_text
 from ..cube import SceneStack
-from ..cube._lost import innermost
-from ..cube._own import OwnReader
-from ..cube._read import OdcReader
+from ..cube._io.rasters import OwnReader
+from ..cube._io.read import OdcReader
+from ..cube._unreadable import innermost
 from ..errors import ParameterError
 from ..track import _regions
 from ..track import blocks as block_layer
 from ._range import search_range
 from ._tasks import alone
 
-inversion = import_module("ogive.invert")
+inversion = import_module("ogive.invert._invert")
 """By its name: `from .. import invert` gives the function."""
 BASE = 0.6
 """Memory of a process before its first block [GB]: imports 0.3, and what is compiled, more where it was not cached."""

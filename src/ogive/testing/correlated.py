@@ -14,9 +14,9 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy.ndimage import uniform_filter
 
-from .. import grid
-from .._labels import of_map
 from ..clean._correlation import Correlation
+from ..core import grid
+from ..core._attrs import of_map
 from .glacier import season_integral
 
 Float = NDArray[np.float64]

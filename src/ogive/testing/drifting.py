@@ -8,7 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
+from ..core import grid
 from .velocity_cubes import VelocityTruth, decimal_year
 
 SOLSTICE = 0.47

@@ -10,7 +10,7 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from .. import grid
+from ..core import grid
 from .velocity_cubes import Dates, Float, velocity_of
 
 START = np.datetime64("2018-01-01", "s")

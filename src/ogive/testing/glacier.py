@@ -22,8 +22,8 @@ from odc.geo.geobox import GeoBox
 from scipy.interpolate import CubicHermiteSpline
 from scipy.special import erf
 
+from ..core.grid import YEAR_DAYS, coordinates
 from ..errors import ParameterError
-from ..grid import YEAR_DAYS, coordinates
 from .textures import Floats
 
 _EPOCH = np.datetime64("2020-01-01", "ns")

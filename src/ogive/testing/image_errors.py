@@ -8,7 +8,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 from scipy.ndimage import gaussian_filter
 
-from .. import grid
+from ..core import grid
 from .velocity_cubes import velocity_of
 
 SHAPE = (24, 32)

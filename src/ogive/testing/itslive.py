@@ -12,7 +12,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
+from ..core import grid
 from ..products.export import to_itslive
 from .glacier import Glacier, days, season_integral
 from .textures import Floats

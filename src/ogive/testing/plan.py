@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._dates import stamp
+from ..core._dates import stamp
 from ..errors import ParameterError
 from .glacier import days
 

@@ -22,14 +22,14 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy.ndimage import binary_dilation, maximum_filter
 
-from .._steps import counted
-from ..grid import coordinates
-from ..scenes._valid import link_to
+from ..core._runtime.progress import counted
+from ..core.grid import coordinates
+from ..scenes._stac_schema import link_to
 from .glacier import Glacier
-from .items import LANDSAT_OFFSET, LANDSAT_SCALE, collections, make_item
 from .plan import OFFSET_DATE, ScenePlan, WorldSpec, plan_scenes
-from .sky import Sky, make_sky, sun_position
-from .surface import Ground, Surface
+from .render.items import LANDSAT_OFFSET, LANDSAT_SCALE, collections, make_item
+from .render.sky import Sky, make_sky, sun_position
+from .render.surface import Ground, Surface
 from .textures import Floats
 
 logger = logging.getLogger("ogive")

@@ -20,8 +20,9 @@ from odc.geo.geobox import GeoBox
 from scipy.ndimage import uniform_filter
 from scipy.special import erf
 
-from .. import flags, grid
-from .._labels import ATTRIBUTES, PAIR_ATTRIBUTES, of_map
+from .. import flags
+from ..core import grid
+from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, of_map
 
 Float = NDArray[np.float64]
 Dates = NDArray[np.datetime64]

@@ -9,9 +9,9 @@ import numpy as np
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import grid, ground
-from ..storage import storage_of
-from ..storage._ledger import attributes_of, is_store
+from ..core import grid, ground
+from ..core._storage import storage_of
+from ..core._storage._ledger import attributes_of, is_store
 from .blocks import Blocks
 
 Float = NDArray[np.float32]

@@ -3,7 +3,7 @@
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .. import grid
+from ..core import grid
 from ..errors import ParameterError
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from ..cube._pixels import PIECE
+from ..cube._io.tile_cache import PIECE
 from .blocks import Blocks
 
 BYTES = 2.25

@@ -11,9 +11,9 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid as grids
-from .. import ground
-from .._dates import stamps
+from ..core import grid as grids
+from ..core import ground
+from ..core._dates import stamps
 from ..errors import GridError, PairError, listed
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import UNKNOWN

@@ -24,11 +24,12 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from .._addresses import is_url
-from .._heap import memory_reused
-from .._notes import note
-from ..cube import SceneStack, _memory, quality
-from ..cube._lost import assert_reached, innermost
+from ..core._inputs.urls import is_url
+from ..core._runtime.allocator import memory_reused
+from ..core._runtime.unreadable import note
+from ..cube import SceneStack, quality
+from ..cube._io import cache_policy
+from ..cube._unreadable import assert_reached, innermost
 from ..errors import ParameterError, ReadError
 from ..kernels import NCC, Kernel, Multiband, Multipass
 from ..kernels.ncc import Prepared
@@ -368,7 +369,7 @@ def _block(
         for scene in map(int, row.flat):
             if scene not in prepared:
                 if source is not None:
-                    with _memory.around(margins, shared=shared):
+                    with cache_policy.around(margins, shared=shared):
                         window = _readable(source, scene, ys, xs, unreadable)
                 else:
                     assert image is not None
@@ -403,15 +404,15 @@ def _prepare(kernel: Kernel, image: NDArray[np.float32], mask: NDArray[np.uint8]
 
 def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
     """Have other threads fetch what the region of tile (y, x) wants of scenes on the network."""
-    if isinstance(source, Windows) and _memory.kept()[1].most and source.is_remote():
+    if isinstance(source, Windows) and cache_policy.kept()[1].most and source.is_remote():
         ys, xs, ((up, down), (left, right)) = blocks.window(0, y), blocks.window(1, x), _margins(blocks, y, x)
         # A region is known by its corner. Windows end with the image, so the margins must, too.
-        with _memory.around(((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)), ahead=True):
+        with cache_policy.around(((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)), ahead=True):
             source.ahead(scenes, ys, xs)
 
 
-def _margins(blocks: Blocks, y: int, x: int) -> _memory.Margins:
-    side = _memory.kept()[1].side
+def _margins(blocks: Blocks, y: int, x: int) -> cache_policy.Margins:
+    side = cache_policy.kept()[1].side
     return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
 
 

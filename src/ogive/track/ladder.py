@@ -13,8 +13,8 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from ..core.grid import YEAR_DAYS
 from ..errors import PairError
-from ..grid import YEAR_DAYS
 from ._scenes import Scenes, warn_of_mixtures
 from .pairs import _GRACE, EVERY_TILE, PairRules, _table, select_pairs
 

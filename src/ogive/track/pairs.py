@@ -15,9 +15,9 @@ import pandas as pd
 import pystac
 import xarray as xr
 
-from .. import grid as grids
-from .. import limits
-from .._arguments import accepts_text, read_fields
+from ..core import grid as grids
+from ..core import limits
+from ..core._inputs.arguments import accepts_text, read_fields
 from ..errors import PairError, ParameterError, enough_memory
 from . import radar
 from ._overpasses import Ground

@@ -9,10 +9,10 @@ import pandas as pd
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
-from .. import grid as grids
-from .._datasets import standard_input
+from ..core import grid as grids
+from ..core._datasets import standard_input
 from ..cube import SceneStack, masks
-from ..cube._lost import innermost
+from ..cube._unreadable import innermost
 from ..errors import PairError, ParameterError, ReadError, listed
 from ..scenes import _passes, sensors
 from ._scenes import located

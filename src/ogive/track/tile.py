@@ -9,15 +9,15 @@ import pandas as pd
 import pyproj
 import xarray as xr
 
-from .. import grid as grids
-from .._affine import placed
-from .._datasets import standard_input
+from ..core import grid as grids
+from ..core._affine import placed
+from ..core._datasets import standard_input
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
 from ..kernels.multipass import COARSE_CELL, Multipass
-from . import matcher, pair_error, track
 from ._scenes import located
+from ._track import matcher, pair_error, track
 
 
 @standard_input(north_up=True)

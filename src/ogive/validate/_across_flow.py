@@ -6,8 +6,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._datasets import standard_input
-from .._vector_errors import registration_error
+from ..core._datasets import standard_input
+from ..core._velocity.vector_errors import registration_error
 from ..errors import ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (

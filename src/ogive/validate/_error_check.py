@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from scipy import sparse
 from scipy.special import chdtri
 
-from .. import grid
+from ..core import grid
 from ._scores import WIDTH_95, Float, coverage, mean, rms
 
 Verdict = Literal["too small", "undecided", "consistent", "too large"]

@@ -9,11 +9,11 @@ import pandas as pd
 import pyproj
 from numpy.typing import NDArray
 
-from .. import grid, ground
-from .._arguments import accepts_text
-from .._dates import duration
+from ..core import grid, ground
+from ..core._dates import duration
+from ..core._inputs.arguments import accepts_text
+from ..core._tables.table import Table
 from ..errors import ParameterError, listed
-from ..formats._tables import Table
 from ._tables import find, find_dates, read_table
 
 log = logging.getLogger("ogive")

@@ -6,8 +6,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._datasets import standard_input
-from .._vector_errors import total_error
+from ..core._datasets import standard_input
+from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ..invert import Screening, invert
 from ._scores import Float, coverage

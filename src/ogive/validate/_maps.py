@@ -9,10 +9,10 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
-from .. import grid
-from .._affine import placed
-from .._datasets import standard_input
-from .._maps import map_at
+from ..core import grid
+from ..core._affine import placed
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import map_at
 from ..errors import GridError, ParameterError
 from ..products.mosaic import mosaic
 from ._scores import mean, nmad, rms

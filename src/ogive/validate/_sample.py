@@ -7,8 +7,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
-from .._vector_errors import total_error
+from ..core import grid
+from ..core._velocity.vector_errors import total_error
 from ..errors import MaskError, ParameterError
 from ..invert._pairs import pairs_of
 from ._scores import Float

@@ -8,8 +8,8 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
-from .._chunks import spans
-from .._datasets import standard_input
+from ..core._chunks import spans
+from ..core._datasets import standard_input
 from ..errors import GridError, ParameterError, enough_memory
 
 Float = NDArray[np.float64]

@@ -14,13 +14,14 @@ from dask.base import compute
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, ground
-from .._affine import placed
-from .._datasets import standard_input
-from .._files import expand_home
-from .._off_map import advise, find_slip, on_map
+from .. import flags
+from ..core import grid, ground
+from ..core._affine import placed
+from ..core._datasets import standard_input
+from ..core._files import expand_home
+from ..core._inputs.off_map import advise, find_slip, on_map
+from ..core._tables.table import Table
 from ..errors import ParameterError, listed
-from ..formats._tables import Table
 from ..invert import METHODS, Screening, invert
 from ..invert._series import speed
 from ._scores import WIDTH_95, coverage, mean, nmad, rms

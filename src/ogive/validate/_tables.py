@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pandas as pd
 
-from ..formats._tables import Table
+from ..core._tables.table import Table
 
 SPELLINGS: dict[str, tuple[str, ...]] = {
     "name": ("name", "stake", "stake_id", "stake_name", "station", "station_id", "site", "site_name", "label", "id"),

@@ -8,16 +8,17 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import flags, grid
-from .._affine import placed
-from .._baselines import baselines_of, outlasted_pairs
-from .._datasets import standard_input
-from .._dates import stamp
-from .._off_map import advise
+from .. import flags
+from ..core import grid
+from ..core._affine import placed
+from ..core._datasets import standard_input
+from ..core._dates import stamp
+from ..core._inputs.off_map import advise
+from ..core._velocity.baselines import baselines_of, outlasted_pairs
 from ..errors import ParameterError
 from ..invert import screening
-from ..invert._annual_itslive import LEAST
-from ..invert._pixel import ENOUGH, MIN_PAIRS
+from ..invert._annual_fit.itslive import LEAST
+from ..invert._robust_fit.pixel import ENOUGH, MIN_PAIRS
 
 SURGE = 1.0
 """kappa from which the velocity changes by its own size within a month: a surge, or a few outliers taken for one."""

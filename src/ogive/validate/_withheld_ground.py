@@ -9,10 +9,10 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import provenance
-from .._datasets import standard_input
-from .._vector_errors import is_corrected
 from ..clean import correct
+from ..core import provenance
+from ..core._datasets import standard_input
+from ..core._velocity.vector_errors import is_corrected
 from ..errors import MaskError, ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (

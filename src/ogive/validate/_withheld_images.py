@@ -8,7 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._datasets import standard_input
+from ..core._datasets import standard_input
 from ..errors import ParameterError
 from ..invert import METHODS, Screening, invert
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize

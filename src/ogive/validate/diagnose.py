@@ -13,9 +13,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
-from .. import grid
-from .._chunks import uncut
-from .._datasets import standard_input
+from ..core import grid
+from ..core._chunks import uncut
+from ..core._datasets import standard_input
 from ..errors import GridError, ParameterError
 from ..invert._pairs import days_of, pairs_of
 from ._why import why

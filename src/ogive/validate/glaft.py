@@ -19,9 +19,9 @@ import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 from scipy import ndimage
 
-from .. import grid, ground
-from .._compiled import njit
-from .._datasets import standard_input
+from ..core import grid, ground
+from ..core._datasets import standard_input
+from ..core._jit.cache import njit
 from ..errors import GridError, ParameterError
 from ._scores import masks_of, table_of_pairs
 

@@ -11,7 +11,7 @@ from matplotlib.patches import Patch
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .._maps import map_at, time_dimension
+from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError, listed
 from . import style
 

@@ -5,8 +5,8 @@ from typing import cast
 import pandas as pd
 import xarray as xr
 
-from .. import provenance
-from .._maps import time_dimension
+from ..core import provenance
+from ..core._velocity.median_map import time_dimension
 
 
 def time_text(dataset: xr.Dataset, when: int | None) -> str:

@@ -7,9 +7,9 @@ import xarray as xr
 from matplotlib.animation import PillowWriter
 from matplotlib.figure import Figure
 
-from .._datasets import standard_input
-from .._files import replacing
-from .._maps import map_at, time_dimension
+from ..core._datasets import standard_input
+from ..core._files import replacing
+from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError
 from . import maps, style
 

@@ -13,9 +13,9 @@ from matplotlib.lines import Line2D
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import grid
-from .._datasets import standard_input
-from .._maps import map_at
+from ..core import grid
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import map_at
 from ..errors import ParameterError
 from ..validate import map_scores
 from . import maps as single

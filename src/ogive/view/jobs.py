@@ -14,11 +14,11 @@ from matplotlib.colors import Normalize, to_rgba
 from matplotlib.figure import Figure
 from matplotlib.patches import Patch, Rectangle
 
-from .. import grid
-from .._datasets import standard_input
+from ..core import grid
+from ..core._datasets import standard_input
+from ..core._storage import opened
+from ..core._storage._ledger import is_done
 from ..errors import ParameterError
-from ..storage import opened
-from ..storage._ledger import is_done
 from ..store import open_velocity
 from . import style
 from .maps import draw, draw_reasons, reason_patches, reasons, time_text

@@ -19,10 +19,10 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from PIL import Image
 
-from .. import grid, provenance
-from .._affine import placed
-from .._datasets import check_directions, standard_input
-from .._maps import map_at
+from ..core import grid, provenance
+from ..core._affine import placed
+from ..core._datasets import check_directions, standard_input
+from ..core._velocity.median_map import map_at
 from ..errors import ParameterError
 from ..invert._series import with_speed_error
 from . import maps, style

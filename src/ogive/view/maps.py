@@ -23,10 +23,11 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, grid, provenance
-from .._chunks import spans
-from .._datasets import check_directions, standard_input
-from .._maps import map_at, time_dimension
+from .. import flags
+from ..core import grid, provenance
+from ..core._chunks import spans
+from ..core._datasets import check_directions, standard_input
+from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import GridError, MaskError, ParameterError
 from . import style
 from ._areas import change_limit, change_maps, change_title, draw_veil

@@ -16,13 +16,14 @@ from numpy.typing import NDArray
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
-from .. import flags, grid, ground, provenance
-from .._affine import placed
-from .._datasets import standard_input
-from .._maps import locate, map_at, time_dimension
-from .._off_map import advise
+from .. import flags
+from ..core import grid, ground, provenance
+from ..core._affine import placed
+from ..core._datasets import standard_input
+from ..core._inputs.off_map import advise
+from ..core._tables.dates import dates_of
+from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..errors import ParameterError
-from ..formats._dates import dates_of
 from ..invert._series import with_speed_error
 from ..products.flowline import sample_bilinear
 from . import style

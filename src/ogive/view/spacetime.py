@@ -12,8 +12,8 @@ from matplotlib.colors import Normalize
 from matplotlib.figure import Figure
 from numpy.typing import NDArray
 
-from .._datasets import standard_input
-from .._maps import time_dimension
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import time_dimension
 from ..errors import ParameterError
 from ..products.flowline import along
 from . import maps, style

@@ -27,9 +27,9 @@ from matplotlib.ticker import FuncFormatter, MaxNLocator
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import ground
-from .._affine import placed
-from .._files import write_file
+from ..core import ground
+from ..core._affine import placed
+from ..core._files import write_file
 from ..errors import ParameterError
 
 SPEED_UNIT = "m/yr"

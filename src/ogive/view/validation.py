@@ -13,8 +13,8 @@ from matplotlib.patches import Rectangle
 from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
-from .._datasets import standard_input
-from .._maps import locate
+from ..core._datasets import standard_input
+from ..core._velocity.median_map import locate
 from ..errors import ParameterError
 from ..validate import summary
 from ..validate._scores import WIDTH_95

@@ -26,7 +26,7 @@ from ogive import flags, options, store
 from ogive.cube import open_cube
 from ogive.errors import StoreError
 from ogive.kernels import NCC
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from ogive.track import track
 from ogive.track.pairs import make_pairs
 from support.chaos import Row, trials

@@ -20,7 +20,7 @@ from odc.geo.geobox import GeoBox
 from ogive import options, store
 from ogive.cube import open_cube
 from ogive.kernels import NCC
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from ogive.track import track
 from ogive.track.pairs import make_pairs
 from support.chaos import Row

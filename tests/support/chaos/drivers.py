@@ -10,12 +10,12 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from ogive.storage import _lock, status, storage_of
-from ogive.storage._ledger import COMPLETE, STATUS, Books, attributes_of
+from ogive.core._storage import lock, status, storage_of
+from ogive.core._storage._ledger import COMPLETE, STATUS, Books, attributes_of
 from ogive.store import write
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._verify import verify
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.buckets import bucket_server
 from support.chaos import Row, trials
 from support.chaos.worlds import Fork, isolated, noted, paced_velocity
@@ -45,7 +45,7 @@ _PHASES = ("before the first block", "between blocks", "after the last block")
 
 def kill_often(folder: str, url: str, count: int, seed: int) -> list[list[str]]:
     """Trials in a folder, or in a bucket where there is a URL; needs an interpreter that has no threads yet."""
-    _lock.BEAT = 0.2
+    lock.BEAT = 0.2
     draw, place = random.Random(seed), url or folder
     log = Path(folder, "log")
     blocks = 8

@@ -17,13 +17,13 @@ from unittest import mock
 import numpy as np
 import xarray as xr
 
+from ogive.core._storage import ledger, storage_of
+from ogive.core._storage._ledger import Books
+from ogive.core._storage.objects import UnwritableError
 from ogive.errors import StoreError
-from ogive.storage import ledger, storage_of
-from ogive.storage._ledger import Books
-from ogive.storage._objects import UnwritableError
 from ogive.store import open_velocity, write
 from ogive.store._verify import verify
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.chaos import Row, trials
 from support.chaos.worlds import isolated, noted, paced_velocity
 

@@ -8,12 +8,12 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from ogive.storage import ledger
-from ogive.storage._ledger import NOTE, PLAN, TEMPLATE
-from ogive.storage._lock import BLOCKS
+from ogive.core._storage import ledger
+from ogive.core._storage._ledger import NOTE, PLAN, TEMPLATE
+from ogive.core._storage.lock import BLOCKS
 from ogive.store import write
 from ogive.store._verify import verify
-from ogive.testing.stores import COMPUTED, contents, lazy_velocity
+from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support.chaos import Row
 
 AT_ONCE = 20

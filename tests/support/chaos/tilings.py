@@ -17,7 +17,7 @@ from ogive.cube import open_cube
 from ogive.invert import invert
 from ogive.kernels import NCC
 from ogive.store import open_velocity, write
-from ogive.testing.readers import FakeReader
+from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import track
 from ogive.track.pairs import make_pairs

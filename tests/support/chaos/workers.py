@@ -17,7 +17,7 @@ import xarray as xr
 
 from ogive.errors import StoreError
 from ogive.store import ledger, write
-from ogive.testing.stores import contents
+from ogive.testing.fakes.stores import contents
 from support.chaos import Row, trials
 from support.chaos.drivers import judged
 from support.chaos.worlds import isolated, paced_velocity

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
-from ogive.testing.stores import lazy_velocity
+from ogive.testing.fakes.stores import lazy_velocity
 from support import programs
 
 SHAPE, CHUNKS = (4, 40, 48), (2, 20, 24)

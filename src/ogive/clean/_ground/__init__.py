@@ -1,0 +1,1 @@
+"""Stable ground: how it is found and tested, and the offsets and errors that it reveals."""

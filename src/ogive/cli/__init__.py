@@ -1,0 +1,51 @@
+"""The command line: a shell over the public functions.
+
+Exit codes: 0 done, 1 failed on the way, 2 could not start (bad input, nothing was written).
+"""
+
+from ._app import (
+    app,
+    catalog,
+    demo,
+    explain,
+    explore,
+    export,
+    init,
+    invert,
+    items,
+    main,
+    ogive,
+    report,
+    run,
+    sample,
+    search,
+    status,
+    update,
+    verify,
+)
+from ._shell import console
+from ._training import finetune, train
+
+__all__ = [
+    "app",
+    "catalog",
+    "console",
+    "demo",
+    "explain",
+    "explore",
+    "export",
+    "finetune",
+    "init",
+    "invert",
+    "items",
+    "main",
+    "ogive",
+    "report",
+    "run",
+    "sample",
+    "search",
+    "status",
+    "train",
+    "update",
+    "verify",
+]

@@ -1,0 +1,422 @@
+"""The commands, and the entry point that turns errors into exit codes."""
+
+import io
+import json
+import logging
+import os
+import sys
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from rich.console import Console
+from rich.logging import RichHandler
+from typer.core import TyperGroup
+
+from ..core._files import expand_home, write_file
+from ..core._runtime.progress import announcing
+from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quoted
+from ._areas import areas, change
+from ._shell import Json, RunFile, StorePath, aside, console, show_table
+from ._training import finetune, train
+
+
+class _Commands(TyperGroup):
+    """The commands: what they raise becomes one line and an exit code."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Expand `~` where the shell has not: in quotes, after `--output=`, on Windows."""
+        name, found, rest = super().resolve_command(ctx, args)
+        parts = (word.partition("=") if word.startswith("--") else ("", "", word) for word in rest)
+        return name, found, [option + equals + expand_home(value) for option, equals, value in parts]
+
+    def invoke(self, ctx: Any) -> Any:
+        """Run a command."""
+        try:
+            return super().invoke(ctx)
+        except MemoryError as error:
+            known = isinstance(error, OgiveError)
+            full = OgiveError("memory", rule="must hold what is computed", value=str(error) or None, fix=MEMORY)
+            message, code = str(error if known else full), 1
+        except (OgiveError, OSError) as error:  # OSError: a full disk; the system's own words name the file
+            # Failing while reading (OSError), writing or computing is a failed run; all else kept it from starting.
+            message = str(error) if isinstance(error, OgiveError) else quoted(error)
+            code = 1 if isinstance(error, OSError | StoreError | ClusterError) else 2
+        # One line, even where a library put its own lines into the message; paths in commands keep their spaces.
+        aside(f"ogive: {' '.join(line.strip() for line in message.splitlines())}")
+        raise typer.Exit(code)
+
+
+app = typer.Typer(
+    cls=_Commands, no_args_is_help=True, add_completion=False, pretty_exceptions_enable=False,
+    rich_markup_mode="markdown",  # a unit in brackets is no markup there
+    help="Glacier velocity cubes and time series from satellite scene archives.",
+)  # fmt: skip
+
+
+def _say_version(asked: bool) -> None:
+    if asked:
+        from .. import __version__
+
+        typer.echo(f"ogive {__version__}")
+        raise typer.Exit
+
+
+@app.callback()
+def ogive(
+    version: Annotated[
+        bool, typer.Option("--version", callback=_say_version, is_eager=True, help="Print the version.")
+    ] = False,
+) -> None:
+    """Glacier velocity cubes and time series from satellite scene archives."""
+
+
+@app.command()
+def sample(
+    folder: Annotated[Path, typer.Argument(help="Where to put scenes, stores and report.")] = Path("ogive-sample"),
+    as_json: Json = False,
+) -> None:
+    """Start here: a map, a time series and a report of a small synthetic glacier, in a minute; needs no network."""
+    with announcing("loading ogive", not as_json):
+        from ..run.sample import sample as make_sample
+
+        result = make_sample(folder, progress=not as_json).run(progress=not as_json)
+    _finish(result, as_json, ("Pairs against truth",))
+    if not as_json:
+        typer.echo("Next: open the report in a browser. For your own glacier: ogive init")
+
+
+@app.command()
+def demo(
+    folder: Annotated[Path, typer.Argument(help="Where to put scenes, stores and report.")] = Path("ogive-demo"),
+    seed: Annotated[int, typer.Option(help="Seed of the synthetic glacier.")] = 0,
+    as_json: Json = False,
+) -> None:
+    """Run everything on a synthetic glacier with known motion; needs no network."""
+    with announcing("loading ogive", not as_json):
+        from ..run.demo import demo as run_demo
+
+        result = run_demo(folder, seed=seed, progress=not as_json)
+    _finish(result, as_json, ("Pairs against truth", "Series against truth", "Stable ground"))
+
+
+@app.command()
+def search(
+    aoi: Annotated[str, typer.Argument(help="RGI id, west,south,east,north, lon,lat, or a vector file.")],
+    datetime: Annotated[str | None, typer.Option(help="2021-06/2022-10")] = None,
+    sensor: Annotated[str | None, typer.Option(help="sentinel-2 or landsat")] = None,
+    max_cloud: Annotated[float | None, typer.Option(help="Most cloud of a scene [percent].")] = None,
+    source: Annotated[str, typer.Option(help="Catalog name, STAC API URL, or file.")] = "earth-search",
+    outlines: Annotated[Path | None, typer.Option(help="File of RGI outlines.")] = None,
+    files: Annotated[Path | None, typer.Option(help="Folder of the images that a file of items names.")] = None,
+    output: Annotated[Path | None, typer.Option("--output", "-o", help="Save the items as an ItemCollection.")] = None,
+    as_json: Json = False,
+) -> None:
+    """Find scenes and list them."""
+    from ..scenes.aoi import read_aoi, resolve_aoi
+    from ..scenes.local import write_items
+    from ..scenes.search import scene_table
+    from ..scenes.search import search as find
+
+    area = resolve_aoi(read_aoi(aoi), outlines)
+    items = find(area, datetime, sensor=sensor, max_cloud=max_cloud, source=source, files=files)
+    if output is not None:
+        write_items(items, output)
+    show_table(console, "Scenes", scene_table(items, area), as_json)
+
+
+@app.command()
+def catalog(
+    names: Annotated[list[str] | None, typer.Argument(help="Names of the catalogs' entries; default: all.")] = None,
+    check: Annotated[
+        bool, typer.Option("--check", help="Ask each archive, and read pixels of a scene; exit code 1 if one fails.")
+    ] = False,
+    aoi: Annotated[str | None, typer.Option(help="Where to look for scenes, as in search; default: a glacier.")] = None,
+    datetime: Annotated[str | None, typer.Option(help="2021-06/2022-10; default: the last weeks.")] = None,
+    as_json: Json = False,
+) -> None:
+    """List archives, outlines and velocities known by name, or try the archives, each for at most a minute."""
+    from .. import catalog as catalogs
+    from ..scenes.aoi import read_aoi
+
+    if not check:
+        table = catalogs.table(names)
+        show_table(console, "Catalogs", table if as_json else table.drop(columns="from"), as_json)
+        return
+    trials = []
+    for trial in catalogs.check(names, None if aoi is None else read_aoi(aoi), datetime):
+        trials.append(trial)
+        if not as_json:
+            console.print(str(trial), markup=False, highlight=False, soft_wrap=True)
+    if as_json:
+        typer.echo(json.dumps([asdict(trial) for trial in trials]))
+    if not all(trial.works for trial in trials):
+        raise typer.Exit(1)
+
+
+@app.command()
+def items(
+    folder: Annotated[Path, typer.Argument(help="Folder of images: scenes of satellites, orthophotos, pictures.")],
+    output: Annotated[Path, typer.Option("--output", "-o", help="ItemCollection to write.")] = Path("items.json"),
+    band: Annotated[
+        str | None, typer.Option(help="Band of files that do not tell it; of several bands: blue,green,red,nir")
+    ] = None,
+    dates: Annotated[
+        str | None, typer.Option(help="Table of names and dates, how names have them (%d%m%Y), or one date for all.")
+    ] = None,
+    pixel_size: Annotated[float | None, typer.Option(help="Of pictures without a place [m].")] = None,
+    crs: Annotated[str | None, typer.Option(help="Coordinate system of files that name none: EPSG:31254")] = None,
+    relative_orbit: Annotated[int | None, typer.Option(help="Of Sentinel-2 files that do not tell it.")] = None,
+    ice: Annotated[
+        Path | None, typer.Option(help="Outlines of the ice: shifts between the images are taken out by the rest.")
+    ] = None,
+    rock: Annotated[Path | None, typer.Option(help="Outlines of stable ground, for the same.")] = None,
+    as_json: Json = False,
+) -> None:
+    """Turn a folder of images into STAC items, the source of a run; says which files are left out, and why."""
+    from ..scenes.local import LEFT_OUT, beyond, read_folder, write_items
+    from ..scenes.search import scene_table
+
+    scenes = read_folder(
+        folder, band=band, dates=dates, pixel_size=pixel_size, crs=crs, relative_orbit=relative_orbit
+    )  # fmt: skip
+    left_out = scenes.extra_fields.get(LEFT_OUT, {})
+    if ice is not None or rock is not None:
+        from ..clean.align import align
+
+        scenes = align(scenes, ice=ice, rock=rock, crs=crs)
+    write_items(scenes, output)
+    show_table(console, f"{len(scenes)} scenes, saved as {output}", scene_table(scenes), as_json)
+    aside(f"{len(left_out)} files are left out:" if left_out else "no file is left out")
+    for reason in left_out.values():
+        aside(f"  {reason}")
+    if place := beyond(scenes, output):
+        aside(f"The images do not lie in the folder of {output}: a run file needs 'files: {place}' below 'search'.")
+
+
+@app.command()
+def explore(
+    source: Annotated[str | None, typer.Argument(help="A run's folder or a store to look at.")] = None,
+    archive: Annotated[str | None, typer.Option(help="Catalog name, STAC API URL, or file of items.")] = None,
+    outlines: Annotated[str | None, typer.Option(help="File of glacier outlines.")] = None,
+    stakes: Annotated[str | None, typer.Option(help="Table of velocities measured on the ground.")] = None,
+    config: Annotated[str | None, typer.Option("--run", help="A run file to start from.")] = None,
+    port: Annotated[int | None, typer.Option(help="Default: 8866, or the next one that is free.")] = None,
+    no_browser: Annotated[bool, typer.Option("--no-browser", help="Print the address, open nothing.")] = False,
+) -> None:
+    """Open the explorer in the browser; Ctrl-C ends it. Needs the extra ogive[notebook], and says how to get it."""
+    from ..explore.application import application
+
+    options = {"source": source, "outlines": outlines, "stakes": stakes, "config": config, "archive": archive}
+    with application(options, port=port, browser=not no_browser) as server, suppress(KeyboardInterrupt):
+        if server.wait():
+            raise OgiveError("ogive explore", rule="could not start", fix="see the lines above")
+
+
+@app.command()
+def init(
+    path: Annotated[Path, typer.Argument(help="Run file to make.")] = Path("run.yaml"),
+    force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
+) -> None:
+    """Write a commented run file with every field and its default."""
+    from ..run.runfile import template
+
+    if path.exists() and not force:
+        raise OgiveError(str(path), rule="exists", fix="choose another name, or --force")
+    write_file(path, template())
+    steps = " and ".join(command("ogive", verb, path) for verb in ("explain", "run"))
+    console.print(f"{path}: edit it, then {steps}", markup=False, highlight=False, soft_wrap=True)
+
+
+@app.command()
+def explain(
+    path: RunFile,
+    calibrate: Annotated[
+        bool, typer.Option("--calibrate", help="Compute one block here, to tell minutes; reads its scenes.")
+    ] = False,
+    as_json: Json = False,
+) -> None:
+    """Say what a run costs: scenes, pairs, blocks, gigabytes, memory, precision; reads no pixels unless calibrated."""
+    from .. import run as runs
+    from ..store.explain import explain as price
+
+    config = runs.load(path)
+    cube, job = runs.prepare(config, check=False)
+    cost = price(job, workers=config.workers, calibrate=calibrate)
+    if as_json:
+        typer.echo(json.dumps({**asdict(cost), "worker_gigabytes": cost.worker_gigabytes}))
+    else:
+        console.print(str(cost))
+        chosen = "rungs" in json.loads(job.attrs["provenance"])["pairs"] and job.sizes["mid_date"] > 1
+        if chosen and not cube.encoding["choices"].survey.pairs:
+            console.print("These are the pairs for ice of unknown speed. A new run measures it first, and adapts them.")
+
+
+@app.command()
+def run(path: RunFile, as_json: Json = False) -> None:
+    """Do a run; run it again after an interruption and it goes on where it was."""
+    with announcing("loading ogive", not as_json):
+        from .. import run as runs
+
+        result = runs.run(runs.load(path), progress=not as_json)
+    _finish(result, as_json)
+
+
+@app.command()
+def update(path: RunFile, as_json: Json = False) -> None:
+    """Extend a finished run by the scenes that have come since; only new pairs are matched."""
+    from ..run.update import update as extend
+
+    _finish(extend(path, progress=not as_json), as_json)
+
+
+@app.command()
+def report(folder: Annotated[Path, typer.Argument(help="Output folder of a run.")], as_json: Json = False) -> None:
+    """Write the report of a finished run anew."""
+    from .. import run as runs
+
+    _finish(runs.report(folder), as_json)
+
+
+@app.command()
+def status(path: StorePath, as_json: Json = False) -> None:
+    """How many blocks of a store are done, and why others failed."""
+    from .. import store
+
+    count = store.status(path)
+    rows = store.ledger(path)
+    failed = [row for row in rows if row["status"] == "failed"]
+    lost = {note["scene"]: note["error"] for row in rows for note in row.get("unreadable", ())}
+    if as_json:
+        typer.echo(json.dumps({**count, "failures": failed, "lost": lost}))
+        return
+    console.print(f"{count['done']} of {count['blocks']} blocks done, {count['failed']} failed")
+    if "new" in count:
+        console.print(f"being extended by {count['new']} pairs, which appear when all are there")
+    for row in failed:
+        console.print(f"  block {row['block']}: {row['error']}", markup=False)
+    for scene, error in sorted(lost.items()):
+        console.print(f"  unreadable, its pairs are flagged: {scene}: {error}", markup=False)
+
+
+@app.command()
+def verify(
+    path: StorePath,
+    repair: Annotated[
+        bool, typer.Option("--repair", help="Mark bad blocks as not done; the same run computes them.")
+    ] = False,
+    as_json: Json = False,
+) -> None:
+    """Read every block back and compare it with its checksum; exit code 1 if anything is wrong."""
+    from .. import store
+
+    faults = store.verify(path, repair=repair)
+    if as_json or len(faults):
+        show_table(console, f"{len(faults)} faults", faults, as_json)
+    else:
+        console.print("every block is there and whole")
+    if len(faults) and not repair:
+        raise typer.Exit(1)
+
+
+@app.command()
+def invert(
+    path: StorePath,
+    output: Annotated[str, typer.Option("--output", "-o", help="Series store to write: path or URL.")],
+    every: Annotated[str | None, typer.Option(help="Window, a pandas offset; default: that of the method.")] = None,
+    method: Annotated[str, typer.Option(help="adaptive, annual or ticoi.")] = "adaptive",
+) -> None:
+    """Invert a velocity store as it is (uncorrected) to a regular time series; a run file also corrects and filters."""
+    from .. import store
+    from ..invert import invert as solve
+
+    store.write(solve(store.open_velocity(path), method=method, every=every), output)
+    console.print(f"{output}: written", markup=False, soft_wrap=True)
+    _tell_coverage(output)
+
+
+@app.command()
+def export(
+    path: StorePath,
+    output: Annotated[Path, typer.Argument(help="*.tif, *.nc, *.csv, *.parquet, or *.zarr for the ITS_LIVE layout.")],
+    variable: Annotated[str, typer.Option(help="Variable of a GeoTIFF.")] = "v",
+    when: Annotated[int | None, typer.Option(help="Position in time of a GeoTIFF; default: median over time.")] = None,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace an existing file.")] = False,
+) -> None:
+    """Write a store as GeoTIFF, netCDF, point table or ITS_LIVE Zarr, by the suffix."""
+    from .. import store
+    from ..errors import ParameterError
+    from ..products import export as out
+
+    ds = store.open_velocity(path)
+    match output.suffix:
+        case ".tif":
+            out.to_geotiff(ds, output, variable=variable, when=when, overwrite=overwrite)
+        case ".nc":
+            out.to_netcdf(ds, output, overwrite=overwrite)
+        case ".csv" | ".parquet":
+            out.to_points(ds, output, overwrite=overwrite)
+        case ".zarr":
+            out.to_itslive(ds, output, overwrite=overwrite)
+        case _:
+            raise ParameterError("output", rule="must end in .tif, .nc, .csv, .parquet or .zarr", value=output.name)
+    console.print(f"{output}: written", markup=False, soft_wrap=True)
+
+
+for _command in (areas, change, train, finetune):
+    app.command()(_command)
+
+
+def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground", "Flags")) -> None:
+    """Say where the results of a run are, and print these of its tables."""
+    if as_json:
+        typer.echo(result.to_json())
+        return
+    for name in names:
+        if name in result.tables:
+            show_table(console, name, result.tables[name], False)
+    for topic, text in result.notes.items():
+        console.print(f"{topic}: {text}", markup=False, highlight=False)
+    pictures = [result.report.parent / name for name in ("map.png", "series.png", "profile.png")]
+    files = [("matches", result.matches), ("velocity", result.velocity), ("series", result.series),
+             *(("figure", path) for path in pictures if path.exists()), *(("areas", path) for path in result.files),
+             ("report", result.report)]  # fmt: skip
+    for kind, path in files:
+        if path is not None:
+            console.print(f"{kind:8}  {path}", markup=False, soft_wrap=True)
+    if result.series is not None:
+        _tell_coverage(result.series)
+
+
+def _tell_coverage(series: str | Path) -> None:
+    """Where a series has values, and what keeps the other cells from it: a store may be whole and yet hold none."""
+    from .. import store
+    from ..validate._why import coverage
+
+    for line in coverage(store.open_velocity(series)):
+        console.print(line, markup=False, highlight=False)
+
+
+def _print_any_letter() -> None:
+    """Write UTF-8 to pipes and files, where Windows would use its code page; escape what a terminal cannot show."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            chosen = stream.isatty() or os.environ.get("PYTHONIOENCODING")
+            encoding = stream.encoding if chosen else "utf-8"
+            # File names that are no valid text go out as the bytes that they are.
+            as_bytes = stream.errors == "surrogateescape" and encoding == "utf-8"
+            stream.reconfigure(encoding=encoding, errors="surrogateescape" if as_bytes else "backslashreplace")
+
+
+def main() -> None:
+    """Entry point: errors become one line and an exit code."""
+    _print_any_letter()
+    logging.basicConfig(
+        level=logging.WARNING,
+        format="%(message)s",
+        handlers=[RichHandler(console=Console(stderr=True), show_path=False)],
+    )
+    logging.getLogger("ogive").setLevel(logging.INFO)
+    app()

@@ -1,1 +1,0 @@
-"""Groups of commands, and what all commands share. `ogive.cli` registers them."""

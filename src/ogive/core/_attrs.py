@@ -1,0 +1,126 @@
+"""Attributes of results.
+
+Arithmetic in xarray hands on those of all its operands: a flag that came from a speed is in metres a year. So each step
+that computes a variable says itself what the variable is.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+import xarray as xr
+
+from .. import flags
+
+RATE = {"units": "meter/year", "grid_mapping": "mapping"}
+"""Of a map of velocities or of their errors."""
+TIME = {"standard_name": "time", "axis": "T"}
+"""Of the one coordinate that is the time of a dataset. Readers of the CF conventions refuse two of them."""
+UTC = {"units_metadata": "leap_seconds: utc"}
+"""Of dates in netCDF, which may count seconds that no clock has shown."""
+ATTRIBUTES: dict[str, dict[str, Any]] = {
+    "vx": {"units": "meter/year", "standard_name": "land_ice_surface_x_velocity", "long_name": "velocity along x"},
+    "vy": {"units": "meter/year", "standard_name": "land_ice_surface_y_velocity", "long_name": "velocity along y"},
+    # The table of standard names has none for a speed of ice.
+    "v": {"units": "meter/year", "long_name": "speed, the norm of vx and vy"},
+    "corr": {"units": "1", "long_name": "correlation at the peak"},
+    "snr": {"units": "1", "long_name": "correlation peak divided by the mean absolute correlation"},
+    "peak_ratio": {"units": "1", "long_name": "second correlation peak divided by the first"},
+    "valid_fraction": {"units": "1", "long_name": "share of the chip's pixels in image 1 that are not masked"},
+    "vx_error_px": {
+        "units": "meter/year",
+        "long_name": "error of vx, 1 sigma of this vector",
+        "description": "from the residual of the match and the texture of the chip; the shift of the whole pair is not "
+        "in it. NaN where the match was not refined",
+    },
+    "vy_error_px": {
+        "units": "meter/year",
+        "long_name": "error of vy, 1 sigma of this vector",
+        "description": "as vx_error_px, along y",
+    },
+    "exx": {"units": "1/year", "long_name": "strain rate along x, d(vx)/dx"},
+    "eyy": {"units": "1/year", "long_name": "strain rate along y, d(vy)/dy"},
+    "exy": {"units": "1/year", "long_name": "shear strain rate, (d(vx)/dy + d(vy)/dx) / 2"},
+    **{
+        f"chip_size_{side}": {
+            "units": "m",
+            "long_name": f"{side} of the matched chip, or effective resolution of dense flow; 0 = none",
+        }
+        for side in ("width", "height")
+    },
+    "interp_mask": {
+        "long_name": "1 = interpolated",
+        "flag_values": np.array([0, 1], np.uint8),
+        "flag_meanings": "measured interpolated",
+    },
+    "flag": {},
+    "vx_error": {
+        "units": "meter/year",
+        "long_name": "error of vx, 1 sigma of one vector of the pair",
+        "description": "modelled from pixel size and time span until correct.stable_ground replaces it",
+    },
+    "vy_error": {
+        "units": "meter/year",
+        "long_name": "error of vy, 1 sigma of one vector of the pair",
+        "description": "as vx_error, for vy",
+    },
+}
+"""Of the variables of a velocity; that of `flag` is in `flags.attributes`."""
+PAIR_ATTRIBUTES: dict[str, dict[str, Any]] = {
+    "mid_date": {"long_name": "middle of the pair plus the date of image 1 as YYMMDD microseconds; not unique", **TIME},
+    "date_center": {"long_name": "middle of the pair"},
+    "date_dt": {"units": "days", "long_name": "time between the images"},
+    "pair_id": {"long_name": "stable number of the pair"},
+    "source": {"long_name": "where the pair comes from"},
+    **{
+        f"{name}{k}": {"long_name": text.format(k)}
+        for name, text in (
+            ("acquisition_date_img", "acquisition date and time of image {}, UTC"),
+            ("image_id", "name of image {}"),
+            ("mission_img", "code of the mission of image {}"),
+            ("satellite_img", "code of the satellite of image {}"),
+            ("sensor_img", "code of the sensor of image {}"),
+            ("orbit_img", "relative orbit, or path and row, of image {}; empty where unknown"),
+        )
+        for k in (1, 2)
+    },
+}
+"""Of the coordinates of a velocity along `mid_date`."""
+ORBITS = ("orbit_img1", "orbit_img2")
+"""Coordinates that the first stores of schema 3, and all older ones, lack."""
+
+
+def of_map(name: str) -> dict[str, Any]:
+    """What a variable of a velocity says of itself where it is a map.
+
+    Examples
+    --------
+    >>> of_map("v")
+    {'units': 'meter/year', 'long_name': 'speed, the norm of vx and vy', 'grid_mapping': 'mapping'}
+    """
+    return {**ATTRIBUTES[name], "grid_mapping": "mapping"}
+
+
+def labelled(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
+    """An xr.DataArray, or what a function of numpy has made of one, with these attributes and no others.
+
+    Examples
+    --------
+    >>> rate = xr.DataArray([1.0], attrs={"units": "meter/year"})
+    >>> labelled(rate > 0, {"long_name": "moving"}).attrs
+    {'long_name': 'moving'}
+    """
+    array: xr.DataArray = values.copy(deep=False)
+    array.attrs = dict(attrs)
+    return array
+
+
+def flag_attributes(flag: xr.DataArray) -> dict[str, Any]:
+    """What an array of flags says, whatever a store of an earlier version says of it; its coordinate system stays.
+
+    Examples
+    --------
+    >>> "units" in flag_attributes(xr.DataArray([0], attrs={"units": "meter/year", "grid_mapping": "mapping"}))
+    False
+    """
+    return flags.attributes() | {k: v for k, v in flag.attrs.items() if k == "grid_mapping"}

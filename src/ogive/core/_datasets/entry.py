@@ -1,0 +1,125 @@
+"""The decorator that puts the xarray arguments of a function into standard form."""
+
+import inspect
+from collections.abc import Callable, Mapping
+from functools import partial, wraps
+from typing import Any, Literal, ParamSpec, TypeVar
+
+import numpy as np
+import xarray as xr
+
+from ...errors import ParameterError
+from .._inputs.arguments import accepts_text
+from .axes import (
+    Positions,
+    even_chunks,
+    make_contiguous,
+    name_mapping,
+    order_dimensions,
+    reorder,
+    sort_windows,
+    undo,
+    unusual_axes,
+)
+from .directions import check_directions
+from .needs import Need, provide
+from .variables import restore_variables
+
+P = ParamSpec("P")
+R = TypeVar("R")
+Directions = Literal["refuse", "warn", "unused"]
+
+_GRID_ARGUMENTS = ("like", "grid")
+"""Arguments of which only the grid is used."""
+
+
+def standard_input(
+    *, directions: Directions = "refuse", north_up: bool = False, **needs: Need | tuple[Need, ...]
+) -> Callable[[Callable[P, R]], Callable[P, R]]:
+    """Decorate a function so that it gets its datasets and arrays, also in lists and mappings, in standard form.
+
+    A result that is a map runs along y and x as the first argument does, or as `like` or `grid`.
+
+    Parameters
+    ----------
+    directions : {"refuse", "warn", "unused"}
+        What becomes of a velocity that was reprojected without turning its vectors. "warn" is for steps that are right
+        along any axes and hand the attribute `projection` on; "unused" for those that look at speeds alone, or call
+        `check_directions` where they use more.
+    north_up : bool
+        Leave the result north-up, because its blocks are anchored to the north-west corner.
+    **needs : Need or tuple of Need
+        What the function needs of its arguments, by their names.
+
+    Examples
+    --------
+    >>> first_row = standard_input()(lambda maps: maps.values[0].tolist())
+    >>> first_row(xr.DataArray([[3, 1], [4, 2]], {"x": [0, 1], "y": [0, 1]}))
+    [1, 2]
+    """
+
+    wanted = {name: need if isinstance(need, tuple) else (need,) for name, need in needs.items()}
+
+    def decorate(function: Callable[P, R]) -> Callable[P, R]:
+        parameters = inspect.signature(function).parameters
+        names = list(parameters)
+        datasets = [name for name, parameter in parameters.items() if parameter.annotation is xr.Dataset]
+
+        @wraps(function)
+        def call(*args: P.args, **kwargs: P.kwargs) -> R:
+            arguments = {**dict(zip(names, args, strict=False)), **kwargs}
+            for name in datasets:
+                _assert_dataset(arguments.get(name), name)
+            axes = _axes_of_result(arguments, names[0])
+            # `when` is a position in the dataset as the user has it.
+            standardise = partial(_standardise, directions=directions, sort=arguments.get("when") is None)
+            ready = {name: standardise(value, name, wanted.get(name, ())) for name, value in arguments.items()}
+            cells: Any = ready.get("where")
+            if np.ndim(cells) == 2 and not isinstance(cells, xr.DataArray):
+                # A plain array has no coordinates: its rows and columns are those of the first argument.
+                ready["where"] = reorder(xr.DataArray(cells, dims=("y", "x")), axes).values
+            positional = [*(ready[name] for name in names[: len(args)]), *args[len(names) :]]
+            result = function(*positional, **{name: ready[name] for name in kwargs})
+            if axes and not north_up and isinstance(result, xr.Dataset | xr.DataArray):
+                return even_chunks(reorder(result, undo(axes)))  # type: ignore[type-var]
+            return result
+
+        return accepts_text(call)
+
+    return decorate
+
+
+def _assert_dataset(value: Any, name: str) -> None:
+    if isinstance(value, xr.DataArray):
+        fix = "pass the whole dataset, or select with a list: dataset[['vx', 'vy', 'v']]"
+        raise ParameterError(name, rule="must be an xarray.Dataset", value=f"DataArray {value.name!r}", fix=fix)
+
+
+def _standardise(value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, sort: bool) -> Any:
+    """Return an argument in standard form; the very object where nothing is to do."""
+    if isinstance(value, xr.Dataset | xr.DataArray):
+        out = name_mapping(value)  # type: ignore[type-var]
+        if name not in _GRID_ARGUMENTS:
+            if directions != "unused":
+                check_directions(out, name, warn=directions == "warn")
+            if isinstance(out, xr.Dataset):
+                for need in needs:
+                    out = provide(out, name, need)
+                out = restore_variables(out)
+            out = order_dimensions(sort_windows(out) if sort else out)  # type: ignore[type-var]
+        out = reorder(out, unusual_axes(out))  # type: ignore[type-var]
+        is_changed = out is not value and name not in _GRID_ARGUMENTS
+        return make_contiguous(out) if is_changed and isinstance(out, xr.Dataset) else out
+    if isinstance(value, Mapping) and any(isinstance(entry, xr.Dataset) for entry in value.values()):
+        return {k: _standardise(v, f"{name}[{k!r}]", needs, directions=directions, sort=sort) for k, v in value.items()}
+    if isinstance(value, list | tuple) and any(isinstance(entry, xr.Dataset) for entry in value):
+        return [_standardise(v, f"{name}[{k}]", needs, directions=directions, sort=sort) for k, v in enumerate(value)]
+    return value
+
+
+def _axes_of_result(arguments: Mapping[str, Any], first: str) -> dict[str, Positions]:
+    """Find the unusual axes of the argument whose grid the result has."""
+    name = next((name for name in _GRID_ARGUMENTS if arguments.get(name) is not None), first)
+    source = arguments.get(name)
+    source = source[0] if isinstance(source, list | tuple) and source else source
+    return unusual_axes(source) if isinstance(source, xr.Dataset | xr.DataArray) else {}

@@ -1,0 +1,78 @@
+"""What a step needs of a dataset from which the user has selected one time or some variables, or taken a mean."""
+
+from typing import Literal
+
+import numpy as np
+import xarray as xr
+
+from ... import flags
+from ...errors import GridError, ParameterError
+from .._attrs import PAIR_ATTRIBUTES, labelled, of_map
+from .variables import DATES, OF_CELLS, OF_PAIRS, is_missing
+
+Need = Literal["cells", "times", "windows", "layers", "dates", "pairs", "flags"]
+"""The axes y and x; any time axis; a series with the bounds of its windows; the axis `mid_date`; with the dates of the
+images; with their vectors, too; `v` and `flag`, which are derived where they are missing."""
+
+_VARIABLES = {"layers": ("vx", "vy"), "dates": DATES, "pairs": ("vx", "vy", *DATES)}
+_BEFORE = "take this step before a mean or resample over time"
+
+
+def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
+    """Restore what a step needs where a selection has dropped it, and refuse where it is lost.
+
+    Raises
+    ------
+    ParameterError, GridError
+    """
+    if need in ("cells", "flags"):
+        return _with_cells(dataset, name) if need == "cells" else _with_flags(dataset, name)
+    out, found = _with_time_axis(dataset), f"dimensions {dict(dataset.sizes)}"
+    if need == "times" and not {"mid_date", "time"} & set(out.dims):
+        raise ParameterError(name, rule="must have a time dimension", value=found, fix=_BEFORE)
+    if need == "windows" and not ("time" in out.dims and "time_bnds" in out.variables):
+        fix = f"pass what ogive.invert gives, and keep time_bnds when you select variables; {_BEFORE}"
+        raise ParameterError(name, rule="must be a series with time_bnds", value=found, fix=fix)
+    lacking = [variable for variable in _VARIABLES.get(need, ()) if variable not in out.variables]
+    if need in _VARIABLES and (lacking or "mid_date" not in out.dims):
+        rule = "needs pairs along mid_date" + (f", with {' and '.join(lacking[:2])}" if lacking else "")
+        fix = f"pass what track or open_velocity gives; {_BEFORE}, and before invert or mosaic"
+        raise ParameterError(name, rule=rule, value=found, fix=fix)
+    return out
+
+
+def _with_cells(dataset: xr.Dataset, name: str) -> xr.Dataset:
+    """Give a single row, column or cell its dimensions back."""
+    if lacking := [axis for axis in ("y", "x") if axis not in dataset.coords]:
+        fix = "save a mean over the map with xarray, or take it with ogive.areas.mean"
+        raise GridError(name, rule=f"needs a coordinate {lacking[0]!r}", value=dict(dataset.sizes), fix=fix)
+    out = dataset
+    for axis in ("y", "x"):
+        if out[axis].ndim == 0:
+            maps = [n for n, v in out.data_vars.items() if "grid_mapping" in v.attrs or n in ("vx", "vy", "v", "flag")]
+            wide = {n: out[n].variable.set_dims([*out[n].dims, axis]) for n in (*maps, axis)}  # type: ignore[no-untyped-call]
+            out = out.drop_vars(axis).assign(wide)
+    return out
+
+
+def _with_flags(dataset: xr.Dataset, name: str) -> xr.Dataset:
+    if "vx" not in dataset or "vy" not in dataset:
+        raise ParameterError(name, rule="needs vx and vy", value=list(dataset), fix="keep both when you select")
+    out = dataset
+    if "v" not in out:
+        out = out.assign(v=labelled(np.hypot(out["vx"], out["vy"]), of_map("v")))
+    if "flag" not in out:
+        attrs = {**flags.attributes(), "grid_mapping": "mapping"}
+        out = out.assign(flag=labelled(is_missing(out) * np.uint16(flags.NO_DATA), attrs))
+    return out
+
+
+def _with_time_axis(dataset: xr.Dataset) -> xr.Dataset:
+    """Give a single pair or window its dimension back."""
+    axis = next((name for name in ("mid_date", "time") if name in dataset.coords), None)
+    if axis is None or {"mid_date", "time"} & set(dataset.dims):
+        return dataset
+    labels = [n for n in dataset.coords if n in (*PAIR_ATTRIBUTES, "time", "time_bnds") or OF_PAIRS.fullmatch(str(n))]
+    timed = [n for n in (*dataset.data_vars, *labels) if n != "mapping" and not OF_CELLS.fullmatch(str(n))]
+    wide = {name: dataset[name].variable.set_dims([axis, *dataset[name].dims]) for name in timed}
+    return dataset.drop_vars(timed).assign(wide).set_coords(labels)

@@ -1,0 +1,208 @@
+"""Types and dimensions of variables after `where`, `coarsen`, `interp` or `mean`.
+
+These make floats of integers, and `where` gives every variable the dimensions of its condition.
+"""
+
+import re
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+
+from ... import flags
+from .._attrs import PAIR_ATTRIBUTES, flag_attributes, labelled
+
+MASK_NO_DATA = 16
+"""`cube.quality.NO_DATA`, which lies in a higher layer."""
+OF_PAIRS = re.compile(
+    r"v[xy]_(stable_shift\w*|registration_error|error_scale|error_floor|sun_shift)"
+    r"|v_sun_drift_error|stable_(shift_flag|count_\w+)|registration_source|stack_count"
+)
+"""Variables with one value for each pair."""
+OF_CELLS = re.compile(
+    r"n_(pairs|screened|rejected|prior)|dt_max|count0|outlier_percent|kappa|residual|shared|passes"
+    r"|v[xy]?(0|_amp|_phase)(_error)?|dv[xy]?_dt(_error)?|v_drift_error|landice|floatingice"
+)
+"""Variables with one value for each cell, whatever the time."""
+_SIZES = {"chip_size_width": np.uint16, "chip_size_height": np.uint16, "interp_mask": np.uint8}
+_CODES = {
+    "stable_shift_flag": np.uint8,
+    "stable_count_stationary": np.uint32,
+    "registration_source": np.uint8,
+    "stack_count": np.int32,
+}
+_BLANK = {"flag": flags.OUTSIDE | flags.NO_DATA, "mask": MASK_NO_DATA}
+"""What integers hold where there is no cell; 0 for all others."""
+LABELS = "labels"
+"""The global attribute in which stores name the coordinates that they keep as plain variables."""
+DATES = ("acquisition_date_img1", "acquisition_date_img2")
+
+
+def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
+    """Give the variables of a cube, a velocity or a series their types and dimensions back.
+
+    Maps stay lazy. Where `where` has spread the values of corrected pairs over the map, they are read once.
+
+    Examples
+    --------
+    >>> flag = np.array([0, flags.NOT_REFINED, flags.RIM], np.uint16)
+    >>> cells = xr.Dataset({"vx": ("x", [1.0, 2.0, np.nan]), "vy": ("x", [0.0, 0.0, np.nan]), "flag": ("x", flag)})
+    >>> restore_variables(cells.where(cells["vx"] != 1.0))["flag"].values.tolist()
+    [2, 64, 8]
+    """
+    out = apply_fill_values(dataset)
+    if "image" in out and "mask" in out:
+        return _restore_mask(out)
+    if "vx" not in out and "flag" not in out:
+        return out
+    out = _restore_cells(_restore_pairs(out) if "mid_date" in out.dims else out)
+    if LABELS in out.attrs:
+        out = _as_opened(out)
+    if "flag" in out and out["flag"].dtype.kind == "f":
+        out = out.assign(flag=labelled(_restore_flag(out).astype(np.uint16), flag_attributes(out["flag"])))
+    sizes = {name: dtype for name, dtype in _SIZES.items() if name in out and out[name].dtype.kind == "f"}
+    whole = {name: labelled(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in sizes.items()}
+    return out.assign(whole) if whole else out
+
+
+def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
+    """Replace the `_FillValue` with which rioxarray pads a new grid by NaN, or by the flags of no data."""
+    blanked = {}
+    for name, values in dataset.data_vars.items():
+        # Only the user knows what stands for nothing in integers of their own.
+        is_ours = name in (*_BLANK, *_SIZES, "count") or OF_CELLS.fullmatch(str(name))
+        is_known = values.dtype.kind == "f" or (values.dtype.kind in "iu" and is_ours and _has_measurements(dataset))
+        if "_FillValue" in values.attrs and is_known and {"y", "x"} <= set(values.dims):
+            attrs, fill = dict(values.attrs), values.attrs["_FillValue"]
+            del attrs["_FillValue"]
+            blank = values.dtype.type(np.nan if values.dtype.kind == "f" else _BLANK.get(str(name), 0))
+            # 0 is a statement in a bit field, whatever a library calls it.
+            is_same = np.isnan(fill) or (fill == 0 and values.dtype.kind != "f")
+            blanked[name] = labelled(values if is_same else values.where(values != fill, blank), attrs)
+    return dataset.assign(blanked) if blanked else dataset
+
+
+def _has_measurements(dataset: xr.Dataset) -> bool:
+    return bool({"vx", "vy", "v", "image"} & set(dataset))
+
+
+def _as_opened(store: xr.Dataset) -> xr.Dataset:
+    """Give what `xarray.open_zarr` reads the coordinates of `open_velocity`; `v_error` of pairs would go stale."""
+    out = store.set_coords([name for name in str(store.attrs[LABELS]).split() if name in store.data_vars])
+    out = out.drop_vars("v_error", errors="ignore") if "mid_date" in out.coords else out
+    out.attrs = {name: value for name, value in store.attrs.items() if name != LABELS}
+    return out
+
+
+def _restore_mask(cube: xr.Dataset) -> xr.Dataset:
+    """Restore the mask of a cube. A mixture of classes is no class, so such a pixel takes no part in matching."""
+    mask = cube["mask"]
+    if mask.dtype.kind != "f":
+        return cube
+    if "band" in mask.dims:
+        mask = mask.max("band", skipna=False)
+    whole = mask.where(abs(mask - mask.round()) < 1e-3, MASK_NO_DATA).round()
+    return cube.assign(mask=labelled(whole.astype(np.uint8), cube["mask"].attrs))
+
+
+def is_missing(dataset: xr.Dataset) -> xr.DataArray:
+    """Return True where a cell has no vector, or, without the components, no speed or no flag."""
+    if "vx" in dataset and "vy" in dataset:
+        return dataset["vx"].isnull() | dataset["vy"].isnull()
+    return dataset[next(name for name in ("vx", "vy", "v", "flag") if name in dataset)].isnull()
+
+
+def _restore_flag(dataset: xr.Dataset) -> xr.DataArray:
+    """Return flags that have become floats as whole numbers that agree with the velocities."""
+    flag = dataset["flag"]
+    missing = is_missing(dataset)
+    derived = missing * np.uint16(flags.GAP if "time" in dataset.coords else flags.NO_DATA)
+    if _is_averaged(dataset):
+        # The mean of two bits is another bit, which would name a reason that no cell had.
+        if "interp_mask" not in dataset:
+            return derived
+        filled_share = dataset["interp_mask"]
+        return derived.where(missing | ~((filled_share > 0.5) & (filled_share <= 1)), flags.INTERPOLATED)
+    bits = flag.fillna(0).clip(0, np.iinfo(np.uint16).max).astype(np.uint16)
+    return bits.where((bits == flag) & (flags.invalid(bits) | ~missing), derived)
+
+
+def _is_averaged(dataset: xr.Dataset) -> bool:
+    """Whether the flags are means: `where` alone makes float32 of them, and keeps the cells and the dates."""
+    if dataset["flag"].dtype != np.float32:
+        return True
+    has_dates = bool({"mid_date", "time"} & set(dataset.coords))
+    if dataset.attrs.get("kind") in ("velocity", "series") and not has_dates:
+        return True
+    transform = str(dataset["mapping"].attrs.get("GeoTransform", "")).split() if "mapping" in dataset.variables else []
+    for axis, position in (("x", 1), ("y", 5)):
+        if transform and axis in dataset.indexes and dataset.sizes[axis] > 1:
+            # Cells that were merged or interpolated are larger, or lie between the former ones.
+            origin, step = float(transform[0 if axis == "x" else 3]), float(transform[position])
+            cells = (dataset[axis].values - origin) / step - 0.5
+            if not np.allclose(cells, np.round(cells), rtol=0, atol=1e-3) or np.abs(np.diff(cells)).min() > 1.5:
+                return True
+    return False
+
+
+def _restore_cells(dataset: xr.Dataset) -> xr.Dataset:
+    """Take the time out of the maps that have none."""
+    time = {"time", "mid_date"} & set(dataset.dims)
+    spread = [n for n, v in dataset.data_vars.items() if time & set(v.dims) and OF_CELLS.fullmatch(str(n))]
+    single = {name: labelled(_largest(dataset[name], time), dataset[name].attrs) for name in spread}
+    return dataset.assign(single) if single else dataset
+
+
+def restore_labels(velocity: xr.Dataset) -> xr.Dataset:
+    """Give each pair one date and one name again; they are spread where a file held them as plain variables."""
+    labels = [n for n in (*PAIR_ATTRIBUTES, "mapping") if n in velocity.variables and velocity[n].ndim > 1]
+    if not labels or "mid_date" not in velocity.dims:
+        return velocity
+    out = velocity.assign_coords({name: _first_value(velocity[name]) for name in labels})
+    # A pair that has lost its dates has no cell left.
+    return out.isel(mid_date=out[DATES[0]].notnull().values) if DATES[0] in labels else out
+
+
+def _restore_pairs(velocity: xr.Dataset) -> xr.Dataset:
+    """Take y and x out of the variables that have one value for each pair."""
+    out = restore_labels(velocity)
+    is_selected = "flag" in out and out["flag"].dtype.kind == "f"
+    spread = [n for n, v in out.data_vars.items() if v.ndim > 1 and OF_PAIRS.fullmatch(str(n))]
+    # Errors may be maps by right. Lazy matches keep them spread: to look at them would match all pairs now.
+    errors = [
+        n for n in ("vx_error", "vy_error") if n in out and (out[n].ndim == 2 or (is_selected and out[n].ndim > 2))
+    ]
+    errors = [n for n in errors if spread or out[n].chunks is None]
+    if spread or errors:
+        cells = {"y", "x"} & set(out.dims)
+        extremes = {(n, 1): _largest(out[n], cells) for n in (*spread, *errors)}
+        extremes |= {(n, -1): _largest(-out[n], cells) for n in errors}
+        read = xr.Dataset(extremes).compute()
+        spread += [n for n in errors if read[n, 1].variable.equals(-read[n, -1].variable)]  # type: ignore[no-untyped-call]
+        out = out.assign({n: labelled(read[n, 1], out[n].attrs) for n in spread})
+    codes = {n: _fill_pairs(out[n]).astype(t) for n, t in _CODES.items() if n in out and out[n].dtype.kind == "f"}
+    return out.assign(codes) if codes else out
+
+
+def _largest(values: xr.DataArray, dims: set[Any]) -> xr.DataArray:
+    """Return the largest value that is not NaN, without a warning where there is none."""
+    if values.dtype.kind != "f":
+        return values.max(dims & set(values.dims))
+    largest = values.fillna(-np.inf).max(dims & set(values.dims), skipna=False)
+    return largest.where(largest > -np.inf)
+
+
+def _fill_pairs(codes: xr.DataArray) -> xr.DataArray:
+    """Give the pairs of which no cell is left the code of most others, so that they raise no alarm."""
+    usual = pd.Series(codes.values.ravel()).mode()
+    return labelled(codes.fillna(usual.iloc[0] if len(usual) else 1).round(), codes.attrs)
+
+
+def _first_value(label: xr.DataArray) -> xr.Variable:
+    """Return the date, name or number of each pair from the first of its cells that has one."""
+    if label.name == "mapping":
+        return xr.Variable((), np.int32(0), label.attrs)
+    values = label.transpose("mid_date", ...).values.reshape(label.sizes["mid_date"], -1)
+    known = pd.notna(values) & (values != "" if values.dtype.kind in "OTU" else True)
+    return xr.Variable("mid_date", values[np.arange(len(values)), known.argmax(1)], label.attrs)

@@ -1,0 +1,51 @@
+"""The one reader of dates: for cells of tables, tags, arguments, run files and names of files.
+
+A text is used whole or refused, and so is one with two readings. Times are converted to UTC; those without a zone are
+taken as UTC. A number is a year or a day (2017, 20170601), never a count of nanoseconds.
+"""
+
+from .names import readings, whole_reading
+from .spellings import (
+    DAY,
+    Day,
+    Span,
+    full_year,
+    has_time,
+    heading_offset,
+    midnight,
+    read_clock,
+    read_days_of_year,
+    tidy,
+)
+from .together import FIX, FIX_TIME, is_spelled, read_together
+from .values import EARLIEST, LATEST, Dates, as_stamps, duration, moment, span, spans, split_period, stamp, stamps
+
+__all__ = [
+    "DAY",
+    "EARLIEST",
+    "FIX",
+    "FIX_TIME",
+    "LATEST",
+    "Dates",
+    "Day",
+    "Span",
+    "as_stamps",
+    "duration",
+    "full_year",
+    "has_time",
+    "heading_offset",
+    "is_spelled",
+    "midnight",
+    "moment",
+    "read_clock",
+    "read_days_of_year",
+    "read_together",
+    "readings",
+    "span",
+    "spans",
+    "split_period",
+    "stamp",
+    "stamps",
+    "tidy",
+    "whole_reading",
+]

@@ -1,0 +1,1 @@
+"""Hashes of values and functions that are equal in every run of a script."""

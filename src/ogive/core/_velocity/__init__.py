@@ -1,0 +1,1 @@
+"""Statistics of velocity cubes that cleaning, inversion and products share."""

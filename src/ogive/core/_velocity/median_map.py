@@ -1,0 +1,241 @@
+"""One map of a cube: at a time, or the median of all valid ones."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from math import ceil, sqrt
+from typing import Any, cast
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from ... import flags
+from ...errors import ParameterError, enough_memory
+from .. import grid
+from .._affine import placed
+from .._attrs import ATTRIBUTES
+from .._chunks import in_memory, uncut
+from .._inputs.off_map import advise, on_map
+from .baselines import Baselines, baselines_of, outlasted_pairs
+from .speed_anomaly import at_cells, pace
+
+_LOADED = 2**22
+"""Values of a component that are read once and kept while the pace is fitted: 16 MB."""
+_SAMPLE = {"mid_date": _LOADED, "time": 2**28}
+"""Most values that the pace is fitted to; of a larger cube every n-th row and column. Reading pairs is the main cost of
+their map, so their sample is kept. That of a series only has to keep the table of paces at 16 MB."""
+_LEAST_PAIRS = 5
+"""Fewer pairs do not show how much a cell scatters."""
+
+
+def time_dimension(dataset: xr.Dataset) -> str | None:
+    """`mid_date` of a velocity, `time` of a series, None for a single map."""
+    return next((str(d) for d in ("mid_date", "time") if d in dataset.dims), None)
+
+
+def median_valid(values: NDArray[Any]) -> NDArray[Any]:
+    """Median along the last axis of the values that are not NaN; NaN where there is none.
+
+    Examples
+    --------
+    >>> median_valid(np.array([[3.0, np.nan, 1.0], [np.nan, np.nan, np.nan]])).tolist()
+    [2.0, nan]
+    """
+    ordered = np.sort(values, axis=-1)  # NaN last
+    count = np.isfinite(ordered).sum(-1, keepdims=True)
+    low, high = np.maximum((count - 1) // 2, 0), np.minimum(count // 2, ordered.shape[-1] - 1)
+    middle = (np.take_along_axis(ordered, low, -1) + np.take_along_axis(ordered, high, -1)) / 2
+    return np.where(count > 0, middle, np.nan)[..., 0]
+
+
+@enough_memory("map")
+def map_at(
+    dataset: xr.Dataset, names: Sequence[str], *, when: int | None = None, adjust_pairs: bool = False
+) -> xr.Dataset:
+    """Single maps of a velocity or a series, in memory: one position in time, or the median.
+
+    Velocities of a series are measured by the pace of the ice about them (`_pace`), so that cells with gaps at other
+    times can be compared. Speed is the norm of the components, and of their medians if `when` is None: the median or
+    mean of magnitudes is biased high by noise. Values with an invalid flag are NaN. A median of pairs leaves out those
+    whose baseline the surface does not outlast (`_baselines`).
+
+    Parameters
+    ----------
+    dataset : xr.Dataset
+        velocity, series or a single map with `vx` and `vy`.
+    names : sequence of str
+        Variables on (y, x) or (time, y, x).
+    when : int, optional
+        Position on the time dimension (negative: from the end); None: median over time.
+    adjust_pairs : bool
+        Adjust the median of pairs for gaps, too, as figures of speed do. This reads a large cube twice.
+
+    Returns
+    -------
+    xr.Dataset
+        dims (y, x), float32, y descending.
+
+    Raises
+    ------
+    ParameterError
+        An unknown variable, one that is not a map, a position out of range, the median of flags.
+    """
+    time = time_dimension(dataset)
+    size = dataset.sizes[time] if time else 1
+    if when is not None and not -size <= when < size:
+        raise ParameterError("when", rule=f"must be a position in -{size} ... {size - 1}", value=when)
+    if size < 1:
+        raise ParameterError("dataset", rule="needs at least one time", value=dict(dataset.sizes))
+    if time and when is not None:
+        dataset, time = dataset.isel({time: when}), None
+
+    sources = [source for name in names for source in (("vx", "vy") if name == "v" and "vx" in dataset else (name,))]
+    adjusted = xr.Dataset()
+    moving = {"vx", "vy"} & set(sources) and {"vx", "vy", "y", "x"} <= set(dataset.variables)
+    if moving and time and (time == "time" or (adjust_pairs and size >= _LEAST_PAIRS)):
+        adjusted = _without_gaps(dataset, time)
+    plain = [source for source in sources if source not in adjusted.data_vars]
+
+    def maps(part: xr.Dataset) -> xr.Dataset:
+        part = _lasting(part, time, baselines_of(part)) if time and {"vx", "vy"} & set(plain) else part
+        return xr.Dataset({source: _one_map(part, source, time) for source in plain})
+
+    computed = in_memory(dataset, time, maps) if time and plain else maps(dataset).compute()
+    computed = computed.assign(adjusted)
+    if "v" in names and "vx" in dataset:
+        speed = np.hypot(computed["vx"].values, computed["vy"].values)
+        computed["v"] = xr.Variable(computed["vx"].dims, speed, ATTRIBUTES["v"])
+    out = computed[list(dict.fromkeys(names))].astype(np.float32)
+    if out.sizes["y"] > 1 and out["y"][0] < out["y"][-1]:
+        out = out.isel(y=slice(None, None, -1))
+    geobox = grid.geobox_of(dataset if "y" in dataset.coords else out)
+    if geobox.affine.e > 0:
+        geobox = geobox.flipy()
+    return out.drop_vars([c for c in out.coords if c not in ("y", "x")]).assign_coords(mapping=grid.mapping(geobox))
+
+
+def _without_gaps(dataset: xr.Dataset, time: str) -> xr.Dataset:
+    """Medians of the components as if no cell had gaps."""
+    cube = dataset[[name for name in ("vx", "vy", "flag") if name in dataset]].reset_coords(drop=True)
+    cube = cube.drop_vars(time, errors="ignore").transpose(time, "y", "x")
+    pairs, baselines = time != "time", baselines_of(dataset)
+    cube = cube.rename_dims({time: "time"}) if pairs else cube
+    stride = ceil(sqrt(cube["vx"].size / _SAMPLE[time]))
+    cube = cube.assign_coords(
+        row=("y", np.arange(cube.sizes["y"]) / stride), column=("x", np.arange(cube.sizes["x"]) / stride)
+    )
+    sample = cube.thin(y=stride, x=stride)
+    if pairs or sample["vx"].size <= _LOADED:
+        sample = sample.compute()
+    sample = _lasting(sample, "time", baselines)
+    sample = xr.Dataset({name: _valid(sample, name) for name in ("vx", "vy")})
+    level = in_memory(sample, "time", lambda part: part.map(_median, time="time"))
+    trusted = _above_noise(sample, level) if pairs else True
+    # The first round makes medians comparable, by which the second knows the pace; a third changes nothing.
+    for cells in (sample, sample if stride == 1 else cube):
+        tiles = pace(sample, level.where(trusted), pairs=pairs)
+        measured = partial(_measured, tiles=tiles, baselines=None if cells is sample else baselines)
+        level = in_memory(cells, "time", measured)
+    return xr.Dataset({name: level[name].assign_attrs(dataset[name].attrs) for name in ("vx", "vy")})
+
+
+def _above_noise(pairs: xr.Dataset, level: xr.Dataset) -> xr.DataArray:
+    """Cells that move twice as fast as their pairs scatter. In others the noise of short pairs would pass for pace."""
+    off = pairs - level
+    scatter = _median(off["vx"] ** 2 + off["vy"] ** 2, "time")
+    return (level["vx"] ** 2 + level["vy"] ** 2 > 4 * scatter) & (pairs["vx"].count("time") >= _LEAST_PAIRS)
+
+
+def _measured(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines | None) -> xr.Dataset:
+    """Medians of velocities in units of the pace about them."""
+    part = _lasting(part, "time", baselines)
+    return xr.Dataset({
+        name: xr.apply_ufunc(
+            _paced_median, _time_last(_valid(part, name), "time"), part["row"], part["column"], kwargs={"tiles": tiles},
+            input_core_dims=[["time"], [], []], dask="parallelized", output_dtypes=[np.float32],
+        )
+        for name in ("vx", "vy")
+    })  # fmt: skip
+
+
+def _paced_median(
+    values: NDArray[Any], rows: NDArray[Any], columns: NDArray[Any], tiles: NDArray[np.float32]
+) -> NDArray[np.float32]:
+    """Of a block (y, x, time), row by row, so that the paces of all its cells are never in memory together."""
+    medians = np.full(values.shape[:2], np.nan, np.float32)
+    for k, row in enumerate(rows.reshape(-1, 1)):
+        seen = np.isfinite(values[k]).any(0)  # many pairs see only cloud
+        if seen.any():
+            paces = at_cells(at_cells(tiles, row)[0].compress(seen, -1), columns.ravel())
+            medians[k] = median_valid(values[k].compress(seen, -1) / paces)
+    return medians
+
+
+def _time_last(values: xr.DataArray, time: str) -> xr.DataArray:
+    """Blocks with all times of a cell side by side in memory, where sorting is fastest."""
+    return uncut(values.transpose(..., time), time)
+
+
+def _lasting(dataset: xr.Dataset, time: str, baselines: Baselines | None) -> xr.Dataset:
+    """Pairs without the vectors whose baseline the surface does not outlast; a series as it is."""
+    if baselines is None:
+        return dataset
+    cube = dataset.assign({name: uncut(dataset[name], time) for name in ("vx", "vy", "flag")})
+    kept = ~outlasted_pairs(cube, baselines, time)
+    return cube.assign({name: cube[name].where(kept) for name in ("vx", "vy")})
+
+
+def _valid(dataset: xr.Dataset, name: str) -> xr.DataArray:
+    """A variable without values that its flag calls invalid."""
+    values = dataset[name]
+    if "flag" in dataset and name != "flag" and dataset["flag"].dims == values.dims:
+        values = values.where(~flags.invalid(dataset["flag"]))
+    return values
+
+
+def _median(values: xr.DataArray, time: str) -> xr.DataArray:
+    median = xr.apply_ufunc(
+        median_valid,
+        _time_last(values, time),
+        input_core_dims=[[time]],
+        dask="parallelized",
+        output_dtypes=[np.float32],
+    )
+    return cast("xr.DataArray", median)
+
+
+def _one_map(dataset: xr.Dataset, name: str, time: str | None) -> xr.DataArray:
+    if name not in dataset or not {"y", "x"} <= set(dataset[name].dims):
+        maps = [str(n) for n in dataset.data_vars if {"y", "x"} <= set(dataset[n].dims)]
+        raise ParameterError(f"variable {name!r}", rule="must be a map (y, x) of the dataset", fix=f"choose of {maps}")
+    if others := [str(dim) for dim in dataset[name].dims if dim not in (time, "y", "x")]:
+        rule, fix = "must be one map for each time", f"select one with isel({others[0]}=0), or take a mean"
+        raise ParameterError(f"variable {name!r}", rule=rule, value=f"dimensions {dataset[name].dims}", fix=fix)
+    values = _valid(dataset, name)
+    if time is None or time not in values.dims:
+        return values
+    if name == "flag":
+        raise ParameterError("when", rule="flags have no median", fix="pick one position with when=0")
+    return _median(values, time).assign_attrs(values.attrs)
+
+
+def locate(dataset: xr.Dataset, points: Mapping[str, tuple[float, float]]) -> tuple[NDArray[Any], NDArray[Any]]:
+    """Rows and columns of the cells that hold named points (x, y) [m, map coordinates].
+
+    Raises
+    ------
+    ParameterError
+        No point, or a point outside the grid.
+    """
+    if not points:
+        raise ParameterError("points", rule="needs at least one", fix="pass {'name': (x, y)}")
+    geobox = grid.geobox_of(dataset)
+    places = []
+    for name, (x, y) in points.items():
+        if not on_map(geobox, x, y):
+            fix = advise(geobox, [x], [y])
+            raise ParameterError(f"point {name!r}", rule="must lie on the grid", value=(x, y), fix=fix)
+        column, row = (int(np.floor(v)) for v in placed(~geobox.affine, x, y))
+        places.append((row, column))
+    rows, columns = np.array(places).T
+    return rows, columns

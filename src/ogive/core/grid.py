@@ -1,0 +1,199 @@
+"""Grids are values: `odc.geo.GeoBox` in, `odc.geo.GeoBox` out.
+
+The cube, the velocity and every window of them is a GeoBox; coordinates and the CF `mapping` variable are made from
+it here and nowhere else. y comes before x, y descends, coordinates are pixel *centres*.
+"""
+
+import warnings
+from collections.abc import Mapping
+from functools import cache
+from typing import Any
+
+import numpy as np
+import pyproj
+import xarray as xr
+from affine import Affine
+from odc.geo.geobox import GeoBox
+
+from ..errors import GridError, MaskError
+from ._affine import joined
+
+YEAR_DAYS = 365.0
+"""Length of the year in "meter/year" [days]; one constant for the whole package, stored as `year_length_days`."""
+SCHEMA_VERSION = 3
+"""Version of the layout of the stores; raised with every change that an older reader would misread."""
+
+
+def coarsen(geobox: GeoBox, step: int) -> GeoBox:
+    """The grid of step x step pixel cells, anchored to the first pixel; incomplete cells are left out.
+
+    Examples
+    --------
+    >>> grid = GeoBox((100, 84), Affine(10, 0, 600000, 0, -10, 5000000), "EPSG:32632")
+    >>> coarsen(grid, 8).shape, coarsen(grid, 8).resolution.x
+    (Shape2d(x=10, y=12), 80.0)
+    """
+    height, width = (int(n) // step for n in geobox.shape)
+    return GeoBox((height, width), joined(geobox.affine, Affine.scale(step)), geobox.crs)
+
+
+def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on: str, made_by: str) -> None:
+    """Refuse a mask that is not boolean, or lies on another grid than the velocity.
+
+    Parameters
+    ----------
+    mask : xr.DataArray
+    velocity : xr.Dataset
+    name, true_on, made_by : str
+        For the error: the argument, what it is True on, and the call that makes one.
+
+    Raises
+    ------
+    GridError, MaskError
+    """
+    if mask.dims != ("y", "x") or any(
+        mask.sizes[d] != velocity.sizes[d] or not np.allclose(mask[d].values, velocity[d].values, rtol=0, atol=1e-3)
+        for d in ("y", "x")
+    ):
+        sizes = f"{dict(mask.sizes)} against y {velocity.sizes['y']}, x {velocity.sizes['x']}"
+        raise GridError(
+            name, rule="must lie on the (y, x) grid of the velocity", value=sizes, fix=f"make it with {made_by}"
+        )
+    if mask.dtype != bool:
+        raise MaskError(name, rule=f"must be boolean, True on {true_on}", value=mask.dtype, fix="compare it first")
+
+
+def coordinates(geobox: GeoBox) -> dict[str, xr.Variable]:
+    """`y` and `x` variables, pixel centres, with CF attributes that name their unit.
+
+    Examples
+    --------
+    >>> feet = coordinates(GeoBox((2, 2), Affine(30, 0, 1000000, 0, -30, 200000), "EPSG:2263"))
+    >>> feet["x"].values.tolist(), feet["x"].attrs["units"]
+    ([1000015.0, 1000045.0], '0.304800609601219 metre')
+    """
+    height, width = geobox.shape
+    a = geobox.affine
+    if a.b or a.d:
+        raise GridError("grid", rule="must not be rotated", value=tuple(a)[:6], fix="use a north-up grid")
+    y = a.f + a.e * (np.arange(height) + 0.5)
+    x = a.c + a.a * (np.arange(width) + 0.5)
+    named = _axes(str(geobox.crs)) if geobox.crs else _METRES
+    return {"y": xr.Variable("y", y, named["Y"]), "x": xr.Variable("x", x, named["X"])}
+
+
+_METRES = {
+    a: {"units": "metre", "axis": a, "standard_name": f"projection_{a.lower()}_coordinate", "long_name": name}
+    for a, name in (("Y", "Northing"), ("X", "Easting"))
+}
+
+
+@cache
+def _axes(crs: str) -> dict[str, dict[str, str]]:
+    """CF attributes of both axes: metres, feet or degrees."""
+    axes = {axis["axis"]: axis for axis in pyproj.CRS.from_user_input(crs).cs_to_cf() if axis.get("axis") in _METRES}
+    return {a: {name: axes.get(a, _METRES[a])[name] for name in _METRES[a]} for a in _METRES}
+
+
+def mapping(geobox: GeoBox) -> xr.Variable:
+    """The CF grid mapping variable, with the extra attributes that ITS_LIVE, TICOI and GDAL read.
+
+    Written anew after every spatial operation, because clipping through other libraries drops half of it.
+    """
+    crs = pyproj.CRS.from_user_input(str(geobox.crs))
+    # With `crs_wkt` in version 2 of WKT, as the conventions have it.
+    attrs: dict[str, Any] = {k: v for k, v in crs.to_cf().items() if isinstance(v, str | int | float)}
+    a = geobox.affine
+    attrs |= {
+        "long_name": "coordinate system of the map",
+        "spatial_ref": crs.to_wkt("WKT1_GDAL"),
+        "proj4text": _proj4(crs),
+        "GeoTransform": f"{a.c!r} {a.a!r} {a.b!r} {a.f!r} {a.d!r} {a.e!r}",
+    }
+    if crs.to_epsg():
+        attrs["spatial_epsg"] = crs.to_epsg()
+    if crs.utm_zone:
+        attrs["utm_zone_number"] = int(crs.utm_zone[:-1])
+    return xr.Variable((), np.int32(0), attrs)
+
+
+def georeference(geobox: GeoBox) -> dict[str, xr.Variable]:
+    """The coordinates `y`, `x` and `mapping`: what makes arrays (..., y, x) maps on a grid."""
+    return {**coordinates(geobox), "mapping": mapping(geobox)}
+
+
+def _proj4(crs: pyproj.CRS) -> str:
+    with warnings.catch_warnings():  # pyproj warns that PROJ.4 strings lose detail; TICOI reads nothing else
+        warnings.simplefilter("ignore", UserWarning)
+        return crs.to_proj4()
+
+
+def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
+    """The grid of a cube, a velocity, a series or a mask, from its own coordinates and grid mapping; a grid as it is.
+
+    Raises
+    ------
+    GridError
+        No `y`/`x` coordinates, no coordinate system, or coordinates that are not evenly spaced.
+    """
+    if isinstance(obj, GeoBox):
+        return obj
+    for name in ("y", "x"):
+        if name not in obj.coords or obj[name].dims not in ((name,), ()) or obj[name].size < 1:
+            raise GridError("dataset", rule=f"needs a coordinate {name!r}", fix="open it with ogive.open_velocity")
+    # 1. The coordinate system; the mapping may be a coordinate or, as others write it, a variable.
+    places = (obj.coords, obj.data_vars if isinstance(obj, xr.Dataset) else {})
+    attrs = next((place[n].attrs for place in places for n in ("mapping", "spatial_ref") if n in place), {})
+    # The one that stores of every version have alike.
+    wkt = attrs.get("spatial_ref") or attrs.get("crs_wkt")
+    if not wkt:
+        raise GridError("dataset", rule="needs a grid mapping variable with crs_wkt", fix="add ogive.grid.mapping(...)")
+    epsg = attrs.get("spatial_epsg")
+    crs = f"EPSG:{int(epsg)}" if epsg else wkt
+    # 2. Pixel sizes and corner, from the centres of the pixels; those of GeoTransform where they differ by rounding.
+    text = str(attrs.get("GeoTransform", ""))
+    c, a, _, f, _, e = (float(t) for t in text.split()) if text else (np.nan,) * 6
+    steps = {}
+    for name, given in (("y", e), ("x", a)):
+        values = obj[name].values.astype(float)
+        step = float(values[-1] - values[0]) / (values.size - 1) if values.size > 1 else given
+        if values.size > 1 and np.abs(np.diff(values) - step).max() > 1e-6 * abs(step):
+            raise GridError(f"coordinate {name!r}", rule="must be evenly spaced", fix="select whole slices only")
+        # Keep the exact figure of the file: a spacing recovered by subtraction carries rounding noise.
+        steps[name] = given if np.isclose(step, given, rtol=1e-9) else step
+    left, top = float(obj["x"][0]) - steps["x"] / 2, float(obj["y"][0]) - steps["y"] / 2
+    left = c if np.isclose(left, c, rtol=0, atol=1e-6) else left
+    top = f if np.isclose(top, f, rtol=0, atol=1e-6) else top
+    return GeoBox((obj.sizes["y"], obj.sizes["x"]), Affine(steps["x"], 0, left, 0, steps["y"], top), crs)
+
+
+def points_on(points: Mapping[str, tuple[float, float]], own: GeoBox, other: GeoBox) -> dict[str, tuple[float, float]]:
+    """Named points of one grid in the coordinate system of another.
+
+    Examples
+    --------
+    >>> utm = GeoBox((2, 2), Affine(100, 0, 500000, 0, -100, 7000000), "EPSG:32606")
+    >>> x, y = points_on({"a": (500000.0, 7000000.0)}, utm, GeoBox((2, 2), utm.affine, "EPSG:4326"))["a"]
+    >>> round(x, 6), round(y, 3)
+    (-147.0, 63.129)
+    """
+    if own.crs == other.crs:
+        return dict(points)
+    turn = pyproj.Transformer.from_crs(str(own.crs), str(other.crs), always_xy=True)
+    return {name: tuple(map(float, turn.transform(*point))) for name, point in points.items()}  # type: ignore[misc]
+
+
+def pair_days(velocity: xr.Dataset) -> xr.DataArray:
+    """Days that a displacement took, on mid_date: between the images, or the mean of the pairs of a stack.
+
+    Examples
+    --------
+    >>> dates = {f"acquisition_date_img{k}": ("mid_date", np.array([d], "M8[ns]")) for k, d in
+    ...          ((1, "2020-01-01"), (2, "2020-01-13"))}
+    >>> pair_days(xr.Dataset(dates)).values.tolist()
+    [12.0]
+    """
+    if "stack_count" in velocity:
+        return velocity["date_dt"].astype(np.float64)
+    span = velocity["acquisition_date_img2"] - velocity["acquisition_date_img1"]
+    return span / np.timedelta64(86400, "s")

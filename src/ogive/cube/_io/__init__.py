@@ -1,0 +1,1 @@
+"""Reading pixels: loaders, decoding, the tile cache and prefetching."""

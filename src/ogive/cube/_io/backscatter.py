@@ -1,0 +1,148 @@
+"""Radar scenes as decibels: the slices of a pass are resampled and joined in linear power, then comes the logarithm.
+
+A file's own grid counts, not its item's: Planetary Computer has moved files and left their items as they were.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+import pystac
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+from rasterio.windows import Window
+from scipy import ndimage
+
+from ...core._inputs.urls import is_url
+from ...errors import ItemError
+from ...scenes import _assets, _passes, sensors
+from ...scenes._files import gcov
+from ...scenes._remote.signing import Sign
+from .rasters import OwnFile, Tile, _opened, pixels_in
+from .read import Reader, read
+from .tile_cache import pixels
+
+BORDER = 5
+"""Pixels beside an area without data that are left out, too: the edge of a swath is noisy, and does not move."""
+ATTRIBUTES = {"long_name": "radar backscatter", "units": "dB"}
+_TO_POWER: dict[str, Callable[[Any], Any]] = {
+    "power": lambda values: values,
+    "amplitude": lambda values: values * abs(values),
+    "decibels": lambda values: np.where(values == 0, 0, 10 ** (values / 10)),
+}
+
+
+@dataclass(frozen=True)
+class RadarFile(OwnFile):
+    """One polarisation of a radar product; its pixels are linear power, NaN where that is not positive.
+
+    Parameters
+    ----------
+    scale : {"power", "amplitude", "decibels"}
+        What the file holds.
+    term : str
+        The dataset of a GCOV file: `HHHH`.
+    shadow : OwnFile, optional
+        Not 0 in layover and shadow.
+    slices : tuple of RadarFile
+        Of a whole pass: its files, of which `href` is the first; the grid is that of all.
+    """
+
+    scale: str = "power"
+    term: str = ""
+    shadow: OwnFile | None = None
+    slices: tuple["RadarFile", ...] = ()
+
+    @property
+    def url(self) -> str:
+        """The address, and what is read there."""
+        return super().url + (f" ({self.term})" if self.term else "")
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is the first band of a GeoTIFF, whose pixels a run keeps and reads ahead."""
+        return not self.term and self.bands == (1,)
+
+    def pixels(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
+        """The window, of the file at `href`."""
+        if self.term:
+            with gcov.opened(self.href) as file:
+                layer = gcov.dataset(file, f"{gcov.GRIDS}/{self.term}")
+                return self._on_window(layer, gcov.grid_of(file), window, resampling)
+        if self.is_plain:
+            stored = pixels(self.href, self.name or self.href, self.geobox.crs, window, resampling, self._power)
+            if stored is not None:
+                return stored
+        with _opened(self.href) as source:
+            grid = GeoBox(source.shape, source.transform, source.crs or self.geobox.crs)
+            return self._on_window(source, grid, window, resampling)
+
+    def _resampled(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
+        power = super()._resampled(source, grid, window, resampling)
+        if resampling in ("cubic", "lanczos"):
+            # Beside a bright point these swing below zero, where there is no logarithm.
+            power = np.maximum(power, super()._resampled(source, grid, window, "bilinear") / 2)
+        return power
+
+    def _values(self, source: Any, place: Window, shape: tuple[int, int] | None = None) -> NDArray[np.float32]:
+        if not self.term:
+            return self._power(super()._values(source, place, shape))
+        stride = place.height // shape[0] if shape else 1
+        part = tuple(slice(side.start + stride // 2, side.stop, stride) for side in place.toslices())
+        values = np.asarray(source[part], np.float32)
+        if "mask" in source.parent:
+            values[np.isin(gcov.dataset(source.file, f"{gcov.GRIDS}/mask")[part], gcov.INVALID)] = np.nan
+        return self._power(values)
+
+    def _power(self, values: NDArray[np.float32]) -> NDArray[np.float32]:
+        power = _TO_POWER[self.scale](values)
+        return np.where(power > 0, power, np.float32(np.nan))
+
+
+def pass_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
+    """One polarisation of all slices of an item; parameters as in `asset_of`."""
+    slices = tuple(_slice(item, name, address) for name in _passes.slices_of(item, key))
+    crs: Any = slices[0].geobox.crs
+    grid = _assets.together([part.geobox if part.geobox.crs == crs else part.geobox.to_crs(crs) for part in slices])
+    # Stores know a scene by the names of its tiles.
+    return replace(slices[0], geobox=grid, slices=slices, tiles=tuple(Tile(part.href, part.geobox) for part in slices))
+
+
+def _slice(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
+    href, fields, what = address(key), item.assets[key].extra_fields, f"item {item.id!r}, asset {key!r}"
+    polarisation, plus, number = key.partition("+")
+    is_gcov = href.partition("?")[0].endswith(".h5")
+    if is_gcov and is_url(href):
+        raise ItemError(what, rule="HDF5 must lie on this machine", fix="download the files, and name their folder")
+    scale, mask = fields.get(_passes.SCALE, "power"), _passes.SHADOW + plus + number
+    if scale not in _TO_POWER:
+        raise ItemError(what, rule=f"{_passes.SCALE} must be one of {', '.join(_TO_POWER)}", value=scale)
+    return RadarFile(
+        item.id, href, sensors.file_geobox(item, key), bands=(int(fields.get(_passes.LAYER, 1)),), scale=scale,
+        term=polarisation[:2].upper() * 2 if is_gcov else "",
+        shadow=OwnFile(item.id, address(mask), sensors.file_geobox(item, mask)) if mask in item.assets else None,
+    )  # fmt: skip
+
+
+def decibels(
+    reader: Reader, scene: RadarFile, window: GeoBox, resampling: str, sign: Sign | None
+) -> NDArray[np.float32]:
+    """A window of a pass [dB], NaN where there is no data; of slices that overlap, the first that has some."""
+    border = round(BORDER / pixels_in(scene.geobox, window))
+    pad = border + 2
+    wider = window.pad(pad)
+    power = np.full(tuple(wider.shape), np.nan, np.float32)
+    hidden = np.zeros(power.shape, np.bool_)
+    for part in scene.slices:
+        values = read(reader, part, wider, resampling, sign)
+        new = np.isnan(power) & (values > 0)
+        np.copyto(power, values, where=new)
+        if part.shadow is not None:
+            hidden |= new & (read(reader, part.shadow, wider, "nearest", sign) > 0)
+    if (missing := np.isnan(power)).any():
+        # Single zeros, which the removal of thermal noise leaves on dark ground, are no border.
+        hidden |= ndimage.maximum_filter(ndimage.minimum_filter(missing, 3), 2 * border + 3)
+    power[hidden] = np.nan
+    # In float64, so that the last bit does not depend on where a pixel lies in its window.
+    return np.asarray(10 * np.log10(power[pad:-pad, pad:-pad], dtype=np.float64), np.float32)

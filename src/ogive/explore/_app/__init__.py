@@ -1,0 +1,1 @@
+"""The explorer outside a notebook: a Voila server and its kernel."""

@@ -1,0 +1,257 @@
+"""The explorer's frame: its steps, their tabs, and `explore`."""
+
+import html
+import json
+import os
+from collections.abc import Iterator, Mapping
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import parse_qsl, urlencode
+
+from ..core._files import expand_home
+from ..core._inputs.arguments import accepts_text
+from ..core._runtime.extras import assert_installed
+from ..errors import OgiveError, ParameterError
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+
+class _Step(NamedTuple):
+    kind: str
+    title: str
+    task: str
+    needs: tuple[str, ...] = ()
+
+
+_STEPS = {
+    "where": _Step("Where", "Where", "Choose a glacier or an area."),
+    "scenes": _Step("Scenes", "Scenes", "Enter a period and press Search.", ("where", "pairs")),
+    "pairs": _Step("Pairs", "Pairs", "Pairs need scenes: search in step 2.", ("where",)),
+    "parameters": _Step("Parameters", "Parameters", "Check the parameters.", ("pairs",)),
+    "running": _Step("Running", "Run", "Check the cost, choose a folder and press Run.", ("parameters",)),
+    "look": _Step("Look", "Look", "There is no result yet: run step 5."),
+    "regions": _Step("Areas", "Areas", "Means over polygons and lines, and the change between periods.", ("look",)),
+    "takeaway": _Step("TakeAway", "Take away", "Each button downloads a file.", ("look",)),
+}
+"""By module: class, title, what to do first, and the steps that must follow the session while this one is used."""
+_SIGNS = {"open": "", "done": " ✓", "outdated": " (outdated)"}
+_LONGEST_AREA = 2000
+"""Characters of an area that an address still holds."""
+
+
+class _Steps(Mapping[str, Any]):
+    """Steps that are imported and built when they are first asked for: together they have over a thousand widgets."""
+
+    def __init__(self, session: "Session", options: Mapping[str, Mapping[str, Any]]) -> None:
+        self._session, self._options, self._built = session, options, dict[str, Any]()
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._built:
+            for needed in _STEPS[name].needs:
+                self[needed]
+            kind = getattr(import_module(f".{name}", __package__), _STEPS[name].kind)
+            self._built[name] = kind(self._session, **self._options.get(name, {}))
+        return self._built[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_STEPS)
+
+    def __len__(self) -> int:
+        return len(_STEPS)
+
+
+class Explorer:
+    """The application; in a notebook it shows itself.
+
+    Attributes
+    ----------
+    session : Session
+        What was chosen; `session.config` is the run file.
+    steps : mapping of str to step
+        By name: where, scenes, pairs, parameters, running, look, regions, takeaway.
+    widget : ipywidgets.Widget
+    """
+
+    def __init__(self, session: "Session", steps: Mapping[str, Any], opened: str) -> None:
+        import ipywidgets
+
+        from ._widgets.forms import button
+        from ._widgets.notice import Notice
+        from ._widgets.page import assets
+
+        self.session, self.steps, self.notice = session, steps, Notice()
+        self._titles = [_STEPS[name].title if name in _STEPS else steps[name].title for name in steps]
+        pages = [ipywidgets.VBox([ipywidgets.HTML("Loading …")]).add_class("ogive-page") for _ in steps]
+        self.tabs = ipywidgets.Tab(pages, selected_index=list(steps).index(opened)).add_class("ogive-steps")
+        self.status = ipywidgets.HTML(layout={"flex": "1 1 0"}).add_class("ogive-status")
+        self.next = button("Next", "next", self._go_on)
+        self._address = ipywidgets.HTML(layout={"display": "none"})
+        foot = ipywidgets.HBox([self.status, self.next], layout={"align_items": "center", "padding": "2px 10px"})
+        self.widget = ipywidgets.VBox([assets(), self._address, self.notice.widget, self.tabs, foot])
+        self.widget.add_class("ogive-explore")
+        self.tabs.observe(lambda _: self._open(), "selected_index")
+        session.observe(lambda _: self._show_progress(), ["progress", "bookmark", "results", "aoi"])
+        self._open()
+
+    @property
+    def _current(self) -> str:
+        return list(self.steps)[int(self.tabs.selected_index or 0)]
+
+    @property
+    def view(self) -> str:
+        """What is shown, as the query of an address: `explore(..., view=...)` returns to it."""
+        aoi = getattr(getattr(self.session.config, "search", None), "aoi", None)
+        area = "" if aoi is None else json.dumps(aoi, separators=(",", ":"), default=str)
+        fields = {"step": self._current, "area": area if len(area) <= _LONGEST_AREA else ""}
+        fields |= {"results": self.session.results, **self.session.bookmark}
+        return urlencode({name: text for name, text in fields.items() if text})
+
+    def _go_on(self) -> None:
+        self.tabs.selected_index = min(self.tabs.selected_index + 1, len(self.steps) - 1)
+
+    def _open(self) -> None:
+        from ._widgets.notice import complaint
+
+        self.notice.clear()
+        self._show_progress()
+        try:
+            step = self.steps[self._current]
+        except Exception as error:  # a click must never end in silence
+            self.notice.error(complaint(error, self._current))
+            return
+        self.tabs.children[self.tabs.selected_index or 0].children = [step.widget]
+        if hasattr(step, "refresh"):
+            step.refresh()
+
+    def _show_progress(self) -> None:
+        tasks = {name: ("open", step.task) for name, step in _STEPS.items()} | self.session.progress
+        states = [tasks.get(name, ("open", "")) for name in self.steps]
+        self.tabs.titles = [f"{k + 1} {self._titles[k]}{_SIGNS[state]}" for k, (state, _) in enumerate(states)]
+        index = self.tabs.selected_index or 0
+        state, text = states[index]
+        self.status.value = f'<span class="ogive-{state}">{"✓ " * (state == "done")}{html.escape(text)}</span>'
+        following = self._titles[index + 1 : index + 2]
+        self.next.description = f"Next: {''.join(following)}"
+        self.next.layout.visibility = "visible" if following else "hidden"
+        self.next.button_style = "primary" if state == "done" else ""
+        self._address.value = f'<span data-ogive-view="{html.escape(self.view)}"></span>'
+
+    def _ipython_display_(self) -> None:
+        from IPython.display import display
+
+        display(self.widget)  # type: ignore[no-untyped-call]
+
+
+@accepts_text
+def explore(
+    source: Any = None, *, archive: str | Path = "earth-search", outlines: Any = None, stakes: Any = None,
+    kernel: Any = None, cubes: Any = None, client: Any = None, basemap: Any = None, config: Any = None,
+    view: str | None = None,
+) -> Explorer:  # fmt: skip
+    """Open the explorer.
+
+    Parameters
+    ----------
+    source : path, URL, Dataset or mapping, optional
+        Velocities to look at: the folder of a run, a store or several by name, or a Dataset. Without it the first
+        step opens.
+    archive : str or Path
+        Where scenes are searched, as `source` of `ogive.search`.
+    outlines : path, optional
+        Vector file of glacier outlines: they can be picked or found by name, and cloud is counted over them.
+    stakes : path or DataFrame, optional
+        Measured on the ground, to compare with.
+    kernel : Kernel or callable, optional
+        A matching function of your own, offered beside the kernels.
+    cubes : path or URL, optional
+        Table of ready-made cubes, as in `ogive.itslive_cubes`.
+    client : distributed.Client, optional
+        Where runs are computed; default: threads of this process.
+    basemap : "relief", "imagery", address with {z}/{x}/{y}, or ipyleaflet layer, optional
+        Under the maps of areas. Default: nothing, so that no server is asked for anything.
+    config : RunConfig or path of a run file, optional
+        To start from.
+    view : str, optional
+        `Explorer.view` of an earlier session, to return to. Default: the address of the page, if Voila serves it.
+
+    Returns
+    -------
+    Explorer
+
+    Raises
+    ------
+    OgiveError
+        ipywidgets and ipyleaflet are not installed, or the run file is not understood.
+
+    Examples
+    --------
+    >>> app = explore()
+    >>> ", ".join(step.title for step in app.steps.values())
+    'Where, Scenes, Pairs, Parameters, Run, Look, Areas, Take away'
+    """
+    assert_installed("explore", "ipywidgets", "ipyleaflet", extra="explore")
+    from ..run.config import RunConfig, load
+    from . import _results
+    from ._session import Session
+    from ._widgets.basemap import tiles
+
+    session = Session(basemap=tiles(basemap))
+    session.config = config if isinstance(config, RunConfig) else RunConfig() if config is None else load(config)
+    if config is None:
+        session.configure(search={"source": str(archive)}, stable={"ice": None if outlines is None else str(outlines)})
+    if _results.is_run(source):
+        _open_run(session, Path(source), settings=config is None)
+    elif source is not None:
+        stores = source if isinstance(source, Mapping) and not hasattr(source, "encoding") else {"velocity": source}
+        session.stores = {str(name): _address(expand_home(store)) for name, store in stores.items()}
+    fields = dict(parse_qsl(os.environ.get("QUERY_STRING", "") if view is None else view))
+    fields.pop("token", None)
+    opened, problem = fields.pop("step", ""), ""
+    try:
+        _return_to(session, fields)
+    except (OgiveError, OSError, ValueError) as error:
+        problem = f"The view in the address cannot be restored. {error}"
+    ground = {"outlines": _results.outlines_of(session.config) if outlines is None else outlines}
+    options = {
+        "where": ground,
+        "scenes": ground,
+        "parameters": {"kernel": kernel, "cubes": cubes},
+        "running": {"client": client},
+        "look": {"stakes": stakes, **ground},
+    }
+    opened = opened if opened in _STEPS else "look" if session.stores else "where"
+    explorer = Explorer(session, _Steps(session, options), opened)
+    if problem:
+        explorer.notice.error(problem)
+    return explorer
+
+
+def _open_run(session: "Session", folder: Path, *, settings: bool = True) -> None:
+    from ._results import config_in, stores_in
+
+    folder = folder.resolve()
+    if settings:
+        session.config = config_in(folder)
+    session.stores, session.results = {**session.stores, **stores_in(folder)}, str(folder)
+
+
+def _return_to(session: "Session", fields: dict[str, str]) -> None:
+    """Take over the fields of an address. They name only what lies on this machine, and start no computation."""
+    results, area = fields.pop("results", ""), fields.pop("area", "")
+    if results and results != session.results:
+        _open_run(session, Path(results))
+    if area:
+        session.configure(search={"aoi": json.loads(area)})
+    session.bookmark = fields
+
+
+def _address(store: Any) -> str:
+    """The path of a store, or of what was opened from one."""
+    address = getattr(store, "encoding", {}).get("source", "") if hasattr(store, "encoding") else str(store)
+    if not address:
+        raise ParameterError(
+            "source", rule="must be a store, or opened from one", fix="write it first: og.write(ds, path)"
+        )
+    return str(address)

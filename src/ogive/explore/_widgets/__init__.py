@@ -1,0 +1,1 @@
+"""Widgets that the steps of the explorer share."""

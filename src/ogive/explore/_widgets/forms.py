@@ -1,0 +1,157 @@
+"""Forms made from parameters: a control for each field, with its unit and its help."""
+
+import html
+import inspect
+import re
+from collections.abc import Callable, Mapping
+from types import UnionType
+from typing import Any, Union, get_args, get_origin
+
+import ipywidgets
+
+from ...core._inputs.text import plain_yaml
+from ...core.parameters import Parameter, parameters
+from ...errors import ParameterError
+from ...run._parsing import several
+from ...run.config import tuples
+from ...run.runfile import one_line
+from .page import named
+
+WIDE = {"width": "auto"}
+
+
+class Form:
+    """Controls for the parameters of a class or function.
+
+    Parameters
+    ----------
+    what : type or callable
+        As `parameters` takes it.
+    values : mapping, optional
+        Instead of the defaults.
+    leave_out : tuple of str
+        Parameters that are not asked for.
+    """
+
+    def __init__(self, what: Any, values: Mapping[str, Any] | None = None, leave_out: tuple[str, ...] = ()) -> None:
+        self.fields = {p.name: p for p in parameters(what) if p.name not in leave_out}
+        given = values or {}
+        self.controls = {name: control(p, given.get(name, p.default)) for name, p in self.fields.items()}
+        self.widget = ipywidgets.VBox([row(p, self.controls[name]) for name, p in self.fields.items()])
+
+    def values(self) -> dict[str, Any]:
+        """What is set, by name; of fields that have no default and are empty, nothing.
+
+        Raises
+        ------
+        ParameterError
+            A field holds what cannot be read.
+        """
+        entries = {name: value(self.fields[name], control) for name, control in self.controls.items()}
+        return {
+            k: v for k, v in entries.items() if v is not None or self.fields[k].default is not inspect.Parameter.empty
+        }
+
+    def changed(self) -> dict[str, Any]:
+        """What is set to something else than the default.
+
+        Raises
+        ------
+        ParameterError
+            A field that has no default is empty, or cannot be read.
+        """
+        entries = self.values()
+        for name in self.fields.keys() - entries.keys():
+            raise ParameterError(name, rule="must be given", fix=self.fields[name].help)
+        return {k: v for k, v in entries.items() if v != tuples(self.fields[k].default)}
+
+    def on_change(self, call: Callable[..., Any]) -> None:
+        """Call when a value changes."""
+        for control in self.controls.values():
+            control.observe(call, "value")
+
+
+def control(parameter: Parameter, content: Any) -> Any:
+    """The widget for one parameter."""
+    style: dict[str, Any] = {"layout": ipywidgets.Layout(width="130px")}
+    if parameter.kind is bool:
+        widget: Any = ipywidgets.Checkbox(value=bool(content), indent=False, **style)
+    elif parameter.choices:
+        widget = ipywidgets.Dropdown(options=parameter.choices, value=str(content), **style)
+    elif parameter.kind in (int, float) and isinstance(content, int | float):
+        kind = ipywidgets.IntText if parameter.kind is int else ipywidgets.FloatText
+        widget = kind(value=content, continuous_update=False, **style)
+    else:
+        empty = content is None or content is inspect.Parameter.empty
+        # A text is read back as it stands, so it must not get the quotes of YAML.
+        literal = isinstance(content, str) and str in (parameter.kind, *get_args(parameter.kind))
+        text = "" if empty else content if literal else one_line(content)
+        widget = ipywidgets.Text(text, continuous_update=False, **style)
+    widget.tooltip = parameter.help
+    widget.add_class(f"ogive-{parameter.name.replace('_', '-')}")
+    return named(widget, f"{parameter.name.replace('_', ' ')} {parameter.unit}".strip())
+
+
+def row(parameter: Parameter, widget: Any) -> ipywidgets.HBox:
+    """Name, control, unit and what it means; the whole help when the pointer rests on it."""
+    summary = re.split(r"(?<=[^.][.;])\s", parameter.help, maxsplit=1)[0].rstrip(".;")
+    explanation = f'<div class="ogive-help" title="{html.escape(parameter.help)}">{_code(summary)}</div>'
+    unit = f'<span class="ogive-unit">{html.escape(parameter.unit)}</span>'
+    return ipywidgets.HBox(
+        [
+            label(parameter.name, "125px"),
+            widget,
+            ipywidgets.HTML(unit, layout={"width": "76px"}),
+            ipywidgets.HTML(explanation, layout={"flex": "1 1 0"}),
+        ],
+        layout={"align_items": "center"},
+    )
+
+
+def label(name: str, width: str | None = None, title: str = "") -> ipywidgets.HTML:
+    """What a control is called, with `title` when the pointer rests on it."""
+    about = f' title="{html.escape(title)}"' if title else ""
+    return ipywidgets.HTML(f"<label{about}>{name.replace('_', ' ')}</label>", layout={"width": width})
+
+
+def button(
+    text: str, name: str, call: Callable[[], Any] | None = None, *, icon: str = "", **how: Any
+) -> ipywidgets.Button:
+    """A button that is as wide as its text, and findable by its class.
+
+    Parameters
+    ----------
+    text, name : str
+        What it says; its class, without `ogive-`.
+    call : callable, optional
+        Called without arguments.
+    icon, **how
+        As in `ipywidgets.Button`.
+    """
+    widget = ipywidgets.Button(description=text, icon=icon, **{"layout": dict(WIDE), **how})
+    widget.add_class(f"ogive-{name}")
+    if call is not None:
+        widget.on_click(lambda _: call())
+    return widget
+
+
+def _code(text: str) -> str:
+    return re.sub(r"`([^`]*)`", r"<code>\1</code>", html.escape(text))
+
+
+def value(parameter: Parameter, widget: Any) -> Any:
+    """What a control says, as the parameter takes it."""
+    if not isinstance(widget, ipywidgets.Text):
+        return widget.value
+    text = widget.value.strip()
+    if not text:
+        return None
+    one_of = get_origin(parameter.kind) in (Union, UnionType)
+    kinds = get_args(parameter.kind) if one_of else (parameter.kind,)
+    bracketed = text[0] in "[{" and any(get_origin(kind) in (list, dict) for kind in kinds)
+    if str in kinds and not bracketed:
+        return text
+    try:
+        return tuples(several(plain_yaml(text)))
+    except ValueError as error:
+        raise ParameterError(parameter.name, rule="cannot be read", value=f"{text!r}: {error}") from None

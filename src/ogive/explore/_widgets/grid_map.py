@@ -1,0 +1,243 @@
+"""A map in the grid's own coordinates: no pixel is moved, whatever the projection.
+
+Leaflet's simple coordinate system takes units of the grid as they are, y up, x right; so a click is exact in every
+projection, the polar ones too. Its scale bar is there where these are metres on the ground. Web tiles, which exist in
+one projection only, have no place on it.
+"""
+
+import html
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import ipyleaflet
+import ipywidgets
+import matplotlib as mpl
+import numpy as np
+import shapely
+from matplotlib.colors import to_hex
+from odc.geo.geobox import GeoBox
+
+from ...core import ground
+from ...view import maps, style
+from ...view.layers import Layer, reason_entries, ticks
+from .areas import data_url, on_click
+from .page import EMPTY_PICTURE, height, named
+
+WIDTH, HEIGHT = 610, 410
+"""Of the map until the browser tells its size [pixel]."""
+LARGEST = 200
+"""A cell at the closest zoom [pixel]."""
+_POINT = '<span class="ogive-help">Point at the map to read a value.</span>'
+_CRISP = """<style>
+.ogive-map .leaflet-image-layer {image-rendering: pixelated}
+.ogive-map .leaflet-container, .ogive-map.leaflet-container {background: white; box-shadow: inset 0 0 0 1px #999}
+.ogive-map .leaflet-div-icon {background: none; border: none}
+.ogive-map .leaflet-div-icon b {display: block; width: 20px; height: 20px; border-radius: 50%; border: 2px solid white;
+  color: white; font: bold 12px/20px sans-serif; text-align: center; box-shadow: 0 0 3px black}
+.ogive-scale {margin: 0 20px; line-height: 1.4}
+.ogive-bar {height: 14px; border: 1px solid #777}
+.ogive-ticks {position: relative; height: 18px}
+.ogive-ticks span {position: absolute; white-space: nowrap; transform: translateX(-50%)}
+.ogive-swatch {display: inline-block; width: 14px; height: 14px; border: 1px solid #777; vertical-align: -2px}
+</style>"""
+
+
+class GridMap:
+    """One layer at a time, arrows, pins, lines, a colour bar; clicks in coordinates of the grid.
+
+    Parameters
+    ----------
+    clicked : callable
+        Of (x, y) [m].
+    moved : callable
+        Called without arguments when another part is in view.
+
+    Attributes
+    ----------
+    widget : ipywidgets.Widget
+    leaflet : ipyleaflet.Map
+    """
+
+    def __init__(self, clicked: Callable[[float, float], Any], moved: Callable[[], Any]) -> None:
+        self.picture, self.detail = (
+            ipyleaflet.ImageOverlay(url=EMPTY_PICTURE, bounds=((0.0, 0.0), (1.0, 1.0))) for _ in range(2)
+        )
+        thick: dict[str, Any] = {"fill": False, "locations": [], "opacity": 0.9}
+        self.arrows = [ipyleaflet.Polyline(color=c, weight=w, **thick) for c, w in (("white", 3), ("black", 1))]
+        self.lines = [ipyleaflet.Polyline(color=c, weight=w, **thick) for c, w in (("white", 6), (style.OUTLINE, 3))]
+        self.outlines = [ipyleaflet.Polyline(color=c, weight=w, **thick) for c, w in (("white", 3), ("#D55E00", 2))]
+        self.pins = ipyleaflet.LayerGroup()
+        self.leaflet = ipyleaflet.Map(
+            crs=ipyleaflet.projections.Simple,
+            layers=(self.picture, self.detail, *self.outlines, *self.arrows, *self.lines, self.pins),
+            center=(0, 0), zoom=0, min_zoom=-20, max_zoom=10, zoom_snap=1 / 8, zoom_delta=0.5,
+            scroll_wheel_zoom=True, attribution_control=False, layout={"width": "100%", "height": height(226)},
+        )  # fmt: skip
+        self.ruler = ipyleaflet.ScaleControl(position="bottomleft", imperial=False)
+        self.leaflet.add_class("ogive-map")
+        on_click(self.leaflet, clicked)
+        on_click(self.leaflet, self._read_out, "mousemove")
+        named(self.leaflet, "Velocity map. Arrow keys move it, plus and minus zoom, Enter picks its centre")
+        self.size: tuple[float, float] | None = None
+        self._moved, self._placed = moved, False
+        self._part: Layer | None = None
+        self.leaflet.observe(self._measured, "bounds")
+        self.pointer = ipywidgets.HTML(_POINT).add_class("ogive-pointer")
+        self.title = ipywidgets.HTML().add_class("ogive-map-title")
+        self.legend = ipywidgets.HTML().add_class("ogive-legend")
+        self.geobox: GeoBox | None = None
+        self.layer: Layer | None = None
+        self.with_arrows = True
+        self.widget = ipywidgets.VBox([ipywidgets.HTML(_CRISP), self.title, self.leaflet, self.pointer, self.legend])
+
+    def show(self, layer: Layer, title: str, *, arrows: bool = True) -> None:
+        """Put a layer on the map; the view stays where it is as long as the grid does."""
+        self.layer, self.with_arrows = layer, arrows
+        if layer.geobox != self.geobox:
+            self._placed &= self.geobox is None
+            self.geobox, box = layer.geobox, layer.geobox.boundingbox
+            true = ground.is_map(layer.geobox) and ground.metres_per_unit(layer.geobox) == 1.0
+            others = [control for control in self.leaflet.controls if control is not self.ruler]
+            self.leaflet.controls = (*others, self.ruler) if true else tuple(others)
+            self.picture.bounds = _corners(layer)
+            self.leaflet.max_zoom = float(np.ceil(np.log2(LARGEST / abs(box.right - box.left) * layer.values.shape[1])))
+            self._fit()
+        self.pointer.value = _POINT
+        self.picture.url = data_url(layer.png())
+        self.sharpen(None)
+        self.title.value = f"<b>{html.escape(title)}</b> &emsp; {north(layer.geobox)}"
+        self.legend.value = legend(layer)
+
+    def move(self, x: float, y: float, zoom: float) -> None:
+        """Show a certain part instead of the whole grid."""
+        self._placed = True
+        with self.leaflet.hold_sync():
+            self.leaflet.center = (y, x)
+            self.leaflet.zoom = min(max(zoom, self.leaflet.min_zoom), self.leaflet.max_zoom)
+
+    def _fit(self) -> None:
+        if self.geobox is not None and not self._placed:
+            box, (wide, tall) = self.geobox.boundingbox, self.size or (WIDTH, HEIGHT)
+            zoom = float(np.floor(8 * np.log2(min(wide / box.span_x, tall / box.span_y))) / 8)
+            self.move((box.left + box.right) / 2, (box.bottom + box.top) / 2, zoom)
+            self._placed = False
+
+    def _measured(self, _: Any) -> None:
+        """The browser has said what is in view."""
+        leaflet, first = self.leaflet, self.size is None
+        # It cuts north at -90 and south at 90, whatever the projection, so only one of them may be right.
+        half = leaflet.north - leaflet.center[0] if leaflet.north > -90 else leaflet.center[0] - leaflet.south
+        if leaflet.east > leaflet.west and half > 0:
+            self.size = (leaflet.east - leaflet.west) * 2**leaflet.zoom, 2 * half * 2**leaflet.zoom
+            if first:
+                self._fit()
+        self._moved()
+
+    def _read_out(self, x: float, y: float) -> None:
+        texts = (shown.text_at(x, y) for shown in (self._part, self.layer) if shown is not None)
+        text = next(filter(None, texts), "")
+        self.pointer.value = f"<b>{html.escape(text)}</b> at {x:.7g}, {y:.7g}" if text else _POINT
+
+    def draw_outlines(self, outlines: Any) -> None:
+        """Outlines (a GeoDataFrame in the coordinates of the grid) as lines; None: none."""
+        rings = []
+        if outlines is not None and self.geobox is not None:
+            edges = shapely.clip_by_rect(outlines.boundary.to_numpy(), *self.geobox.boundingbox)
+            parts = shapely.get_parts(shapely.simplify(edges, abs(self.geobox.affine.a) / 4))
+            rings = [shapely.get_coordinates(part)[:, ::-1].tolist() for part in parts]
+        for polyline in self.outlines:
+            polyline.locations = rings
+
+    def sharpen(self, part: Layer | None) -> None:
+        """Lay a finer picture of the part in view, with arrows of its own, over the layer; None: take it away."""
+        self._part = part
+        if part is not None:
+            self.detail.bounds = _corners(part)
+        self.detail.url = EMPTY_PICTURE if part is None else data_url(part.png())
+        shown = self.layer if part is None else part
+        lines = arrow_lines(shown) if shown is not None and self.with_arrows else []
+        for polyline in self.arrows:
+            polyline.locations = lines
+
+    @property
+    def view(self) -> tuple[float, float, float, float]:
+        """South, west, north, east of what is in view [m]."""
+        # Not `leaflet.bounds`: what the browser calls south stays within 90 degrees, whatever the projection.
+        (y, x), cell = self.leaflet.center, 2.0**-self.leaflet.zoom
+        wide, tall = self.size or (WIDTH, HEIGHT)
+        return y - cell * tall / 2, x - cell * wide / 2, y + cell * tall / 2, x + cell * wide / 2
+
+    def draw_pins(self, pins: Mapping[str, tuple[tuple[float, float], str, str]]) -> None:
+        """Discs on the map: place, colour and letter by name."""
+        self.pins.layers = tuple(
+            ipyleaflet.Marker(
+                location=(y, x), draggable=False, title=name, keyboard=False,
+                icon=ipyleaflet.DivIcon(
+                    html=f'<b style="background:{colour}">{html.escape(letter)}</b>',
+                    icon_size=[24, 24], icon_anchor=[12, 12],
+                ),
+            )
+            for name, ((x, y), colour, letter) in pins.items()
+        )  # fmt: skip
+
+    def draw_line(self, line: Any) -> None:
+        """A line of (x, y); none without."""
+        places = [] if line is None else [(float(y), float(x)) for x, y in line]
+        for polyline in self.lines:
+            polyline.locations = places
+
+    def draw_shapes(self, shapes: Sequence[Any]) -> None:
+        """The edges of polygons, and lines, in the coordinates of the grid."""
+        edges = [shape.boundary if shapely.get_dimensions(shape) == 2 else shape for shape in shapes]
+        for polyline in self.lines:
+            polyline.locations = [shapely.get_coordinates(part)[:, ::-1].tolist() for part in shapely.get_parts(edges)]
+
+
+def _corners(layer: Layer) -> tuple[tuple[float, float], tuple[float, float]]:
+    box = layer.geobox.boundingbox
+    return (box.bottom, box.left), (box.top, box.right)
+
+
+def arrow_lines(layer: Layer) -> list[list[tuple[float, float]]]:
+    """Flow arrows as lines of (y, x) [m]: shaft, then head."""
+    if layer.vectors is None:
+        return []
+    arrows = maps.arrows_on(layer.geobox, *layer.vectors, layer.norm, least=2)
+    along = np.stack([arrows.north, arrows.east], -1) * (0.35 * arrows.step * abs(layer.geobox.affine.a))
+    across = np.stack([-along[:, 1], along[:, 0]], -1)
+    middle = np.stack([arrows.y, arrows.x], -1)
+    tip = middle + along
+    parts = [middle - along, tip, tip - 0.7 * along + 0.45 * across, tip, tip - 0.7 * along - 0.45 * across]
+    return [[(float(a), float(b)) for a, b in arrow] for arrow in np.stack(parts, 1).round(2)]
+
+
+def north(geobox: GeoBox) -> str:
+    """An arrow to true north, which in a polar projection may be anywhere, as HTML."""
+    east, up = style.north_direction(geobox)
+    turn = f"display:inline-block;transform:rotate({np.degrees(np.arctan2(east, up)):.0f}deg)"
+    return f'N <span style="{turn}" title="true north at the centre of the map">⬆</span>'
+
+
+def legend(layer: Layer) -> str:
+    """The colour bar, or the reasons with their shares, as HTML."""
+    if layer.name == "flag":
+        cells = [
+            f'<span style="white-space:nowrap">{_swatch(colour)} {html.escape(text)} ({100 * share:.1f} %)</span>'
+            for colour, text, share in reason_entries(layer.values)
+        ]
+        return f'<div class="ogive-scale">{" &emsp; ".join(cells)}</div>'
+    colours = ", ".join(to_hex(c) for c in mpl.colormaps[layer.colours](np.linspace(0, 1, 24)))
+    marks = "".join(
+        f'<span style="left:{100 * float(layer.norm(t)):.1f}%">{t:g}</span>'.replace(">-", ">−")
+        for t in ticks(layer.norm)
+    )
+    missing = f"{_swatch(style.INVALID)} no value ({100 * (1 - float(layer.valid.mean())):.1f} %)"
+    return (
+        f'<div class="ogive-scale">'
+        f'<div class="ogive-bar" style="background:linear-gradient(to right, {colours})"></div>'
+        f'<div class="ogive-ticks">{marks}</div>{html.escape(layer.label)} &emsp; {missing}</div>'
+    )
+
+
+def _swatch(colour: str) -> str:
+    return f'<span class="ogive-swatch" style="background:{colour}"></span>'

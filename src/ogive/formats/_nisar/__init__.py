@@ -1,0 +1,1 @@
+"""NISAR's geocoded pixel offsets (GOFF)."""

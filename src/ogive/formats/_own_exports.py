@@ -1,0 +1,221 @@
+"""What ogive made, saved by others or exported: a copy, a part or a mean, with everything that it still has.
+
+Programs that save a dataset change how it is kept: dates become days, flags floats, coordinates plain variables, and an
+axis of one entry is lost. Here a velocity or a series gets its form back.
+"""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import numpy as np
+import xarray as xr
+
+from ..core import grid
+from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
+from ..core._datasets import projection_attribute, restore_variables
+from ..core._datasets.axes import name_mapping
+from ..core._datasets.variables import LABELS as LABELS
+from ..core._datasets.variables import OF_CELLS, restore_labels
+from ..core._storage._ledger import STATUS, WRITING
+from ..core._storage.objects import CONNECTIONS
+from ..core._tables.units import factor_of, per_year, unit_of
+from ..errors import GridError, StoreError
+from ._assembly import INTEGERS, microseconds
+from ._cf import is_geographic
+from ._crs import is_in_kilometres
+from ._grids import blocks, on_grid, projection_of, upright
+from ._readings import Given, periods
+
+_COORDINATES = (*PAIR_ATTRIBUTES, "time", "time_bnds", "reference_date", "mapping", "y", "x")
+FOR_OTHERS = {"author": "ogive", "url": ""}
+"""Global attributes that stores have for other programs alone: a loader of ITS_LIVE cubes stops without them."""
+_DATES = ("acquisition_date_img1", "acquisition_date_img2")
+_WHOLE = {"flag", *INTEGERS}
+"""Variables of whole numbers."""
+_MICROSECONDS = {"units": "microseconds since 1970-01-01", "calendar": "proleptic_gregorian", "dtype": "int64"}
+"""How dates are saved the next time; xarray would choose a unit for each."""
+_RATE = re.compile(r"v[xy]?(_(error|std|nmad|stable_shift)\w*)?")
+"""Variables that the argument `units` speaks of."""
+
+
+def is_saved(raw: xr.Dataset) -> bool:
+    """Whether a dataset is one of ogive, by its global attributes or, where these are lost, by its coordinates."""
+    if is_marked(raw):
+        return True
+    is_series = "time" in raw.dims and raw["time"].attrs.get("bounds") == "time_bnds" and "vx" in raw.variables
+    # ogive writes neither components to true east nor axes in kilometres.
+    return is_series and not is_geographic(raw["vx"].attrs) and not ("x" in raw.coords and is_in_kilometres(raw["x"]))
+
+
+def is_marked(raw: xr.Dataset) -> bool:
+    """Whether a dataset still has attributes or variables that only ogive writes."""
+    return {"kind", "schema_version"} <= raw.attrs.keys() or "pair_id" in raw.variables
+
+
+def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = False) -> xr.Dataset:
+    """A dataset of ogive as `open_velocity` gives it.
+
+    Parameters
+    ----------
+    raw : xr.Dataset
+        Nothing decoded.
+    name : str
+        Path, for errors.
+    given : Given
+        What the caller says; it goes before what the file says.
+    partial : bool
+        Open a copy of a store that was not finished, too.
+
+    Raises
+    ------
+    StoreError
+        No velocity, pairs without dates, a unit that is unknown, an unfinished store, or one of a newer ogive.
+    GridError
+        Cells without a coordinate system.
+    """
+    _assert_readable(raw, name, partial)
+    out = name_mapping(_decoded(raw))
+    _assert_whole(out, name, given)
+    # 1. Lazy in blocks, then with the axes that a selection of one pair, time, row or column has lost.
+    series = "time" in {*out.dims, *out.variables}
+    out = _chunked(out)
+    for axis in ("x", "y", "time" if series else "mid_date"):
+        if axis in out.variables and out[axis].ndim == 0:
+            out = _with_axis(out, axis)
+    out = upright(out.transpose("mid_date", "time", "y", "x", ..., missing_dims="ignore"))
+    # 2. The place, the dates and the unit, where they are lost or said.
+    if {"y", "x"} <= set(out["vx"].dims) and (given.crs is not None or not _is_placed(out)):
+        box = on_grid(out, name, given.crs)[0]
+        projection = projection_attribute(box) | projection_of(out, given.crs)
+        out = out.assign_coords(mapping=grid.mapping(box)).assign_attrs(projection)
+    if "mid_date" not in out.dims or _DATES[1] in out.variables:
+        given.assert_unneeded(name, ("dates",))
+    elif given.dates is not None:
+        dates = periods(given.dates, out.sizes["mid_date"])
+        out = out.assign_coords({n: ("mid_date", dates[:, k], PAIR_ATTRIBUTES[n]) for k, n in enumerate(_DATES)})
+    # Others than ogive may have left the unit out where theirs is another one.
+    unit = "meter/year" if is_marked(raw) else ""
+    out = out.assign({str(n): _in_metres_a_year(a, name, given, unit) for n, a in out.data_vars.items()})
+    # 3. Flags, and what the dataset says of itself.
+    mean_sizes = {n: out[n].variable for n in INTEGERS.keys() & set(out.data_vars) if out[n].dtype == np.float64}
+    out = restore_variables(out).assign(mean_sizes)
+    if "flag" in out:
+        out["flag"].attrs = flag_attributes(out["flag"])
+    kept = {n: v for n, v in out.attrs.items() if n not in (STATUS, LABELS) and FOR_OTHERS.get(str(n)) != v}
+    out.attrs = {"kind": "series" if series else "velocity", **kept}
+    return out
+
+
+def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
+    """Refuse what a newer ogive wrote, and a copy of a store that was not finished."""
+    schema = raw.attrs.get("schema_version", grid.SCHEMA_VERSION)
+    if int(schema) > grid.SCHEMA_VERSION:
+        rule = f"was written by a newer ogive (this one knows the schemas to {grid.SCHEMA_VERSION})"
+        raise StoreError(name, rule=rule, value=schema, fix="update ogive")
+    if raw.attrs.get(STATUS) == WRITING and not partial:
+        raise StoreError(
+            name, rule="is a copy of a store that was not finished, without its ledger", value=f"status {WRITING!r}",
+            fix="finish the store and copy it again, or open this one with partial=True",
+        )  # fmt: skip
+
+
+def _decoded(raw: xr.Dataset) -> xr.Dataset:
+    """The dataset with its dates, texts and numbers; what is counted stays as it is: each value is a statement."""
+    raw = raw.copy()
+    for name in _WHOLE & set(raw.data_vars):
+        if raw[name].dtype.kind in "iu":
+            raw[name].attrs = {k: v for k, v in raw[name].attrs.items() if k not in ("_FillValue", "missing_value")}
+    days = unit_of(raw["date_dt"].attrs) if "date_dt" in raw.variables else ""
+    out = xr.decode_cf(raw, decode_timedelta=False)
+    if days not in ("", "days"):
+        # xarray keeps a length of time in the unit that fits.
+        spans = xr.decode_cf(raw[["date_dt"]].drop_vars(out.coords, errors="ignore"), decode_timedelta=True)["date_dt"]
+        attrs = PAIR_ATTRIBUTES["date_dt"]
+        out["date_dt"] = (spans.dims, (spans.values / np.timedelta64(1, "D")).astype(np.float32), attrs)
+    named = {*_COORDINATES, *str(raw.attrs.get(LABELS, "")).split()}
+    out = out.set_coords([n for n in named if n in out.data_vars])
+    # Of pairs `v_error` was added with these attributes, and would not be true after a correction.
+    added = "time" not in raw.variables and {*FOR_OTHERS, "projection"} <= raw.attrs.keys()
+    return restore_labels(out.drop_vars("v_error", errors="ignore") if added else out)
+
+
+def _assert_whole(out: xr.Dataset, name: str, given: Given) -> None:
+    """Refuse what is no velocity any more, and name what is lost."""
+    if lost := [n for n in ("vx", "vy") if n not in out.data_vars]:
+        fix = "save vx and vy together, or open it with xarray"
+        raise StoreError(name, rule=f"has no {' and no '.join(lost)}", value=_listed(out), fix=fix)
+    if "mid_date" in out["vx"].dims and given.dates is None and (lost := [n for n in _DATES if n not in out.variables]):
+        fix = "save these variables, too, or say the dates of each pair: dates=[('2018-03-04', '2018-04-05'), ...]"
+        raise StoreError(name, rule=f"has no dates of its images: {', '.join(lost)}", value=_listed(out), fix=fix)
+    placed = {"y", "x"} <= set(out["vx"].dims)
+    if placed and (lost := [n for n in ("y", "x") if n not in out.variables]):
+        raise GridError(name, rule=f"has no coordinate {' and no '.join(lost)}", fix="save it with its coordinates")
+
+
+def _listed(out: xr.Dataset) -> str:
+    return f"variables {', '.join(sorted(map(str, out.data_vars))[:12]) or 'none'}"
+
+
+def _is_placed(out: xr.Dataset) -> bool:
+    return "mapping" in out.variables and bool({"crs_wkt", "spatial_ref"} & out["mapping"].attrs.keys())
+
+
+def _chunked(out: xr.Dataset) -> xr.Dataset:
+    """Maps lazy, in whole chunks of the file; all else in memory, its dates exact to a microsecond."""
+    lazy = [str(n) for n, v in out.data_vars.items() if v.ndim > 1 or n in _maps(out)]
+    rest = [out.variables[n] for n in out.variables.keys() - set(lazy)]
+    # At once: each takes a round trip or more.
+    with ThreadPoolExecutor(CONNECTIONS) as pool:
+        list(pool.map(xr.Variable.load, rest))
+    sizes = blocks(out["vx"]) if {"y", "x"} <= set(out["vx"].dims) else {}
+    out = out.assign({n: out[n].variable.chunk({d: sizes.get(str(d), -1) for d in out[n].dims}) for n in lazy})
+    dates = {n: v.copy(data=_exact(v.data)) for n, v in out.variables.items() if v.dtype.kind == "M"}
+    texts = {n: v.astype(object) for n, v in out.variables.items() if v.dtype.kind in "TU"}
+    out = out.assign({**dates, **texts}).drop_encoding()
+    for name in dates:
+        out[name].attrs = {k: v for k, v in out[name].attrs.items() if k not in UTC}
+        out[name].encoding = dict(_MICROSECONDS)
+    return out
+
+
+def _exact(dates: Any) -> Any:
+    """Dates of any shape, lazy or not, without the noise of float days."""
+    if isinstance(dates, np.ndarray):
+        return microseconds(dates.ravel()).reshape(dates.shape)
+    return dates.map_blocks(_exact, dtype="M8[ns]")
+
+
+def _maps(out: xr.Dataset) -> set[Any]:
+    """Variables that have, or had, a value for each cell."""
+    return {n for n, v in out.data_vars.items() if "grid_mapping" in v.attrs or n in ("vx", "vy", "v", "flag")}
+
+
+def _with_axis(out: xr.Dataset, axis: str) -> xr.Dataset:
+    """The dataset with an axis of one entry, where a selection left a single value of it."""
+    if axis in ("y", "x"):
+        names = _maps(out)
+    else:
+        names = {n for n in out.variables if not OF_CELLS.fullmatch(str(n))} - {"y", "x", "mapping", "reference_date"}
+    wider = {n: out[n].variable.set_dims([axis, *out[n].dims]) for n in names if axis not in out[n].dims}
+    return (
+        out.drop_vars(axis)
+        .assign({n: v for n, v in wider.items() if n != axis})
+        .assign_coords({axis: (axis, np.atleast_1d(out[axis].values), out[axis].attrs)})
+    )
+
+
+def _in_metres_a_year(array: xr.DataArray, path: str, given: Given, default: str) -> xr.DataArray:
+    """A variable with its velocities in the unit, and along the axis, of ogive; others as they are."""
+    name = str(array.name)
+    if _RATE.fullmatch(name):
+        factor = factor_of(array.attrs, f"{path}: {name}", given=given.units, default=default)
+    else:
+        factor = per_year(unit_of(array.attrs)) or 1.0
+    if given.vy_down and name.startswith("vy") and "error" not in name:
+        factor = -factor
+    if factor == 1:
+        return array
+    rate: xr.DataArray = (array * factor).astype(array.dtype)
+    rate.attrs = {**array.attrs, "units": "meter/year"}
+    return rate

@@ -1,0 +1,1 @@
+"""Annual means, trend and season of one pixel, compiled."""

@@ -1,0 +1,1 @@
+"""The robust fit of one pixel and its errors, compiled."""

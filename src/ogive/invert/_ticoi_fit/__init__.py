@@ -1,0 +1,1 @@
+"""TICOI's estimator at one pixel, and its prior."""

@@ -1,0 +1,71 @@
+"""NCC for sparse grids: one point at a time, by the Fourier transform of its chip and its search window.
+
+Where chips hardly overlap there is nothing to share, and the transform takes fewer operations than the products of all
+displacements. Chip and window are taken less their means, so float32 is enough. Means and deviations are those of
+`_tables.Table`, made of the point's own window: tables of the whole scene would mostly be of places that no point
+looks at. Points go in batches of one size, padded with zeros, so that the transform takes the same steps for each.
+"""
+
+import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
+from numpy.typing import NDArray
+from scipy import fft
+
+from ...core._jit.simd import WIDTH
+from .direct import CLEAN
+from .geometry import Geometry, Scene
+from .peaks import peaks
+from .tables import Table
+
+_BATCH = 32
+"""Points of one batch: a multiple of any register's length, and their spectra stay within the cache."""
+
+
+def search_fft(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
+    """Search the CLEAN points; (8, ny, nx) as in `_search`, NaN elsewhere."""
+    (chip,), points = g.chips, np.nonzero(kind == CLEAN)
+    out = np.full((8, *kind.shape), np.nan, np.float32)
+    for k in range(0, points[0].size, _BATCH):
+        i, j = (index[k : k + _BATCH] for index in points)
+        y, x = (g.origin + g.step * index for index in (i, j))
+        chips = _windows(first.image, y, x, chip)
+        windows = _windows(second.image, y - g.search, x - g.search, chip + 2 * g.search)
+        out[:, i, j] = _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip))[:, : i.size]
+    return out
+
+
+def _windows(image: NDArray[np.float32], y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.float32]:
+    """Squares of an image, each less its mean: (_BATCH, width, width), 0 for the points that are not there."""
+    out = np.zeros((_BATCH, width, width), np.float32)
+    squares = sliding_window_view(image, (width, width))[y, x]
+    out[: y.size] = squares - squares.mean((1, 2), np.float64, keepdims=True)
+    return out
+
+
+def _products(chips: NDArray[np.float32], windows: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Sums of chip * window at all displacements: (_BATCH, size, size)."""
+    n = fft.next_fast_len(windows.shape[1], real=True)
+    spectrum = fft.rfft2(windows, (n, n))
+    spectrum *= fft.rfft2(chips, (n, n)).conj()
+    size = windows.shape[1] - chips.shape[1] + 1
+    return np.ascontiguousarray(fft.irfft2(spectrum, (n, n))[:, :size, :size])
+
+
+def _levels(windows: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
+    """The `Table` of each window: (2, size, size, _BATCH)."""
+    size = windows.shape[1] - chip + 1
+    # Side by side the windows are the cells of an image in polyphase order.
+    table = Table(np.ascontiguousarray(windows.transpose(1, 2, 0)), chip, 0, size, (1, _BATCH))
+    return table.of(np.ones((1, _BATCH), np.bool_), 0)[:, :, :, 0]
+
+
+def _read(
+    products: NDArray[np.float32], first: NDArray[np.float32], second: NDArray[np.float32]
+) -> NDArray[np.float32]:
+    """The peaks (8, _BATCH) of a batch, from its products and the tables of both images."""
+    size = products.shape[1]
+    c = ((products.transpose(1, 2, 0) - first[0] * second[0]) * (first[1] * second[1])).ravel()
+    out = np.empty((8, _BATCH), np.float32)
+    for i in range(0, _BATCH, WIDTH):
+        peaks(c, (i, _BATCH), size, size * size, (-(size // 2), -(size // 2)), out[:, i : i + WIDTH])
+    return out

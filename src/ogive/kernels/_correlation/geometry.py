@@ -1,0 +1,226 @@
+"""Where the chips of the output cells lie in a window, and how a window is prepared for the search.
+
+Every chip is centred on its cell and a whole number of blocks wide; blocks are anchored to the cells and so to the
+cube's grid. The origin of a geometry with several chip sizes is that of the largest.
+"""
+
+import math
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core._jit.simd import filled
+from ...errors import ParameterError
+from . import tables as _tables
+
+MAX_BLOCK = 8
+"""Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
+
+
+class Pass(NamedTuple):
+    """Chips that are searched alike."""
+
+    limit: int
+    """Half the width of their windows [px]."""
+    wanted: NDArray[np.bool_]
+    """(sizes, ny, nx)."""
+    centre: NDArray[np.int64] | None = None
+    """(2, ny, nx): the displacement that each is searched round [px]; by default none."""
+    precise: bool = False
+    """With the six sums of masked chips, in float64."""
+
+
+def bounding_box(cells: NDArray[np.bool_]) -> tuple[slice, slice]:
+    """Rows and columns that hold all of these cells; there must be one.
+
+    Examples
+    --------
+    >>> bounding_box(np.pad(np.ones((1, 2), bool), 3))
+    (slice(3, 4, None), slice(3, 5, None))
+    """
+    rows, columns = (np.flatnonzero(cells.any(axis)) for axis in (1, 0))
+    return slice(int(rows[0]), int(rows[-1]) + 1), slice(int(columns[0]), int(columns[-1]) + 1)
+
+
+def check_centred(chips: tuple[int, ...], step: int) -> None:
+    """Refuse chips that cannot be centred on their cells.
+
+    Raises
+    ------
+    ParameterError
+        Chip and step of different parity.
+    """
+    if any((chip - step) % 2 for chip in chips):
+        raise ParameterError(
+            "chip and step", rule="must both be even or both be odd, so that chips are centred on their cells",
+            value=f"chip={chips[0] if len(chips) == 1 else chips}, step={step}", fix="add 1 to the chip",
+        )  # fmt: skip
+
+
+def check_limits(min_correlation: float, max_peak_ratio: float) -> None:
+    """Refuse thresholds that no correlation can meet.
+
+    Raises
+    ------
+    ParameterError
+        One outside of 0 ... 1.
+    """
+    for name, value in (("min_correlation", min_correlation), ("max_peak_ratio", max_peak_ratio)):
+        if not 0 <= value <= 1:
+            raise ParameterError(name, rule="must lie in 0 ... 1", value=value)
+
+
+def check_window(image: NDArray[np.float32], halo: int, step: int, about: str) -> None:
+    """Refuse a window smaller than one cell with its halo.
+
+    Raises
+    ------
+    ParameterError
+        With the least width, and what it is for (`about`).
+    """
+    least = 2 * halo + step
+    if min(image.shape[-2:]) < least:
+        raise ParameterError(
+            "image", rule=f"must be at least {least} px wide for {about}", value=image.shape,
+            fix="use a smaller chip or search, or a larger area",
+        )  # fmt: skip
+
+
+@dataclass(frozen=True)
+class Geometry:
+    """Chips and search of a matching run.
+
+    Parameters
+    ----------
+    chips : tuple of int
+        Chip widths [px], rising, all of the parity of the step.
+    step : int
+        Grid step [px].
+    search : int
+        Largest displacement that may be asked for [px].
+    origin : int
+        First pixel of the largest chip of cell (0, 0), in y and x.
+    """
+
+    chips: tuple[int, ...]
+    step: int
+    search: int
+    origin: int
+
+    @cached_property
+    def block(self) -> int:
+        """Width of a block on a GPU [px]: it divides the step, every chip, and what a larger chip has on each side."""
+        largest = self.chips[-1]
+        common = math.gcd(self.step, *self.chips, *((largest - c) // 2 for c in self.chips))
+        narrow = max(w for w in range(1, MAX_BLOCK + 1) if common % w == 0)
+        # A prime width would leave blocks of one pixel.
+        return narrow if narrow > 2 or common > 2 * MAX_BLOCK else common
+
+    @cached_property
+    def counts(self) -> NDArray[np.int64]:
+        """Chip widths in blocks."""
+        return np.array(self.chips, np.int64) // self.block
+
+    @cached_property
+    def cuts(self) -> NDArray[np.int64]:
+        """Edges of the blocks along a cell on the CPU [px]: as few as let the largest chip end on one.
+
+        Examples
+        --------
+        >>> [Geometry((32,), step, 8, 0).cuts.tolist() for step in (8, 10, 12, 48)]
+        [[0, 8], [0, 2, 10], [0, 8, 12], [0, 8, 16, 24, 32]]
+        """
+        end, last = self.chips[-1] % self.step, min(self.step, self.chips[-1])
+        # Up to three pixels that are left over join the block before them.
+        return np.unique([0, end, last, *range(0, end - 3, MAX_BLOCK), *range(end, last - 3, MAX_BLOCK)])
+
+    @cached_property
+    def depth(self) -> int:
+        """How many of those blocks the largest chip is wide."""
+        cells, end = divmod(self.chips[-1], self.step)
+        return cells * (self.cuts.size - 1) + int(self.cuts.searchsorted(end))
+
+    @cached_property
+    def sizes(self) -> tuple["Geometry", ...]:
+        """One geometry for each chip size."""
+        return tuple(replace(self, chips=(chip,), origin=self.first(chip)) for chip in self.chips)
+
+    def corners(self, chip: int, shape: tuple[int, int]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+        """First pixels of the chips of all cells: y (ny, 1) and x (1, nx)."""
+        y, x = (self.first(chip) + self.step * np.arange(n) for n in shape)
+        return y[:, None], x[None]
+
+    def first(self, chip: int) -> int:
+        """First pixel of a chip of cell (0, 0)."""
+        return self.origin + (self.chips[-1] - chip) // 2
+
+    def table_cells(self, window: tuple[int, ...], around: int) -> tuple[int, int]:
+        """Rows and columns of cells in the tables of a window, which reach so many pixels beyond its chips."""
+        rows, columns = ((n - 2 * (self.origin - around) - self.chips[-1]) // self.step + 2 for n in window)
+        return rows, filled(columns)
+
+
+@dataclass
+class Scene:
+    """One scene window, prepared for the search: filtered image (0 where masked), mask, and tables made when needed."""
+
+    image: NDArray[np.float32]
+    valid: NDArray[np.bool_]
+    geometry: Geometry
+    _tabled: dict[tuple[Geometry, int], _tables.Table] = field(default_factory=dict, init=False, repr=False)
+    is_last_pair: bool = field(default=False, init=False)
+    """No other pair will ask for its tables."""
+
+    def searched(self) -> None:
+        """After its last search, free the tables: the refinement then needs no further memory."""
+        if self.is_last_pair:
+            self._tabled.clear()
+            for name in ("phased", "invalid"):
+                vars(self).pop(name, None)
+
+    @cached_property
+    def invalid(self) -> NDArray[np.int32] | None:
+        """Integral image of the masked pixels, one row and column larger; None where nothing is masked."""
+        if self.valid.all():
+            return None
+        return _tables.integral(self.valid)
+
+    def masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
+        """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
+        if self.invalid is None:
+            return np.zeros(np.broadcast_shapes(y.shape, x.shape), np.int32)
+        table, line = self.invalid.ravel(), self.invalid.shape[1]
+        at, down = y * line + x, width * line
+        return np.asarray(
+            table[down + width :].take(at) - table[width:].take(at) - table[down:].take(at) + table.take(at)
+        )
+
+    def faint(self, chip: int, shape: tuple[int, ...]) -> NDArray[np.bool_]:
+        """Cells of little contrast on a high level, such as bright snow unfiltered."""
+        out = np.empty(shape, np.bool_)
+        _tables.faint(self.image, self.valid, self.geometry.first(chip), self.geometry.step, chip, out)
+        return out
+
+    @cached_property
+    def phased(self) -> NDArray[np.float32]:
+        """The image in polyphase order (1, h, step, columns), NaN where masked."""
+        return _tables.phases(self.image[None], self.valid, self.geometry.step)
+
+    def tables(self, size: Geometry, wanted: NDArray[np.bool_]) -> NDArray[np.float32]:
+        """Means and inverse deviations of the chips that the wanted cells search: (2, step, step, J, I)."""
+        return self._table(size, size.search, size.step).of(wanted, 2 * size.search // size.step)
+
+    def points(self, size: Geometry, wanted: NDArray[np.bool_]) -> NDArray[np.float32]:
+        """The same at the cells alone, (2, J, I): all that image 1 of a pair needs."""
+        return self._table(size, 0, 1).of(wanted, 0)[:, 0, 0]
+
+    def _table(self, size: Geometry, around: int, places: int) -> _tables.Table:
+        if (size, around) not in self._tabled:
+            cells = size.table_cells(self.image.shape, around)
+            self._tabled[size, around] = _tables.Table(
+                self.phased[0], size.chips[0], size.origin - around, places, cells
+            )
+        return self._tabled[size, around]

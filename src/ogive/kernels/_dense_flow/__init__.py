@@ -1,0 +1,1 @@
+"""Dense optical flow: features, solver and quality."""

@@ -1,0 +1,1 @@
+"""NCC on a GPU: the device, its scenes and the CUDA source."""

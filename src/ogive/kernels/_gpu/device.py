@@ -1,0 +1,144 @@
+"""A GPU as the threads of a process share it, and what happens when it breaks.
+
+Matching asks few things of a device (`Device`), so that `tests/support/cuda.py` can do them on the CPU: that is how the
+kernels are tested where there is no GPU.
+"""
+
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from queue import LifoQueue
+from typing import Any, Protocol
+
+import numpy as np
+from numpy.typing import DTypeLike, NDArray
+
+from ...errors import OgiveError
+from .source import OPTIONS, source
+
+log = logging.getLogger("ogive")
+STREAMS = 4
+"""Matches on a card at a time, however many threads read and filter scenes: that bounds the memory of their sums."""
+
+
+class GpuError(OgiveError):
+    """A GPU was asked for, and none works."""
+
+
+class Device(Protocol):
+    """What matching needs of a device. Where its memory is full, it raises MemoryError."""
+
+    @property
+    def memory(self) -> int:
+        """All that it has [bytes]."""
+
+    def turn(self) -> AbstractContextManager[None]:
+        """Wait until this thread may use it; when the turn ends, all its work is done."""
+
+    def put(self, array: NDArray[Any]) -> Any:
+        """A copy of an array, on the device."""
+
+    def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
+        """An array on the device."""
+
+    def get(self, array: Any) -> NDArray[Any]:
+        """A copy of an array of the device."""
+
+    def launch(
+        self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
+    ) -> None:
+        """Run a kernel on arrays of the device, ints and floats, with `shared` bytes of shared memory."""
+
+
+def for_each(device: Device, name: str, items: int, *args: Any, layers: int = 1) -> None:
+    """Run a kernel that has a thread for each item, in each of some layers."""
+    device.launch(name, (-(-items // 128), layers, 1), 128, args)
+
+
+class Gpu:
+    """The first card that CuPy sees."""
+
+    def __init__(self) -> None:
+        import cupy
+
+        self._cupy = cupy
+        self.memory = int(cupy.cuda.runtime.memGetInfo()[1])
+        self._module = cupy.RawModule(code=source(), options=OPTIONS)
+        self._kernels: dict[str, Any] = {}
+        # CuPy keeps freed memory for the stream that had it: the last one used is the next.
+        self._streams: LifoQueue[Any] = LifoQueue()
+        for _ in range(STREAMS):
+            self._streams.put(cupy.cuda.Stream(non_blocking=True))
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """A stream of its own for this thread, so that copies and kernels of others do not wait for it."""
+        stream = self._streams.get()
+        try:
+            with stream:
+                yield
+        finally:
+            try:
+                stream.synchronize()
+            except RuntimeError as error:
+                raise BrokenError(
+                    "GPU", rule="has failed, and answers no call of this process any more", value=str(error),
+                    fix='start Python anew and run the same line, or say NCC(backend="numba")',
+                ) from None  # fmt: skip
+            finally:
+                self._streams.put(stream)
+
+    def put(self, array: NDArray[Any]) -> Any:
+        """A copy of an array, on the device."""
+        return self._cupy.asarray(np.ascontiguousarray(array))
+
+    def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
+        """An array on the device."""
+        return self._cupy.empty(shape, dtype)
+
+    def get(self, array: Any) -> NDArray[Any]:
+        """A copy of an array of the device."""
+        return np.asarray(self._cupy.asnumpy(array))
+
+    def kernel(self, name: str) -> Any:
+        """One of the kernels; all are compiled when the first is asked for."""
+        if name not in self._kernels:
+            self._kernels[name] = self._module.get_function(name)
+        return self._kernels[name]
+
+    def launch(
+        self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
+    ) -> None:
+        """Run a kernel."""
+        self.kernel(name)(grid, (threads,), tuple(map(typed, args)), shared_mem=shared)
+
+
+class BrokenError(GpuError):
+    """After an illegal access or a failed launch, CUDA refuses every call of a process."""
+
+
+def typed(argument: Any) -> Any:
+    """Numbers in 32 bits, as the kernels take them: CuPy would pass those of Python in 64."""
+    if isinstance(argument, int | np.integer):
+        return np.int32(argument)
+    return np.float32(argument) if isinstance(argument, float) else argument
+
+
+def this_worker() -> Any:
+    """The worker of Dask whose task this thread runs, or None."""
+    try:
+        return sys.modules["distributed"].get_worker()
+    except (KeyError, ValueError):
+        return None
+
+
+def end_worker(error: BrokenError) -> None:
+    """End this process, if it is a worker that a nanny starts anew.
+
+    It would fail each block in a moment, and so get almost all of them. As it is, its blocks run again elsewhere.
+    """
+    if (worker := this_worker()) is not None and worker.nanny:
+        log.critical("%s. This worker ends", error)
+        os._exit(1)

@@ -1,0 +1,273 @@
+"""The steps of a match on a GPU, as `_ncc_cpu` has them: between the scenes and the answers nothing leaves the card.
+
+The window is searched in tiles of points, which bounds the memory; as every sum belongs to its own chip, any tiling
+gives the same bits. The answers agree with those of the CPU to rounding, not to the bit.
+"""
+
+import logging
+import math
+import threading
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ...errors import quoted
+from .._contract import Displacements
+from .._correlation import search as _search
+from .._correlation.direct import CLEAN, EMPTY, MASKED, POWERS
+from .._correlation.geometry import Geometry, Pass, Scene
+from .._correlation.quality import Rules
+from .._ncc_cpu import Fine, Pairs
+from .._refinement import refine
+from .._refinement import scene as _refine_scene
+from .device import BrokenError, Device, Gpu, GpuError, end_worker, for_each, this_worker
+from .scenes import SHELF, Scenes
+from .source import ANSWERS, CELL_FLOATS, JUDGED, WARP
+
+log = logging.getLogger("ogive")
+TILE_BYTES, LEAST_BYTES = 512 << 20, 1 << 16
+"""Most memory for the sums and surfaces of one tile; how far that is halved where a card has no room."""
+SHARED_FLOATS = 12288
+"""What every card has of shared memory: enough for a chip of 107 px."""
+APART = 1024
+"""Larger chips that are refined at a time."""
+MOST_BLOCKS = 16
+"""Along a chip. A card adds up the blocks of each chip anew, which a CPU does not: with more it gains little."""
+_TRYING = threading.Lock()
+
+
+def suits(geometry: Geometry) -> bool:
+    """Whether a GPU is worth it for these chips and this step."""
+    return bool(geometry.counts[-1] <= MOST_BLOCKS)
+
+
+def available() -> bool:
+    """Whether this process has a GPU that has matched a small pair rightly."""
+    with _TRYING:
+        return isinstance(_tried(), Gpu)
+
+
+def card() -> Gpu:
+    """The GPU of this process.
+
+    Raises
+    ------
+    GpuError
+        None works.
+    """
+    with _TRYING:
+        gpu = _tried()
+    if isinstance(gpu, Gpu):
+        return gpu
+    raise GpuError(
+        'backend "cupy"', rule="needs CuPy with its compiler, and an NVIDIA GPU that works", value=gpu,
+        fix='install ogive with its extra cuda12 or cuda13 where nvidia-smi shows a card, or say backend="numba"',
+    )  # fmt: skip
+
+
+@cache
+def _tried() -> Gpu | str:
+    """The GPU, or what is wrong with it. To count cards is not enough: CuPy may lack a compiler that knows them."""
+    try:
+        gpu = Gpu()
+        if (off := trial(gpu)) < 0.01:
+            return gpu
+        reason = f"a trial match that is {off:.2f} px off"
+    except Exception as error:  # CuPy has classes of its own, which only exist where it is installed
+        reason = f"{type(error).__name__}: {quoted(str(error))}"
+    worker = this_worker()
+    promised = worker is not None and worker.state.total_resources.get("GPU")
+    log.log(logging.WARNING if promised else logging.DEBUG, "no GPU works in this process: %s", reason)
+    return reason
+
+
+def trial(device: Device) -> float:
+    """How far a device is off on a small pair of known displacement [px]."""
+    geometry, truth, (y, x) = Geometry((16,), 8, 3, 20), (1.3, -0.6), np.indices((96, 96))
+    waves = np.random.default_rng(0).uniform(-1, 1, (30, 3))
+    images = [
+        np.sum([np.cos(v * (y - dy) + u * (x - dx) + 3 * p) for v, u, p in waves], 0) for dy, dx in ((0, 0), truth)
+    ]
+    first, second = (_refine_scene.prepare(image) for image in images)
+    pair = Scene(first.image, y >= 0, geometry), Scene(second.image, y >= 0, geometry)
+    rules = Rules(np.array([16.0]), 0.2, 1.0, [1], 1.0, "translation", 2)
+    answers = _matched([pair], [Pass(3, np.ones((1, 5, 5), bool))], rules, (first, second), device, TILE_BYTES)
+    return math.hypot(answers["dy"][2, 2] - truth[0], answers["dx"][2, 2] - truth[1])
+
+
+def match(
+    pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device | None
+) -> Displacements:
+    """As `_ncc_cpu.match`, on a device; by default on the GPU of this process.
+
+    Raises
+    ------
+    GpuError
+        There is none, it has failed, or it has no room for the scenes and a few points.
+    """
+    device, budget = device or card(), TILE_BYTES
+    while True:
+        try:
+            return _matched(pairs, passes, rules, fine, device, budget)
+        except BrokenError as error:
+            end_worker(error)
+            raise
+        except MemoryError as error:
+            SHELF.shrink(SHELF.bytes / 2)
+            if (budget := budget // 2) < LEAST_BYTES:
+                raise GpuError(
+                    "GPU", rule="must have room for the scenes of a match", value=str(error),
+                    fix="end other programs on the card, or make blocks smaller: track(tile=64)",
+                ) from None  # fmt: skip
+
+
+def _matched(
+    pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device, budget: int
+) -> Displacements:
+    g, (sizes, ny, nx), scenes = pairs[0][0].geometry, passes[0].wanted.shape, Scenes(device)
+    with device.turn():
+        judged, fraction, out = (
+            device.empty((planes, ny, nx), np.float32) for planes in (sizes * len(JUDGED), sizes, len(ANSWERS))
+        )
+        for search in passes:
+            asked, kinds = _classify(scenes, pairs, search, fraction)
+            for tile in tiles(pairs, search, budget):
+                _search_tile(scenes, pairs, tile, search.precise, (asked, kinds), rules, judged)
+        chips = device.put(np.column_stack([g.chips, rules.strides]).astype(np.int32))
+        for_each(device, "choose", ny * nx, judged, fraction, chips, sizes, ny, nx, float(rules.tolerance), out)
+        if fine is not None:
+            _refine_cells(scenes, fine, g, rules, out)
+        answers = dict(zip(ANSWERS, device.get(out), strict=True))
+    scenes.shelve()
+    return answers | {name: answers[name].astype(np.uint16) for name in ("flag", "chip")}
+
+
+def _classify(scenes: Scenes, pairs: Pairs, search: Pass, fraction: Any) -> tuple[Any, list[Any]]:
+    """What is asked of each cell, and its classes in each pair."""
+    g, (sizes, ny, nx), device = pairs[0][0].geometry, search.wanted.shape, scenes.device
+    wishes = np.zeros((2 + sizes, ny, nx), np.int32)
+    wishes[2:] = np.where(search.wanted, MASKED if search.precise else CLEAN, EMPTY)
+    if search.centre is not None:
+        wishes[:2] = search.centre
+    asked, kinds = device.put(wishes), [device.empty(fraction.shape, np.uint8) for _ in pairs]
+    for k, (first, second) in enumerate(pairs):
+        for m, chip in enumerate(g.chips):
+            for_each(
+                device, "classify", ny * nx, scenes.masked(first), scenes.masked(second), first.image.shape[1], asked,
+                ny, nx, search.limit, g.first(chip), g.step, chip, m, k, kinds[k], fraction,
+            )  # fmt: skip
+    return asked, kinds
+
+
+class Tile(NamedTuple):
+    """Cells that are searched with a common window; the fields are those of `Tile` in cuda/search.cu."""
+
+    top: int
+    left: int
+    rows: int
+    columns: int
+    ny: int
+    nx: int
+    corner_y: int
+    corner_x: int
+    size: int
+    limit: int
+    origin: int
+    step: int
+    chip: int
+    block: int
+    line: int
+
+    @property
+    def sums(self) -> tuple[int, int, int]:
+        """The shape of one product: blocks, rows of displacements, their padded length."""
+        down, across = (((cells - 1) * self.step + self.chip) // self.block for cells in (self.rows, self.columns))
+        return down * across, self.size, -(-self.size // 4) * 4
+
+    @property
+    def correlations(self) -> int:
+        """Of one chip size."""
+        return self.rows * self.columns * (2 * self.limit + 1) ** 2
+
+    def halves(self) -> tuple["Tile", "Tile"]:
+        """Cut across the longer side."""
+        if self.rows >= self.columns:
+            half = self.rows // 2
+            return self._replace(rows=half), self._replace(top=self.top + half, rows=self.rows - half)
+        half = self.columns // 2
+        return self._replace(columns=half), self._replace(left=self.left + half, columns=self.columns - half)
+
+
+def _products(pairs: Pairs, precise: bool) -> int:
+    return len(POWERS) if precise or any(scene.invalid is not None for pair in pairs for scene in pair) else 1
+
+
+def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
+    """Tiles that cover the wanted cells, each within so many bytes or of a single cell."""
+    g, (_, ny, nx), line = pairs[0][0].geometry, search.wanted.shape, pairs[0][0].image.shape[1]
+    windows = [(slice(0, ny), slice(0, nx), (0, 0), search.limit)]
+    if search.centre is not None:
+        windows = list(_search.tiles(search.centre, np.max(search.wanted, 0), search.limit, g.search, (ny, nx)))
+    todo = [
+        Tile(
+            rows.start, columns.start, rows.stop - rows.start, columns.stop - columns.start, ny, nx, y - radius,
+            x - radius, 2 * radius + 1, search.limit, g.origin, g.step, g.chips[-1], g.block, line,
+        )
+        for rows, columns, (y, x), radius in windows
+    ]  # fmt: skip
+    per_sum = (8 if search.precise else 4) * _products(pairs, search.precise)
+    while todo:
+        tile = todo.pop()
+        needed = per_sum * math.prod(tile.sums) + 8 * len(g.chips) * tile.correlations
+        if needed > budget and tile.rows * tile.columns > 1:
+            todo += tile.halves()
+        else:
+            yield tile
+
+
+def _search_tile(
+    scenes: Scenes, pairs: Pairs, tile: Tile, precise: bool, classes: tuple[Any, list[Any]], rules: Rules, judged: Any
+) -> None:
+    """The peaks of all chip sizes, of the mean surface of the pairs, into `judged`."""
+    device, chips, (asked, kinds), (blocks, _, pitch) = scenes.device, pairs[0][0].geometry.chips, classes, tile.sums
+    products, form = _products(pairs, precise), "_precise" if precise else ""
+    sums = device.empty((products, *tile.sums), np.float64 if precise else np.float32)
+    needed, surfaces = (
+        device.empty((blocks,), np.uint8),
+        [device.empty((tile.correlations, 2), np.float32) for _ in chips],
+    )
+    for k, pair in enumerate(pairs):
+        images = [scenes.image(scene) for scene in pair]
+        for_each(device, "needed_sums", blocks, *tile, kinds[k], len(chips), needed)
+        for_each(device, f"block_sums{form}", blocks * pitch // 4, *tile, *images, needed, sums, layers=products)
+        for m, chip in enumerate(chips):
+            for_each(
+                device, f"correlate{form}", tile.correlations, *tile, sums, *(scenes.table(s, chip) for s in pair),
+                kinds[k], asked, m, chip, int(rules.least[m]), k, surfaces[m],
+            )  # fmt: skip
+    limits = float(rules.min_correlation), float(rules.max_peak_ratio)
+    for m, surface in enumerate(surfaces):
+        device.launch("peaks", (tile.rows * tile.columns, 1, 1), WARP, (*tile, surface, asked, m, *limits, judged))
+
+
+def _refine_cells(scenes: Scenes, fine: Fine, g: Geometry, rules: Rules, out: Any) -> None:
+    """Refine the answers in place."""
+    device, (_, ny, nx), widest = scenes.device, out.shape, g.chips[-1]
+    plane, kept = (widest + 2) * (widest + 4), device.empty((ny, nx, CELL_FLOATS), np.float32)
+    warps, room = (ny * nx, 0) if plane <= SHARED_FLOATS else (min(ny * nx, APART), plane)
+    arguments = (
+        scenes.gradients(fine[0]), scenes.coefficients(fine[1]), *map(scenes.masked, fine), *fine[0].image.shape,
+        g.origin, g.step, widest, ny, nx, device.empty((max(1, warps * room),), np.float32), room,
+        refine.MODES[rules.refine], out, kept,
+    )  # fmt: skip
+
+    def each_chip(kernel: str, margin: int) -> None:
+        device.launch(kernel, (warps, 1, 1), WARP, (*arguments, margin), shared=4 * (plane - room))
+
+    for_each(device, "accept_cells", ny * nx, len(g.chips), ny, nx, out, kept)
+    each_chip("register_chips", rules.margin - refine.reach(widest, g.step))
+    for_each(device, "strain", ny * nx, out, ny, nx, rules.margin, g.step, kept)
+    each_chip("own_strain", rules.margin)
+    each_chip("given_strain", rules.margin)

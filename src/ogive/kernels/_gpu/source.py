@@ -1,0 +1,62 @@
+"""The CUDA source: the files of `cuda/`, behind the constants of the code for the CPU, so that each stands once."""
+
+from functools import cache
+from importlib import resources
+from typing import Any
+
+from ... import flags
+from .. import _neighbours
+from .._correlation import direct, peaks, quality
+from .._refinement import affine, gradient, icgn, refine, scene, sigma
+
+FILES = ("common", "scene", "search", "chip", "neighbours", "refine")
+OPTIONS = ("--fmad=false",)
+"""Of the compiler: left to itself it fuses other products in each version, and the last bits change."""
+WARP = 32
+JUDGED = ("dy", "dx", "corr", "snr", "peak_ratio", "flag")
+"""Planes of what is known of each chip size."""
+ANSWERS = (*JUDGED, "chip", "valid_fraction", "dy_error", "dx_error", *quality.GRADIENT)
+"""Planes of what comes down from the card."""
+CELL_FLOATS = 50
+"""The size of a `Cell`."""
+_SHARED = {
+    flags: "NO_DATA FLAT RIM LOW_CORRELATION AMBIGUOUS NOT_REFINED NEIGHBOURS",
+    direct: "CLEAN MASKED EMPTY",
+    peaks: "NOTHING SOMETHING",
+    quality: "MIN_VALID MIN_SEARCHED",
+    scene: "TAPS PREFILTER",
+    icgn: "ITERATIONS TOLERANCE FORESEEN SHORTEST LONGEST MOVE STRETCH MIN_PIXELS MIN_SHARE",
+    affine: "SMALLEST",
+    gradient: "MIN_NEIGHBOURS MIN_SPREAD SWEEPS",
+    sigma: "NOISE FITTED WHOLLY_ALIGNED LEAST_SHARE",
+    refine: "FIXED AFFINE SHEAR CURVED NOISIER SHARED SLOPE WAVY FLOOR",
+}
+
+
+@cache
+def source() -> str:
+    """All kernels."""
+    constants = {name: getattr(module, name) for module, names in _SHARED.items() for name in names.split()}
+    constants |= {name.upper(): plane for plane, name in enumerate(ANSWERS)}
+    constants["POWER_1"], constants["POWER_2"] = zip(*direct.POWERS, strict=True)
+    constants |= {"WARP": WARP, "JUDGED": len(JUDGED), "ANSWERS": len(ANSWERS), "CELL_FLOATS": CELL_FLOATS}
+    constants |= {"LAGS": len(sigma.LAGS), "FEW": _neighbours.MIN_NEIGHBOURS, "AFFINE_ITERATIONS": affine.ITERATIONS}
+    folder = resources.files(__package__) / "cuda"
+    files = [f'#line 1 "{name}.cu"\n' + (folder / f"{name}.cu").read_text(encoding="utf-8") for name in FILES]
+    return "\n".join([*(_declared(name, value) for name, value in constants.items()), *files])
+
+
+def _declared(name: str, value: Any) -> str:
+    """A constant in CUDA.
+
+    Examples
+    --------
+    >>> _declared("MOVE", 1.5), _declared("POWER", (0, 2))
+    ('#define MOVE (1.5f)', '__constant__ int POWER[] = {0, 2};')
+    """
+    values = value if isinstance(value, tuple) else (value,)
+    whole = isinstance(values[0], int)
+    text = ", ".join(str(int(number)) if whole else f"{float(number)!r}f" for number in values)
+    if isinstance(value, tuple):
+        return f"__constant__ {'int' if whole else 'float'} {name}[] = {{{text}}};"
+    return f"#define {name} ({text})"

@@ -1,0 +1,1 @@
+"""The passes of `Multipass`: guide, deformation, margins and patches."""

@@ -1,0 +1,232 @@
+"""Deforming image 2 by a field of displacements, and how well a displacement fits the pixels of a cell."""
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core._jit.cache import njit
+from .._correlation.geometry import bounding_box
+from .._correlation.tables import eroded
+from .._refinement import scene
+from ..subpixel import JIT
+from .lattice import Cells, Field, Image, Lattice, cut_chips
+
+PIXELS = scene.TAPS + 3
+"""Pixels around a displaced one that its deformed value depends on."""
+_ONE_END = 16
+"""A line with one known end counts like one so many times as long: hardly at all beside one with two."""
+
+
+def widened(cells: Cells, reach: int) -> Cells:
+    """These cells, and those within so many of one."""
+    return ~eroded(~cells, reach)
+
+
+def filled(field: Field, reach: int, stride: int = 1) -> Field:
+    """The field continued into its gaps, along rows, columns and diagonals, as far as `reach` neighbours.
+
+    Between two known cells it is linear, as across a shear margin, and short lines count most. Where no line has two
+    ends, the nearest values are kept up.
+
+    Examples
+    --------
+    >>> field = np.full((2, 1, 8), np.nan, np.float32)
+    >>> field[:, 0, [0, 3]] = 1, 4
+    >>> filled(field, 2)[0, 0].tolist()
+    [1.0, 2.0, 3.0, 4.0, 4.0, 4.0, nan, nan]
+    """
+    out, known = field.copy(), np.isfinite(field[0])
+    _fill(np.ascontiguousarray(field), widened(known, reach * stride) & ~known, reach, stride, out)
+    return out
+
+
+@njit(**JIT)
+def _fill(field: Any, gaps: Any, reach: Any, stride: Any, out: Any) -> Any:
+    for i in range(gaps.shape[0]):
+        for j in range(gaps.shape[1]):
+            if not gaps[i, j]:
+                continue
+            total = dy = dx = 0.0
+            for down, right in ((0, 1), (1, 0), (1, 1), (1, -1)):
+                before, y0, x0 = _nearest(field, i, j, -down * stride, -right * stride, reach)
+                after, y1, x1 = _nearest(field, i, j, down * stride, right * stride, reach)
+                if before + after:
+                    share = before / (before + after) if before and after else min(after, 1.0)
+                    length = (before + after) * (1 if before and after else _ONE_END)
+                    weight = 1.0 / (length**2 * (abs(down) + abs(right))) ** 2
+                    total, dy, dx = (
+                        total + weight,
+                        dy + weight * (y0 + share * (y1 - y0)),
+                        dx + weight * (x0 + share * (x1 - x0)),
+                    )
+            if total > 0:
+                out[0, i, j], out[1, i, j] = dy / total, dx / total
+
+
+@njit(**JIT)
+def _nearest(field: Any, i: Any, j: Any, down: Any, right: Any, reach: Any) -> Any:
+    """Steps to the first vector in a direction, and that vector; zeros where there is none."""
+    for count in range(1, reach + 1):
+        y, x = i + count * down, j + count * right
+        if 0 <= y < field.shape[1] and 0 <= x < field.shape[2] and not math.isnan(field[0, y, x]):
+            return count, float(field[0, y, x]), float(field[1, y, x])
+    return 0, 0.0, 0.0
+
+
+def smoothed(field: Field, stride: int = 1) -> Field:
+    """Weighted means of 3 x 3 cells; gaps take no part, and stay."""
+    out = field.copy()
+    _average(np.ascontiguousarray(field), stride, out)
+    return out
+
+
+def without_spikes(field: Field, stride: int = 1) -> Field:
+    """Each value replaced by the median of itself and its two neighbours, along the rows and then down the columns.
+
+    Examples
+    --------
+    >>> without_spikes(np.array([[[0, 1, 9, 3, np.nan]]], np.float32))[0, 0].tolist()
+    [0.0, 1.0, 3.0, 3.0, nan]
+    """
+    for axis in (2, 1):
+        before, after = np.roll(field, stride, axis), np.roll(field, -stride, axis)
+        median = np.maximum(np.minimum(before, after), np.minimum(np.maximum(before, after), field))
+        field = np.where(np.isnan(median), field, median)
+    return field
+
+
+@njit(**JIT)
+def _average(field: Any, stride: Any, out: Any) -> Any:
+    _, ny, nx = field.shape
+    for i in range(stride, ny - stride):
+        for j in range(stride, nx - stride):
+            if math.isnan(field[0, i, j]):
+                continue
+            total = dy = dx = 0.0
+            for k in range(-1, 2):
+                for m in range(-1, 2):
+                    v, u = field[0, i + k * stride, j + m * stride], field[1, i + k * stride, j + m * stride]
+                    if not math.isnan(v):
+                        weight = (2 - abs(k)) * (2 - abs(m))
+                        total, dy, dx = total + weight, dy + weight * v, dx + weight * u
+            out[0, i, j], out[1, i, j] = dy / total, dx / total
+
+
+def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:
+    """Image 2 moved back by the guide, at the pixels of these cells; masked where the guide or the image is.
+
+    The guide is linear between the middles of the cells; the image is sampled on its cubic spline.
+    """
+    out = Image(np.zeros(image.pixels.shape, np.float32), np.zeros(image.pixels.shape, np.bool_))
+    cells = cells & eroded(np.isfinite(guide[0]), 1)
+    cells[[0, -1]] = cells[:, [0, -1]] = False
+    if not cells.any():
+        return out
+    box, reach = bounding_box(cells), int(np.abs(guide[:, widened(cells, 1)]).max()) + 1 + PIXELS
+    pixels, valid = cut_chips(image, lattice, box, lattice.step, reach)
+    first = [corner + lattice.step * span.start - reach for corner, span in zip(lattice.corner, box, strict=True)]
+    source = scene.spline(pixels), eroded(valid, 2), *first
+    _sample(source, np.ascontiguousarray(guide), cells, (*lattice.corner, lattice.step), out.pixels, out.valid)
+    return out
+
+
+@njit(**JIT)
+def _sample(source: Any, guide: Any, cells: Any, lattice: Any, pixels: Any, valid: Any) -> Any:
+    (spline, usable, top, left), (corner_y, corner_x, step) = source, lattice
+    for i in range(cells.shape[0]):
+        for j in range(cells.shape[1]):
+            for k in range(step * cells[i, j]):
+                for m in range(step):
+                    y, x = corner_y + i * step + k, corner_x + j * step + m
+                    dy, dx = _between(guide, i, j, (k + 0.5) / step - 0.5, (m + 0.5) / step - 0.5)
+                    down, right = math.floor(dy), math.floor(dx)
+                    v, u = y - top + down, x - left + right
+                    if usable[v, u]:
+                        rows, columns, value = _taps(dy - down), _taps(dx - right), 0.0
+                        for n in range(4):
+                            row = v - 1 + n
+                            value += rows[n] * (
+                                (columns[0] * spline[row, u - 1] + columns[1] * spline[row, u])
+                                + (columns[2] * spline[row, u + 1] + columns[3] * spline[row, u + 2])
+                            )
+                        pixels[y, x], valid[y, x] = value, True
+
+
+@njit(**JIT)
+def _between(guide: Any, i: Any, j: Any, down: Any, right: Any) -> Any:
+    """The guide at most a cell away from the middle of cell (i, j)."""
+    k, m, a, b = i + (1 if down > 0 else -1), j + (1 if right > 0 else -1), abs(down), abs(right)
+    own, beside, below, across = (1 - a) * (1 - b), (1 - a) * b, a * (1 - b), a * b
+    return (
+        own * guide[0, i, j] + beside * guide[0, i, m] + below * guide[0, k, j] + across * guide[0, k, m],
+        own * guide[1, i, j] + beside * guide[1, i, m] + below * guide[1, k, j] + across * guide[1, k, m],
+    )
+
+
+@njit(**JIT)
+def _taps(t: Any) -> Any:
+    """Weights of a cubic B-spline."""
+    r = 1 - t
+    return r * r * r * (1 / 6), t * t * (0.5 * t - 1) + 2 / 3, r * r * (0.5 * r - 1) + 2 / 3, t * t * t * (1 / 6)
+
+
+def composed(guide: Field, rest: Field, step: int) -> Field:
+    """The whole displacement: what was left after deforming, and the guide at the place where that ends."""
+    out = np.full_like(rest, np.nan)
+    _compose(np.ascontiguousarray(guide), np.ascontiguousarray(rest), step, out)
+    return out
+
+
+@njit(**JIT)
+def _compose(guide: Any, rest: Any, step: Any, out: Any) -> Any:
+    _, ny, nx = rest.shape
+    for i in range(ny):
+        for j in range(nx):
+            if not math.isnan(rest[0, i, j]):
+                down, right = rest[0, i, j] / step, rest[1, i, j] / step
+                k, m = int(down), int(right)
+                if 0 < i + k < ny - 1 and 0 < j + m < nx - 1:
+                    dy, dx = _between(guide, i + k, j + m, down - k, right - m)
+                    out[0, i, j], out[1, i, j] = rest[0, i, j] + dy, rest[1, i, j] + dx
+
+
+def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
+    """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
+    out = np.full(lattice.shape, np.nan, np.float32)
+    corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
+    _fit(pair[0].pixels, pair[1].pixels, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
+    return out
+
+
+@njit(**JIT)
+def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
+    """Filtered images have a mean of 0, and masked pixels are 0: they lower the correlation of any vector alike."""
+    corner_y, corner_x, step, width = lattice
+    sums = np.empty((3, width), np.float32)
+    for i in range(out.shape[0]):
+        for j in range(out.shape[1]):
+            if math.isnan(field[0, i, j]):
+                continue
+            down, right = math.floor(field[0, i, j]), math.floor(field[1, i, j])
+            a, b = np.float32(field[0, i, j] - down), np.float32(field[1, i, j] - right)
+            y, x = corner_y + i * step, corner_x + j * step
+            sums[:] = 0
+            for k in range(width):
+                own, upper, lower = (
+                    first[y + k, x:],
+                    second[y + k + down, x + right :],
+                    second[y + k + down + 1, x + right :],
+                )
+                for m in range(width):
+                    high, low = upper[m] + b * (upper[m + 1] - upper[m]), lower[m] + b * (lower[m + 1] - lower[m])
+                    moved = high + a * (low - high)
+                    sums[0, m] += own[m] * moved
+                    sums[1, m] += own[m] * own[m]
+                    sums[2, m] += moved * moved
+            both = one = two = 0.0
+            for m in range(width):
+                both, one, two = both + sums[0, m], one + sums[1, m], two + sums[2, m]
+            out[i, j] = both / math.sqrt(one * two) if one * two > 0 else 0.0

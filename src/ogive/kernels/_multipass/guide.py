@@ -1,0 +1,127 @@
+"""The guide: a cheap first pass on reduced images, which says around which displacement to search.
+
+It only proposes. A match near the guide has to pass the same tests as any other, and each pair has a guide of its own,
+so a surge cannot hide behind the usual flow. Reduced pixels and their cells are anchored to the cube, not to the block.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ... import flags
+from ...core._jit.cache import njit
+from ..subpixel import JIT
+from .deform import widened
+from .lattice import Cells, Engine, Field, Image, Lattice, Search, search_cells
+from .patches import in_patches
+
+FACTORS = (2, 4)
+"""By how much the images are reduced: half the size finds narrow glaciers, a quarter finds fast ones."""
+NEAR = 32
+"""Range of the search at half the size [px]."""
+STEP = 8
+"""Side of a cell [reduced px]."""
+JUMP, LEAST, REACH = 2.0, 5, 2
+"""A patch: cells that differ by at most so many reduced pixels; so many of them; within so many cells."""
+MAX_PEAK_RATIO = 0.95
+"""With a second peak as high as this, as on periodic bands, a chip proposes nothing."""
+
+
+class Level(NamedTuple):
+    """A reduced window, and its cells."""
+
+    image: Image
+    lattice: Lattice
+    first: tuple[int, int]
+    """The pixel (y, x) of the window at which cell (0, 0) begins."""
+
+
+def reduce_window(highpassed: Image, origin: tuple[int, int]) -> tuple[Level, ...]:
+    """The levels of a window that begins at the pixel `origin` of its cube.
+
+    Masked pixels count as 0, the mean of a high-passed image: a wide search then needs one sum instead of six.
+    """
+    levels, pixels, scale, start = [], highpassed.pixels, 1, (0, 0)
+    for factor in FACTORS:
+        y, x = (-(k + own) % factor // scale for k, own in zip(origin, start, strict=True))
+        pixels = _halved(pixels[y:, x:])
+        start, scale = (start[0] + y * scale, start[1] + x * scale), factor
+        first = -origin[0] % (factor * STEP), -origin[1] % (factor * STEP)
+        corner = (first[0] - start[0]) // factor, (first[1] - start[1]) // factor
+        shape = (pixels.shape[0] - corner[0]) // STEP, (pixels.shape[1] - corner[1]) // STEP
+        levels.append(Level(Image(pixels, None), Lattice(corner, STEP, shape), first))
+    return tuple(levels)
+
+
+def _halved(pixels: NDArray[np.float32]) -> NDArray[np.float32]:
+    out = np.zeros((pixels.shape[0] // 2, pixels.shape[1] // 2), np.float32)
+    _halve(np.ascontiguousarray(pixels), np.empty(pixels.shape[1], np.float32), out)
+    return out
+
+
+@njit(**JIT)
+def _halve(pixels: Any, line: Any, out: Any) -> Any:
+    """Weights 1, 3, 3, 1 in both directions: plain means of 2 x 2 would let fine texture turn into false coarse one."""
+    three, scale = np.float32(3), np.float32(1 / 64)
+    for y in range(1, out.shape[0] - 1):
+        first, second, third, fourth = pixels[2 * y - 1], pixels[2 * y], pixels[2 * y + 1], pixels[2 * y + 2]
+        for x in range(line.size):
+            line[x] = (first[x] + fourth[x]) + three * (second[x] + third[x])
+        for x in range(1, out.shape[1] - 1):
+            out[y, x] = ((line[2 * x - 1] + line[2 * x + 2]) + three * (line[2 * x] + line[2 * x + 1])) * scale
+
+
+def chip_of(chip: int) -> int:
+    """Width of the reduced chips, for full ones of this width: the same ground at half the size."""
+    return max(16, chip // 16 * 8)
+
+
+def reach_of(chip: int) -> int:
+    """Pixels of image 1 around a place that its guide depends on."""
+    return FACTORS[-1] * ((REACH + 2) * STEP + (chip_of(chip) - STEP) // 2 + 4)
+
+
+def measure_guide(
+    engine: Engine, pair: Sequence[Sequence[Level]], lattice: Lattice, wanted: Cells, chip: int, search: int
+) -> tuple[Field, ...]:
+    """Displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level."""
+    guides = []
+    for factor, first, second in zip(FACTORS, *pair, strict=True):
+        coarse = first.lattice
+        rows, columns = (
+            ((lattice.centres(axis) - first.first[axis]) // (factor * STEP)).astype(int).clip(0, coarse.shape[axis] - 1)
+            for axis in (0, 1)
+        )
+        asked = np.zeros(coarse.shape, np.bool_)
+        i, j = np.nonzero(wanted)
+        asked[rows[i], columns[j]] = True
+        limit = -(-(min(search, NEAR) if factor == FACTORS[0] else search) // factor) + 1
+        asked = widened(asked, REACH + 1) & _textured(first)
+        peaks = search_cells(engine, (first.image, second.image), coarse, chip_of(chip), Search(asked, limit))
+        peaks = peaks.without(peaks.quality[2] > MAX_PEAK_RATIO, flags.AMBIGUOUS)
+        kept = in_patches(peaks.field, np.full(coarse.shape, 1.001 / LEAST, np.float32), jump=JUMP, reach=REACH)
+        field = _spread(np.where(kept, peaks.field * factor, np.float32(np.nan)), peaks.quality[0])
+        guides.append(field[:, rows][:, :, columns])
+    return tuple(guides)
+
+
+def _textured(level: Level) -> Cells:
+    """Cells that are not masked all over."""
+    (y, x), (ny, nx) = level.lattice.corner, level.lattice.shape
+    pixels = level.image.pixels[y : y + ny * STEP, x : x + nx * STEP]
+    return np.asarray((pixels != 0).reshape(ny, STEP, -1).any(1).reshape(ny, nx, STEP).any(2))
+
+
+def _spread(field: Field, corr: Field) -> Field:
+    """Gaps take the vector of the best of the eight cells around: a mean across a margin would fit neither side."""
+    ny, nx = corr.shape
+    padded = np.pad(np.concatenate([field, corr[None]]), ((0, 0), (1, 1), (1, 1)), constant_values=np.nan)
+    out, best = field.copy(), np.where(np.isfinite(field[0]), np.inf, -np.inf)
+    for k in range(9):
+        around = padded[:, k // 3 : k // 3 + ny, k % 3 : k % 3 + nx]
+        better = np.isfinite(around[0]) & (around[2] > best)
+        np.copyto(out, around[:2], where=better)
+        np.copyto(best, around[2], where=better)
+    return out

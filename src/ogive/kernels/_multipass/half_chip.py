@@ -1,0 +1,70 @@
+"""Curved flow: a chip measures the mean displacement over itself, and one of half the width a quarter of that bias.
+
+The half chip has twice the noise, so it counts only as far as the bias exceeds that noise. Where the bias is far
+larger, the two are extrapolated towards a chip without width (Richardson).
+"""
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .deform import smoothed, widened
+from .lattice import Cells, Field, Image, Lattice, Refined, refine_cells
+from .plan import Plan
+
+NAN = np.float32(np.nan)
+NARROWEST = 10
+"""Least width of a half chip [px]: the error of a narrower one is too uncertain to weigh it by."""
+WORTH_TRYING = 0.22
+"""Least bias at which a half chip is tried [px], per noise-to-signal ratio of the whole: about its own noise."""
+EXTRAPOLATED = 1.2
+"""Largest weight of the half chip. 4/3 would cancel the biases of both, and adds as much noise as it gains."""
+TRUSTED = 0.035
+"""Above this error [px] the weight falls in proportion: shadows and haze move a half chip more than it shows. Without
+that, real pairs that were bent by a known field lose up to a quarter of their accuracy; with it they gain up to 9 %."""
+FARTHEST = 1.5
+"""A half chip that differs by more from the whole [px] has matched other ground."""
+
+
+def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
+    """What the smallest chip smooths away of this field, in the larger component [px]; NaN beside a gap.
+
+    Examples
+    --------
+    >>> parabola = np.broadcast_to(np.float32(8 * np.arange(5)) ** 2 / 200, (2, 5, 5))
+    >>> round(float(estimate_bias(parabola, Plan((32,), 8))[2, 2]), 3), round(32**2 / 24 / 100, 3)
+    (0.427, 0.427)
+    """
+    stride = plan.stride
+    corners = np.stack([np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - field
+    half = plan.chips[0] / (2 * stride * plan.cell)
+    return np.asarray(half**2 / 3 * np.abs(corners.mean(0)).max(0), np.float32)
+
+
+def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
+    """Its root mean square over 3 x 3 neighbours: steadier, and not zero where the curvature changes its sign."""
+    return np.asarray(np.sqrt(smoothed(np.stack([bias, bias]) ** 2, plan.stride)[0]), np.float32)
+
+
+def sharpen(
+    pair: Sequence[Image], lattice: Lattice, plan: Plan, start: Field, whole: Refined, bias: NDArray[np.float32]
+) -> tuple[Refined, NDArray[np.float32]]:
+    """The refined matches of `whole` chips with their half chips weighed in, and the weight of these.
+
+    `start` is NaN at cells that may not serve as neighbours; `bias` [px] is NaN at those that stay as they are.
+    """
+    corr = whole.corr.clip(0.01, 1)
+    wanted: Cells = (bias > WORTH_TRYING * np.sqrt((1 - corr) / corr)) & (plan.middle >= NARROWEST)
+    witnesses = np.isfinite(start[0])
+    start = np.where(widened(wanted, plan.witnesses(plan.middle)), start, NAN)
+    half = refine_cells(pair, lattice, start, np.full(lattice.shape, plan.middle), wanted, witnesses)
+    step, noise = half.field - whole.field, np.sqrt((half.error**2).mean(0))
+    taken = (bias > noise) & (np.abs(step).max(0) < FARTHEST)
+    weight = np.minimum(bias / noise - 1, EXTRAPOLATED) * np.minimum(TRUSTED / noise, 1)
+    weight = np.where(taken, weight, np.float32(0))
+    # A quarter of the half chip's variance is that of the whole, whose own error also holds the bias that goes.
+    share = np.minimum(weight, 1)
+    variance = (1 - share) * whole.error**2 + share * (0.25 + 0.75 * weight**2) * half.error**2
+    field = np.where(taken, whole.field + weight * step, whole.field)
+    return Refined(field, np.where(taken, np.sqrt(variance), whole.error), whole.corr), weight

@@ -1,0 +1,166 @@
+"""Searching and refining some cells of a window: the engines of NCC, given only the pixels that those cells need."""
+
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ... import flags
+from ...core._jit.simd import roomy
+from .._contract import Displacements
+from .._correlation.geometry import Geometry, Pass, Scene, bounding_box
+from .._correlation.quality import Rules
+from .._refinement import refine, scene
+from ..ncc import MIN_COMMON
+
+Cells = NDArray[np.bool_]
+Field = NDArray[np.float32]
+"""Displacements (2, ny, nx): dy and dx [px], NaN where there is none."""
+Engine = Callable[[Sequence[tuple[Scene, Scene]], Sequence[Pass], Rules], Displacements]
+"""The search of whole pixels on the CPU or on a GPU."""
+QUALITY = ("corr", "snr", "peak_ratio", "valid_fraction")
+
+
+class Image(NamedTuple):
+    """A filtered window, 0 where masked, and its mask; None: every pixel counts, beyond the window too."""
+
+    pixels: NDArray[np.float32]
+    valid: NDArray[np.bool_] | None
+
+
+class Lattice(NamedTuple):
+    """Square cells on a window."""
+
+    corner: tuple[int, int]
+    """First pixel (y, x) of cell (0, 0)."""
+    step: int
+    shape: tuple[int, int]
+
+    def centres(self, axis: int) -> NDArray[np.float64]:
+        """Middles of the cells along an axis, from the edge of the window [px]."""
+        return np.asarray(self.corner[axis] + self.step * (np.arange(self.shape[axis]) + 0.5), np.float64)
+
+
+class Matches(NamedTuple):
+    """What a search has found, for all cells of a lattice."""
+
+    field: Field
+    flag: NDArray[np.uint16]
+    quality: NDArray[np.float32]
+    """(4, ny, nx): `QUALITY`."""
+
+    @property
+    def valid(self) -> Cells:
+        """Cells with a vector."""
+        return np.asarray(np.isfinite(self.field[0]))
+
+    def without(self, cells: Cells, flag: int) -> "Matches":
+        """The same, less the vectors of these cells, which get the flag."""
+        lost = cells & self.valid
+        return Matches(np.where(lost, np.float32(np.nan), self.field), self.flag | lost * np.uint16(flag), self.quality)
+
+    def updated(self, cells: Cells, other: "Matches") -> "Matches":
+        """The same, with the matches of another search at these cells."""
+        both: list[Any] = list(zip(self, other, strict=True))
+        return Matches(*(np.where(cells, theirs, ours) for ours, theirs in both))
+
+
+class Search(NamedTuple):
+    """Cells that are searched alike."""
+
+    wanted: Cells
+    limit: int
+    """Half the width of their windows [px]."""
+    centre: NDArray[np.int64] | None = None
+    """(2, ny, nx): the displacement that each is searched around [px]; by default none."""
+
+
+def search_cells(engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: int, *searches: Search) -> Matches:
+    """The highest peak of each wanted cell, however low; the other cells get NO_DATA."""
+    matches = Matches(
+        np.full((2, *lattice.shape), np.nan, np.float32),
+        np.full(lattice.shape, flags.NO_DATA, np.uint16),
+        np.full((len(QUALITY), *lattice.shape), np.nan, np.float32),
+    )
+    matches.quality[QUALITY.index("valid_fraction")] = 0
+    searches = tuple(search for search in searches if search.wanted.any())
+    if not searches:
+        return matches
+    box = bounding_box(np.any([search.wanted for search in searches], axis=0))
+    reach = max(s.limit + (0 if s.centre is None else int(np.abs(s.centre[:, s.wanted]).max())) for s in searches)
+    if any(search.centre is not None for search in searches):
+        # In whole cells, so that the tables of chips are summed in one order wherever the block ends.
+        reach = -(-reach // lattice.step) * lattice.step
+    geometry = Geometry((chip,), lattice.step, reach, reach)
+    first, second = (Scene(*cut_chips(image, lattice, box, chip, reach), geometry) for image in pair)
+    passes = [
+        Pass(s.limit, s.wanted[box][None], None if s.centre is None else np.where(s.wanted, s.centre, 0)[:, *box])
+        for s in searches
+    ]
+    rules = Rules(np.array([max(16, int(MIN_COMMON * chip * chip))], np.float64), 0.0, 1.0, [1], 1.0, "quadric", 0)
+    peaks = engine([(first, second)], passes, rules)
+    matches.field[:, *box] = peaks["dy"], peaks["dx"]
+    matches.flag[box] = peaks["flag"]
+    matches.quality[:, *box] = [peaks[name] for name in QUALITY]
+    return matches
+
+
+class Refined(NamedTuple):
+    """Matches refined on the images; where that failed, the start is kept and error and correlation are NaN."""
+
+    field: Field
+    error: Field
+    corr: NDArray[np.float32]
+
+
+def refine_cells(
+    pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any], wanted: Cells, witnesses: Cells
+) -> Refined:
+    """Refine the wanted cells; those `witnesses` that have a start say how their neighbours are sheared."""
+    refined = Refined(start.copy(), np.full_like(start, np.nan), np.full_like(start[0], np.nan))
+    started = np.isfinite(start[0])
+    if not (started & wanted).any():
+        return refined
+    box, chip = bounding_box(started), int(chips[started].max())
+    reach = int(np.abs(start[:, started]).max()) + 1 + refine.PIXELS
+    first, second = (scene.prepare(*cut_chips(image, lattice, box, chip, reach)) for image in pair)
+    dy, dx = start[:, *box]
+    centre = reach + (chip - 1) / 2
+    better = refine.refine(
+        first, second, dy, dx, witnesses[box], chips[box], centre=centre, step=lattice.step, only=wanted[box]
+    )
+    done = (better["iterations"] > 0) & wanted[box]
+    np.copyto(refined.field[:, *box], [better["dy"], better["dx"]], where=done)
+    np.copyto(refined.error[:, *box], [better["dy_error"], better["dx_error"]], where=done)
+    np.copyto(refined.corr[box], np.minimum(better["corr"], 1), where=done)
+    return refined
+
+
+def cut_chips(
+    image: Image, lattice: Lattice, box: tuple[slice, slice], chip: int, reach: int
+) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
+    """Pixels and mask under the chips of a box of cells, and so many pixels around them."""
+    step, rim = lattice.step, (chip - lattice.step) // 2 + reach
+    first = [corner + step * cells.start - rim for corner, cells in zip(lattice.corner, box, strict=True)]
+    shape = tuple(step * (cells.stop - cells.start) + 2 * rim for cells in box)
+    valid = np.ones(shape, np.bool_) if image.valid is None else cut(image.valid, first, shape)
+    return cut(image.pixels, first, shape), valid
+
+
+def cut(plane: NDArray[Any], first: Sequence[int], shape: tuple[int, ...]) -> NDArray[Any]:
+    """A copy of a rectangle of a plane, 0 beyond its edges.
+
+    Examples
+    --------
+    >>> cut(np.ones((2, 2), np.float32), (-1, 1), (2, 2)).tolist()
+    [[0.0, 0.0], [1.0, 0.0]]
+    """
+    spans = [
+        (min(max(k, 0), n), min(max(k + size, 0), n)) for k, size, n in zip(first, shape, plane.shape, strict=True)
+    ]
+    inside = plane[tuple(slice(*span) for span in spans)]
+    out = roomy(shape, plane.dtype, blank=inside.shape != shape)
+    if inside.size:
+        out[tuple(slice(low - k, high - k) for k, (low, high) in zip(first, spans, strict=True))] = inside
+    return out

@@ -1,0 +1,111 @@
+"""Sharp margins: where ice slides past rock, a chip across the margin measures neither.
+
+A cell beside such a margin takes the match of a chip that lies wholly on its own side; one that the margin runs through
+gets none. Which side a cell is on, its own pixels say.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .deform import fit
+from .lattice import Cells, Field, Image, Lattice
+from .plan import SIDE, Plan
+
+JUMP = 1.0
+"""Least difference between the two sides [px]."""
+CLEAR = 0.1
+"""By how much one side must correlate better than a ramp between both."""
+LEAST = 0.3
+"""Least correlation of that side."""
+OVERRULING = 0.4
+"""By how much a side must correlate better than a cell's own match to take the cell without a second witness."""
+ALIKE = 1.15
+"""A cell's own match is kept if that side leaves more than so many times as much of its variance unexplained."""
+DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
+NAN = np.float32(np.nan)
+
+
+class Margins(NamedTuple):
+    """Cells at which the first match seems to jump."""
+
+    beside: Cells
+    source: NDArray[np.int64]
+    """(2, ny, nx): from such a cell to the one whose chip lies on its side [cells]."""
+    corr: NDArray[np.float32]
+    """How well that chip's match fits the cell."""
+
+
+def find_margins(pair: Sequence[Image], lattice: Lattice, field: Field, plan: Plan, cells: Cells) -> Margins:
+    """Where two of these cells, side by side or with one between them, each move as the chips farther out do."""
+    shape, fit_of = lattice.shape, partial(_fit, pair, lattice, plan)
+    margins = Margins(np.zeros(shape, np.bool_), np.zeros((2, *shape), np.int64), np.zeros(shape, np.float32))
+    for direction in plan.stride * np.array(DIRECTIONS):
+        ahead = partial(_ahead, direction=direction)
+        before, after = ahead(field, -SIDE), ahead(field, SIDE)
+        contested = cells & (((after - before) ** 2).sum(0) > JUMP**2)
+        corr_before, corr_after = fit_of(before, contested), fit_of(after, contested)
+        corr = np.maximum(corr_before, corr_after)
+        clear = corr > fit_of((before + after) / 2, corr > LEAST) + CLEAR
+        gain = corr - fit_of(field, clear)
+        clear &= ~(gain < -CLEAR)
+        is_before, is_after = clear & (corr_before > corr_after), clear & (corr_after > corr_before)
+        last = is_before & (ahead(is_after, 1) | ahead(is_after, 2))
+        first = is_after & (ahead(is_before, -1) | ahead(is_before, -2))
+        # Rock of high contrast, or ice that the guide has missed, moves the jump away from the margin.
+        last |= is_before & (gain > OVERRULING)
+        first |= is_after & (gain > OVERRULING)
+        # The chips of the next cells reach across the margin, too.
+        last |= is_before & ahead(last, 1)
+        first |= is_after & ahead(first, -1)
+        better = (last | first) & (corr > margins.corr)
+        margins.beside[better], margins.corr[better] = True, corr[better]
+        margins.source[:, better] = np.outer(direction, np.where(first[better], SIDE, -SIDE))
+    return margins
+
+
+def settle_margins(
+    pair: Sequence[Image], lattice: Lattice, own: Field, margins: Margins, plan: Plan, cells: Cells
+) -> tuple[Cells, Cells]:
+    """The cells beside a sharp margin, and those that it runs through.
+
+    A steep shear margin looks like a jump to rigid chips. There the cell's `own` match, on the deformed image, fits.
+    """
+    beside = cells & margins.beside
+    beside &= ~(1 - margins.corr > ALIKE * (1 - _fit(pair, lattice, plan, own, beside)))
+    across = np.zeros_like(beside)
+    for direction in plan.stride * np.array(DIRECTIONS):
+        outward = np.tensordot(direction, margins.source * beside, 1)
+        across |= _ahead(outward < 0, -1, direction) & _ahead(outward > 0, 1, direction)
+    return beside, across & ~beside
+
+
+def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
+    """By how much each cell differs from its `source`, if the field goes on as it does beyond that [px]; 0 if unknown.
+
+    Examples
+    --------
+    >>> field, source = np.float32([[[0, 5, 6, 7, 8]]] * 2), np.zeros((2, 1, 5), np.int64)
+    >>> source[1, 0, 1] = 2
+    >>> estimate_offset(field, source)[0, 0].tolist()
+    [0.0, 2.0, 0.0, 0.0, 0.0]
+    """
+    offset, (rows, columns) = np.zeros_like(field), np.nonzero(source.any(0))
+    down, right = source[:, rows, columns] // SIDE
+    near, far = (field[:, rows + count * down, columns + count * right] for count in (SIDE, SIDE + 1))
+    offset[:, rows, columns] = SIDE * np.nan_to_num(np.abs(far - near))
+    return offset
+
+
+def _fit(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> NDArray[np.float32]:
+    """On 3/8 of a chip: enough to choose between two displacements, and little more than a cell."""
+    width = max(8, 3 * plan.chips[0] // 8)
+    return fit(pair, lattice, np.where(cells, field, NAN), width + (width - lattice.step) % 2)
+
+
+def _ahead(values: NDArray[Any], count: int, direction: NDArray[np.int64]) -> NDArray[Any]:
+    """At each cell, the value so many neighbours further on. What wraps around lies in the halo."""
+    return np.roll(values, tuple(-count * direction), (-2, -1))

@@ -1,0 +1,111 @@
+"""The grid on which `Multipass` works, and how far around the output each of its passes has to.
+
+A pass asks the neighbours of a cell, which an earlier pass must have matched. So margins add up from the last pass to
+the first; with them, no tiling changes a bit.
+"""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from .._refinement import refine
+from . import guide
+
+NEIGHBOURS = 4
+"""Neighbours lie a quarter of the smallest chip apart; on finer grids, so many along a chip."""
+PATCH, LARGE_PATCH, REST_PATCH = 6, 8, 3
+"""Neighbours to each side that a patch is followed for: with the smallest chip, a larger one, on the deformed image."""
+GROW = 4
+"""Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
+FILL = 2 * GROW
+"""The same for the deformation, which has to span such a gap."""
+SMOOTHING = (1, 2)
+"""Distances of the 3 x 3 neighbours whose means smooth it, to more than a chip's width: the second match cannot see
+finer wiggles, so they would pass into the result."""
+REST = 4
+"""Range of the search on the deformed image [px]."""
+FRINGE = 3
+"""Neighbours within which a gap, or a strong match, bears on a vector."""
+NEARBY = 5
+"""Neighbours from which a match can spread to a cell: by a larger chip, or by a chain of chance matches."""
+ACROSS = 3
+"""Neighbours within which the other side of a sharp margin must show."""
+SIDE = 2
+"""Distance of the neighbour whose chip lies wholly beside a cell: half a chip."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """Chips and output step [px]; margins are in cells of the working grid.
+
+    Examples
+    --------
+    >>> [(Plan((32,), step).cell, Plan((32,), step).stride) for step in (2, 8, 32)]
+    [(2, 4), (8, 1), (16, 1)]
+    """
+
+    chips: tuple[int, ...]
+    step: int
+
+    @cached_property
+    def cell(self) -> int:
+        """Side of a working cell [px]. Chips must overlap by half to show a patch, so a sparse grid is subdivided."""
+        chip, step = self.chips[0], self.step
+        parts = [
+            part for part in range(max(1, chip // 8), chip // 2 + 1) if step % part == 0 and (step - part) % 2 == 0
+        ]
+        return max(parts, default=step) if step > chip // 2 else step
+
+    @cached_property
+    def stride(self) -> int:
+        """Distance of neighbours [cells]."""
+        return max(1, round(self.chips[0] / (NEIGHBOURS * self.cell)))
+
+    @property
+    def middle(self) -> int:
+        """Width of the middle of a chip [px]: half of it, centred."""
+        return self.chips[0] // 4 * 2 + self.chips[0] % 2
+
+    def large_stride(self, chip: int) -> int:
+        """The same for a larger chip."""
+        return max(1, round(chip / (2 * NEIGHBOURS * self.cell)))
+
+    def witnesses(self, chip: int) -> int:
+        """Cells around one that its refinement asks."""
+        return refine.reach(chip, self.cell)
+
+    @property
+    def deformed_around(self) -> int:
+        """Cells around one whose pixels are read when it is matched on the deformed image."""
+        return -(-((self.chips[0] - self.cell) // 2 + REST + refine.PIXELS) // self.cell)
+
+    @property
+    def refined(self) -> int:
+        """Margin of the cells that are refined on the images as they are."""
+        return (SIDE + 1) * self.stride + self.witnesses(self.chips[-1])
+
+    @property
+    def matched_again(self) -> int:
+        """Margin of the cells that are searched on the deformed image."""
+        return max(self.witnesses(self.chips[0]), self.stride) + REST_PATCH * self.stride
+
+    @property
+    def sided(self) -> int:
+        """Margin of the cells that are asked on which side of a sharp margin they lie."""
+        beside = max(self.refined, self.matched_again + self.witnesses(self.chips[0]) + SIDE * self.stride)
+        return beside + ACROSS * self.stride
+
+    @property
+    def searched(self) -> int:
+        """Margin of the cells that are searched on the images as they are."""
+        around = max(self.deformed_around + 1, self.witnesses(self.chips[0]) + self.stride)
+        known = max(
+            self.matched_again + around + (FILL + 1 + sum(SMOOTHING)) * self.stride, self.sided + SIDE * self.stride
+        )
+        patches = [(LARGE_PATCH + 1) * self.large_stride(chip) for chip in self.chips[1:]]
+        return known + FRINGE * self.stride + max([PATCH * self.stride, *patches])
+
+    @property
+    def pixels(self) -> int:
+        """Pixels around the output that it depends on where nothing moves."""
+        chips = self.chips[-1] // 2 + self.deformed_around * self.cell
+        return (self.searched + 1) * self.cell + max(guide.reach_of(self.chips[0]), chips)

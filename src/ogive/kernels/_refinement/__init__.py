@@ -1,0 +1,1 @@
+"""Sub-pixel refinement on the images, with strain and an error for each vector."""

@@ -1,0 +1,162 @@
+"""How the displacement varies around a cell: velocity gradient and curvature from its neighbours."""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN, WIDTH, double, filled, fused, in_vectors, load, some, store, where
+
+HALF = 2
+"""Neighbours on each side: 5 x 5."""
+MIN_NEIGHBOURS = 8
+"""Least number of the 25 behind a plane."""
+MIN_SPREAD = 4.0
+"""Least spread of those neighbours across their narrower direction [cells² of the pattern]: two adjacent rows of five
+have 2.5, three rows of three 6."""
+SWEEPS = 4
+"""Times the neighbours are corrected for their own strain; each leaves about a fifth of the error."""
+KNOWN, FIELD, LEVER = 0, 1, 3
+"""Planes of `Cells`: 1 where a cell counts; its dy and dx; what each element of the gradient adds to dy, then to dx."""
+
+
+class Cells(NamedTuple):
+    """Registered cells as their neighbours see them."""
+
+    planes: NDArray[np.float64]
+    """With a margin of `HALF` neighbours; all 0 where a cell does not count."""
+    space: int
+    distance: float
+    """Between neighbours: in cells, and in pixels."""
+
+
+def stride(chip: int, step: int) -> int:
+    """Spacing of the neighbours [cells]: the five span one chip."""
+    return max(1, (chip + 2 * step) // (4 * step))
+
+
+def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[Any], space: int, step: int) -> Cells:
+    """From dy, dx (2, ny, nx) [px], the cells that count, and their leverage (2, 4, ny, nx) [px per px/px]."""
+    (ny, nx), margin = known.shape, HALF * space
+    planes = np.zeros((LEVER + 8, ny + 2 * margin, filled(nx) + 2 * margin))
+    inner = planes[:, margin:-margin, margin : margin + nx]
+    inner[KNOWN] = known
+    np.copyto(inner[FIELD:LEVER], field, where=known)
+    np.copyto(inner[LEVER:], leverage.reshape(8, ny, nx), where=known)
+    return Cells(planes, space, float(space * step))
+
+
+def surfaces(cells: Cells, wanted: NDArray[np.bool_]) -> NDArray[np.float64]:
+    """Velocity gradient and second derivatives of the displacement, at least at the cells wanted.
+
+    A neighbour's displacement is that of its centre plus what its own strain adds; that is taken off with the gradient
+    found so far, and the surface fitted again. So no neighbour's neighbours are needed.
+
+    Returns
+    -------
+    (10, ny, whole vectors) float64
+        ddx/dx, ddx/dy, ddy/dx, ddy/dy [px/px]; NaN where too few neighbours say it. Then ddx/dxx, dxy, dyy, ddy/dxx,
+        dxy, dyy [1/px]; NaN where one of the 25 neighbours is missing.
+    """
+    asked = in_vectors(wanted)
+    out = np.full((10, *asked.shape), np.nan)
+    _surfaces(cells, asked, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
+    return out
+
+
+def scatter(cells: Cells, surface: NDArray[np.float64], half: int) -> NDArray[np.float64]:
+    """Mean squares by which the neighbours up to `half` away are off the `surfaces`: of dy and dx [px²], or NaN."""
+    out = np.full((2, *surface.shape[1:]), np.nan)
+    _scatter(cells, surface, half, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
+    return out
+
+
+@njit(**LEAN)
+def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
+    """Of the neighbours of a vector of cells: whether they count, dy and dx less what their own strain adds."""
+    planes, space, distance = cells
+    gap, side = planes.shape[1] * planes.shape[2], 2 * HALF + 1
+    for k in range(side):
+        for m in range(side):
+            at, to = (i + k * space) * planes.shape[2] + j + m * space, (k * side + m) * WIDTH
+            dy, dx = double(0), double(0)
+            for element in range(4):
+                second = (4 + element // 2 * 3 + element % 2) * WIDTH
+                e = fused(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
+                e = fused(load(surface, second), (m - HALF) * distance, e)
+                dy = fused(e, load(planes, (LEVER + element) * gap + at), dy)
+                dx = fused(e, load(planes, (LEVER + 4 + element) * gap + at), dx)
+            store(out, to, load(planes, KNOWN * gap + at))
+            store(out, to + side * side * WIDTH, load(planes, FIELD * gap + at) - dy)
+            store(out, to + 2 * side * side * WIDTH, load(planes, (FIELD + 1) * gap + at) - dx)
+
+
+@njit(**LEAN)
+def _moments(neighbours: Any, plane: Any) -> Any:
+    """Sums of what `_gather` gave times 1, k, m, k², k m, m²; k rows down, m to the right."""
+    s = sk = sm = skk = skm = smm = double(0)
+    for k in range(-HALF, HALF + 1):
+        at = (plane * 25 + 12 + 5 * k) * WIDTH
+        left, right = load(neighbours, at - WIDTH), load(neighbours, at + WIDTH)
+        first, last = load(neighbours, at - 2 * WIDTH), load(neighbours, at + 2 * WIDTH)
+        row, along = load(neighbours, at) + (left + right) + (first + last), right - left + 2 * (last - first)
+        s, sk, skk = s + row, sk + k * row, skk + k * k * row
+        sm, skm, smm = sm + along, skm + k * along, smm + (left + right + 4 * (first + last))
+    return s, sk, sm, skk, skm, smm
+
+
+@njit(**LEAN)
+def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) -> Any:
+    for here in range(0, wanted.size, WIDTH):
+        if some(load(wanted, here) > 0):
+            for k in range(10):
+                store(surface, k * WIDTH, 0)
+            for sweep in range(SWEEPS):
+                _gather(cells, here // wanted.shape[1], here % wanted.shape[1], surface, neighbours)
+                _fit(neighbours, cells.distance, np.nan if sweep == SWEEPS - 1 else 0.0, surface)
+            for k in range(10):
+                store(out, k * wanted.size + here, load(surface, k * WIDTH))
+
+
+@njit(**LEAN)
+def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
+    """Gradient and second derivatives of a vector of cells."""
+    n, sk, sm, skk, skm, smm = _moments(neighbours, np.int64(0))
+    kk, km, mm = n * skk - sk * sk, n * skm - sk * sm, n * smm - sm * sm
+    det = kk * mm - km * km
+    enough, every = (n >= MIN_NEIGHBOURS) & (det >= MIN_SPREAD * n * (kk + mm)), n == 25
+    slope, curve = 1 / (det * distance), 1 / (distance * distance)
+    for c in range(2):
+        u = _moments(neighbours, 2 - c)
+        uk, um = n * u[1] - u[0] * sk, n * u[2] - u[0] * sm
+        store(surface, 2 * c * WIDTH, where(enough, (kk * um - km * uk) * slope, unknown))
+        store(surface, (2 * c + 1) * WIDTH, where(enough, (mm * uk - km * um) * slope, unknown))
+        # Over all 25, k² - 2, m² - 2 and k m are orthogonal to planes and to each other.
+        store(surface, (4 + 3 * c) * WIDTH, where(every, (u[5] - 2 * u[0]) * (curve / 35), unknown))
+        store(surface, (5 + 3 * c) * WIDTH, where(every, u[4] * (curve / 100), unknown))
+        store(surface, (6 + 3 * c) * WIDTH, where(every, (u[3] - 2 * u[0]) * (curve / 35), unknown))
+
+
+@njit(**LEAN)
+def _scatter(cells: Any, surfaces: Any, half: Any, surface: Any, neighbours: Any, out: Any) -> Any:
+    gap, count = out.size // 2, (2 * half + 1) * (2 * half + 1)
+    # All 25 have six numbers fitted to them; the nine in the middle little more than their mean.
+    free = count - (6 if half == HALF else 1)
+    for here in range(0, gap, WIDTH):
+        if not some(load(surfaces, 4 * gap + here) < np.inf):
+            continue
+        for k in range(10):
+            store(surface, k * WIDTH, load(surfaces, k * gap + here))
+        _gather(cells, here // out.shape[2], here % out.shape[2], surface, neighbours)
+        for c in range(2):
+            summed = squares = double(0)
+            e, bend = 2 * c * WIDTH, (4 + 3 * c) * WIDTH
+            for k in range(-half, half + 1):
+                for m in range(-half, half + 1):
+                    v, u = k * cells.distance, m * cells.distance
+                    off = load(neighbours, ((2 - c) * 25 + 12 + 5 * k + m) * WIDTH)
+                    off -= u * (load(surface, e) + 0.5 * u * load(surface, bend) + v * load(surface, bend + WIDTH))
+                    off -= v * (load(surface, e + WIDTH) + 0.5 * v * load(surface, bend + 2 * WIDTH))
+                    summed, squares = summed + off, squares + off * off
+            store(out, (1 - c) * gap + here, (squares - summed * summed / count) / free)

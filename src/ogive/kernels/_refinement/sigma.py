@@ -1,0 +1,230 @@
+"""The error of one vector from its own chip: residual, its autocorrelation, noisy gradients.
+
+The textbook covariance s² H⁻¹ of a least-squares fit takes the residual for white and the gradients for exact, and is
+1.5 to 10 times too small on images of glaciers. Here the residual's autocorrelation up to two pixels away, taken from
+the chip itself, enters twice: in the variance of the gradient-weighted residual (the "sandwich" covariance of Liang &
+Zeger, 1986, doi:10.1093/biomet/73.1.13), and in the part of the gradients' squares that is noise.
+"""
+
+import math
+from typing import Any
+
+import numpy as np
+
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN, WIDTH, fused, load, numbers, single, store, total, where
+from .icgn import CHIP, GX, GY, G, W, extent
+
+LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
+"""Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""
+SIDEWAYS = (0, 0, *(kx for _, kx in LAGS))
+"""How far apart along x the pixels of each sum of `correlated` are."""
+STENCIL = np.array([-1.0, 9.0, -45.0, 0.0, 45.0, -9.0, 1.0]) / 60
+"""The derivative that `gradients` takes."""
+NOISE = (float(STENCIL @ STENCIL), float(2 * STENCIL[1:] @ STENCIL[:-1]), float(2 * STENCIL[2:] @ STENCIL[:-2]))
+"""Variance of a gradient per variance of the image, by the correlation of pixels 0, 1 and 2 apart."""
+FITTED = 4
+"""Numbers fitted to a chip: two of displacement, gain and offset."""
+WHOLLY_ALIGNED = 0.95
+"""Largest correlation of the two gradients that is believed once their noise is taken off."""
+LEAST_SHARE = 0.1
+"""Least share of its simple value to which a squared gradient, or the variance, is corrected."""
+
+
+@njit(**LEAN)
+def _lagged(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
+    """Sums down a vector of columns of the gradients times those `lag` values on: yy, yx in both orders, xx."""
+    sums = single(0), single(0), single(0), single(0)
+    for j in range(rows):
+        q = at + j * pitch
+        sums = _four(load(gy, q), load(gx, q), (load(gy, q + lag), load(gx, q + lag)), sums)
+    return sums[0], sums[1] + sums[2], sums[3]
+
+
+@njit(**LEAN)
+def _lagged_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any) -> Any:
+    """`_lagged` one and two rows down at once, which reads each row only once."""
+    near = far = single(0), single(0), single(0), single(0)
+    below = load(gy, at + pitch + beside), load(gx, at + pitch + beside)
+    for j in range(rows - 2):
+        q = at + j * pitch
+        y, x = load(gy, q), load(gx, q)
+        near = _four(y, x, below, near)
+        below = load(gy, q + 2 * pitch + beside), load(gx, q + 2 * pitch + beside)
+        far = _four(y, x, below, far)
+    near = _four(load(gy, at + (rows - 2) * pitch), load(gx, at + (rows - 2) * pitch), below, near)
+    return (near[0], near[1] + near[2], near[3]), (far[0], far[1] + far[2], far[3])
+
+
+@njit(**LEAN)
+def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
+    return (
+        fused(y, other[0], sums[0]), fused(y, other[1], sums[1]),
+        fused(x, other[0], sums[2]), fused(x, other[1], sums[3]),
+    )  # fmt: skip
+
+
+@njit(**LEAN)
+def _within(values: Any, first: Any, width: Any) -> Any:
+    """The lanes whose columns, from `first` on, lie in 0 ... width - 1; the others are 0."""
+    column = numbers() + first
+    return where((column >= 0) & (column < width), values, 0)
+
+
+@njit(**LEAN)
+def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags: Any) -> Any:
+    """As `masked_lags`, of a chip without masked pixels.
+
+    Chips side by side share the sums down their `columns` (lag, yy yx xx, x). Those before `done` are made; returns
+    how far they are now.
+    """
+    (y0, x0, width), line, gap = chip, images.gy.shape[1], columns.shape[2]
+    for x in range(max(done, x0), x0 + width, WIDTH):
+        # `LAGS` has two in the same row, then five in each of the next two.
+        for k in range(2):
+            sums = _lagged(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
+            for m in range(3):
+                store(columns, (3 * k + m) * gap + x, sums[m])
+        for k in range(2, 7):
+            near, far = _lagged_below(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
+            for m in range(3):
+                store(columns, (3 * k + m) * gap + x, near[m])
+                store(columns, (3 * (k + 5) + m) * gap + x, far[m])
+        done = x + WIDTH
+    for k in range(len(LAGS)):
+        ky, kx = LAGS[k]
+        wide, at = width - abs(kx), 3 * k * gap + x0 + max(0, -kx)
+        yy = yx = xx = single(0)
+        for i in range(0, wide, WIDTH):
+            inside = numbers() < wide - i
+            yy += where(inside, load(columns, at + i), 0)
+            yx += where(inside, load(columns, at + gap + i), 0)
+            xx += where(inside, load(columns, at + 2 * gap + i), 0)
+        lags[k, 0] = pixels = (width - ky) * wide
+        lags[k, 1] = total(yy) - pixels * about.mean_y * about.mean_y
+        lags[k, 2] = total(yx) - 2 * pixels * about.mean_y * about.mean_x
+        lags[k, 3] = total(xx) - pixels * about.mean_x * about.mean_x
+    return done
+
+
+@njit(**CHIP)
+def masked_lags(width: Any, work: Any, lags: Any) -> Any:
+    """Sums over pixels apart: their number, squared gradients yy, yx, xx (yx of both orders together); (12, 4)."""
+    pitch, (_, gap) = work.shape[2], extent(work)
+    for k in range(len(LAGS)):
+        ky, kx = LAGS[k]
+        lag = ky * pitch + kx
+        pixels = yy = yx = xx = single(0)
+        for i in range(0, width, WIDTH):
+            inside, count = _within(single(1), i + kx, width), single(0)
+            for j in range(width - ky):
+                count += load(work, W * gap + j * pitch + i) * load(work, W * gap + j * pitch + i + lag)
+            sums = _lagged(work[GY], work[GX], i, lag, pitch, width - ky)
+            pixels += inside * count
+            yy, yx, xx = yy + inside * sums[0], yx + inside * sums[1], xx + inside * sums[2]
+        lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3] = total(pixels), total(yy), total(yx), total(xx)
+
+
+@njit(**CHIP)
+def correlated(width: Any, work: Any, spare: Any, out: Any) -> Any:
+    """Sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
+
+    `spare` has room for a vector of each.
+    """
+    pitch, (_, gap), zero = work.shape[2], extent(work), single(0)
+    for i in range(0, width, WIDTH):
+        squares = quartic = beside = beyond = zero
+        below = further = (zero, zero, zero, zero, zero)
+        for j in range(width):
+            q = G * gap + j * pitch + i
+            own = load(work, q)
+            square = own * own
+            squares, quartic = squares + square, quartic + square * square
+            beside, beyond = beside + own * load(work, q + 1), beyond + own * load(work, q + 2)
+            below, further = _five(own, work, q + pitch, below), _five(own, work, q + 2 * pitch, further)
+        _keep(squares, 0, i, width, spare)
+        _keep(quartic, 1, i, width, spare)
+        _keep(beside, 2, i, width, spare)
+        _keep(beyond, 3, i, width, spare)
+        for k in range(5):
+            _keep(below[k], 4 + k, i, width, spare)
+            _keep(further[k], 9 + k, i, width, spare)
+    for k in range(len(SIDEWAYS)):
+        out[k] = total(load(spare, k * WIDTH))
+
+
+@njit(**CHIP, forceinline=True)
+def _keep(sums: Any, k: Any, column: Any, width: Any, spare: Any) -> Any:
+    """Add the k-th sums of the columns from `column` on to those before; beyond the end of a row begins the next."""
+    inside = _within(sums, column + SIDEWAYS[k], width)
+    store(spare, k * WIDTH, inside + load(spare, k * WIDTH) if column else inside)
+
+
+@njit(**CHIP)
+def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
+    return (
+        sums[0] + own * load(work, q - 2), sums[1] + own * load(work, q - 1), sums[2] + own * load(work, q),
+        sums[3] + own * load(work, q + 1), sums[4] + own * load(work, q + 2),
+    )  # fmt: skip
+
+
+@njit(**LEAN)
+def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) -> Any:
+    """Take out of the sums of a residual (`correlated`) what a small gradient `e` of the displacement adds to them.
+
+    That is gradient times way, and ways do not depend on the texture; less the `shift` that the chip has followed.
+    """
+    way = (chip * chip - 1) / 12.0
+    yy, yx, xx = e[2] * e[2] + e[3] * e[3], e[0] * e[2] + e[1] * e[3], e[0] * e[0] + e[1] * e[1]
+    yy, yx, xx = way * yy - shift[0] * shift[0], way * yx - shift[0] * shift[1], way * xx - shift[1] * shift[1]
+    added = yy * about.yy + 2.0 * yx * about.yx + xx * about.xx
+    # The gradient has an error, too.
+    share = min(0.9, 0.5 * seen[0] / added) if added > 0.0 else 0.0
+    seen[0] -= share * added
+    for k in range(len(LAGS)):
+        seen[2 + k] -= share * (yy * lags[k, 1] + yx * lags[k, 2] + xx * lags[k, 3])
+
+
+@njit(**LEAN)
+def variances(about: Any, lags: Any, seen: Any) -> Any:
+    """Variances of dy and dx [px²] from sums over a chip's gradients (`about`, `lags`) and residual; NaN if none.
+
+    Removing mean, gain and displacement from a residual makes its autocorrelation smaller than that of the noise. By
+    how much is known for white noise, and added back.
+    """
+    count, hyy, hyx, hxx = about.pixels, about.yy, about.yx, about.xx
+    energy, quartic = seen[0], seen[1]
+    det = hyy * hxx - hyx * hyx
+    if not (count > FITTED and det > 0):
+        return np.nan, np.nan
+    s2 = energy / (count - FITTED)
+    jyy, jyx, jxx = hyy, hyx, hxx
+    fy = fx = NOISE[0]
+    for k in range(len(LAGS)):
+        ky, kx = LAGS[k]
+        pixels, yy, yx, xx = lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3]
+        if not (pixels > 0 and s2 > 0):
+            continue
+        removed = pixels * (1 / count) + (hxx * yy + hyy * xx - hyx * yx) * (1 / det)
+        rho = (seen[2 + k] * (1 / s2) + removed) / pixels
+        jyy += 2.0 * rho * yy
+        jyx += rho * yx
+        jxx += 2.0 * rho * xx
+        if kx == 0:
+            fy += NOISE[ky] * rho
+        if ky == 0:
+            fx += NOISE[kx] * rho
+    noise = 0.5 * s2 * count
+    # The noise of image 1 times its own derivative sums up to nothing: half of the noise in the gradients is harmless.
+    # It counts where the residual is: twice where one half of a chip is cloud, which ice does not resemble at all.
+    # That is the kurtosis, 1 for a normal distribution.
+    harmless = 0.5 * noise * (quartic / energy * count / (3.0 * energy)) if s2 > 0 else 0.0
+    jyy, jxx = jyy - min(harmless * fy, 0.5 * jyy), jxx - min(harmless * fx, 0.5 * jxx)
+    hyy, hxx = max(hyy - noise * fy, LEAST_SHARE * hyy), max(hxx - noise * fx, LEAST_SHARE * hxx)
+    most = WHOLLY_ALIGNED * math.sqrt(hyy * hxx)
+    hyx = min(max(hyx, -most), most)
+    det = hyy * hxx - hyx * hyx
+    iyy, ixx, iyx = hxx / det, hyy / det, -hyx / det
+    vy = iyy * (jyy * iyy + jyx * iyx) + iyx * (jyx * iyy + jxx * iyx)
+    vx = iyx * (jyy * iyx + jyx * ixx) + ixx * (jyx * iyx + jxx * ixx)
+    return s2 * max(vy, LEAST_SHARE * iyy), s2 * max(vx, LEAST_SHARE * ixx)

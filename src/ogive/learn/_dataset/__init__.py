@@ -1,0 +1,1 @@
+"""Training sets: their sources, their split and their store."""

@@ -1,0 +1,117 @@
+"""The figures of a run's report with their captions. Each is drawn once, for both the page and its own file."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import geopandas as gpd
+import pandas as pd
+import xarray as xr
+from matplotlib.figure import Figure
+
+from ... import view
+from ...core import grid
+from ...core._files import write_file
+from ...errors import ParameterError
+from ...view import maps, style
+from ..config import RunConfig
+from ..report import Exhibit
+from .background import background, hillshade, is_dem
+
+Points = Mapping[str, tuple[float, float]]
+_PAGE_DPI = 140
+"""Of figures without a file of their own: a little more than a dot for each pixel of the page."""
+
+
+def ice_outlines(config: RunConfig) -> gpd.GeoDataFrame | None:
+    """The outlines of the run, if it names some."""
+    if config.stable.ice is None:
+        return None
+    outlines = gpd.read_file(config.stable.ice)
+    return outlines.set_crs(config.stable.crs) if outlines.crs is None else outlines
+
+
+def speed_map(
+    output: Path,
+    config: RunConfig,
+    speed: xr.Dataset,
+    cube: xr.Dataset,
+    points: Points,
+    outlines: gpd.GeoDataFrame | None,
+) -> Exhibit:
+    """The map `speed`, which is the median of `cube`; also as `map.png`."""
+    title, notes = "Surface speed", []
+    if cube["vx"].size > speed["vx"].size:
+        title += ", median over time"
+        notes.append(
+            f"Magnitude of the median of each component over the {'time windows' if 'time' in cube.dims else 'pairs'}. "
+            "Cells have gaps at different dates, so each value is first divided by the relative speed of the "
+            "surrounding ice at its date, where that can be measured. This is not an annual mean: seasons count by "
+            "how often they were observed."
+        )
+    notes.append("Arrows show the direction of flow only.")
+    under = None
+    if raster := config.background or config.stable.dem:
+        under = background(raster, speed)
+        if raster == config.stable.dem or is_dem(raster):
+            under = hillshade(under)
+            notes.append(f"Background: hillshade of {Path(raster).name}, lit from the upper left.")
+        else:
+            notes.append(f"Background: {Path(raster).name}.")
+    figure = view.speed_map(speed, outlines=outlines, background=under, title=maps.title_text(cube, None))
+    maps.draw_places(figure.axes[0], points, config.profile)
+    return Exhibit(title, _saved(figure, output / "map.png"), " ".join(notes))
+
+
+def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
+    """The series at the points; also as `series.png`."""
+    note = (
+        "The time series at each point marked on the map, with its 1σ and 2σ errors. Each thin bar is a valid pair, "
+        "from its first to its second date. Shaded periods have no velocity."
+    )
+    figure = view.plot_series(series, points, pairs=pairs)
+    return Exhibit("Speed through time", _saved(figure, output / "series.png"), note)
+
+
+def profile(
+    output: Path, mapped: xr.Dataset, pairs: xr.Dataset, line: Sequence[tuple[float, float]]
+) -> tuple[Exhibit, pd.DataFrame]:
+    """Speed along a line, also as `profile.png`, and about a dozen of its values."""
+    try:
+        figure, values = view.speed_profile(mapped, line)
+        note = "The speed of the map along its orange line."
+    except ParameterError:
+        if mapped is pairs:
+            raise
+        figure, values = view.speed_profile(pairs, line)
+        note = "The speed of the pairs along the orange line of the map, where the time series has no value."
+    table = values.iloc[:: max(1, len(values) // 12)].reset_index(drop=True)
+    table.attrs["units"] = {column: "m" if column in ("distance", "x", "y") else "m/yr" for column in table.columns}
+    if "v_spread" in table:
+        note += " The band is the NMAD over time, which holds both noise and real change."
+    return Exhibit("Speed along the profile", _saved(figure, output / "profile.png"), note), table
+
+
+def flag_map(velocity: xr.Dataset, outlines: gpd.GeoDataFrame | None) -> Exhibit:
+    """Where vectors are missing, and why."""
+    state = "its most frequent state over all pairs" if velocity.sizes["mid_date"] > 1 else "its state"
+    note = (
+        f"Each cell shows {state}: valid, or the first test that the vector failed. "
+        "The legend's percentages count the cells of each colour, each cell once."
+    )
+    figure = view.flag_map(velocity)
+    if outlines is not None:
+        maps.draw_outlines(figure.axes[0], grid.geobox_of(velocity), outlines)
+        note += " The red line is the ice outline."
+    return Exhibit("Why vectors are missing", style.picture(figure, _PAGE_DPI), note)
+
+
+def pair_network(velocity: xr.Dataset) -> Exhibit:
+    """Which periods the pairs cover."""
+    note = "Each bar is a pair and each tick a scene. Pairs of separate networks have no scene in common."
+    return Exhibit("Pairs in time", style.picture(view.pair_network(velocity), _PAGE_DPI), note)
+
+
+def _saved(figure: Figure, path: Path) -> bytes:
+    picture = style.picture(figure)
+    write_file(path, picture)
+    return picture

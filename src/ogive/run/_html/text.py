@@ -1,0 +1,285 @@
+"""The text of a run's report, for a reader who knows glaciers and not ogive.
+
+Programs read `RunResult.tables`, `--json` and `pairs.csv` by short, fixed column names; here they get their headings.
+"""
+
+import json
+import math
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+
+from ... import flags
+from ...core import grid, ground
+from ..config import RunConfig
+from ..report import Exhibit, format_value
+from ..result import CHECK_TABLE
+
+VALID = (
+    "A vector is the velocity of one grid cell from one image pair. It is valid if the match passed every test and "
+    "filter, or if a filter filled it in. Valid does not mean accurate."
+)
+ERRORS = (
+    "Stable ground does not move, so any velocity measured there is error. Its median is the co-registration offset "
+    "of a pair, and its scatter estimates the error of one vector. Errors on ice can be larger where the surface "
+    "shears, melts or lacks contrast. Scatter is given as the normalised median absolute deviation (NMAD), which "
+    "equals the standard deviation for normal errors. Components x and y follow the axes of the map."
+)
+UNCORRECTED = (
+    "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities. The stated "
+    "errors include an estimate of them."
+)
+_SHARES = {
+    "valid in all cells": ("Vectors, whole area", "every cell in every pair"),
+    "valid on ice": ("Vectors on ice", "every cell within the ice outlines (without them: off the rock) in every pair"),
+    "valid on stable ground": ("Vectors on stable ground", "every cell of stable ground in every pair"),
+    "series": ("Values of the time series", "every cell in every time window"),
+    "map": ("Cells of the speed map", "every cell once; a velocity at any date is enough"),
+}
+_SCORES = (
+    "Bias, RMSE and NMAD are of measured minus true, per component. The last two columns test the stated errors σ: "
+    "if they are right, 68 % and 95 % of the true values lie within these bounds."
+)
+_PAIRS = (
+    "Valid: share of the cells of that area that have a valid vector. An offset is the median velocity of stable "
+    "ground, which was subtracted. The file pairs.csv lists every pair."
+)
+_CHECK = (
+    "If the stated errors are right, 68 % and 95 % of the values lie within those bounds, and the factor needed is "
+    "1. Width: the mean full 95 % interval. All figures are per component."
+)
+_NOTES = {
+    "Stable ground": "Medians over the pairs of each pair's offset and NMAD; with several pairs, of absolute offsets. "
+    "The correction is fitted to this same ground, so the small remaining offset is not an independent check. "
+    "px: displacement in image pixels.",
+    "Flags": "Shares of every cell in every pair. A vector can have several flags, so the shares do not add up to "
+    "that of the missing vectors.",
+    "Pairs": _PAIRS,
+    "Pairs by year": f"Medians over the pairs centred in each year; offsets are absolute values. {_PAIRS}",
+    "Profile": "Samples of the profile above.",
+    "Pairs against truth": "All vectors against the known motion of the synthetic glacier, in image pixels (px). "
+    f"Valid: share of every cell of that surface in every pair. {_SCORES}",
+    "Series against truth": "The best single pair is the one closest to the truth among those with wide coverage; "
+    "for a fair comparison the series is also solved for that pair's period. Valid counts, in this order: every cell "
+    f"of the surface in every window, every cell of the surface, and the cells where the best pair is valid. {_SCORES}",
+}
+_PERCENT = {
+    "valid": "Valid",
+    "valid in all cells": "Valid, whole area",
+    "valid on ice": "Valid on ice",
+    "valid on stable ground": "Valid on stable ground",
+    "share of cells": "Share of vectors",
+    "in 68 %": "Truth within ±1σ",
+    "in 95 %": "Truth within ±1.96σ",
+}
+_HEADINGS = {
+    **_PERCENT,
+    "stable ground": "Stage",
+    "vectors": "Valid vectors",
+    "ground": "Surface",
+    "result": "Estimate",
+    "reason": "Flag",
+    "date 1": "First image",
+    "date 2": "Second image",
+    "days": "Interval",
+    "v": "Speed",
+    "v_error": "1σ error",
+    "v_spread": "NMAD over time",
+    **{
+        column.format(axis): heading.format(axis)
+        for axis in "xy"
+        for column, heading in {
+            "{}": "{}",
+            "v{}": "Velocity in {}",
+            "bias {}": "Bias in {}",
+            "shift v{}": "Offset in {}",
+            "v{}_median": "Offset in {}",
+            "v{}_nmad": "NMAD in {}",
+            "v{}_nmad px": "NMAD in {} (px)",
+        }.items()
+    },
+}
+_CELLS = {
+    "after correction": "after correction and filters",
+    "series, 30 days": "time series, 30-day windows",
+    "series, its days": "time series, period of the best pair",
+    **{name: name.replace("_", " ") for name in flags.MEANINGS.values()},
+}
+_FLAGS = {
+    flags.OUTSIDE: "The template or its search window extends beyond the image.",
+    flags.NO_DATA: "Cloud, shadow, a mask or missing data leave too few pixels.",
+    flags.FLAT: "The template has no contrast.",
+    flags.RIM: "The best match is at the limit of the search; the ice may have moved further.",
+    flags.LOW_CORRELATION: "The correlation is below the threshold.",
+    flags.AMBIGUOUS: "A second match is almost as good as the best.",
+    flags.NOT_REFINED: "Warning only: the displacement is in whole pixels.",
+    flags.NEIGHBOURS: "Too few neighbouring vectors agree.",
+    flags.OUTLIER: "An outlier filter rejected the vector.",
+    flags.FEW_NEIGHBOURS: "Warning only: the outlier test could not be made.",
+    flags.INTERPOLATED: "Warning only: filled in from neighbours, not measured.",
+    flags.PRIOR_MISSING: "Warning only: no first guess, so the whole window was searched.",
+    flags.NOT_COMPUTED: "This part of the run is unfinished.",
+    flags.UNREADABLE: "An image of the pair could not be read.",
+}
+_KERNELS = {
+    "ncc": "normalised cross-correlation",
+    "multipass": "normalised cross-correlation in several passes (on reduced images for a first guess, then around it "
+    "and around zero, then on the deformed second image)",
+}
+_INVERSIONS = {
+    "adaptive": "a robust fit whose smoothness adapts to each cell",
+    "annual": "a fit of annual means and a seasonal cycle",
+    "ticoi": "the temporal inversion of TICOI",
+}
+
+
+class Windows(NamedTuple):
+    """Of a series: the number of windows, the share of valid values, their mean error per component [meter/year]."""
+
+    number: int
+    valid: float
+    error: float
+
+
+def readable(name: str, table: pd.DataFrame) -> pd.DataFrame:
+    """A table of a run with headings in words and shares in percent; a user's own table as it is.
+
+    Examples
+    --------
+    >>> readable("Pairs against truth", pd.DataFrame({"ground": ["ice"], "in 68 %": [0.5]})).to_dict("records")
+    [{'Surface': 'ice', 'Truth within ±1σ': 50.0}]
+    """
+    if name not in _NOTES:
+        return table
+    headings = {column: _HEADINGS.get(column, column[:1].upper() + column[1:]) for column in table.columns}
+    percent = {column: 100 * table[column] for column in _PERCENT if column in table}
+    units = {**table.attrs.get("units", {}), **dict.fromkeys(percent, "%")}
+    worded = table.assign(**percent).replace(_CELLS).rename(columns=headings)
+    worded.attrs = {"units": {headings[column]: unit for column, unit in units.items() if column in headings}}
+    return worded
+
+
+def exhibit(name: str, table: pd.DataFrame) -> Exhibit:
+    """A table of a run with its caption."""
+    if name == "Flags":
+        table = table.assign(meaning=table["reason"].map({flags.MEANINGS[bit]: text for bit, text in _FLAGS.items()}))
+    if name == CHECK_TABLE:
+        return Exhibit(name, table.drop(columns=["check", "images", "values"]), _CHECK)
+    return Exhibit(name, readable(name, table), _NOTES.get(name, ""))
+
+
+def shares_table(shares: Mapping[str, float]) -> Exhibit:
+    """Each share of valid values beside what it counts."""
+    rows = [(what, 100 * shares[key], counted) for key, (what, counted) in _SHARES.items() if key in shares]
+    table = pd.DataFrame(rows, columns=["Quantity", "Valid (%)", "Counted over"])
+    return Exhibit("Valid data", table, "The shares differ because they count different things.")
+
+
+def without_advice(coverage: list[str]) -> str:
+    """The lines of `coverage` as a paragraph. Their advice is for whoever runs ogive, and the terminal gives it.
+
+    Examples
+    --------
+    >>> without_advice(["1 of 3 cells have a series.", "2 cells with no valid pair: add pairs."])
+    '1 of 3 cells have a series. Without a series: 2 cells with no valid pair.'
+    """
+    reasons = "; ".join(line.partition(":")[0] for line in coverage[1:])
+    return coverage[0] + (f" Without a series: {reasons}." if reasons else "")
+
+
+def findings(
+    raw: xr.Dataset, shares: Mapping[str, float], stable: pd.DataFrame | None, windows: Windows | None
+) -> list[str]:
+    """The summary at the top: data, coverage, stable ground, series."""
+    first, last = (pd.Timestamp(f(raw[f"acquisition_date_img{k}"].values)) for f, k in ((np.min, 1), (np.max, 2)))
+    scenes = set(raw["image_id1"].values) | set(raw["image_id2"].values)
+    on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""
+    cell = ground.pixel_size(grid.geobox_of(raw))
+    summary = [
+        f"Surface velocity from {_counted(raw.sizes['mid_date'], 'pair')} of {len(scenes)} scenes, {first:%Y-%m-%d} to "
+        f"{last:%Y-%m-%d}, on {raw.sizes['y']} x {raw.sizes['x']} cells of {round(cell, 0 if cell >= 10 else 2):g} m.",
+        f"Of all vectors (one for each cell and pair), {100 * shares['valid in all cells']:.1f} % are valid{on_ice}.",
+        UNCORRECTED if stable is None else _stable_ground(stable, raw.sizes["mid_date"]),
+    ]
+    if windows is not None:
+        text = f"The time series has {_counted(windows.number, 'window')}"
+        if windows.valid:
+            text += f". Of its values (one for each cell and window), {100 * windows.valid:.1f} % are valid"
+        else:
+            text += ", but no valid value"
+        if math.isfinite(windows.error):
+            text += f"; their mean 1σ error is {format_value(windows.error, digits=2)} m/yr per component"
+        summary.append(f"{text}.")
+    return summary
+
+
+def _stable_ground(table: pd.DataFrame, pairs: int) -> str:
+    before, after = table.to_dict("records")
+    if not after["vectors"]:
+        return "No vector on stable ground is valid, so the accuracy could not be checked there."
+
+    def both(row: Mapping[Any, float], column: str) -> str:
+        return " and ".join(format_value(abs(row[f"v{axis}_{column}"])) for axis in "xy")
+
+    return (
+        f"On stable ground, {'a typical' if pairs > 1 else 'the'} pair was offset by {both(before, 'median')} m/yr in "
+        f"x and y before correction. The remaining scatter (NMAD) is {both(after, 'nmad')} m/yr, or "
+        f"{both(after, 'nmad px')} image pixels."
+    )
+
+
+def method(config: RunConfig, raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None) -> list[str]:
+    """How the velocities were made, from what the stores recorded: matching, cleaning, inversion."""
+    paragraphs = [_matching(config, raw), _cleaning(corrected)]
+    if series is not None:
+        name = series.attrs["method"]
+        days = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D")
+        paragraphs.append(
+            f"The pairs of each cell were combined into mean velocities over windows of {_range(days)} days by "
+            f"{_INVERSIONS.get(name, 'an inversion')} (method “{name}”)."
+        )
+    return paragraphs
+
+
+def _matching(config: RunConfig, raw: xr.Dataset) -> str:
+    kernel, geobox = json.loads(raw.attrs["provenance"])["kernel"], grid.geobox_of(raw)
+    pixel = ground.pixel_size(geobox) / kernel.get("step", 1)
+    name = _KERNELS.get(kernel.get("name"), f"the method “{kernel.get('name')}”")
+    labels = {"chip": "template size", "search": "search distance", "step": "grid spacing"}
+    sizes = ", ".join(
+        f"{label} {' or '.join(map(str, np.ravel(kernel[key])))} px" for key, label in labels.items() if kernel.get(key)
+    )
+    return (
+        f"Images {_range(raw['date_dt'].values)} days apart, with pixels (px) of {pixel:.3g} m, were matched by {name}"
+        + (f": {sizes}. " if sizes else ". ")
+        + (f"Correlations were averaged over {config.stack}; each such stack counts as a pair. " * bool(config.stack))
+        + f"Velocities are in metres per year of {grid.YEAR_DAYS:g} days."
+    )
+
+
+def _cleaning(velocity: xr.Dataset) -> str:
+    text = "Co-registration offsets were not corrected."
+    if "stable_shift_flag" in velocity:
+        shifted, pairs = np.count_nonzero(velocity["stable_shift_flag"].values), velocity.sizes["mid_date"]
+        text = f"The median velocity of stable ground was subtracted from {shifted} of {_counted(pairs, 'pair')}."
+        if shifted < pairs:
+            text += " The rest had too few valid vectors there; they keep their offset, which counts as error."
+    filters = []
+    for step in json.loads(velocity.attrs["provenance"]).get("steps", []):
+        kind, _, name = step.pop("step").partition(".")
+        if kind == "filters":
+            step |= step.pop("resolved", {})  # defaults that follow the pixel size
+            settings = ", ".join(f"{key} = {value}" for key, value in step.items())
+            filters.append(f"{name} ({settings})".replace("_", " "))
+    return f"{text} " + (f"Filters, in order: {'; '.join(filters)}." if filters else "No filter was applied.")
+
+
+def _range(values: Any) -> str:
+    return " to ".join(dict.fromkeys(f"{round(float(end), 1):g}" for end in (values.min(), values.max())))
+
+
+def _counted(number: int, thing: str) -> str:
+    return f"{number} {thing}{'' if number == 1 else 's'}"

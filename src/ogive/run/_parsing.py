@@ -1,0 +1,154 @@
+"""What a run file says, before it is checked: texts as they were written, paths as a shell reads them.
+
+YAML makes dates, numbers and truth values of what looks like them: `title: 2022`, `datetime: 2022-05-01`. Where a field
+takes a text, or converts one, it gets what was written. A line without a value says nothing.
+"""
+
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from types import UnionType
+from typing import Any, Union, get_args, get_origin
+
+from pydantic import BaseModel
+
+from ..core._inputs.text import YamlError, plain_yaml, read_yaml_file, written_yaml
+from ..core._inputs.untrusted import is_web
+from ..errors import OgiveError, ParameterError, command
+
+PATHS: dict[str, tuple[str, ...]] = {
+    "": ("output", "background"),
+    "search": ("source", "aoi", "outlines", "files"),
+    "kernel": ("weights",),
+    "stable": ("ice", "rock", "water", "dem"),
+    "areas": ("polygons", "lines", "gates", "glaciers"),
+}
+"""Fields that name files or folders, by section."""
+_VARIABLE = r"\$(\w+|\{[^}]*\})"
+_QUOTES = " “”„‟‘’«»"
+"""What text programs make of quotation marks, which YAML takes for letters."""
+_INIT = "ogive init run.yaml"
+
+
+def read(path: Path, model: type[BaseModel]) -> dict[str, Any]:
+    """The sections of a run file, ready to be checked by `model`.
+
+    Raises
+    ------
+    ParameterError
+        The file is missing, empty, too large or no YAML, or a path has a variable that is not set.
+    """
+    try:
+        text = read_yaml_file(path)
+        content, written = plain_yaml(text), written_yaml(text)
+    except OgiveError:
+        raise
+    except (OSError, YamlError) as error:
+        fix = getattr(error, "fix", "") or _INIT
+        raise ParameterError(str(path), rule="must be a readable YAML file", value=error, fix=fix) from None
+    content, written = ({}, {}) if content is None else (content, written)
+    if not isinstance(content, dict):
+        rule = "must hold named sections"
+        raise ParameterError(str(path), rule=rule, value=type(content).__name__, fix=_INIT)
+    said = _section(content, written, model)
+    if all(name in model.model_fields and value in ({}, None) for name, value in said.items()):
+        fix = (
+            f"say at least search.aoi or search.source; `{command('ogive', 'init', '--force', path)}` writes all fields"
+        )
+        raise ParameterError(str(path), rule="is empty: it names no area and no scenes", fix=fix)
+    if isinstance(query := said.get("search"), dict) and query.get("aoi") == "":  # not the folder of the run file
+        del query["aoi"]
+    for section, names in PATHS.items():
+        part = said if not section else said.get(section)
+        for name in names if isinstance(part, dict) else ():
+            if isinstance(part.get(name), str):  # type: ignore[union-attr]
+                what = f"{path}: {section}{'.' if section else ''}{name}"
+                part[name] = _path(part[name], path.resolve().parent, name == "output", what)  # type: ignore[index]
+    return said
+
+
+def several(value: Any, *, always: bool = False) -> Any:
+    """`a, b` or `[a, b]` typed as text is a list, of numbers where they are numbers; with `always` also one text alone.
+
+    Examples
+    --------
+    >>> several("red, nir"), several("10, 60"), several("nir"), several("nir", always=True)
+    (['red', 'nir'], [10, 60], 'nir', ['nir'])
+    """
+    if not isinstance(value, str):
+        return value
+    if bracketed := re.fullmatch(r"\s*\[([^][]*)\]\s*", value):  # a list in quotes
+        parts = [part.strip(" '\"") for part in bracketed[1].split(",")]
+    elif "," in value or always:
+        parts = [part.strip() for part in value.split(",")]
+    else:
+        return value
+    numbers = all(re.fullmatch(r"[-+]?\d+(\.\d*)?", part) for part in parts)
+    return [float(part) if "." in part else int(part) for part in parts] if numbers else [p for p in parts if p]
+
+
+def _section(content: Mapping[Any, Any], written: Mapping[str, Any], model: type[BaseModel] | None) -> dict[str, Any]:
+    """The fields of a section that have a value; `null` is one where the field knows it."""
+    said: dict[str, Any] = {}
+    for value, (name, text) in zip(content.values(), written.items(), strict=True):
+        kind = Any if model is None or name not in model.model_fields else model.model_fields[name].annotation
+        known = model is None or name in model.model_fields
+        if value is None and known and (text == "" or not (kind is Any or type(None) in get_args(kind))):
+            continue
+        said[name] = _value(value, text, kind)
+    return said
+
+
+def _value(value: Any, text: Any, kind: Any) -> Any:
+    """One value as a field of this type takes it."""
+    kinds = get_args(kind) if get_origin(kind) in (Union, UnionType) else (kind,)
+    section = next((k for k in kinds if isinstance(k, type) and issubclass(k, BaseModel)), None)
+    if isinstance(value, dict) and (section or kind == dict[str, Any]):
+        return _section(value, text, section)
+    if value is None or "typing.Any" in str(kind):
+        return value
+    return _texts(value, text)
+
+
+def _texts(value: Any, text: Any) -> Any:
+    """What was written, with None where YAML has it."""
+    if isinstance(value, dict):
+        return {name: _texts(v, t) for v, (name, t) in zip(value.values(), text.items(), strict=True)}
+    if isinstance(value, list):
+        return [_texts(v, t) for v, t in zip(value, text, strict=True)]
+    return None if value is None else text
+
+
+def _path(text: str, folder: Path, always: bool, what: str) -> str:
+    """A path with its variables and its home folder filled in, from the folder of the run file on.
+
+    With `always` it is a path in any case; else a text that is no file may be a name.
+    """
+    if re.search(r"[\t\n\r\x07\x08\x0b\x0c\x1b\0]", text) and not text.lstrip().startswith("{"):
+        fix = "write a path without quotes, or with /: a backslash in double quotes begins a special character"
+        raise ParameterError(what, rule="must not have special characters", value=repr(text), fix=fix)
+    if not _exists(folder / text):
+        text = text.strip(_QUOTES)
+    if is_web(text) or _exists(folder / text):
+        return text if is_web(text) else str(folder / text)
+    full = os.path.expandvars(text)
+    if full.startswith("~"):
+        with suppress(RuntimeError):  # no such user: then it is a name
+            full = str(Path(full).expanduser())
+    if is_web(full):
+        # Variables may hold secrets, and an address is sent to its host.
+        return full if re.fullmatch(_VARIABLE, text) else text
+    if (unset := re.search(_VARIABLE, full)) and not text.lstrip().startswith("{"):
+        name = unset[1].strip("{}")
+        fix = f"{'set' if os.name == 'nt' else 'export'} {name}=..."
+        raise ParameterError(what, rule=f"needs the variable {name}, which is not set", value=text, fix=fix)
+    return str(folder / full) if always or Path(full).is_absolute() or _exists(folder / full) else full
+
+
+def _exists(path: Path) -> bool:
+    try:
+        return path.exists()
+    except (OSError, ValueError):  # longer than a name may be, or not one at all
+        return False

@@ -1,0 +1,1 @@
+"""Steps of a run before and after the matching."""

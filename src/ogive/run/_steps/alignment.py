@@ -1,0 +1,222 @@
+"""The alignment of a run's own images: saved with the matches, so that an update moves no image of an old pair."""
+
+import logging
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pystac
+import xarray as xr
+from pydantic import TypeAdapter
+
+from ...clean.align import align_onto, choose_reference, in_date_order, moved
+from ...core import provenance
+from ...core._files import write_file
+from ...core._inputs.untrusted import understood
+from ...core._storage import storage_of
+from ...core._storage._ledger import is_store
+from ...cube._io.rasters import asset_of
+from ...errors import ItemError, ParameterError, listed
+from ...scenes import _acquisitions, _assets, sensors
+from ...store._append import pair_names
+from ...store._append_state import APPENDED
+from ...store._identity.scene_files import changed_files, local_paths, record_files, sample_size
+from ..config import MATCHES, RunConfig, StableSection
+
+log = logging.getLogger("ogive")
+
+ALIGNMENT = "alignment.json"
+"""The file in a run's folder."""
+
+
+@dataclass(frozen=True)
+class Shift:
+    """The shift of one image [units of its map], and the checksums of the files for which it holds."""
+
+    east: float = 0.0
+    north: float = 0.0
+    measured: bool = False
+    """False where stable ground did not agree, or was not named."""
+    files: dict[str, dict[str, Any]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Alignment:
+    """The id of the image that stayed in place, and the shifts of all by id; empty for scenes of archives alone."""
+
+    reference: str | None = None
+    shifts: dict[str, Shift] = field(default_factory=dict)
+
+
+Aligned = tuple[pystac.ItemCollection, Alignment]
+
+
+def align_run(config: RunConfig, items: pystac.ItemCollection) -> Aligned:
+    """Align all scenes of a run; one that was begun keeps its reference."""
+    if _all_well_placed(items) or not _usable(config, items):
+        return items, Alignment()
+    saved = load_alignment(config.output) or Alignment()
+    reference = saved.reference if saved.reference in {item.id for item in items} else None
+    aligned, alignment = _align(config, config.stable, items, reference, {})
+    return aligned if config.stable.named else items, alignment
+
+
+def align_update(config: RunConfig, items: pystac.ItemCollection, saved: Alignment, stored: Collection[str]) -> Aligned:
+    """Move the scenes of stored pairs as before, and align the others to them.
+
+    Raises
+    ------
+    ParameterError
+        The run aligned its images, and none of them is found any more.
+    """
+    if _all_well_placed(items) or not _usable(config, items):
+        return items, saved
+    kept, is_any_found = {}, False
+    for item in _usable(config, items):
+        if item.id in stored or item.id == saved.reference:
+            is_any_found = True
+            shift = saved.shifts.get(item.id, Shift(measured=sensors.sensor_of(item).well_placed))
+            # A file that was corrected since must not get the shift of the old one.
+            if not changed_files(_paths(config, item), shift.files):
+                kept[item.id] = shift
+    if not is_any_found and any(shift.measured for shift in saved.shifts.values()):
+        raise ParameterError(
+            "search",
+            rule="must find an image of the old pairs, to which new images are aligned",
+            fix=f"include the reference {saved.reference}, or make a new run",
+        )
+    reference = saved.reference if saved.reference in {item.id for item in items} else None
+    items, alignment = _align(config, config.stable, items, reference, kept)
+    return items, Alignment(saved.reference or alignment.reference, saved.shifts | alignment.shifts)
+
+
+def recover_alignment(
+    config: RunConfig,
+    stable: StableSection,
+    items: pystac.ItemCollection,
+    stored: xr.Dataset,
+    misfit: Callable[[list[pystac.Item]], float],
+) -> Alignment:
+    """Repeat the alignment of a run that saved none.
+
+    Parameters
+    ----------
+    config : RunConfig
+    stable : StableSection
+        The section with which the run was made.
+    items : pystac.ItemCollection
+    stored : xr.Dataset
+        Its matches.
+    misfit : callable
+        Aligned scenes -> how far their matches are from those of the first stored pair.
+    """
+    if _all_well_placed(items):
+        return Alignment()
+    first_run = stored.sizes["mid_date"] - sum(entry["pairs"] for entry in provenance.read(stored).get(APPENDED, []))
+    pairs = pair_names(stored)
+    first_ids, all_ids = ({scene for pair in part for scene in pair} for part in (pairs[:first_run], pairs))
+    ordered = _usable(config, items)
+    old = [item for item in ordered if item.id in first_ids]
+    if _all_well_placed(old):
+        return Alignment()
+    reference = choose_reference(old).id
+    # The run's reference may have been an image that is in no pair. Only the stored matches can tell.
+    rivals = [item for item in ordered if choose_reference(in_date_order([*old, item])).id != reference]
+    trials = [_align(config, stable, [*old, *rivals], reference, {}, quiet=True)]
+    displaced = [name for name, shift in trials[0][1].shifts.items() if shift.east or shift.north]
+    trials += [_align(config, stable, [*old, item], item.id, {}, quiet=True) for item in rivals if item.id in displaced]
+    _, alignment = min(trials, key=lambda trial: misfit(list(trial[0]))) if len(trials) > 1 else trials[0]
+    later = [item.id for item in rivals if item.id in displaced and item.id in all_ids]
+    if later:
+        log.warning(
+            "%s: an update by an earlier version took %s as the reference, so its pairs may be displaced against the "
+            "older ones. Fix: make a new run",
+            config.output,
+            listed(later),
+        )
+    missing = [item for item in ordered if item.id in all_ids - alignment.shifts.keys()]
+    if missing:
+        known = [item for item in ordered if item.id in alignment.shifts]
+        _, alignment = _align(config, stable, [*known, *missing], alignment.reference, alignment.shifts, quiet=True)
+    return alignment
+
+
+def load_alignment(output: str | Path) -> Alignment | None:
+    """Read the alignment of the matches in a folder, if there are both."""
+    path = Path(output) / ALIGNMENT
+    if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
+        return None
+    with understood(f"file {path}", ParameterError):
+        return TypeAdapter(Alignment).validate_json(path.read_bytes())
+
+
+def save_alignment(alignment: Alignment, output: Path) -> None:
+    """Write the alignment; a run of archive scenes alone has no such file."""
+    if alignment.shifts:
+        write_file(output / ALIGNMENT, TypeAdapter(Alignment).dump_json(alignment, indent=2).decode())
+    else:
+        (output / ALIGNMENT).unlink(missing_ok=True)
+
+
+def _align(
+    config: RunConfig,
+    stable: StableSection,
+    items: Iterable[pystac.Item],
+    reference: str | None,
+    kept: dict[str, Shift],
+    *,
+    quiet: bool = False,
+) -> Aligned:
+    """Apply the shifts in `kept`, and measure those of the other scenes if `stable` names outlines."""
+    ordered = _usable(config, items)
+    placed = {item.id: _apply(config, item, kept[item.id]) for item in ordered if item.id in kept}
+    anchors = [item for item in placed.values() if kept[item.id].measured] or list(placed.values()) or ordered
+    first = next((item for item in anchors if item.id == reference), None) or choose_reference(anchors)
+    measured: dict[str, pystac.Item] = {}
+    if stable.named:
+        outlines = stable.model_dump(include={"ice", "rock", "water", "crs"})
+        pending = [item for item in ordered if item.id not in kept]
+        measured = align_onto(pending, first, anchors if placed else [], outlines, band=config.cube.band, quiet=quiet)
+    shifts, sampled = dict(kept), sample_size(len(ordered))
+    for item in ordered:
+        if item.id not in kept:
+            before, after = (_image(config, version).extra_fields for version in (item, measured.get(item.id, item)))
+            (x0, y0), (x1, y1) = (fields.get(_assets.SHIFT) or (0.0, 0.0) for fields in (before, after))
+            shifts[item.id] = Shift(x1 - x0, y1 - y0, item.id in measured, record_files(_paths(config, item), sampled))
+    result = {item.id: item for item in items} | placed | measured
+    return pystac.ItemCollection(result.values(), clone_items=False), Alignment(first.id, shifts)
+
+
+def _apply(config: RunConfig, item: pystac.Item, shift: Shift) -> pystac.Item:
+    return moved(item, shift.east, shift.north, sensors.scene_geobox(item, _band_key(config, item)))
+
+
+def _band_key(config: RunConfig, item: pystac.Item) -> str:
+    band = config.cube.band
+    wanted = band.get(sensors.sensor_of(item).name) if isinstance(band, dict) else band
+    return sensors.band_asset(item, next(iter(wanted), None) if isinstance(wanted, list) else wanted)
+
+
+def _image(config: RunConfig, item: pystac.Item) -> pystac.Asset:
+    return item.assets[_assets.split(item, _band_key(config, item))[0]]
+
+
+def _paths(config: RunConfig, item: pystac.Item) -> list[Path]:
+    return list(local_paths(asset_of(item, _band_key(config, item), partial(_acquisitions.address, item))))
+
+
+def _usable(config: RunConfig, items: Iterable[pystac.Item]) -> list[pystac.Item]:
+    """Sort the scenes that have the run's band by date; `open_cube` reports the others."""
+    usable = []
+    for item in items:
+        with suppress(ItemError), understood(f"item {item.id!r:.80}"):
+            _band_key(config, item)
+            usable.append(item)
+    return in_date_order(usable)
+
+
+def _all_well_placed(items: Iterable[pystac.Item]) -> bool:
+    return all(sensors.sensor_of(item).well_placed for item in items)

@@ -1,0 +1,195 @@
+"""The sections `areas` and `change` of a run: checked before the matching, and computed for the report."""
+
+import logging
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import geopandas as gpd
+import numpy as np
+import shapely
+import xarray as xr
+from odc.geo.geobox import GeoBox
+
+from ... import areas
+from ...areas._means import require_bounds, within
+from ...areas._periods import period_text, periods_of
+from ...core import grid
+from ...core._runtime.extras import assert_installed
+from ...core._runtime.progress import step
+from ...core._velocity.median_map import locate
+from ...errors import MaskError, ParameterError, StoreError
+from ...products.export import to_geotiff
+from ..config import AREAS, RunConfig
+
+log = logging.getLogger("ogive")
+
+CHANGE_BANDS = ["dv", "dv_error", "p_value", "dvx", "dvy"]
+"""Bands of the GeoTIFF of a change."""
+_LINES = ("lines", "gates")
+
+
+@dataclass
+class AreaResults:
+    """What a run computed for its places; the dictionaries are by key of the section `areas`."""
+
+    places: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
+    means: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
+    changes: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
+    change: xr.Dataset | None = None
+    files: list[Path] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+
+def parse_places(text: str) -> Any:
+    """Typed coordinates as a box or as a list of (x, y); any other text as it is.
+
+    Examples
+    --------
+    >>> parse_places("8.0,46.4 8.1,46.5"), parse_places("8.0, 46.4, 8.1, 46.5"), parse_places("rgi.gpkg")
+    ([[8.0, 46.4], [8.1, 46.5]], [8.0, 46.4, 8.1, 46.5], 'rgi.gpkg')
+    """
+    points = re.split(r"[;\s]+", re.sub(r"\s*,\s*", ",", text).strip("; "))
+    try:
+        numbers = [[float(number) for number in point.split(",")] for point in points]
+    except ValueError:
+        return text
+    return numbers[0] if len(numbers) == 1 else numbers
+
+
+def check_areas(config: RunConfig, velocity: xr.Dataset) -> None:
+    """Read every place of a run, and refuse files that its results could not be written to.
+
+    Raises
+    ------
+    MaskError, ParameterError
+        A place cannot be read, is of the wrong kind, or is off the grid; a result would replace its input.
+    """
+    geobox, folder = grid.geobox_of(velocity), Path(config.output) / AREAS
+    sources = config.areas.sources()
+    for kind, source in sources.items():
+        _read_places(config, kind, geobox)
+        if isinstance(source, str) and Path(source).resolve().parent == folder.resolve():
+            fix = "move the file to another folder"
+            raise ParameterError(f"areas.{kind}", rule="must not lie among the results", value=source, fix=fix)
+    if sources and "parquet" in config.areas.formats:
+        assert_installed("areas.formats: parquet", "pyarrow", extra="search")
+    if (sources or config.change.wanted) and folder.exists() and not folder.is_dir():
+        raise ParameterError(str(folder), rule="must be a folder for the tables", fix="rename this file")
+
+
+def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
+    """Refuse periods that these pairs or windows cannot fill whatever their values will be, and points off the map.
+
+    Raises
+    ------
+    ParameterError
+    """
+    if config.points and "time" in dataset.dims:  # only a series is plotted at them
+        locate(dataset, config.points)
+    if not (config.areas.sources() or config.change.wanted):
+        return
+    bounds, wanted = require_bounds(dataset, "areas"), {}
+    if config.areas.sources() and config.areas.every is not None:
+        wanted["areas.every"] = periods_of(config.areas.every, bounds)
+    if config.change.wanted:
+        wanted |= {f"change.{name}": np.array([areas.period(when)]) for name, when in config.change}
+    for name, periods in wanted.items():
+        used = require_bounds(within(dataset, periods, name), name)
+        days = np.minimum(periods[:, 1], used.max()) - np.maximum(periods[:, 0], used.min())
+        if (cover := float(np.max(days / (periods[:, 1] - periods[:, 0])))) < config.areas.min_cover:
+            raise ParameterError(
+                name,
+                rule=f"needs data on {config.areas.min_cover:.0%} of a period's days (areas.min_cover)",
+                value=f"at most {cover:.0%}, from data of {period_text((bounds.min(), bounds.max()))}",
+                fix="choose shorter periods, widen search.datetime, or lower areas.min_cover",
+            )
+
+
+@contextmanager
+def log_once() -> Iterator[None]:
+    """Drop repeated log messages: every table of one dataset gives the same warnings."""
+    seen: set[str] = set()
+
+    def is_new(record: logging.LogRecord) -> bool:
+        repeated = record.getMessage() in seen
+        seen.add(record.getMessage())
+        return not repeated
+
+    log.addFilter(is_new)
+    try:
+        yield
+    finally:
+        log.removeFilter(is_new)
+
+
+def choose_dataset(velocity: xr.Dataset, series: xr.Dataset | None) -> xr.Dataset:
+    """The series if it has any value, else the pairs."""
+    return series if series is not None and series["vx"].notnull().any() else velocity
+
+
+def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
+    """Compute the tables and the map of change, and write them into the run's folder.
+
+    What can no longer be computed, say because a file has gone, is listed in `problems`: the velocities are done.
+    """
+    part, folder, results = config.areas, Path(config.output) / AREAS, AreaResults()
+    periods: dict[str, Any] = dict(config.change)
+    folder.mkdir(exist_ok=True)
+
+    def save(table: gpd.GeoDataFrame, name: str) -> gpd.GeoDataFrame:
+        results.files += [areas.write_table(table, folder / f"{name}.{end}", overwrite=True) for end in part.formats]
+        return table
+
+    def attempt(name: str, compute: Callable[[str], None]) -> None:
+        try:
+            compute(name)
+        except (MaskError, ParameterError, StoreError) as error:
+            results.problems.append(f"The results for {name} are missing or incomplete: {error}")
+            log.warning("%s", results.problems[-1])
+
+    def tabulate(kind: str) -> None:
+        results.places[kind] = _read_places(config, kind, grid.geobox_of(dataset))
+        source = part.sources()[kind]
+        options: dict[str, Any] = {"names": part.column(kind), "crs": part.crs, "min_cover": part.min_cover}
+        step(f"computing the means of the {kind}")
+        results.means[kind] = save(areas.table(dataset, source, every=part.every, **options), kind)
+        if config.change.wanted:
+            results.changes[kind] = save(areas.change_table(dataset, source, **periods, **options), f"{kind}-change")
+
+    def map_change(name: str) -> None:
+        results.change = areas.change(dataset, **periods, min_cover=part.min_cover).compute()
+        to_geotiff(results.change, folder / f"{name}.tif", variable=CHANGE_BANDS, overwrite=True)
+        results.files.append(folder / f"{name}.tif")
+
+    for kind in part.sources():
+        attempt(kind, tabulate)
+    if config.change.wanted:
+        attempt("change", map_change)
+    return results
+
+
+def _read_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFrame:
+    """The places of one key on the grid's map."""
+    part, name = config.areas, f"areas.{kind}"
+    try:
+        places = areas.read_places(part.sources()[kind], geobox, names=part.column(kind), crs=part.crs)
+    except (MaskError, ParameterError) as error:
+        error.args = (f"{name}: {error}".replace("crs=, for example crs=", "areas.crs, for example "),)
+        raise
+    shapes, lines = places.geometry.to_numpy(), kind in _LINES
+    wrong = shapely.get_dimensions(shapes) == (2 if lines else 1)
+    if wrong.any():
+        rule, other = ("must hold open lines", "polygons") if lines else ("must hold polygons", "lines")
+        raise MaskError(name, rule=rule, value=repr(places["name"][wrong].iloc[0]), fix=f"name it in areas.{other}")
+    on_grid = shapely.intersects(shapes, geobox.extent.geom)
+    # A file of a whole region may reach beyond the run. A place that is written out is meant to be measured.
+    source = part.sources()[kind]
+    if not (on_grid.all() if isinstance(source, dict) and "features" not in source else on_grid.any()):
+        box = tuple(round(side) for side in geobox.boundingbox)
+        fix = f"give longitude and latitude in this order, or map coordinates within {box}, or set areas.crs"
+        raise MaskError(name, rule="must lie in the area", value=repr(places["name"][~on_grid].iloc[0]), fix=fix)
+    return places

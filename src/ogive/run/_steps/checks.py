@@ -1,0 +1,151 @@
+"""One check of a run's own errors, of a kind that errors of images cannot slip through."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+
+from ... import validate
+from ...clean._registration import Source
+from ...core._velocity.vector_errors import is_corrected
+from ...errors import MaskError, ParameterError
+from ...validate._error_check import UNITS
+from ...validate._sample import read_network
+
+IMAGES_FOR_FLOW = 4
+"""From so many images on, pairs without a common image can give the direction of flow."""
+LEAST_VALUES = 200
+"""Fewer values give no check: of 200, the 95 % that should be inside are known to 1.5 % at best."""
+VECTORS_ON_ICE, CELLS_ON_ICE = 200_000, (2000, 20_000)
+"""Vectors to draw, and the fewest and the most cells: few pairs need more cells to find a small glacier."""
+PAIRS_ON_GROUND = 6
+"""Pairs scored on withheld ground. Each is corrected four times, which must stay cheap beside its matching."""
+
+
+class RunCheck(NamedTuple):
+    """The check in sentences, its figures in one row (None if none was possible), and whether the errors failed it."""
+
+    text: str
+    table: pd.DataFrame | None
+    failed: bool
+
+
+def check_errors(
+    raw: xr.Dataset,
+    velocity: xr.Dataset,
+    stable: xr.DataArray | None,
+    ice: xr.DataArray | None,
+    *,
+    max_offset: float | None = None,
+) -> RunCheck:
+    """Check the errors of a run's pairs in the best way that its data allow, or explain why there is none.
+
+    With four images or more that is the motion across the flow, which is measured on the ice itself. With fewer it is
+    withheld stable ground. Each stands in for the other where that has too few values.
+
+    Parameters
+    ----------
+    raw, velocity : xr.Dataset
+        The matches, and the same corrected and filtered.
+    stable, ice : xr.DataArray or None
+        bool (y, x), where the run has them.
+    max_offset : float, optional
+        As the run passed it to `correct.stable_ground`.
+    """
+    images = read_network(velocity).count_images()
+    moving = ice if ice is not None and ice.any() else None if stable is None else ~stable
+
+    def on_flow() -> RunCheck | None:
+        cells = int(np.clip(VECTORS_ON_ICE // velocity.sizes["mid_date"], *CELLS_ON_ICE))
+        check = _attempt(lambda: validate.across_flow(velocity, moving, cells=cells))
+        return None if check is None else _describe(check, _qualify_flow(velocity), has_ground=stable is not None)
+
+    def on_ground() -> RunCheck | None:
+        if stable is None or not is_corrected(velocity).any():
+            return None
+        check = _attempt(
+            lambda: validate.ground_hold_out(
+                raw, stable, filtered=velocity, max_offset=max_offset, pairs=PAIRS_ON_GROUND
+            )
+        )
+        return None if check is None else _describe(check, _qualify_ground(stable), has_ground=True)
+
+    first, second = (on_flow, on_ground) if images >= IMAGES_FOR_FLOW else (on_ground, on_flow)
+    return first() or second() or RunCheck(_explain_absence(images, has_ground=stable is not None), None, False)
+
+
+def _attempt(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorCheck | None:
+    """The check, or None if the data are too few for it."""
+    try:
+        check = run_check()
+    except (ParameterError, MaskError):
+        return None
+    return check if check.scores["count"] >= LEAST_VALUES else None
+
+
+def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> RunCheck:
+    scores, failed = check.scores, check.verdict == "too small"
+    multiply = f"multiply the errors by {scores['factor']:.1f} before you use them"
+    remedy = (
+        "Check that the stable ground stands still and lies on all sides of the ice, and leave out cloudy scenes"
+        if has_ground
+        else "Name outlines in stable.ice or stable.rock, so that the offsets between the images are corrected"
+    )
+    advice = {
+        "too small": f"{remedy}; or else {multiply}.",
+        "undecided": f"More scenes would decide it; to be safe, {multiply}.",
+    }.get(check.verdict, "")
+    row = {
+        "check": check.name,
+        "images": int(scores["images"]),
+        "values": int(scores["count"]),
+        "valid": 100 * scores["valid"],
+        "within ±1σ": 100 * scores["coverage_68"],
+        "within ±1.96σ": 100 * scores["coverage_95"],
+        "width": scores["width"],
+        "RMSE": scores["rmse"],
+        "bias": scores["bias"],
+        "factor needed": scores["factor"],
+        "at least": scores["factor_low"],
+        "at most": scores["factor_high"],
+        "errors": check.verdict,
+    }
+    table = pd.DataFrame([row])
+    table.attrs["units"] = dict.fromkeys(("valid", "within ±1σ", "within ±1.96σ"), "%") | {
+        column: UNITS[column.lower()] for column in ("width", "RMSE", "bias")
+    }
+    return RunCheck(" ".join(filter(None, (str(check), advice, limits))), table, failed)
+
+
+def _qualify_flow(velocity: xr.Dataset) -> str:
+    """The limits of the check across the flow in this run."""
+    unseen = "Errors along the flow are not checked, and ice that changes its direction counts as error."
+    sources = velocity["registration_source"].values if "registration_source" in velocity else np.zeros(0)
+    from_ice = int((sources != Source.STABLE_GROUND).sum())
+    if not from_ice:
+        return unseen
+    pairs = "all pairs" if from_ice == sources.size else f"{from_ice} of {sources.size} pairs"
+    return f"The check is not independent: the same motion helped to size the errors of {pairs}. {unseen}"
+
+
+def _qualify_ground(stable: xr.DataArray) -> str:
+    """The limits of the check on withheld ground in this run."""
+    unseen = "Errors that only ice has, from deformation or melt, are not checked."
+    # Only ground that was found in the matches comes with a reason.
+    if "reason" not in stable.attrs:
+        return unseen
+    return f"The check is not independent: this ground was chosen because it stands still in these pairs. {unseen}"
+
+
+def _explain_absence(images: int, *, has_ground: bool) -> str:
+    if images < 3:
+        flow, scenes = f"{images} images give no direction of flow", "Add scenes"
+    else:
+        flow, scenes = "too few cells have a clear direction of flow", "Add longer pairs"
+    if has_ground:
+        ground, rock = "too few vectors lie on stable ground to withhold half of them", "include more rock in the area"
+    else:
+        ground, rock = "the run has no stable ground", "name outlines in stable.ice or stable.rock"
+    return f"The errors could not be checked: {flow}, and {ground}. {scenes}, or {rock}."

@@ -1,0 +1,39 @@
+"""The time series of a run, or the reason why it has none."""
+
+from pathlib import Path
+
+import pandas as pd
+import xarray as xr
+
+from ...errors import ParameterError
+from ...invert import invert
+from ..config import SERIES, RunConfig
+
+
+def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | None, str]:
+    """The lazy series and "", or None and a sentence that says why there is none.
+
+    Raises
+    ------
+    ParameterError
+        See `invert`; windows that do not fit are an error only where the run file names them.
+    """
+    if config.invert is None:
+        return None, "There is no time series: the run file asks for none."
+    default_windows = config.invert.every is None
+    try:
+        series = invert(velocity, **dict(config.invert))
+    except ParameterError as error:
+        if not (default_windows and "no window fits" in str(error)):
+            raise
+        series = None
+    # A run that has a series of its one pair keeps it.
+    if default_windows and velocity.sizes["mid_date"] == 1 and not (Path(config.output) / SERIES).exists():
+        return None, "There is no time series: one pair gives one map."
+    if series is None:
+        span = velocity["acquisition_date_img2"].values.max() - velocity["acquisition_date_img1"].values.min()
+        return None, (
+            f"There is no time series: no window of the method “{config.invert.method}” fits into the "
+            f"{span / pd.Timedelta(days=1):.0f} days of the images. Add scenes, or shorten invert.every."
+        )
+    return series, ""

@@ -1,0 +1,63 @@
+"""`correct.sunlight` as a step of a run: it never stops the run, and the report says what came of it."""
+
+import math
+from typing import Any
+
+import xarray as xr
+
+from ...clean import correct
+from ...core import provenance
+from ...core._datasets import standard_input
+from ...errors import GridError, MaskError
+
+_STEP = "correct.sunlight"
+_SENSORS = {"L": "Landsat", "S2": "Sentinel-2"}
+
+
+@standard_input(directions="unused", velocity="pairs")
+def correct_sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Dataset:
+    """Apply `correct.sunlight`; where the data do not allow it, record the reason and change no value.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Filtered pairs.
+    ice : xr.DataArray, optional
+        bool (y, x). Default: the cells that move.
+    """
+    try:
+        return correct.sunlight(velocity, ice)
+    except MaskError:
+        reason = "no ice moves beyond the errors of its pairs"
+    except GridError:
+        reason = "the images have no place on Earth, so the height of the sun is unknown"
+    return provenance.record(velocity, _STEP, sensors={}, reason=reason)
+
+
+def describe_sunlight(velocity: xr.Dataset) -> str:
+    """What the correction measured and subtracted, or why it could not; "" if it is not among the steps."""
+    steps = [step for step in provenance.read(velocity).get("steps", []) if step["step"] == _STEP]
+    if not steps:
+        return ""
+    sensors = steps[-1]["sensors"]
+    if not sensors:
+        return f"Not corrected: {steps[-1].get('reason', 'radar images do not depend on the sun')}."
+    sentences = [_describe_sensor(_SENSORS.get(name, "the images"), fit) for name, fit in sensors.items()]
+    largest = float(((velocity["vx_sun_shift"] ** 2 + velocity["vy_sun_shift"] ** 2) ** 0.5).max())
+    if largest:
+        sentences.append(f"This changes a pair by up to {largest:.1f} m/yr, on {steps[-1]['ice_cells']} cells of ice.")
+    return " ".join(sentences)
+
+
+def _describe_sensor(name: str, fit: dict[str, Any]) -> str:
+    if "reason" in fit:
+        return f"Not corrected for {name}: {fit['reason']}."
+    drifts = [
+        f"{x:.3f} ± {x_error:.3f} m in x and {y:.3f} ± {y_error:.3f} m in y"
+        for (x, y), (x_error, y_error) in zip(fit["metres_per_degree"], fit["error"], strict=True)
+    ]
+    text = f"In {name}, the ice seems to move by {drifts[0]} for each degree of the sun's height"
+    text += "".join(f", and by {drift} three months later" for drift in drifts[1:])
+    if not any(fit["subtracted"]):
+        return f"{text}. That is within its error, so nothing was subtracted."
+    return f"{text}; {' and '.join(f'{math.floor(100 * part)} %' for part in fit['subtracted'])} of it was subtracted."

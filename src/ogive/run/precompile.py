@@ -1,0 +1,99 @@
+"""Compile ahead what matching and inversion use, so that workers with empty disks begin at once.
+
+    python -m ogive.precompile
+
+is a step of an image; `matching` or `series` behind it compile one half. Run as the owner of the installed package it
+leaves the code beside the sources, where every user finds it; what is missing there is compiled on first use and kept
+in the user's own folder.
+"""
+
+import argparse
+import logging
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Collection, Iterator
+from typing import Any
+
+from numba.core.dispatcher import Dispatcher
+
+from ..clean import filters
+from ..core._jit.cache import PACKAGE
+from ..errors import OgiveError
+from ..invert import METHODS, AnnualOptions, Screening, invert
+from ..kernels import KERNELS, NCC
+from ..store.explain import compile_kernel
+from ..testing.velocity_cubes import velocity_cube
+
+log = logging.getLogger("ogive")
+
+
+def precompile(parts: Collection[str] = ("matching", "series")) -> int:
+    """Match and invert noise in every way; the number of compiled functions and signatures of this process.
+
+    Kernels whose packages are not installed are left out, with a word.
+    """
+    for part in parts:
+        for name, step in PARTS[part]():
+            start = time.perf_counter()
+            try:
+                step()
+            except (OgiveError, ImportError) as error:
+                log.warning("%s is not compiled: %s", name, error)
+            else:
+                log.info("%s: %.0f s", name, time.perf_counter() - start)
+    return len(signatures())
+
+
+def signatures() -> set[tuple[str, str]]:
+    """Every compiled function of this package that this process has, and the types of its arguments."""
+    modules = [module for name, module in list(sys.modules.items()) if name.split(".")[0] == PACKAGE.name]
+    functions = {f for module in modules for f in vars(module).values() if isinstance(f, Dispatcher)}
+    return {
+        (f"{f.py_func.__module__}.{f.py_func.__qualname__}", str(types)) for f in functions for types in f.signatures
+    }
+
+
+Steps = Iterator[tuple[str, Callable[[], object]]]
+
+
+def _matching() -> Steps:
+    yield "ncc", lambda: compile_kernel(NCC())
+    yield "ncc, round a prior", lambda: compile_kernel(NCC(), guided=True)
+    yield "ncc, stacked pairs", lambda: compile_kernel(NCC(), stacked=True)
+    yield "ncc, several chips", lambda: compile_kernel(NCC(chip=(16, 32)))
+    yield "ncc, coarse first", lambda: compile_kernel(NCC(coarse=2))
+    for refine in ("quadric", "affine"):
+        yield f"ncc, {refine}", lambda refine=refine: compile_kernel(NCC(refine=refine))  # type: ignore[misc]
+    for name, kernel in KERNELS.items():
+        if name != "ncc":
+            yield name, lambda kernel=kernel: compile_kernel(kernel())  # type: ignore[misc]
+
+
+def _series() -> Steps:
+    velocity, _ = velocity_cube("100")
+    for test in (filters.outliers, filters.local_median, filters.vector_median, filters.fill, filters.median):
+        yield test.__name__, lambda test=test: test(velocity).compute()  # type: ignore[misc]
+    years: dict[str, Any] = {"start": "2017-01-01", "end": "2019-01-01"}  # the pairs begin and end within one
+    for method in METHODS:
+        yield method, lambda method=method: invert(velocity, method=method, **years)  # type: ignore[misc]
+    # With an error for each vector, as matching gives them.
+    few = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"])).isel(mid_date=slice(0, 6))
+    yield "few pairs", lambda: invert(few, every="10D")
+    yield "groups of satellites", lambda: invert(velocity, screening=Screening(compare_groups=True))
+    plain = AnnualOptions(robust=False)
+    yield "annual, as ITS_LIVE", lambda: invert(velocity, method="annual", **years, options=plain)
+
+
+PARTS: dict[str, Callable[[], Steps]] = {"matching": _matching, "series": _series}
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="python -m ogive.precompile", description="Compile ahead.")
+    parser.add_argument("part", nargs="?", choices=PARTS, help="default: both")
+    logging.basicConfig(level=logging.INFO, format="%(message)s")
+    if part := parser.parse_args().part:
+        log.info("%d functions and signatures for %s are compiled", precompile([part]), part)
+    else:
+        # numba compiles one function at a time, so each half has a process.
+        halves = [subprocess.Popen([sys.executable, "-m", "ogive.run.precompile", part]) for part in PARTS]
+        sys.exit(max(half.wait() for half in halves))

@@ -1,0 +1,1 @@
+"""Image files on disk: their headers, names, dates and sidecar documents."""

@@ -1,0 +1,219 @@
+"""What products their makers' names and documents tell: satellite, moment, place, sun.
+
+Each reader below knows one maker. It gets a file and returns a `Recording`, or None where the file is not of its kind.
+The documents of Landsat are read in `_mtl`, those of SPOT and Pléiades in `_dimap`.
+"""
+
+import json
+import re
+import xml.etree.ElementTree as ET
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from ...core._dates import has_time, moment
+from ...core._inputs.text import decoded
+from ...errors import ItemError
+from .. import sensors
+from .._remote import odata
+from .dates import readings
+from .listing import File
+
+_S2 = re.compile(r"S2([A-D])_(?:MSI(L\w\w)_)?(\d{8}T\d{6})_(?:\w*_)?T(\d{2}[C-X][A-Z]{2})")
+_S2_COG = re.compile(r"S2([A-D])_T?(\d{1,2}[C-X][A-Z]{2})_(\d{8}(?:T\d{6})?)_(?:\d+_)?(L\w\w)")
+_S2_TILE = re.compile(r"(?<![A-Z0-9])T(\d{2}[C-X][A-Z]{2})_(\d{8}T\d{6})")
+_S2_ENGINE = re.compile(r"(\d{8}T\d{6})_\d{8}T\d{6}_T(\d{2}[C-X][A-Z]{2})")
+_S2_BROWSER = re.compile(r"Sentinel-2[_ -](L\w\w)")
+_SAFE = re.compile(r"S2[A-D]_MSI(L\w\w)_\d{8}T\d{6}_\w+(?=\.SAFE)")
+_LANDSAT = re.compile(r"(L[COTEM])(\d\d)_(L\w{3})_(\d{3})(\d{3})_(\d{8})_\d{8}_(\d\d)(?:_(?:T1|T2|RT))?")
+_LANDSAT_ENGINE = re.compile(r"(L[COTEM])0?(\d)_(\d{3})(\d{3})_(\d{8})")
+_LANDSAT_SCENE = re.compile(r"(L[COTEM])(\d)(\d{3})(\d{3})(\d{4})(\d{3})[A-Z]{3}\d\d")
+_PLANET = re.compile(r"(\d{8}_\d{6}(?:_\d\d?)?_[0-9a-f]{4})_")
+_PLANET_KIND = re.compile(r"_[13][AB]_|analytic|udm|visual|harmoni[sz]ed|metadata|_basic", re.IGNORECASE)
+_ASTER = re.compile(r"AST\w*?_(\d{3})(\d\d)(\d\d)(\d{4})(\d{6})_")
+PLANET_BANDS = {
+    3: ("red", "green", "blue"),
+    4: ("blue", "green", "red", "nir"),
+    8: ("coastal", "blue", "green_i", "green", "yellow", "red", "rededge", "nir"),
+}
+"""Bands of PlanetScope, by their number."""
+
+
+@dataclass(frozen=True)
+class Recording:
+    """What is known of an image beside its pixels.
+
+    Parameters
+    ----------
+    collection : str
+        Of `catalogs/sensors`.
+    when : datetime
+    place : str
+        Tile, or path and row; images of other places are other scenes.
+    scene : str
+        How the maker calls the scene.
+    properties : dict
+        Of its item.
+    bands : tuple of str
+        Names of the bands, where the maker says them beside the file.
+    scaled : bool
+        Whether the numbers are those of the product, which a scale turns into reflectance.
+    """
+
+    collection: str
+    when: datetime
+    place: str = ""
+    scene: str = ""
+    properties: Mapping[str, Any] = field(default_factory=dict)
+    bands: tuple[str, ...] = ()
+    scaled: bool = True
+
+
+def sentinel2(file: File, relative_orbit: int | None) -> Recording | None:
+    """Sentinel-2: products, their bands, exports of Earth Engine, and the names of cloud-optimised copies."""
+    safe = _SAFE.search(file.member or str(file.path))
+    names = [safe[0]] if safe else file.names
+    return next(filter(None, (_sentinel2(name, safe is not None, relative_orbit) for name in names)), None)
+
+
+def _sentinel2(name: str, is_safe: bool, relative_orbit: int | None) -> Recording | None:
+    letter = level = ""
+    if match := _S2.search(name):
+        letter, level, date, tile = match.groups()
+    elif match := _S2_COG.search(name):
+        letter, tile, date, level = match.groups()
+    elif match := _S2_ENGINE.search(name):
+        date, tile = match.groups()
+    elif match := _S2_TILE.search(name):
+        tile, date = match.groups()
+    elif (match := _S2_BROWSER.search(name)) and len(found := readings(name)) == 1:
+        about: dict[str, Any] = {"platform": "sentinel-2", "constellation": "sentinel-2", "instruments": ["msi"]}
+        about |= {} if relative_orbit is None else {"sat:relative_orbit": relative_orbit}
+        return Recording(f"sentinel-2-{match[1].lower()}", found[0], "", "", about, scaled=False)
+    else:
+        return None
+    tile = tile.zfill(5)
+    properties = odata.described(letter, tile, f"{name}.SAFE" if is_safe else name)
+    if relative_orbit is not None:
+        properties["sat:relative_orbit"] = relative_orbit
+    when = datetime.strptime(date, "%Y%m%dT%H%M%S" if "T" in date else "%Y%m%d").replace(tzinfo=UTC)
+    return Recording(f"sentinel-2-{(level or 'l1c').lower()}", when, tile, name if is_safe else match[0], properties)
+
+
+def landsat(file: File) -> Recording | None:
+    """Landsat without its MTL file: what the name of the product, of the scene or of an export says."""
+    return next(filter(None, (_landsat(name, file) for name in file.names)), None)
+
+
+def _landsat(name: str, file: File) -> Recording | None:
+    if match := _LANDSAT.search(name):
+        kind, unit, level, path, row, date, number = match.groups()
+        when = datetime.strptime(date, "%Y%m%d")
+    elif match := _LANDSAT_ENGINE.search(name):
+        kind, unit, path, row, date = match.groups()
+        when, level, number = datetime.strptime(date, "%Y%m%d"), "L2" if "SR_" in file.name else "L1", "02"
+    elif match := _LANDSAT_SCENE.search(name):
+        kind, unit, path, row, year, day = match.groups()
+        when, level, number = datetime(int(year), 1, 1) + timedelta(days=int(day) - 1), "L1", ""
+    else:
+        return None
+    platform = f"landsat-{int(unit)}"
+    if kind == "LM" or platform not in sensors.sensors()["landsat"].platforms:
+        raise ItemError(f"file {file}", rule="must be TM, ETM+ or OLI", value=match[0], fix="leave it out")
+    collection = "landsat-c2-l2" if level.startswith("L2") else "landsat-c2-l1" if number == "02" else "landsat-c1-l1"
+    properties = {
+        "platform": platform, "constellation": "landsat", "landsat:wrs_path": path, "landsat:wrs_row": row,
+    }  # fmt: skip
+    properties |= {"landsat:collection_number": number} if number else {}
+    return Recording(collection, when.replace(tzinfo=UTC), path + row, match[0], properties)
+
+
+def planet(file: File, documents: Mapping[str, File]) -> Recording | None:
+    """PlanetScope: the name, and the JSON beside it."""
+    match = _PLANET.search(file.name)
+    if not match or not _PLANET_KIND.search(file.name[match.end(1) :]):
+        return None
+    when = datetime.strptime(match[1][:15], "%Y%m%d_%H%M%S").replace(tzinfo=UTC)
+    properties: dict[str, Any] = {"platform": "planetscope", "constellation": "planetscope", "instruments": ["psb"]}
+    beside = documents.get(f"{match[1]}_metadata.json") or documents.get(f"{match[1]}.json")
+    if beside is not None:
+        said = _json(beside).get("properties", {})
+        for new, old in (
+            ("view:sun_azimuth", "sun_azimuth"), ("view:sun_elevation", "sun_elevation"),
+            ("eo:cloud_cover", "cloud_percent"),
+        ):  # fmt: skip
+            if isinstance(said.get(old), int | float):
+                properties[new] = float(said[old])
+        if "eo:cloud_cover" not in properties and isinstance(said.get("cloud_cover"), int | float):
+            properties["eo:cloud_cover"] = 100.0 * float(said["cloud_cover"])  # a share there
+        if said.get("acquired"):
+            acquired = moment(said["acquired"], f"file {beside}, field acquired", ItemError)
+            when = acquired.replace(microsecond=0) if has_time(acquired) else when
+    return Recording("planetscope", when, "", match[1], properties)
+
+
+def aster(file: File) -> Recording | None:
+    """ASTER: the moment in names of the land archive, AST_L1T_003MMDDYYYYhhmmss_..."""
+    match = _ASTER.search(file.name)
+    if not match:
+        return None
+    _, month, day, year, time = match.groups()
+    when = datetime.strptime(f"{year}{month}{day}{time}", "%Y%m%d%H%M%S").replace(tzinfo=UTC)
+    properties = {"platform": "terra", "constellation": "aster", "instruments": ["aster"]}
+    return Recording("aster-l1t", when, "", match[0].rstrip("_"), properties)
+
+
+def safe_sun(documents: Iterable[File]) -> dict[str, dict[str, float]]:
+    """Sun and clouds of Sentinel-2 products, by their names, from the documents in their folders."""
+    found: dict[str, dict[str, float]] = {}
+    for document in documents:
+        product = _SAFE.search(document.member or str(document.path))
+        if not product or not re.fullmatch(r"MTD_(TL|MSIL\w\w)\.xml", document.name):
+            continue
+        root = parsed(document.read(), f"file {document}")
+        sun = next(root.iter("Mean_Sun_Angle"), None)
+        values = found.setdefault(product[0], {})
+        if sun is not None:
+            values["view:sun_elevation"] = 90.0 - float(first_text(sun, "ZENITH_ANGLE"))
+            values["view:sun_azimuth"] = float(first_text(sun, "AZIMUTH_ANGLE"))
+        cloud = first_text(root, "Cloud_Coverage_Assessment")
+        if cloud:
+            values["eo:cloud_cover"] = float(cloud)
+    return found
+
+
+def requested(document: File) -> list[datetime]:
+    """The time of a download of Sentinel Hub, from the request that it keeps beside the image."""
+    text = json.dumps(_json(document))
+    time_range = re.search(r'"timeRange": \{"from": "([^"]+)", "to": "([^"]+)"', text)
+    return readings(f"{time_range[1]} {time_range[2]}") if time_range else []
+
+
+def parsed(data: bytes, what: str) -> ET.Element:
+    """The root of an XML document, which defines no entities.
+
+    Raises
+    ------
+    ItemError
+    """
+    text = decoded(data, what, ItemError)
+    if "<!ENTITY" in text or "<!DOCTYPE" in text:
+        raise ItemError(what, rule="must be plain XML", value="a document type", fix="leave it out")
+    try:
+        return ET.fromstring(text)
+    except ET.ParseError as error:
+        raise ItemError(what, rule="must be XML", value=error, fix="copy it again") from error
+
+
+def first_text(root: ET.Element, tag: str) -> str:
+    """The first text of that name, at whatever depth."""
+    return next(((part.text or "").strip() for part in root.iter(tag)), "")
+
+
+def _json(file: File) -> dict[str, Any]:
+    try:
+        document = json.loads(decoded(file.read(), f"file {file}", ItemError))
+    except ValueError as error:
+        raise ItemError(f"file {file}", rule="must be JSON", value=error, fix="copy it again") from error
+    return document if isinstance(document, dict) else {}

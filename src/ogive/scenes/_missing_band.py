@@ -1,0 +1,39 @@
+"""A scene on disk that lacks the band is named and left out, so that one incomplete download does not stop the rest."""
+
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+
+import pystac
+
+from ..core._inputs.untrusted import understood
+from ..core._inputs.urls import is_url
+from ..errors import ItemError, listed
+from . import sensors
+
+log = logging.getLogger("ogive")
+
+
+def with_band(items: Iterable[pystac.Item], band: str | Sequence[str] | Mapping[str, str] | None) -> list[pystac.Item]:
+    """The items without those on disk that lack a band which other scenes of their sensor have.
+
+    Where no scene of a sensor has it, the choice of the band is wrong: these stay, for `open_cube` to refuse.
+    """
+    items = list(items)
+    lacking: list[tuple[int, str, ItemError]] = []
+    sensors_with_band = set()
+    for number, item in enumerate(items):
+        with understood(f"item {item.id!r:.80}"):
+            if any(is_url(asset.href) for asset in item.assets.values()):
+                continue
+            sensor = sensors.sensor_of(item).name
+            wanted = band.get(sensor) if isinstance(band, Mapping) else band
+            try:
+                for name in [wanted] if wanted is None or isinstance(wanted, str) else wanted:
+                    sensors.band_asset(item, name)
+                sensors_with_band.add(sensor)
+            except ItemError as error:
+                lacking.append((number, sensor, error))
+    left_out = {number: str(error) for number, sensor, error in lacking if sensor in sensors_with_band}
+    if left_out:
+        log.warning("%d of %d scenes are left out: %s", len(left_out), len(items), listed(left_out.values()))
+    return [item for number, item in enumerate(items) if number not in left_out]

@@ -1,0 +1,1 @@
+"""Archives on the web: STAC APIs, OData, signing and rate limits."""

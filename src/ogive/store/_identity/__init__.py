@@ -1,0 +1,1 @@
+"""The identity of a job: its graph, its metadata and its scene files."""

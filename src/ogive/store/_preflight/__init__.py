@@ -1,0 +1,1 @@
+"""Checks before the first block: archives, GPUs and shared files."""

@@ -1,0 +1,1 @@
+"""Fake readers and small stores for tests."""

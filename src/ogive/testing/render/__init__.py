@@ -1,0 +1,1 @@
+"""Rendering of synthetic scenes: surface, sky and STAC items."""

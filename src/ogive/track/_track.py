@@ -1,0 +1,420 @@
+"""`track`: a cube and its pairs to a lazy velocity cube."""
+
+import json
+import math
+import zlib
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, replace
+from importlib.metadata import distributions, version
+from typing import Any
+
+import dask.array as da
+import numpy as np
+import pandas as pd
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import flags
+from ..core import grid as grids
+from ..core import ground
+from ..core._attrs import ATTRIBUTES as ATTRIBUTES
+from ..core._attrs import PAIR_ATTRIBUTES as PAIR_ATTRIBUTES
+from ..core._attrs import of_map
+from ..core._datasets import standard_input
+from ..core._dates import duration
+from ..core._tokenize.bytecode import is_library
+from ..core._tokenize.values import code_of
+from ..cube import quality
+from ..errors import GridError, PairError, ParameterError
+from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
+from . import blocks as block_layer
+from . import radar
+from ._metres import in_metres, of_pairs
+from ._pair_error import modelled_error
+from ._scenes import located, with_earlier
+
+
+@standard_input(north_up=True)
+def track(
+    cube: xr.Dataset,
+    pairs: pd.DataFrame,
+    kernel: Kernel | Callable[..., Any] | None = None,
+    *,
+    prior: xr.Dataset | tuple[float, float] | None = None,
+    stack: str | Sequence[Sequence[int]] | None = None,
+    unreadable: str = "flag",
+    tile: int | None = None,
+    batch: int | None = None,
+    offset: int = 0,
+    lengths: str = ground.GROUND,
+) -> xr.Dataset:
+    """Match the pairs of a cube; lazy, nothing is read before `write` or `compute`.
+
+    Parameters
+    ----------
+    cube : xr.Dataset
+        From `open_cube`.
+    pairs : pd.DataFrame
+        From `make_pairs`. Their scenes are looked up by id. Where tiles overlap, a cell that an earlier pair of the
+        same two overpasses has measured is left out of the later ones, as no data.
+    kernel : Kernel or callable, optional
+        Default `NCC()`, for radar `ogive.kernels.Speckle()`. `Multipass()`, which runs use, finds its own search range.
+        A plain function is wrapped in `ogive.kernels.Custom` with its defaults.
+    prior : xr.Dataset or (float, float), optional
+        Velocity to search round [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
+        numbers for everywhere. `NCC.search` is then the largest difference from it.
+    stack : str or list of lists of int, optional
+        Ensemble correlation: average the correlation surfaces of several pairs before the peak is looked for. "30D"
+        stacks the pairs whose middles lie in the same 30 days and whose time spans differ by at most 10 %; lists give
+        the rows of `pairs` of each stack. One layer of the result is then one stack: its dates are those of the first
+        image 1 and last image 2, `date_dt` is the mean time span, and `stack_count` counts its pairs. "none" matches
+        single pairs. Default: "36D" for the kernel `Speckle` without a prior, else "none".
+    unreadable : {"flag", "fail"}
+        What becomes of pairs of a scene that can never be read (missing, damaged, refused; see docs/reading.md):
+        "flag" marks them `scene_unreadable` and warns, "fail" ends their blocks with the error. A cube in Dask chunks
+        always fails. A fault that may pass always ends the block, and the next `write` tries it again.
+    tile, batch : int, optional
+        Cells along a block's side, pairs in a block. They change speed and memory, never the result.
+    offset : int
+        Pairs that the first block lacks, because a store to which `append` adds these pairs holds them already.
+    lengths : {"ground", "map"}
+        What the metres of the result are metres of. "map" is there to continue a store that was begun with them: one
+        without the attribute `lengths`.
+
+    Returns
+    -------
+    xr.Dataset
+        Dimensions (mid_date, y, x) with ITS_LIVE names: `vx`, `vy`, `v` [meter/year: metres on the ground along the
+        axes of the map, whatever its projection and unit, and a year of 365 days], `corr`, `snr`,
+        `peak_ratio`, `valid_fraction`, `chip_size_width`, `chip_size_height` [m], `interp_mask`, `flag`, the error of
+        every vector `vx_error_px`, `vy_error_px` and, from a kernel that fits it, the strain rate `exx`, `eyy`, `exy`
+        [1/year]; per pair the dates, sensors and the modelled error `vx_error`, `vy_error`.
+
+    Raises
+    ------
+    PairError
+        No pairs, or pairs of scenes that the cube lacks or dates otherwise.
+    ParameterError
+        The chip does not fit into the image, a prior or stack is asked of a kernel that knows none, or several bands of
+        one that compares one, `unreadable` or `lengths` is another word, or the offset is no part of a batch.
+    GridError
+        Pixels are not square, the grid is in degrees, `lengths` is "map" where the map is more than 5 % off, or the
+        prior is in another coordinate system.
+
+    Examples
+    --------
+    >>> stack_rows(pd.DataFrame({"t1": pd.to_datetime(["2020-01-08", "2020-01-13", "2020-03-01"]),
+    ...                          "date_dt": [10.0, 10.0, 10.0]}), "30D")
+    [[0, 1], [2]]
+    """
+    # 1. Refuse what does not fit together.
+    cube = quality.with_mask(cube)
+    kernel = matcher(kernel, pairs)
+    stack = stack_of(kernel, stack) if stack is not None or prior is None else None
+    if len(pairs) == 0:
+        raise PairError("pairs", rule="at least one pair is needed", value=0, fix="relax the rules of make_pairs")
+    pairs = located(cube, pairs)
+    geobox = grids.geobox_of(cube)
+    if not np.isclose(abs(geobox.resolution.x), abs(geobox.resolution.y)):
+        raise GridError("cube", rule="pixels must be square", value=tuple(geobox.resolution.xy))
+    ground.assert_map(geobox)
+    if (prior is not None or stack is not None) and not isinstance(kernel, Guided):
+        raise ParameterError(
+            "kernel", rule="must know priors and stacks", value=type(kernel).__name__, fix="kernel=NCC(...)"
+        )
+    if prior is not None and stack is not None:
+        raise ParameterError("prior and stack", rule="exclude each other", fix="leave one out")
+    if unreadable not in ("flag", "fail"):
+        raise ParameterError("unreadable", rule='must be "flag" or "fail"', value=repr(unreadable), fix='use "flag"')
+    if lengths not in (ground.GROUND, ground.MAP):
+        raise ParameterError("lengths", rule='must be "ground" or "map"', value=repr(lengths), fix="leave it out")
+    if lengths == ground.MAP:
+        ground.assert_nearly_true(geobox)
+    # 2. Layers of the result, and the displacements to search round; they widen the halo of the blocks.
+    rows = [[k] for k in range(len(pairs))] if stack is None else stack_rows(pairs, stack)
+    around = None
+    if prior is not None:
+        kernel, around = _prior(prior, pairs, kernel, geobox, lengths)
+    # 3. Match, block by block.
+    if batch is None and (offset or stack is not None):
+        batch = block_layer.BATCH  # few layers are not few pairs then: the tiles are those of a full batch
+    blocks = block_layer.plan(cube, len(rows), kernel, tile, batch)
+    if not 0 <= offset < blocks.batch:
+        raise ParameterError("offset", rule=f"must lie in 0 ... {blocks.batch - 1}, below the batch", value=offset)
+    blocks = replace(blocks, offset=offset)
+    ranges = None
+    if isinstance(kernel, Multipass):
+        pixel_size = ground.pixel_size(geobox)
+        ranges = np.array([kernel.search_range(days, pixel_size) for days in pairs["date_dt"]], np.int64)
+    scenes = with_earlier(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
+    groups = [scenes[row] for row in rows]
+    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, around, unreadable, ranges)
+    # 4. Units, coordinates, and how it was made.
+    settings: dict[str, Any] = {"unreadable": unreadable}
+    if "band" in cube.dims:
+        settings["bands"] = [str(name) for name in cube["band"].values]
+    if stack is not None:
+        settings["stack"] = stack if isinstance(stack, str) else rows
+    if around is not None:
+        settings["prior_crc"] = zlib.crc32(around.rate.tobytes())
+    return _label(arrays, cube, _layers(pairs, rows), kernel, geobox, blocks, settings, lengths)
+
+
+def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None) -> Kernel:
+    """What `track` matches with: a kernel, a plain function as one, or the default for these pairs.
+
+    Raises
+    ------
+    PairError
+        A default is asked for radar and optical pairs together.
+    """
+    if kernel is not None:
+        return kernel if isinstance(kernel, Kernel) else Custom(kernel)
+    names = set() if pairs is None else set(pairs.get("sensor", ()))
+    if len({radar.is_radar([name]) for name in names}) > 1:
+        raise PairError(
+            "pairs", rule="must be all radar or all optical", value=sorted(names),
+            fix="track each kind by itself, and join the velocities with ogive.fuse",
+        )  # fmt: skip
+    return Speckle() if radar.is_radar(names) else NCC()
+
+
+def stack_of(kernel: Kernel, stack: str | Sequence[Sequence[int]] | None) -> str | Sequence[Sequence[int]] | None:
+    """The stacks that `track` makes; None: single pairs.
+
+    Examples
+    --------
+    >>> stack_of(NCC(), None), stack_of(Speckle(), None), stack_of(Speckle(), "none")
+    (None, '36D', None)
+    """
+    if stack is None:
+        return radar.STACK if isinstance(kernel, Speckle) else None
+    return None if isinstance(stack, str) and stack.lower() == "none" else stack
+
+
+def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> list[list[int]]:
+    """Which rows of `pairs` are stacked together.
+
+    Parameters
+    ----------
+    pairs : pd.DataFrame
+        `t1`, `date_dt`; of radar also `view`.
+    stack : str or list of lists of int
+        As in `track`.
+
+    Raises
+    ------
+    ParameterError
+        No time span, an empty list, or rows that do not exist.
+    """
+    if not isinstance(stack, str):
+        rows = [list(map(int, group)) for group in stack]
+        if not rows or any(not group or min(group) < 0 or max(group) >= len(pairs) for group in rows):
+            raise ParameterError("stack", rule=f"must list rows 0 ... {len(pairs) - 1} of the pairs", value=stack)
+        return rows
+    window = duration(stack, "stack")
+    if not window > pd.Timedelta(0):
+        raise ParameterError("stack", rule="must be a time span", value=repr(stack), fix="'30D'")
+    days = pairs["date_dt"].to_numpy(np.float64)
+    middle = pairs["t1"].to_numpy("datetime64[ns]") + (days * 43200e9).astype("timedelta64[ns]")
+    slot = (middle - np.datetime64(0, "ns")) // window.to_timedelta64()
+    if "view" in pairs:
+        slot = slot * len(pairs) + pd.factorize(pairs["view"], sort=True)[0]
+    groups: list[list[int]] = []
+    for k in np.lexsort((days, slot)):
+        group = groups[-1] if groups else []
+        # Displacement grows with time: spans within 10 % of the shortest keep a peak of 5 px within half a pixel.
+        if group and slot[group[0]] == slot[k] and days[k] <= STACK_SPANS * days[group[0]]:
+            group.append(int(k))
+        else:
+            groups.append([int(k)])
+    return [sorted(group) for group in groups]
+
+
+def _layers(pairs: pd.DataFrame, rows: list[list[int]]) -> pd.DataFrame:
+    """One row for each layer of the output: a pair as it is, or a stack from its first to its last image."""
+    first = pairs.iloc[[row[0] for row in rows]].reset_index(drop=True)
+    for scene, date, outermost in (("i1", "t1", np.argmin), ("i2", "t2", np.argmax)):
+        dates = pairs[date].to_numpy("datetime64[ns]")
+        at = [row[int(outermost(dates[row]))] for row in rows]
+        first[scene], first[date] = pairs[scene].to_numpy()[at], dates[at]
+    days = pairs["date_dt"].to_numpy(np.float64)
+    first["date_dt"] = [days[row].mean() for row in rows]
+    first["stack_count"] = [len(row) for row in rows]
+    first.attrs = pairs.attrs
+    return first
+
+
+def _prior(
+    prior: xr.Dataset | tuple[float, float], pairs: pd.DataFrame, kernel: Any, geobox: Any, lengths: str
+) -> tuple[Kernel, block_layer.Prior]:
+    """The kernel that knows how far the prior goes, and the prior as displacement of each cell and pair."""
+    output = grids.coarsen(geobox, kernel.step)
+    if isinstance(prior, xr.Dataset):
+        if grids.geobox_of(prior).crs != geobox.crs:
+            raise GridError(
+                "prior", rule=f"must be in the cube's coordinate system, EPSG:{geobox.crs.epsg}",
+                value=str(grids.geobox_of(prior).crs), fix="reproject it, components and grid",
+            )  # fmt: skip
+        where = {name: np.asarray(values) for name, values in grids.coordinates(output).items()}
+        vx, vy = (_on_cells(prior[name], where) for name in ("vx", "vy"))
+    else:
+        vx, vy = (np.full(output.shape, value, np.float32) for value in prior)
+    if lengths == ground.GROUND:
+        vx, vy = (v.astype(np.float32) for v in ground.to_map(ground.stretch(output), vx, vy))
+    factors = pairs["date_dt"].to_numpy(np.float64) / (grids.YEAR_DAYS * abs(geobox.resolution.x))
+    rate = np.stack([-vy, vx])
+    farthest = float(np.nanmax(np.abs(rate), initial=0.0)) * float(np.abs(factors).max())
+    if not farthest < min(geobox.shape):
+        raise ParameterError(
+            "prior", rule=f"must stay inside the image of {geobox.shape[0]} x {geobox.shape[1]} px",
+            value=f"{farthest:.0f} px between the images of a pair", fix="give meter/year, or leave out long pairs",
+        )  # fmt: skip
+    kernel = replace(kernel, prior=math.ceil(farthest))
+    rate = np.pad(rate, ((0, 0), *[(kernel.margin, kernel.margin)] * 2), mode="edge")
+    return kernel, block_layer.Prior(rate, factors, kernel.margin)
+
+
+def _on_cells(values: xr.DataArray, where: dict[str, NDArray[Any]]) -> NDArray[np.float32]:
+    """A map at the cells: between its values, or, beside gaps and edges, the nearest one."""
+    values = values.transpose("y", "x")
+    between, nearest = (values.interp(where, method=method).to_numpy() for method in ("linear", "nearest"))
+    return np.where(np.isfinite(between), between, nearest).astype(np.float32)
+
+
+def _label(
+    arrays: dict[str, da.Array],
+    cube: xr.Dataset,
+    pairs: pd.DataFrame,
+    kernel: Kernel,
+    geobox: Any,
+    blocks: Any,
+    settings: dict[str, Any],
+    lengths: str,
+) -> xr.Dataset:
+    output = grids.coarsen(geobox, kernel.step)
+    days = pairs["date_dt"].to_numpy()
+    dims = ("mid_date", "y", "x")
+    data = {
+        **in_metres(arrays, geobox, days, blocks, lengths),
+        **{name: arrays[name] for name in ("corr", "snr", "peak_ratio", "valid_fraction")},
+        # A dense kernel may keep what its neighbours say.
+        "interp_mask": (arrays["flag"] & np.uint16(flags.INTERPOLATED) != 0).astype(np.uint8),
+        "flag": arrays["flag"],
+    }
+    if set(GRADIENT) <= set(kernel.extras):
+        per_year = of_pairs(grids.YEAR_DAYS / days, blocks)
+        # Both axes along y point the other way on the map.
+        data |= {"exx": arrays["dxdx"] * per_year, "eyy": arrays["dydy"] * per_year}
+        data["exy"] = (arrays["dxdy"] + arrays["dydx"]) * (per_year * np.float32(-0.5))
+    error = pair_error(geobox, days, lengths)
+    velocity = xr.Dataset(
+        {name: xr.Variable(dims, array, of_map(name)) for name, array in data.items()}
+        | {name: ("mid_date", error, ATTRIBUTES[name]) for name in ("vx_error", "vy_error")},
+        coords={**_pair_coordinates(cube, pairs), **grids.georeference(output)},
+        attrs=_attributes(cube, pairs, kernel, output, settings),
+    )
+    if lengths == ground.GROUND:
+        velocity.attrs[ground.LENGTHS] = lengths
+    velocity["flag"].attrs |= flags.attributes()
+    if "stack" in settings:
+        count = pairs["stack_count"].to_numpy(np.int32)
+        velocity["stack_count"] = ("mid_date", count, {"long_name": "pairs whose correlation surfaces were averaged"})
+    return velocity
+
+
+def pair_error(geobox: Any, days: NDArray[np.float64], lengths: str = ground.GROUND) -> NDArray[np.float32]:
+    """What `modelled_error` expects of each pair, from the pixels in the middle of the images [meter/year]."""
+    pixel = ground.pixel_size(geobox) if lengths == ground.GROUND else abs(geobox.resolution.x)
+    return modelled_error(days, pixel).astype(np.float32)
+
+
+def _pair_coordinates(cube: xr.Dataset, pairs: pd.DataFrame) -> dict[str, Any]:
+    t1, t2 = (pairs[k].to_numpy("datetime64[ns]") for k in ("t1", "t2"))
+    # Whole microseconds, as in the store: half of an odd number of them would be none.
+    centre = (t1 + (t2 - t1) // 2).astype("datetime64[us]").astype("datetime64[ns]")
+    # ITS_LIVE adds the date of image 1 to mid_date as YYMMDD microseconds: almost unique, and it tells date 1.
+    stamp = pd.DatetimeIndex(t1)
+    token = (stamp.year % 100 * 10000 + stamp.month * 100 + stamp.day).to_numpy().astype("timedelta64[us]")
+    coordinates: dict[str, Any] = {
+        "mid_date": centre + token,
+        "date_center": centre,
+        "acquisition_date_img1": t1,
+        "acquisition_date_img2": t2,
+        "date_dt": pairs["date_dt"].to_numpy(np.float32),
+        "pair_id": pairs["pair_id"].to_numpy(np.int64),
+    }
+    for k, position in (("1", "i1"), ("2", "i2")):
+        at = pairs[position].to_numpy()
+        coordinates[f"image_id{k}"] = cube["scene_id"].values[at]
+        for ours, theirs in (("mission_code", "mission"), ("satellite_code", "satellite"), ("sensor_code", "sensor")):
+            coordinates[f"{theirs}_img{k}"] = cube[ours].values[at]
+        orbits = cube["relative_orbit"].values[at] if "relative_orbit" in cube.coords else np.full(at.size, "", object)
+        # Cameras and flocks of satellites share one placeholder, which names no orbit.
+        coordinates[f"orbit_img{k}"] = np.where(orbits == "none", "", orbits)
+    return {
+        name: xr.Variable("mid_date", values, PAIR_ATTRIBUTES.get(name, {})) for name, values in coordinates.items()
+    }
+
+
+def _attributes(
+    cube: xr.Dataset, pairs: pd.DataFrame, kernel: Kernel, output: Any, settings: dict[str, Any]
+) -> dict[str, Any]:
+    used = np.unique(pairs[["i1", "i2"]].to_numpy())
+    # The compiler for a GPU has a say in the last bits.
+    compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in distributions(name=name)]
+    provenance = {
+        "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr", *compilers)},
+        "kernel": described(kernel),
+        **settings,
+        "pairs": pairs.attrs.get("rules", {}),
+        "cube": {**cube.attrs, "pixel_size": abs(output.resolution.x) / kernel.step},
+        "items": [str(s) for s in cube["scene_id"].values[used]],
+        "resampled": [str(s) for s in cube["scene_id"].values[used][cube["resampled"].values[used]]],
+    }
+    box = output.geographic_extent.boundingbox
+    return {
+        "Conventions": "CF-1.11",
+        "title": "Glacier surface velocity from pairs of satellite images",
+        "kind": "velocity",
+        "schema_version": grids.SCHEMA_VERSION,
+        "source": radar.SOURCE if radar.is_radar(pairs.get("sensor", ())) else "optical feature tracking",
+        "GDAL_AREA_OR_POINT": "Area",
+        "projection": str(output.crs.epsg),
+        "latitude": (box.bottom + box.top) / 2,
+        "longitude": (box.left + box.right) / 2,
+        "time_standard_img1": "UTC",
+        "time_standard_img2": "UTC",
+        "year_length_days": grids.YEAR_DAYS,
+        "provenance": json.dumps(provenance, sort_keys=True, default=str),
+    }
+
+
+def described(kernel: Kernel) -> dict[str, Any]:
+    """Name and parameters of a kernel, as provenance notes them.
+
+    Examples
+    --------
+    >>> described(NCC(chip=24))["name"], described(NCC(chip=24))["chip"]
+    ('ncc', 24)
+    """
+    settings: Any = kernel
+    # A user's function has no parameters to list, only a name.
+    parameters = _function(kernel) if isinstance(kernel, Custom) else asdict(settings)
+    name = next((key for key, cls in KERNELS.items() if cls is type(kernel)), type(kernel).__name__)
+    # Of a learned one: which weights. Of one's own: what its code does, as that changes from one try to the next.
+    origin = getattr(kernel, "origin", {}) if is_library(type(kernel)) else code_of(type(kernel))
+    return {"name": name, **parameters, **origin}
+
+
+def _function(kernel: Custom) -> dict[str, Any]:
+    """A user's function by its name: its place in memory would make every process another kernel."""
+    function = kernel.function
+    name = getattr(function, "__qualname__", type(function).__qualname__)
+    module = getattr(function, "__module__", type(function).__module__)
+    return {"function": f"{module}.{name}", "step": kernel.step, "chip": kernel.chip, "margin": kernel.margin}
+
+
+_NVRTC = ("nvidia-cuda-nvrtc", "nvidia-cuda-nvrtc-cu12")
+STACK_SPANS = 1.1
+"""Longest / shortest time span of the pairs of one stack."""

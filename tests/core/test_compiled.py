@@ -1,0 +1,259 @@
+"""Compiled code on disk: taken again while its sources are the same, made anew when any of them changed."""
+
+import ast
+import dataclasses
+import math
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from numba.core.errors import NumbaWarning
+
+from ogive.core._jit import cache, disk_cache
+from ogive.core._jit.cache import PACKAGE, _source, made_of, source_stamp
+from ogive.invert import METHODS, invert
+from ogive.invert._robust_fit import irls
+from ogive.run.precompile import signatures
+from ogive.testing.velocity_cubes import velocity_cube
+
+CALLER = """
+from ._compiled import njit
+from .invert._median import median
+
+@njit(cache=True)
+def twice(values, count):
+"""
+PROGRAM = """
+import numpy as np
+from ogive._caller import twice
+print(twice(np.array([1.0, 2.0, 4.0]), 3), sum(twice.stats.cache_hits.values()))
+"""
+"""Prints the answer, and whether the code came from disk."""
+
+
+@pytest.fixture
+def copied(tmp_path: Path) -> Path:
+    """The package elsewhere, with one more compiled function, that calls one of another file."""
+    package = tmp_path / "site" / "ogive"
+    shutil.copytree(PACKAGE, package, ignore=shutil.ignore_patterns("__pycache__"))
+    (package / "__init__.py").write_text("from . import _compiled\n")  # all else takes ten seconds a process
+    (package / "invert" / "__init__.py").write_text("")
+    (package / "_caller.py").write_text(CALLER + "    return 2 * median(values, count)\n")
+    return package
+
+
+def printed(package: Path, program: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    here = {k: v for k, v in os.environ.items() if k != "NUMBA_CACHE_DIR"}
+    here |= {"PYTHONPATH": str(package.parent), "PYTHONDONTWRITEBYTECODE": "1"} | environment
+    return subprocess.run([sys.executable, "-c", program], env=here, capture_output=True, text=True, timeout=300)
+
+
+@pytest.mark.slow
+def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Path, tmp_path: Path) -> None:
+    kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}
+    first, second = (printed(copied, PROGRAM, **kept).stdout.split() for _ in range(2))
+    assert (first, second) == (["4.0", "0"], ["4.0", "1"])  # the second process compiles nothing
+    before = set((tmp_path / "kept").rglob("*twice*.nbc"))
+    called = copied / "invert" / "_median.py"
+    called.write_text(called.read_text().replace("return pivot", "return pivot + 100"))
+    assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "0"]
+    # Under a name of its own, so that no index ever leads to the old code; which does not pile up.
+    after = set((tmp_path / "kept").rglob("*twice*.nbc"))
+    assert (len(before), len(after), before & after) == (1, 1, set())
+
+
+OTHER_NUMBA = """
+import logging, numba
+from numba.core import caching
+logging.basicConfig()
+{change}
+from ogive._caller import twice
+print(twice(), sum(twice._cache_hits.values()))
+"""
+CHANGES = {
+    "classes vanish": ("del caching.CompileResultCacheImpl, caching._CacheLocator", True),
+    "other parameters": ("caching.FunctionCache._index_key = lambda self, a, b, c=0: (a, b.magic_tuple())", True),
+    "fails when used": ("caching.FunctionCache.__init__ = lambda self, function: self.renamed", False),
+    "no cache at all": ("del caching.IndexDataCacheFile", False),
+}
+"""What a later numba may do, and whether compiled code can still be cached."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
+def test_with_other_private_classes_in_numba_no_code_is_stale(tmp_path: Path, change: str, is_cached: bool) -> None:
+    package = tmp_path / "site" / "ogive"
+    package.mkdir(parents=True)
+    for name in ("core/_jit/cache.py", "core/_jit/disk_cache.py"):
+        shutil.copy(PACKAGE / name, package)
+    (package / "__init__.py").write_text("")
+    caller = "from ._compiled import njit\nfrom ._factor import FACTOR\n\n@njit(cache=True)\ndef twice():\n"
+    (package / "_caller.py").write_text(caller + "    return 2 * FACTOR\n")
+    answers = []
+    for factor in (2, 2, 3) if is_cached else (2,):
+        (package / "_factor.py").write_text(f"FACTOR = {factor}\n")  # numba alone would not see this change
+        done = printed(package, OTHER_NUMBA.format(change=change), NUMBA_CACHE_DIR=str(tmp_path / "kept"))
+        assert done.stderr.count("compiled code cannot be kept") == (not is_cached), done.stderr
+        answers.append(done.stdout)
+    assert answers == (["4 0\n", "4 1\n", "6 0\n"] if is_cached else ["4 0\n"]), done.stderr
+    assert bool(list(tmp_path.rglob("*.nbc"))) == is_cached
+
+
+def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
+    assert isinstance(irls.fit._cache, disk_cache.CodeCache)
+    direct = re.compile(rb"from numba import [^\n]*jit\b|@numba\.")
+    assert not [path for path in PACKAGE.rglob("*.py") if direct.search(path.read_bytes())]
+
+
+def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its file, those of the functions that it calls, its options and constants, and nothing else that they import."""
+    fit = irls.fit.py_func
+    made = made_of(fit)
+
+    def changed(place: object, name: str, value: object) -> bool:
+        with monkeypatch.context() as patch:
+            patch.setattr(place, name, value)
+            return made_of(fit) != made
+
+    assert not changed(irls, "np", irls.np)
+    assert changed(irls, "ASTRAY", irls.ASTRAY * 2)
+    assert changed(irls.fit, "targetoptions", irls.fit.targetoptions | {"fastmath": True})
+    texts = cache._checksum
+    for name, counts in {"invert/_numerics/median.py": True, "errors.py": False, "invert/annual.py": False}.items():
+        other = PACKAGE / name
+        assert changed(cache, "_checksum", lambda path, other=other: texts(path) + "x" * (path == other)) == counts
+
+
+def test_code_that_cannot_be_kept_is_named() -> None:
+    """As numba does with functions that hold addresses."""
+    compiled = SimpleNamespace(lifted=[SimpleNamespace(can_cache=False)], fndesc=SimpleNamespace(qualname="fit"))
+    with pytest.warns(NumbaWarning, match='Cannot cache compiled function "fit"'):
+        assert not disk_cache._Place(irls.fit.py_func, "stamp").check_cachable(compiled)
+
+
+@pytest.mark.slow
+def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path: Path) -> None:
+    nowhere = tmp_path / "full"  # a file where a folder would be: not even root writes below it
+    nowhere.write_text("")
+    (copied / "__pycache__").write_text("")
+    done = printed(copied, PROGRAM, HOME=str(nowhere), XDG_CACHE_HOME=str(nowhere), TMPDIR=str(nowhere))
+    assert done.stdout == "4.0 0\n", done.stderr
+    assert done.stderr.count("Fix: set NUMBA_CACHE_DIR") == 1
+
+
+@pytest.mark.slow
+def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
+    """A limit of the size of files stands for it: empty ones can be made, and written they fail."""
+    full = (
+        "import resource, signal\nsignal.signal(signal.SIGXFSZ, signal.SIG_IGN)\n"
+        "resource.setrlimit(resource.RLIMIT_FSIZE, (10, 10))\n"
+    )
+    done = printed(copied, full + PROGRAM, NUMBA_CACHE_DIR=str(tmp_path / "kept"))
+    assert done.stdout == "4.0 0\n", done.stderr
+    assert done.stderr.count(f"cannot be kept in {tmp_path / 'kept'}") == 1  # of two functions
+
+
+@pytest.mark.slow
+def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
+    kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}
+    assert printed(copied, PROGRAM, **kept).stdout == "4.0 0\n"
+    torn = [*(tmp_path / "kept").rglob("*twice*.nbc"), *(tmp_path / "kept").rglob("*.median*.nbi")]
+    assert len(torn) == 2
+    for file in torn:
+        file.write_bytes(file.read_bytes()[:20])
+    assert [printed(copied, PROGRAM, **kept).stdout for _ in range(2)] == ["4.0 0\n", "4.0 1\n"]
+
+
+@pytest.mark.slow
+def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path, tmp_path: Path) -> None:
+    """As in the pods of a hub: the image has compiled code beside the sources, and the home folder has none."""
+    assert printed(copied, PROGRAM).stdout == "4.0 0\n"
+    home = {"NUMBA_CACHE_DIR": str(tmp_path / "home")}
+    assert printed(copied, PROGRAM, **home).stdout == "4.0 1\n"
+    assert not list((tmp_path / "home").rglob("*.nb?"))
+    other = PROGRAM.replace("4.0]", "4.0], np.float32")  # a signature that the image lacks
+    assert printed(copied, other, **home).stdout == "4.0 0\n"
+    assert list((tmp_path / "home").rglob("*twice*.nbc"))
+
+
+@pytest.mark.slow
+def test_the_stamp_knows_every_import_within_the_package() -> None:
+    missed = {}
+    for path in PACKAGE.rglob("*.py"):
+        expected = set()
+        for node in ast.walk(ast.parse(path.read_text())):
+            assert not (isinstance(node, ast.Import) and any(n.name.split(".")[0] == "ogive" for n in node.names))
+            if not isinstance(node, ast.ImportFrom) or not node.level:
+                continue
+            place = path.parents[node.level - 1].joinpath(*(node.module or "").split("."))
+            modules = {place / f"{name.name}.py" for name in node.names}
+            expected |= {module for module in modules if module.is_file()} or {place.with_suffix(".py")}
+        missed[path] = {file for file in expected if file.is_file()} - _source(path)[1]
+    assert len(missed) > 100
+    assert not {path: files for path, files in missed.items() if files}
+
+
+@pytest.mark.slow
+def test_a_stamp_is_that_of_the_sources_and_not_of_their_place(copied: Path) -> None:
+    program = "from ogive.core._jit.cache import *; print(source_stamp(PACKAGE / 'invert/_robust_fit/irls.py'))"
+    assert printed(copied, program).stdout.strip() == source_stamp(PACKAGE / "invert/_robust_fit/irls.py")
+
+
+@pytest.mark.slow
+def test_the_image_is_built_with_compiled_code_for_any_of_its_nodes() -> None:
+    lines = (PACKAGE.parents[1] / "deploy" / "Dockerfile").read_text().replace("\\\n", " ").splitlines()
+    package, processor, compiled, user = (
+        line for line in lines if line.startswith(("RUN pip", "ENV NUMBA", "RUN python", "USER"))
+    )
+    # By the owner of the package, so that the code lies beside the sources, not in a home that a volume will hide.
+    assert package.startswith("RUN pip")
+    assert compiled == "RUN python -m ogive.precompile"
+    assert user == "USER 1000:100"
+    # numba takes compiled code only for the same name and the same features.
+    assert {"NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES"} == {word.split("=")[0] for word in processor.split()[1:]}
+    assert not any("NUMBA_CACHE_DIR" in line for line in lines)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", METHODS)
+def test_whole_numbers_for_others_compile_nothing_anew(method: str) -> None:
+    """`min_count=2` for 1.5: other types would be compiled for half a minute."""
+    velocity = velocity_cube("100")[0].isel(y=slice(2), x=slice(2))
+    options = METHODS[method].options()
+    span = {"start": "2017-01-01", "end": "2019-01-01"}
+    invert(velocity, method=method, options=options, **span).compute()
+    known = signatures()
+    given = {field.name: getattr(options, field.name) for field in dataclasses.fields(options)}
+    whole = {name: math.ceil(value) for name, value in given.items() if type(value) is float}
+    assert whole
+    invert(velocity, method=method, options=dataclasses.replace(options, **whole), **span).compute()
+    assert signatures() == known
+
+
+RUN = """
+from pathlib import Path
+from ogive import run
+from ogive.precompile import precompile, signatures
+from support.runs import counted_run, run_file
+precompile()
+known = signatures()
+scenes = [f"2021-07-{day:02}" for day in (1, 6, 11, 16)]
+with counted_run():
+    file = run_file(Path("job"), scenes, kernel={"name": "ncc"}, filters={"local_median": {}})
+    run.run(run.load(file), progress=False)
+print(len(known), sorted(signatures() - known))
+"""
+
+
+@pytest.mark.slow
+def test_after_compiling_ahead_a_run_compiles_nothing(tmp_path: Path) -> None:
+    done = subprocess.run([sys.executable, "-c", RUN], cwd=tmp_path, capture_output=True, text=True, timeout=540)
+    count, new = done.stdout.split(" ", 1)
+    assert int(count) > 40, done.stderr  # those that Python calls; from disk these bring all others
+    assert new == "[]\n"
+    assert "is not compiled" not in done.stderr
