@@ -20,8 +20,13 @@ from ogive.testing.pairs import TruthPair
 NCC32 = NCC(chip=32, search=8, step=8, backend="numba")
 """The defaults, with a search of 8 px."""
 LIMITS = {
-    ("P1", 32): 0.0085, ("P2", 32): 0.030, ("P4", 32): 0.034, ("P1", 64): 0.0085, ("P2", 64): 0.020, ("P4", 64): 0.025,
-}  # fmt: skip
+    ("P1", 32): 0.0085,
+    ("P2", 32): 0.030,
+    ("P4", 32): 0.034,
+    ("P1", 64): 0.0085,
+    ("P2", 64): 0.020,
+    ("P4", 64): 0.025,
+}
 """Largest RMSE of refined vectors [px], by case and chip."""
 DISTANCES = (48, 32, 24, 16, 12, 8, 4)
 """From the margin [px]."""
@@ -45,9 +50,11 @@ def truth(names: tuple[str, ...], size: int) -> Table:
                 sigma = found["dy_error"], found["dx_error"]
                 rows.append(Row(f"{name}, chip {chip}, refined", score(e, sigma), limits))
     return Table(
-        "Accuracy", f"R 8, step 8, {cases.FILTER}; px. gross: errors of 1 px and more, left out of RMSE and bias. z: "
-        "robust spread of error / sigma, 1 is honest; 68 %, 95 %: share of errors within 1 and 1.96 sigma.", rows,
-    )  # fmt: skip
+        "Accuracy",
+        f"R 8, step 8, {cases.FILTER}; px. gross: errors of 1 px and more, left out of RMSE and bias. z: "
+        "robust spread of error / sigma, 1 is honest; 68 %, 95 %: share of errors within 1 and 1.96 sigma.",
+        rows,
+    )
 
 
 def beside_peers(names: tuple[str, ...], setting: Setting) -> Table:
@@ -76,9 +83,11 @@ def beside_peers(names: tuple[str, ...], setting: Setting) -> Table:
             figures = {"points": found[0].size, "points/s": found[0].size / seconds[program]}
             rows.append(Row(f"{name}, {program}", figures | score(errors(pair, y, x, found))))
     return Table(
-        "Peers", "Chip 32, R 8, step 8, filtered beforehand, interleaved in one process. ogive gives quality, flags "
-        "and (refined) an error for each vector; the window's margin for judging neighbours is inside its clock.", rows,
-    )  # fmt: skip
+        "Peers",
+        "Chip 32, R 8, step 8, filtered beforehand, interleaved in one process. ogive gives quality, flags "
+        "and (refined) an error for each vector; the window's margin for judging neighbours is inside its clock.",
+        rows,
+    )
 
 
 def locking(steps: range, size: int) -> Table:
@@ -132,9 +141,11 @@ def ensemble(size: int, counts: tuple[int, ...]) -> Table:
             stack = kernel.match_stack([(one, two) for one, two in scenes[:n]])
             rows.append(Row(f"{label}, stack of {n}", _compared(whole, vectors(stack))))
     return Table(
-        "Ensemble correlation", f"P1, {size} px; pairs of one displacement field, noise (SNR in every image) or clouds "
-        "of their own, in no mask. Chip 32, R 8, quadric. The median is of the vectors that are valid.", rows,
-    )  # fmt: skip
+        "Ensemble correlation",
+        f"P1, {size} px; pairs of one displacement field, noise (SNR in every image) or clouds "
+        "of their own, in no mask. Chip 32, R 8, quadric. The median is of the vectors that are valid.",
+        rows,
+    )
 
 
 def _compared(pair: TruthPair, found: cases.Vectors) -> dict[str, float]:
@@ -177,14 +188,21 @@ def small_areas() -> Table:
         else:
             refused = 0.0
         above = least_px - kernel.chips[-1] - 2 * kernel.search
-        figures = {"px": least_px, "above": above, "points": found["dy"].size, "error": float(error.max()),
-                   "refused": refused}  # fmt: skip
+        figures = {
+            "px": least_px,
+            "above": above,
+            "points": found["dy"].size,
+            "error": float(error.max()),
+            "refused": refused,
+        }
         limits = [Limit("error", high=0.2), Limit("refused", low=1)]
         rows.append(Row(name, figures, [*limits, Limit("above", high=0)] if "no filter" in name else limits))
     return Table(
-        "Small areas", "Smallest window of a kernel, pixels above chip + 2 R (filter, judging, refinement), vectors "
-        "and their largest error [px] in it, and whether a window of one pixel less is refused.", rows,
-    )  # fmt: skip
+        "Small areas",
+        "Smallest window of a kernel, pixels above chip + 2 R (filter, judging, refinement), vectors "
+        "and their largest error [px] in it, and whether a window of one pixel less is refused.",
+        rows,
+    )
 
 
 def _prepared(kernel: NCC, image: NDArray[Any], width: int) -> Any:

@@ -38,8 +38,10 @@ BOX = GeoBox((SIZE, SIZE), Affine(50, 0, 500000, 0, -50, 5100000), "EPSG:32632")
 def block(name: str, block_info: Any = None) -> NDArray[Any]:
     """One variable of one block: a glacier with a season, and holes."""
     where = block_info[None]["array-location"]
-    t, y, x = (np.arange(*span, dtype=np.float32).reshape(shape) for span, shape in
-               zip(where, ((-1, 1, 1), (1, -1, 1), (1, 1, -1)), strict=True))  # fmt: skip
+    t, y, x = (
+        np.arange(*span, dtype=np.float32).reshape(shape)
+        for span, shape in zip(where, ((-1, 1, 1), (1, -1, 1), (1, 1, -1)), strict=True)
+    )
     across = (x - SIZE / 2 - 300 * np.sin(y / 400)) / 350
     ice = 900 * np.exp(-(across**2)) * (1 + 0.3 * np.sin(2 * np.pi * t / 12)) * (0.3 + y / SIZE)
     # Noise of whole meters a year, so that the store compresses as real ones do.

@@ -55,9 +55,12 @@ def main() -> None:
     name = f"tuned-{given.synthetic}-{given.census}-{'-'.join(given.bands)}"
     output, started = given.folder / name, time.perf_counter()
     tuned = finetune(
-        earlier, og.make_pairs(earlier, days=DAYS, same_orbit=False), output,
-        weights=given.weights, tuning=Tuning(steps=given.steps, synthetic=given.synthetic, census=given.census),
-    )  # fmt: skip
+        earlier,
+        og.make_pairs(earlier, days=DAYS, same_orbit=False),
+        output,
+        weights=given.weights,
+        tuning=Tuning(steps=given.steps, synthetic=given.synthetic, census=given.census),
+    )
     assert tuned is not None
     minutes = (time.perf_counter() - started) / 60
     rows = {name: row(world, later, weights) for name, weights in (("before", given.weights), ("after", tuned.weights))}

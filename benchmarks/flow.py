@@ -84,11 +84,13 @@ def synthetic(quick: bool) -> Table:
                 texture = "Landsat texture" if real else "procedural"
                 rows.append(Row(f"{level}, {texture}, {name}", figures(make(), pairs), limits))
     return Table(
-        "Synthetic glaciers", f"{len(seeds)} pairs of 256 px, displacements up to 4 px, step 8; ice that is not under "
+        "Synthetic glaciers",
+        f"{len(seeds)} pairs of 256 px, displacements up to 4 px, step 8; ice that is not under "
         "snow in image 2, all vectors that a matcher gives. RMSE: root mean square length of the error [px]; error: "
         "its median [px]; bias along: mean error along the flow by mean displacement; z: robust spread of error / "
-        "sigma; rank: correlation of |error| and sigma by rank.", rows,
-    )  # fmt: skip
+        "sigma; rank: correlation of |error| and sigma by rank.",
+        rows,
+    )
 
 
 def bias() -> Table:
@@ -119,10 +121,11 @@ def several() -> Table:
                 ]
                 rows.append(Row(f"{level}, {name}, {words}", figures(MATCHERS[name](), pairs)))
     return Table(
-        "Several bands", "As above, with the textures of four bands of a Landsat 7 scene, in which a fifth (B4) to two "
+        "Several bands",
+        "As above, with the textures of four bands of a Landsat 7 scene, in which a fifth (B4) to two "
         "fifths of the pixels are saturated; motion, light and snow are those of one pair, noise is that of each band.",
         rows,
-    )  # fmt: skip
+    )
 
 
 def seams(quick: bool) -> Table:
@@ -148,9 +151,11 @@ def seams(quick: bool) -> Table:
         row = {"px": halo, "p99": float(np.percentile(difference, 99)), "same bits": float((difference == 0).mean())}
         rows.append(Row(name, row, [Limit("p99", high=0.01)]))
     return Table(
-        "Seams", f"{size} px in tiles of {tile} px, each with a halo of so many px, beside one run over the whole: 99 "
-        "% of the differences are below p99 [px].", rows,
-    )  # fmt: skip
+        "Seams",
+        f"{size} px in tiles of {tile} px, each with a halo of so many px, beside one run over the whole: 99 "
+        "% of the differences are below p99 [px].",
+        rows,
+    )
 
 
 def cost(quick: bool) -> Table:
@@ -173,9 +178,11 @@ def cost(quick: bool) -> Table:
         limits = [Limit("s/tile", high=FASTEST[name])] if name in FASTEST and bands == 1 else []
         rows.append(Row(f"{name}, {bands} bands" if bands > 1 else name, row, limits))
     return Table(
-        "Cost", f"CPU seconds of one pair on one core: tiles of 256 and {size} px, both images "
-        "prepared, the halo of the tile included; the least of three. A scene is prepared once for all pairs.", rows,
-    )  # fmt: skip
+        "Cost",
+        f"CPU seconds of one pair on one core: tiles of 256 and {size} px, both images "
+        "prepared, the halo of the tile included; the least of three. A scene is prepared once for all pairs.",
+        rows,
+    )
 
 
 def demo_glacier() -> Table:
@@ -196,9 +203,11 @@ def demo_glacier() -> Table:
                 row = {"valid": line["valid"], "RMSE": line["RMSE"], "NMAD": line["NMAD"], "68 %": line["in 68 %"]}
                 rows.append(Row(f"{ground}, {name}", {k: float(v) for k, v in row.items()}))
     return Table(
-        "Demo glacier", "All pairs of the demo's glacier in one summer, search 12 px (the reference: 6), no filter of "
-        "vectors. RMSE of all vectors and NMAD per component [px]; 68 %: share of errors within the stated one.", rows,
-    )  # fmt: skip
+        "Demo glacier",
+        "All pairs of the demo's glacier in one summer, search 12 px (the reference: 6), no filter of "
+        "vectors. RMSE of all vectors and NMAD per component [px]; 68 %: share of errors within the stated one.",
+        rows,
+    )
 
 
 def yahtse() -> Table:
@@ -232,16 +241,21 @@ def yahtse() -> Table:
             apart = np.hypot(vx - speeds["ncc"][0], vy - speeds["ncc"][1])[both]
             z = np.concatenate([one[f"{c}"].values[rock] / one[f"{c}_error_px"].values[rock] for c in ("vx", "vy")])
             row = {
-                "trunk": valid[trunk.values].mean(), "rock": valid[still.values].mean(),
-                "NMAD": np.mean([cases.spread(c[rock]) for c in (vx, vy)]), "z": cases.spread(z[np.isfinite(z)]),
-                "error": np.median(apart), "within 1 px": (apart < 1).mean(),
-            }  # fmt: skip
+                "trunk": valid[trunk.values].mean(),
+                "rock": valid[still.values].mean(),
+                "NMAD": np.mean([cases.spread(c[rock]) for c in (vx, vy)]),
+                "z": cases.spread(z[np.isfinite(z)]),
+                "error": np.median(apart),
+                "within 1 px": (apart < 1).mean(),
+            }
             rows.append(Row(matcher, {k: float(v) for k, v in row.items()}))
     return Table(
-        "Yahtse", "Landsat 8, 16 days, displacements up to 17 px, search 24 px (the reference: 6), no filter of "
+        "Yahtse",
+        "Landsat 8, 16 days, displacements up to 17 px, search 24 px (the reference: 6), no filter of "
         "vectors. trunk, rock: share of cells with a vector; NMAD of displacements of stable rock [px], z of these by "
-        "sigma; error: median distance from NCC on the trunk [px].", rows,
-    )  # fmt: skip
+        "sigma; error: median distance from NCC on the trunk [px].",
+        rows,
+    )
 
 
 def tables(quick: bool) -> Iterator[Table]:

@@ -80,10 +80,22 @@ def _digital_numbers(setting: Setting, size: int) -> list[NDArray[np.uint16]]:
 def write_file(path: Path, pixels: NDArray[Any], box: GeoBox) -> None:
     """A file that archives would call cloud-optimised, in tiles of 1024 px."""
     with rasterio.open(
-        path, "w", driver="GTiff", dtype=pixels.dtype, count=1, nodata=0, crs=str(box.crs), transform=box.affine,
-        height=box.shape[0], width=box.shape[1], tiled=True, blockxsize=1024, blockysize=1024, compress="deflate",
+        path,
+        "w",
+        driver="GTiff",
+        dtype=pixels.dtype,
+        count=1,
+        nodata=0,
+        crs=str(box.crs),
+        transform=box.affine,
+        height=box.shape[0],
+        width=box.shape[1],
+        tiled=True,
+        blockxsize=1024,
+        blockysize=1024,
+        compress="deflate",
         predictor=2,
-    ) as file:  # fmt: skip
+    ) as file:
         file.write(pixels, 1)
 
 
@@ -109,10 +121,15 @@ def spent(call: Callable[[], None]) -> dict[str, float]:
         return mock.patch.object(owner, name, counted)
 
     with (
-        timed(og.NCC, "prepare"), timed(og.NCC, "match"), timed(Runner, "compute", time.process_time),
-        timed(Windows, "__call__"), timed(SceneStack, "__getitem__"), timed(decode, "pixels"),
-        timed(quality, "usable"), timed(_runner, "end"),
-    ):  # fmt: skip
+        timed(og.NCC, "prepare"),
+        timed(og.NCC, "match"),
+        timed(Runner, "compute", time.process_time),
+        timed(Windows, "__call__"),
+        timed(SceneStack, "__getitem__"),
+        timed(decode, "pixels"),
+        timed(quality, "usable"),
+        timed(_runner, "end"),
+    ):
         start = time.process_time()
         call()
         whole = time.process_time() - start

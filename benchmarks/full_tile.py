@@ -60,9 +60,11 @@ def measured(items: Sequence[pystac.Item], reach: int, count: int, path: Path, s
         og.write(velocity, path, workers=1, progress=False, watch=watch)
     (peak,) = re.findall(r"VmHWM:\s*(\d+) kB", speed.MEMORY.read_text())
     return {
-        "blocks done": len(points) / cost.blocks, "points/s": sum(points) / (time.process_time() - start),
-        "explain GB": cost.worker_gigabytes, "peak GB": 1024 * int(peak) / 1e9,
-    }  # fmt: skip
+        "blocks done": len(points) / cost.blocks,
+        "points/s": sum(points) / (time.process_time() - start),
+        "explain GB": cost.worker_gigabytes,
+        "peak GB": 1024 * int(peak) / 1e9,
+    }
 
 
 def table(size: int, share: float) -> Table:

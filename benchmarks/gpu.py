@@ -134,10 +134,14 @@ def one_match(device: Any, name: str, images: Images, repeats: int) -> Figures:
     cpu, expected = least(partial(replace(kernel, backend="numba").match, *scenes), min(repeats, 2))
     points = got["dy"].size
     return {
-        "match": name, "points/s": points / card, "new scenes": points / anew,
-        "in kernels": points / sum(stages.values()), "x CPU": cpu / card,
-        "within 1e-3 px": close(cases.vectors(got), cases.vectors(expected)), "kernel seconds": stages,
-    }  # fmt: skip
+        "match": name,
+        "points/s": points / card,
+        "new scenes": points / anew,
+        "in kernels": points / sum(stages.values()),
+        "x CPU": cpu / card,
+        "within 1e-3 px": close(cases.vectors(got), cases.vectors(expected)),
+        "kernel seconds": stages,
+    }
 
 
 def threads(device: Any, images: Images, count: int) -> Figures:
@@ -150,9 +154,10 @@ def threads(device: Any, images: Images, count: int) -> Figures:
         seconds, answers = least(lambda: list(workers.map(lambda _: USUAL.match(*scenes), range(count))), 1)
     distinct = {b"".join(values.tobytes() for values in answer.values()) for answer in answers}
     return {
-        "eight threads, points/s": count * answers[0]["dy"].size / seconds, "distinct answers": len(distinct),
+        "eight threads, points/s": count * answers[0]["dy"].size / seconds,
+        "distinct answers": len(distinct),
         "GB on the card": 0.0 if pool is None else pool.total_bytes() / 1e9,
-    }  # fmt: skip
+    }
 
 
 def to_a_store(images: Images, scenes: int) -> Figures:
@@ -172,17 +177,22 @@ def to_a_store(images: Images, scenes: int) -> Figures:
             pixels[backend] = (velocity[["vy", "vx"]].to_dataarray() * velocity["date_dt"] / (365 * 10)).values
     return {
         "files to a store, points/s": lazy["vx"].size / seconds["cupy"],
-        "x all cores (goal: 10)": seconds["numba"] / seconds["cupy"], "within 1e-3 px": close(*pixels.values()),
-    }  # fmt: skip
+        "x all cores (goal: 10)": seconds["numba"] / seconds["cupy"],
+        "within 1e-3 px": close(*pixels.values()),
+    }
 
 
 def shown(figures: Figures) -> Figures:
     """Print a line of figures."""
     stages = figures.get("kernel seconds", {})
-    print("; ".join(
-        f"{name}: {format(value, ',.0f' if value > 100 else '.4g') if isinstance(value, float) else value}"
-        for name, value in figures.items() if value is not stages
-    ), flush=True)  # fmt: skip
+    print(
+        "; ".join(
+            f"{name}: {format(value, ',.0f' if value > 100 else '.4g') if isinstance(value, float) else value}"
+            for name, value in figures.items()
+            if value is not stages
+        ),
+        flush=True,
+    )
     if stages:
         print("    " + ", ".join(f"{name} {seconds / sum(stages.values()):.0%}" for name, seconds in stages.items()))
     return figures

@@ -117,8 +117,9 @@ def _compared(one: cases.Case, name: str, pixels: Any, peers: Any, repeats: int,
     ratios = [
         cases.ticoi(path, one, pixels, *USUAL).seconds / cases.timed(adaptive, 1)[0] for _ in range(2 * repeats - 1)
     ]
-    quick = [TicoiOptions(coef=USUAL[0], regu=USUAL[1], delete_outliers=f, error_propagation=False) for f in
-             (USUAL[2], None)]  # fmt: skip
+    quick = [
+        TicoiOptions(coef=USUAL[0], regu=USUAL[1], delete_outliers=f, error_propagation=False) for f in (USUAL[2], None)
+    ]
     banded = [cases.timed(partial(estimate, TICOI, everything, edges, o), repeats)[0] for o in quick]
     errors = {setting: cases.score(peer.series, true, where)["RMSE"] for setting, peer in peers.items()}
     own = cases.score(estimate(METHODS["adaptive"], part, at_noon), true, where)
@@ -165,9 +166,10 @@ def years(names: Sequence[str]) -> Table:
         figures["amplitude ratio"] = figures["robust amplitude"] / figures["ITS_LIVE's amplitude"]
         quiet = name in ("slow", "noseas")
         limits = [
-            Limit("robust bias", -0.01, 0.01), Limit("amplitude ratio", high=1),
+            Limit("robust bias", -0.01, 0.01),
+            Limit("amplitude ratio", high=1),
             Limit("robust RMSE", high=0.5) if quiet else Limit("RMSE ratio", high=0.1),
-        ]  # fmt: skip
+        ]
         rows.append(Row(name, figures, limits))
     about = (
         "Whole calendar years. RMSE per component in m/yr, bias along flow in parts of the speed; amplitude: root mean "

@@ -146,10 +146,14 @@ class Inversion:
         error = ("mid_date", np.full(self.pairs, 20, np.float32))
         velocity = xr.Dataset(
             {**rates, "vx_error": error, "vy_error": error},
-            {"mid_date": ("mid_date", start), "acquisition_date_img1": ("mid_date", start),
-             "acquisition_date_img2": ("mid_date", start + np.timedelta64(24, "D")),
-             **grids.coordinates(grid), "mapping": grids.mapping(grid)},
-        )  # fmt: skip
+            {
+                "mid_date": ("mid_date", start),
+                "acquisition_date_img1": ("mid_date", start),
+                "acquisition_date_img2": ("mid_date", start + np.timedelta64(24, "D")),
+                **grids.coordinates(grid),
+                "mapping": grids.mapping(grid),
+            },
+        )
         return og.invert(velocity, method=self.method)
 
     def __str__(self) -> str:
@@ -171,9 +175,13 @@ def jobs(count: int, seed: int) -> Iterator[Job]:
         if k % 10 == 9:
             method, side = str(rng.choice(["adaptive", "annual", "ticoi"])), int(rng.integers(48, 80))
             yield Inversion(
-                method, int(rng.integers(100, 1000)), side, -(-side // int(rng.integers(1, 3))),
-                bool(rng.random() < 0.5), int(rng.integers(1, 3)),
-            )  # fmt: skip
+                method,
+                int(rng.integers(100, 1000)),
+                side,
+                -(-side // int(rng.integers(1, 3))),
+                bool(rng.random() < 0.5),
+                int(rng.integers(1, 3)),
+            )
             continue
         if k % 5 == 3:
             yield dense(rng)
@@ -203,10 +211,17 @@ def jobs(count: int, seed: int) -> Iterator[Job]:
         height, width = (int(n) for n in rng.integers(*((200, 300) if step == 1 else (450, 900)), 2))
         cells = max(height, width) // step
         yield Tracking(
-            kernel, {"chip": chip, "search": search, **parameters}, (height, width), int(rng.integers(2, 6)),
-            float(rng.choice([0.0, 0.02, 0.05, 0.1, 0.1, 0.2, 0.3])), -(-cells // int(rng.integers(1, 3))),
-            int(rng.integers(1, 9)), int(rng.integers(1, 3)), stacked, prior,
-        )  # fmt: skip
+            kernel,
+            {"chip": chip, "search": search, **parameters},
+            (height, width),
+            int(rng.integers(2, 6)),
+            float(rng.choice([0.0, 0.02, 0.05, 0.1, 0.1, 0.2, 0.3])),
+            -(-cells // int(rng.integers(1, 3))),
+            int(rng.integers(1, 9)),
+            int(rng.integers(1, 3)),
+            stacked,
+            prior,
+        )
 
 
 def dense(rng: np.random.Generator) -> Tracking:
@@ -220,9 +235,16 @@ def dense(rng: np.random.Generator) -> Tracking:
     cells = max(height, width) // step
     bands = int(rng.integers(2, 5)) if rng.random() < 0.5 and kernel != "raft" else 1
     return Tracking(
-        kernel, parameters, (height, width), int(rng.integers(2, 5)), float(rng.choice([0.0, 0.1, 0.3])),
-        -(-cells // int(rng.integers(1, 3))), int(rng.integers(1, 5)), int(rng.integers(1, 3)), bands=bands,
-    )  # fmt: skip
+        kernel,
+        parameters,
+        (height, width),
+        int(rng.integers(2, 5)),
+        float(rng.choice([0.0, 0.1, 0.3])),
+        -(-cells // int(rng.integers(1, 3))),
+        int(rng.integers(1, 5)),
+        int(rng.integers(1, 3)),
+        bands=bands,
+    )
 
 
 BANDS = ("nir", "red", "green", "blue")
@@ -235,11 +257,18 @@ def cube_of(job: Tracking) -> xr.Dataset:
     items = []
     for k in range(job.scenes):
         item = pystac.Item(
-            f"scene{k:02d}", box.json, list(box.boundingbox), np.datetime64("2021-01-01", "ms").item(),
-            {"platform": "sentinel-2a", "sat:relative_orbit": 8, "s2:processing_baseline": "05.00",
-             "proj:code": "EPSG:32632"},
+            f"scene{k:02d}",
+            box.json,
+            list(box.boundingbox),
+            np.datetime64("2021-01-01", "ms").item(),
+            {
+                "platform": "sentinel-2a",
+                "sat:relative_orbit": 8,
+                "s2:processing_baseline": "05.00",
+                "proj:code": "EPSG:32632",
+            },
             collection="sentinel-2-l2a",
-        )  # fmt: skip
+        )
         item.datetime = (np.datetime64("2021-01-01", "ms") + np.timedelta64(20 * k, "D")).item()
         fields = {"proj:shape": list(grid.shape), "proj:transform": list(grid.affine)[:6]}
         for key in (*BANDS[: job.bands], "scl"):

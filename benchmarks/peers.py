@@ -67,9 +67,14 @@ def openpiv(one: Image, two: Image, corners: Corners, chip: int, search: int) ->
     cut = np.s_[first[0] : last[0], first[1] : last[1]]
     width = chip + 2 * search
     u, v, _ = pyprocess.extended_search_area_piv(
-        one[cut], two[cut], window_size=chip, search_area_size=width, overlap=width - OPENPIV_STRIDE,
-        subpixel_method="gaussian", sig2noise_method=None,
-    )  # fmt: skip
+        one[cut],
+        two[cut],
+        window_size=chip,
+        search_area_size=width,
+        overlap=width - OPENPIV_STRIDE,
+        subpixel_method="gaussian",
+        sig2noise_method=None,
+    )
     return v.ravel(), u.ravel()
 
 
@@ -110,8 +115,9 @@ def _parabolas(surfaces: NDArray[Any]) -> Vectors:
     middle = 2 * surfaces[n, y, x]
     moved = []
     for whole, before, after in (
-        (y, surfaces[n, y - 1, x], surfaces[n, y + 1, x]), (x, surfaces[n, y, x - 1], surfaces[n, y, x + 1])
-    ):  # fmt: skip
+        (y, surfaces[n, y - 1, x], surfaces[n, y + 1, x]),
+        (x, surfaces[n, y, x - 1], surfaces[n, y, x + 1]),
+    ):
         curvature = np.where(inside, before + after - middle, -1)
         moved.append(np.where(inside, whole + 0.5 * (before - after) / curvature - size // 2, np.nan))
     return moved[0], moved[1]

@@ -183,9 +183,11 @@ def _ratios(run: Mapping[str, Any]) -> dict[tuple[str, str], float]:
 
 
 def program(
-    about: str, tables: Callable[[bool], Iterator[Table]], notes: Callable[[bool], Iterator[str]],
+    about: str,
+    tables: Callable[[bool], Iterator[Table]],
+    notes: Callable[[bool], Iterator[str]],
     arguments: Sequence[str] | None,
-) -> int:  # fmt: skip
+) -> int:
     """Measure, or read an earlier run; print, keep, compare. Returns the exit status."""
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="little data, few cases, under 40 s")

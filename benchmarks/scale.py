@@ -48,9 +48,12 @@ def tasks(quick: bool) -> tuple[Table, Work]:
     for scenes, days in cases:
         work = scale_run.client_work(scale_run.lazy_velocity(scenes, days))
         figures = {
-            "blocks": work.blocks, "ms/task": 1e3 * work.each, "task kB": work.task_bytes / 1e3,
-            "first s": work.first, "client MB": work.held_bytes / 1e6,
-        }  # fmt: skip
+            "blocks": work.blocks,
+            "ms/task": 1e3 * work.each,
+            "task kB": work.task_bytes / 1e3,
+            "first s": work.first,
+            "client MB": work.held_bytes / 1e6,
+        }
         rows.append(Row(f"{scenes} scenes, {days[0]:.0f}-{days[1]:.0f} d", figures))
     return Table("Tasks", "The graph of one block, culled and pickled, on a tile of 110 km.", rows), work
 
@@ -65,11 +68,20 @@ def runs(counts: Sequence[int], workers: int, seconds: Sequence[float], *, log: 
             run = scale_run.simulate(count, workers, made, seconds, Path(folder), log_length=log)
         each = 1e3 / count
         figures = {
-            "done": run.done, "wall ms": each * run.wall, "scheduler ms": each * run.scheduler,
-            "client ms": each * run.client, "worker ms": each * run.workers, "start MB": run.memory[0],
-            "end MB": run.memory[-1], "held": run.held, "may hold": run.bound, "task kB": run.task_bytes / 1e3,
-            "listing s": run.listing, "row ms": each * run.listing, "bytes/row": run.ledger_bytes / count,
-        }  # fmt: skip
+            "done": run.done,
+            "wall ms": each * run.wall,
+            "scheduler ms": each * run.scheduler,
+            "client ms": each * run.client,
+            "worker ms": each * run.workers,
+            "start MB": run.memory[0],
+            "end MB": run.memory[-1],
+            "held": run.held,
+            "may hold": run.bound,
+            "task kB": run.task_bytes / 1e3,
+            "listing s": run.listing,
+            "row ms": each * run.listing,
+            "bytes/row": run.ledger_bytes / count,
+        }
         rows.append(Row(f"{count:,} blocks", figures, [Limit("done", count, count), Limit("held", high=run.bound)]))
     about = (
         f"{workers} threads; milliseconds of CPU for each block; the scheduler keeps {log} messages for each worker."

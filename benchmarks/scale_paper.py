@@ -122,11 +122,17 @@ def tile(given: Assumptions, days: tuple[float, float]) -> Job:
     pixels = [sum(tiles) ** 2 * given.internal**2 for tiles in (image, mask)]
     values = len(pairs) * cells**2
     return Job(
-        len(kept), len(pairs), layout.count, 2 * len(kept) * len(image) ** 2, len(kept) * gets,
+        len(kept),
+        len(pairs),
+        layout.count,
+        2 * len(kept) * len(image) ** 2,
+        len(kept) * gets,
         len(kept) * (pixels[0] * given.image_bytes + pixels[1] * given.mask_bytes),
-        len(kept) * (pixels[0] * 2 + pixels[1]), values * given.stored, values / given.points / 3600,
+        len(kept) * (pixels[0] * 2 + pixels[1]),
+        values * given.stored,
+        values / given.points / 3600,
         values / given.values / 3600,
-    )  # fmt: skip
+    )
 
 
 def touched(given: Assumptions, layout: Blocks, side: int, parts: int) -> list[float]:
@@ -162,13 +168,19 @@ def tables(given: Assumptions | None = None) -> Iterator[Table]:
         Row(
             name,
             {
-                "pairs": job.pairs, "blocks": job.blocks, "reads, k": job.reads / 1e3,
-                "GET, k": job.gets / 1e3, "fetched TB": job.fetched / 1e12, "decoded TB": job.decoded / 1e12,
-                "stored TB": job.stored / 1e12, "core-h": job.match, "invert core-h": job.invert,
+                "pairs": job.pairs,
+                "blocks": job.blocks,
+                "reads, k": job.reads / 1e3,
+                "GET, k": job.gets / 1e3,
+                "fetched TB": job.fetched / 1e12,
+                "decoded TB": job.decoded / 1e12,
+                "stored TB": job.stored / 1e12,
+                "core-h": job.match,
+                "invert core-h": job.invert,
             },
         )
         for name, job in every
-    ]  # fmt: skip
+    ]
     yield Table("Work", f"{given.years} years, {given.kernel.step * 10} m between vectors.", work)
     usual, low, high = given.core_hour
     prices = []
@@ -179,12 +191,17 @@ def tables(given: Assumptions | None = None) -> Iterator[Table]:
             Row(
                 name,
                 {
-                    "match EUR": job.match * usual, "invert EUR": job.invert * usual, "requests EUR": requests,
-                    "EUR": hours * usual + requests, "low": hours * low + requests, "high": hours * high + requests,
-                    "store EUR/month": job.stored / 1e12 * given.month, "egress EUR": job.fetched / 1e12 * given.egress,
+                    "match EUR": job.match * usual,
+                    "invert EUR": job.invert * usual,
+                    "requests EUR": requests,
+                    "EUR": hours * usual + requests,
+                    "low": hours * low + requests,
+                    "high": hours * high + requests,
+                    "store EUR/month": job.stored / 1e12 * given.month,
+                    "egress EUR": job.fetched / 1e12 * given.egress,
                 },
             )
-        )  # fmt: skip
+        )
     about = (
         f"At {usual} EUR for a core-hour; low and high at {low} and {high}. Egress only where workers are elsewhere."
     )

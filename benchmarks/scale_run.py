@@ -67,14 +67,22 @@ def lazy_cube(days: Sequence[float], size: int, pixels: Callable[..., Any]) -> x
         stamp = pd.Timestamp("2018-01-01T10:30", tz="UTC") + pd.Timedelta(days=day)
         name = f"S2A_32TPS_{stamp:%Y%m%d}_0_L2A"
         item = pystac.Item(
-            id=name, geometry=box.json, bbox=list(box.boundingbox), datetime=stamp.to_pydatetime(),
+            id=name,
+            geometry=box.json,
+            bbox=list(box.boundingbox),
+            datetime=stamp.to_pydatetime(),
             collection="sentinel-2-l2a",
             properties={
-                "platform": "sentinel-2a", "constellation": "sentinel-2", "sat:relative_orbit": 22,
-                "eo:cloud_cover": 5.0, "view:sun_azimuth": 150.0, "view:sun_elevation": 50.0,
-                "s2:processing_baseline": "05.00", "proj:code": f"EPSG:{grid.crs.epsg}",
+                "platform": "sentinel-2a",
+                "constellation": "sentinel-2",
+                "sat:relative_orbit": 22,
+                "eo:cloud_cover": 5.0,
+                "view:sun_azimuth": 150.0,
+                "view:sun_elevation": 50.0,
+                "s2:processing_baseline": "05.00",
+                "proj:code": f"EPSG:{grid.crs.epsg}",
             },
-        )  # fmt: skip
+        )
         fields = {"proj:shape": list(grid.shape), "proj:transform": list(grid.affine)[:6]}
         item.add_asset("nir", pystac.Asset(f"https://scenes.example/32/T/PS/{name}/B08.tif", extra_fields=fields))
         items.append(item)
@@ -205,9 +213,15 @@ def put_row(path: Path, row: dict[str, Any]) -> None:
 
 
 def simulate(
-    blocks: int, workers: int, made: Iterator[Task], seconds: Sequence[float], folder: Path, *,
-    log_length: int = SHORT_LOG, record: Callable[[Path, dict[str, Any]], None] = put_row,
-) -> Run:  # fmt: skip
+    blocks: int,
+    workers: int,
+    made: Iterator[Task],
+    seconds: Sequence[float],
+    folder: Path,
+    *,
+    log_length: int = SHORT_LOG,
+    record: Callable[[Path, dict[str, Any]], None] = put_row,
+) -> Run:
     """Send tasks through a real scheduler to workers with `workers` threads in all.
 
     Parameters
@@ -253,9 +267,14 @@ def simulate(
 
 
 def null_block(
-    key: str, blob: bytes, span: dict[str, Any], *, path: Path, seconds: tuple[float, ...],
+    key: str,
+    blob: bytes,
+    span: dict[str, Any],
+    *,
+    path: Path,
+    seconds: tuple[float, ...],
     record: Callable[[Path, dict[str, Any]], None],
-) -> dict[str, Any]:  # fmt: skip
+) -> dict[str, Any]:
     """The body of a task that computes nothing: it takes its time, and leaves a ledger row of the usual size."""
     code = _ledger.digest(key.encode())
     time.sleep(random.Random(code).choice(seconds))

@@ -172,10 +172,19 @@ def ticoi(path: Path, one: Case, pixels: Sequence[int], coef: float, regu: str, 
             y, x = float(one.cube["y"][pixel // width]), float(one.cube["x"][pixel % width])
             tables.append(
                 process(
-                    peer, x, y, None, coef=coef, regu=regu, obs_filt=prior, proj=peer.ds.proj4, conf=False,
-                    first_date_interpol=first, last_date_interpol=last,
+                    peer,
+                    x,
+                    y,
+                    None,
+                    coef=coef,
+                    regu=regu,
+                    obs_filt=prior,
+                    proj=peer.ds.proj4,
+                    conf=False,
+                    first_date_interpol=first,
+                    last_date_interpol=last,
                 )
-            )  # fmt: skip
+            )
         seconds += (time.process_time() - start) / len(pixels)
     edges = np.stack([(tables[0][c].values - _EPOCH) / _DAY for c in ("date1", "date2")], 1)
     series = {c: np.stack([t[c].values for t in tables], 1) for c in ("vx", "vy")}

@@ -158,18 +158,21 @@ def ratios(setting: Setting) -> Table:
     """The targets of speed."""
     wide, filtered = replace(PLAIN, search=25), replace(PLAIN, enhance=FILTER)
     coarse = replace(filtered, search=25, coarse=4)
-    rows = measured(setting, [
-        Entry("chip 32, R 8, quadric", PLAIN, (Limit(RATIO, 12), Limit("points/s", 450e3))),
-        Entry("chip 32, R 8, scenes' tables at hand", PLAIN, at_hand=True),
-        Entry("chip 32, R 8, with filter", filtered),
-        Entry("chip 32, R 8, 15 % of both images masked", PLAIN, (Limit(RATIO, 11),), cloud=0.15),
-        Entry("chip 32, R 8, refined, with sigma", replace(PLAIN, refine="translation"), (Limit(RATIO, 6),)),
-        Entry("chips 16, 32, 64, R 8, quadric", replace(PLAIN, chip=CHIPS), (Limit("points/s", 160e3),)),
-        Entry("chip 64, R 8, quadric", replace(PLAIN, chip=64), (Limit(RATIO, 22),)),
-        Entry("chip 32, R 25, quadric", wide, (Limit(RATIO, 5),)),
-        Entry("chip 32, R 25, with filter", replace(filtered, search=25)),
-        Entry("chip 32, R 25, with filter, coarse to fine", coarse, (Limit(RATIO, 15),)),
-    ])  # fmt: skip
+    rows = measured(
+        setting,
+        [
+            Entry("chip 32, R 8, quadric", PLAIN, (Limit(RATIO, 12), Limit("points/s", 450e3))),
+            Entry("chip 32, R 8, scenes' tables at hand", PLAIN, at_hand=True),
+            Entry("chip 32, R 8, with filter", filtered),
+            Entry("chip 32, R 8, 15 % of both images masked", PLAIN, (Limit(RATIO, 11),), cloud=0.15),
+            Entry("chip 32, R 8, refined, with sigma", replace(PLAIN, refine="translation"), (Limit(RATIO, 6),)),
+            Entry("chips 16, 32, 64, R 8, quadric", replace(PLAIN, chip=CHIPS), (Limit("points/s", 160e3),)),
+            Entry("chip 64, R 8, quadric", replace(PLAIN, chip=64), (Limit(RATIO, 22),)),
+            Entry("chip 32, R 25, quadric", wide, (Limit(RATIO, 5),)),
+            Entry("chip 32, R 25, with filter", replace(filtered, search=25)),
+            Entry("chip 32, R 25, with filter, coarse to fine", coarse, (Limit(RATIO, 15),)),
+        ],
+    )
     dense = Entry("chip 33, R 8, a vector for each pixel", replace(PLAIN, chip=33, step=1), (Limit("points/s", 1.2e6),))
     rows += measured(replace(setting, pair=cases.cut(setting.pair, DENSE_CUT)), [dense])
     about = (

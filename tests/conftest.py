@@ -145,9 +145,13 @@ def moving(texture: Callable[[Any, Any], Any]) -> Callable[..., tuple[xr.Dataset
     """A cube in which everything moves at (vy, vx) m/day; returns it with the reader that counts."""
 
     def make(
-        dates: tuple[str, ...] = ("2021-07-01", "2021-07-11", "2021-07-21"), vy: float = 2.0, vx: float = -3.0,
-        grid: GeoBox = GRID, holes: bool = False, **options: Any,
-    ) -> tuple[xr.Dataset, FakeReader]:  # fmt: skip
+        dates: tuple[str, ...] = ("2021-07-01", "2021-07-11", "2021-07-21"),
+        vy: float = 2.0,
+        vx: float = -3.0,
+        grid: GeoBox = GRID,
+        holes: bool = False,
+        **options: Any,
+    ) -> tuple[xr.Dataset, FakeReader]:
         items = [make_item(k, d, grid) for k, d in enumerate(dates)]
         days = {i.id: (pd.Timestamp(d) - pd.Timestamp(dates[0])).days for i, d in zip(items, dates, strict=True)}
 

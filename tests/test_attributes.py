@@ -23,9 +23,13 @@ STRANGER = {"units": "furlong", "grid_mapping": "mapping"}
 UNITS = {"1", "1/year", "count", "day", "days", "m", "meter", "meter/year", "meter/year^2", "metre", "percent"}
 """Each known to UDUNITS."""
 STANDARD_NAMES = {
-    "land_ice_surface_x_velocity", "land_ice_surface_y_velocity", "projection_x_coordinate", "projection_y_coordinate",
-    "status_flag", "time",
-}  # fmt: skip
+    "land_ice_surface_x_velocity",
+    "land_ice_surface_y_velocity",
+    "projection_x_coordinate",
+    "projection_y_coordinate",
+    "status_flag",
+    "time",
+}
 """Each in the table of the conventions."""
 
 
@@ -36,9 +40,13 @@ def velocity() -> xr.Dataset:
     made = made.isel(y=slice(0, 6), x=slice(0, 6)).drop_vars("outlier")
     shape, axes = made["vx"].shape, made["vx"].dims
     constants = {
-        "corr": np.float32(0.9), "vx_error_px": np.float32(9), "vy_error_px": np.float32(9), "interp_mask": np.uint8(0),
-        "chip_size_width": np.uint16(240), "chip_size_height": np.uint16(240),
-    }  # fmt: skip
+        "corr": np.float32(0.9),
+        "vx_error_px": np.float32(9),
+        "vy_error_px": np.float32(9),
+        "interp_mask": np.uint8(0),
+        "chip_size_width": np.uint16(240),
+        "chip_size_height": np.uint16(240),
+    }
     made = made.assign({name: (axes, np.full(shape, value)) for name, value in constants.items()})
     for name in made.data_vars:
         mapping = {"grid_mapping": "mapping"} if made[name].ndim == 3 else {}

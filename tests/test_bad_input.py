@@ -25,9 +25,15 @@ from ogive.testing.scenes import World, make_world
 from support.servers import remote_range_server
 
 SPEC = WorldSpec(
-    size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=0, start="2022-06-25", end="2022-08-10",
-    cloud=0.0, speed=60.0, wedge=False,
-)  # fmt: skip
+    size_km=(1.2, 1.5),
+    n_sentinel2=3,
+    n_landsat=0,
+    start="2022-06-25",
+    end="2022-08-10",
+    cloud=0.0,
+    speed=60.0,
+    wedge=False,
+)
 
 
 @pytest.fixture(scope="module")

@@ -34,9 +34,15 @@ from ogive.testing.velocity_cubes import velocity_cube
 
 SCRIPT = Path(sys.executable).with_name("ogive")
 SPEC = WorldSpec(
-    size_km=(1.6, 2.0), n_sentinel2=7, n_landsat=0, start="2022-06-25", end="2022-08-10",
-    cloud=0.0, speed=80.0, wedge=False,
-)  # fmt: skip
+    size_km=(1.6, 2.0),
+    n_sentinel2=7,
+    n_landsat=0,
+    start="2022-06-25",
+    end="2022-08-10",
+    cloud=0.0,
+    speed=80.0,
+    wedge=False,
+)
 
 
 @pytest.fixture(scope="module")
@@ -90,9 +96,13 @@ def script(*arguments: Any) -> "subprocess.CompletedProcess[str]":
     """The installed console script, as a shell would start it."""
     source = str(Path(cli.__file__).parents[1])
     return subprocess.run(
-        [str(SCRIPT), *map(str, arguments)], capture_output=True, text=True, timeout=120, check=False,
+        [str(SCRIPT), *map(str, arguments)],
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
         env={**os.environ, "PYTHONPATH": source, "COLUMNS": "80"},
-    )  # fmt: skip
+    )
 
 
 def complaint(stdout: str, stderr: str) -> str:
@@ -239,9 +249,7 @@ def test_explain(run_file: Path, finished: Path, world: World) -> None:
     cost = told("explain", run_file)
     stored = store.open_velocity(finished / "matches.zarr")
     assert (cost["pairs"], cost["scenes"]) == (stored.sizes["mid_date"], len(world.items))
-    assert cost["write_gigabytes"] == pytest.approx(
-        sum(v.nbytes for v in stored.data_vars.values()) / 1e9, rel=0.01
-    )  # fmt: skip
+    assert cost["write_gigabytes"] == pytest.approx(sum(v.nbytes for v in stored.data_vars.values()) / 1e9, rel=0.01)
     assert cost["blocks"] == store.status(finished / "matches.zarr")["blocks"]
     assert f"{cost['pairs']} pairs" in invoke("explain", run_file).stdout
 
@@ -251,8 +259,11 @@ def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> 
     before = contents(finished / "matches.zarr")
     result = told("run", run_file)
     assert {Path(result[k]).name for k in ("matches", "velocity", "series", "report")} == {
-        "matches.zarr", "velocity.zarr", "series.zarr", "report.html",
-    }  # fmt: skip
+        "matches.zarr",
+        "velocity.zarr",
+        "series.zarr",
+        "report.html",
+    }
     assert [row["stable ground"] for row in result["tables"]["Stable ground"]] == [
         "before correction",
         "after correction",
@@ -401,7 +412,7 @@ def test_export(
 
 def test_export_to_another_suffix_names_the_choices(
     finished: Path, tmp_path: Path, refused: Callable[..., str]
-) -> None:  # fmt: skip
+) -> None:
     assert ".tif, .nc, .csv, .parquet or .zarr" in refused(
         "export", finished / "series.zarr", tmp_path / "a.doc", code=2
     )
@@ -443,11 +454,15 @@ def test_an_unknown_option_is_named() -> None:
         (("search", "7.9,46.4,8.1,46.5", "--sensor", "radar"), 2, "sensor"),
         (("init", "no/such/folder/run.yaml"), 1, "no/such/folder/run.yaml"),
     ],
-)  # fmt: skip
+)
 def test_what_goes_wrong_is_one_line_and_a_code(
-    tmp_path: Path, arguments: tuple[str, ...], code: int, named: str, refused: Callable[..., str],
+    tmp_path: Path,
+    arguments: tuple[str, ...],
+    code: int,
+    named: str,
+    refused: Callable[..., str],
     monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
+) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "broken.yaml").write_text("a: [1,\nb: {")
     assert named in refused(*arguments, code=code)

@@ -69,11 +69,16 @@ def write_catalog(folder: Path, world: World, archives: dict[str, dict[str, Any]
     where = {"aoi": [west, south, east, north], "datetime": "2021/2022", "sensor": "sentinel-2"}
     said = {name: {**where, **parts} for name, parts in archives.items()}
     doc = {
-        "version": 2, "metadata": {}, "user_parameters": {}, "aliases": {name: name for name in said},
+        "version": 2,
+        "metadata": {},
+        "user_parameters": {},
+        "aliases": {name: name for name in said},
         "data": {
             f"{name}-api": {
-                "datatype": "intake.readers.datatypes:STACJSON", "kwargs": {"url": str(parts.pop("url"))},
-                "metadata": parts.pop("metadata", {}), "user_parameters": {},
+                "datatype": "intake.readers.datatypes:STACJSON",
+                "kwargs": {"url": str(parts.pop("url"))},
+                "metadata": parts.pop("metadata", {}),
+                "user_parameters": {},
             }
             for name, parts in said.items()
         },
@@ -82,11 +87,12 @@ def write_catalog(folder: Path, world: World, archives: dict[str, dict[str, Any]
                 "reader": f"ogive.catalog:{'StacCube' if 'load' in parts else 'StacItems'}",
                 "output_instance": "xarray:Dataset" if "load" in parts else "pystac:ItemCollection",
                 "kwargs": {"args": [f"{{data({name}-api)}}"], **{k: v for k, v in parts.items() if v is not None}},
-                "metadata": {}, "user_parameters": {},
+                "metadata": {},
+                "user_parameters": {},
             }
             for name, parts in said.items()
         },
-    }  # fmt: skip
+    }
     (folder / "mine.yaml").write_text(json.dumps(doc))
 
 
@@ -108,14 +114,15 @@ def test_each_archive_says_what_works_or_what_fails(world: World, files: Server,
         for name, server in (("closed", closed), ("empty", empty)):
             pystac.ItemCollection(at(world, server.url)).save_object(str(tmp_path / f"{name}.json"))
         write_catalog(
-            tmp_path, world,
+            tmp_path,
+            world,
             {
                 "whole": {"url": stac.url, "aoi": [100, 10, 101, 11], "datetime": "1999"},
                 "refusing": {"url": tmp_path / "closed.json"},
                 "lost": {"url": tmp_path / "empty.json"},
                 "without-scenes": {"url": far.url},
             },
-        )  # fmt: skip
+        )
         names = ["whole", "refusing", "lost", "without-scenes"]
         # Place and dates of the command win over those of an entry.
         where = ["--datetime", "2021/2022", "--aoi", ",".join(map(str, world.items[0].bbox or ()))]
@@ -171,9 +178,7 @@ def test_every_collection_has_a_line(
             item.assets["pan"].href = f"s3://scenes/{item.id}.TIF"
     pystac.ItemCollection(items).save_object(str(tmp_path / "items.json"))
     source = {"url": tmp_path / "items.json"}
-    write_catalog(
-        tmp_path, world, {"both": {**source, "sensor": None}, "cubes": {**source, "load": {"band": "green"}}}
-    )  # fmt: skip
+    write_catalog(tmp_path, world, {"both": {**source, "sensor": None}, "cubes": {**source, "load": {"band": "green"}}})
     (tmp_path / "bucket").mkdir()
     with s3_server(tmp_path / "bucket", "scenes") as endpoint:
         monkeypatch.setenv("AWS_ENDPOINT_URL", endpoint)

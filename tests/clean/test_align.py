@@ -59,9 +59,12 @@ def test_a_run_that_names_stable_ground_aligns_its_images(tmp_path, caplog):
     (tmp_path / "photos").mkdir()
     photographs(tmp_path / "photos", {2001: (30.0, -20.0), 2002: (0.0, 0.0)}).to_file(tmp_path / "ice.gpkg")
     config = RunConfig(
-        search={"source": str(tmp_path / "photos")}, stable={"ice": str(tmp_path / "ice.gpkg"), "buffer": 0},
-        pairs={"days": [300, 400]}, kernel={"name": "ncc", "chip": 16, "search": 4, "step": 16}, invert=None,
-    )  # fmt: skip
+        search={"source": str(tmp_path / "photos")},
+        stable={"ice": str(tmp_path / "ice.gpkg"), "buffer": 0},
+        pairs={"days": [300, 400]},
+        kernel={"name": "ncc", "chip": 16, "search": 4, "step": 16},
+        invert=None,
+    )
     with caplog.at_level(logging.WARNING, "ogive"):
         cube, _ = prepare(config)
     assert "2001-08-01 lies 30.0 m east and 20.0 m south of 2002-08-01; taken out" in caplog.text
@@ -91,8 +94,9 @@ def test_orthophotos_of_a_rock_glacier_over_seventy_years():
     cube = og.open_cube(items)
     pairs = og.make_pairs(cube, days=(5000, 8000))
     assert [(str(a)[:4], str(b)[:4]) for a, b in zip(pairs["t1"], pairs["t2"], strict=True)] == [
-        ("1953", "1970"), ("2003", "2023"),
-    ]  # fmt: skip
+        ("1953", "1970"),
+        ("2003", "2023"),
+    ]
     velocity = og.track(cube, pairs, og.NCC(chip=48, search=12, step=16)).compute()
     stable = og.masks.stable(velocity, **rock, buffer=0)
     still = og.correct.stable_ground(velocity, stable)

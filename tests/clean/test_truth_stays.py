@@ -72,11 +72,20 @@ def seasons(summer, winter, begin, end, noise=2.0):
     t1, t2 = (np.datetime64("2017-01-01", "s") + (date * 86400).astype("m8[s]") for date in (one, two))
     error = noise * 365 / (two - one)
     velocity = xr.Dataset(
-        {"vx": (("mid_date", "y", "x"), vx), "vy": (("mid_date", "y", "x"), vy),
-         "vx_error": ("mid_date", error), "vy_error": ("mid_date", error)},
-        {"mid_date": t1 + (t2 - t1) // 2, "y": [0.0], "x": [0.0],
-         "acquisition_date_img1": ("mid_date", t1), "acquisition_date_img2": ("mid_date", t2)},
-    )  # fmt: skip
+        {
+            "vx": (("mid_date", "y", "x"), vx),
+            "vy": (("mid_date", "y", "x"), vy),
+            "vx_error": ("mid_date", error),
+            "vy_error": ("mid_date", error),
+        },
+        {
+            "mid_date": t1 + (t2 - t1) // 2,
+            "y": [0.0],
+            "x": [0.0],
+            "acquisition_date_img1": ("mid_date", t1),
+            "acquisition_date_img2": ("mid_date", t2),
+        },
+    )
     return velocity, way[730] - way[365]
 
 

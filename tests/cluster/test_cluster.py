@@ -113,9 +113,11 @@ def test_all_differences_are_named_in_one_error(client) -> None:
     client.run(by_value(forge), zarr="0.0.1", numba=None, workers=[one])
     client.run(by_value(forge), zarr="0.0.1", workers=[two])
     named = (
-        "cluster: ", "versions of the client", "Fix: use one environment",
+        "cluster: ",
+        "versions of the client",
+        "Fix: use one environment",
         f"zarr 0.0.1 (here {version('zarr')}) on {one}, {two}; no numba (here {version('numba')}) on {one})",
-    )  # fmt: skip
+    )
     runs = (
         cluster.check_versions,
         lambda c: cluster.connect(c.scheduler.address, timeout=30),
@@ -383,10 +385,14 @@ def processes(tmp_path) -> Iterator[Any]:
         with (tmp_path / f"log{len(started)}").open("wb") as log:
             started.append(
                 subprocess.Popen(
-                    [sys.executable, "-m", "dask", *command, "--no-dashboard"], cwd=tmp_path, env=environment,
-                    stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
+                    [sys.executable, "-m", "dask", *command, "--no-dashboard"],
+                    cwd=tmp_path,
+                    env=environment,
+                    stdout=log,
+                    stderr=subprocess.STDOUT,
+                    start_new_session=True,
                 )
-            )  # fmt: skip
+            )
         return started[-1]
 
     yield start

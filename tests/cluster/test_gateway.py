@@ -147,9 +147,11 @@ def test_a_cluster_ends_with_its_program_however_that_ends(server, client, monke
     """Nobody closes a client here; the cluster of another one stays, and is named."""
     auth = server.options["auth"]
     for name, value in {
-        "ADDRESS": server.options["address"], "PROXY_ADDRESS": server.options["proxy_address"],
-        "AUTH__KWARGS__USERNAME": auth.username, "AUTH__KWARGS__PASSWORD": auth.password,
-    }.items():  # fmt: skip
+        "ADDRESS": server.options["address"],
+        "PROXY_ADDRESS": server.options["proxy_address"],
+        "AUTH__KWARGS__USERNAME": auth.username,
+        "AUTH__KWARGS__PASSWORD": auth.password,
+    }.items():
         monkeypatch.setenv(f"DASK_GATEWAY__{name}", value)
     (running,) = server.clusters()
     programs = [

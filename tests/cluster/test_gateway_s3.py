@@ -27,9 +27,12 @@ def bucket(monkeypatch) -> Iterator[dict[str, str]]:
     try:
         host, port = server.get_host_and_port()
         environment = {
-            "AWS_ENDPOINT_URL": f"http://{host}:{port}", "AWS_ALLOW_HTTP": "true", "AWS_ACCESS_KEY_ID": "test",
-            "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": "us-east-1",
-        }  # fmt: skip
+            "AWS_ENDPOINT_URL": f"http://{host}:{port}",
+            "AWS_ALLOW_HTTP": "true",
+            "AWS_ACCESS_KEY_ID": "test",
+            "AWS_SECRET_ACCESS_KEY": "test",
+            "AWS_REGION": "us-east-1",
+        }
         for name, value in environment.items():
             monkeypatch.setenv(name, value)
         boto3.client("s3", region_name="us-east-1").create_bucket(Bucket="ogive")

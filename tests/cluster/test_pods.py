@@ -150,11 +150,13 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
     pystac.ItemCollection(items, clone_items=False).save_object(str(shared / "items.json"))
     config = run.RunConfig.model_validate(
         {
-            "output": str(shared / "result"), "search": {"source": str(shared / "items.json")},
-            "pairs": {"days": [5, 20]}, "invert": {"every": "10D"},
+            "output": str(shared / "result"),
+            "search": {"source": str(shared / "items.json")},
+            "pairs": {"days": [5, 20]},
+            "invert": {"every": "10D"},
             "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8, "refine": "quadric"},
         }
-    )  # fmt: skip
+    )
     monkeypatch.setattr(summary, "write", lambda output, *told: output / "report.html")  # figures take long
     assert og.explain(run.prepare(config)[1], client, calibrate=True).blocks
     seen: list[str] = []

@@ -84,9 +84,14 @@ def test_places_on_a_line_are_evenly_spaced_on_the_ground(place: str) -> None:
 
 @pytest.mark.parametrize(
     ("lon", "lat", "fitting"),
-    [(10, 60, "EPSG:32632"), (-73.5, -49, "EPSG:32718"), (179.9, 60, "EPSG:32660"), (0, 88, "EPSG:3413"),
-     (0, -85, "EPSG:3031")],
-)  # fmt: skip
+    [
+        (10, 60, "EPSG:32632"),
+        (-73.5, -49, "EPSG:32718"),
+        (179.9, 60, "EPSG:32660"),
+        (0, 88, "EPSG:3413"),
+        (0, -85, "EPSG:3031"),
+    ],
+)
 def test_degrees_are_refused_with_a_map_for_the_place(lon: float, lat: float, fitting: str) -> None:
     with pytest.raises(GridError, match=rf"degrees are no lengths.*{fitting}"):
         ground.pixel_size(GeoBox((4, 4), Affine(1e-4, 0, lon, 0, -1e-4, lat), "EPSG:4326"))

@@ -79,13 +79,16 @@ def test_a_function_without_defaults() -> None:
 
 def test_a_session_is_read_back_as_it_was(tmp_path: Path) -> None:
     config = run.RunConfig(
-        title="Aletsch: 2022, #1", output=str(tmp_path / "out"),
+        title="Aletsch: 2022, #1",
+        output=str(tmp_path / "out"),
         search={"aoi": {"type": "Point", "coordinates": [8.0, 46.5]}, "max_cloud": 40, "leave_out": ["a", "b"]},
         pairs={"days": [[10, 20], [330, 400]], "season": [6, 10]},
         kernel={"name": "ncc", "chip": [24, 48]},
         filters={"local_median": {}, "correlation": {"minimum": 0.5}},
-        invert=None, points={"front": (1.5, 2.5)}, profile=[(0.0, 1.0), (2.0, 3.0)],
-    )  # fmt: skip
+        invert=None,
+        points={"front": (1.5, 2.5)},
+        profile=[(0.0, 1.0), (2.0, 3.0)],
+    )
     (tmp_path / "run.yaml").write_text(runfile.dump(config))
     assert run.load(tmp_path / "run.yaml") == config
     assert run.load(tmp_path / "run.yaml").make_kernel() == og.NCC(chip=(24, 48))

@@ -42,9 +42,15 @@ def truth(grid: GeoBox) -> NDArray[np.float64]:
 def paint(path: Path, grid: GeoBox, values: NDArray[Any], nodata: int | None = 0) -> str:
     profile = {"height": grid.shape[0], "width": grid.shape[1], "count": 1, "dtype": "uint16", "nodata": nodata}
     with rasterio.open(
-        path, "w", driver="COG", blocksize=128, overview_resampling="nearest", crs=str(grid.crs),
-        transform=grid.affine, **profile,
-    ) as file:  # fmt: skip
+        path,
+        "w",
+        driver="COG",
+        blocksize=128,
+        overview_resampling="nearest",
+        crs=str(grid.crs),
+        transform=grid.affine,
+        **profile,
+    ) as file:
         file.write(np.round(values).astype(np.uint16), 1)
     return str(path)
 
@@ -68,12 +74,16 @@ def item(
         common |= {"platform": "sentinel-2a", "sat:relative_orbit": 22, "s2:processing_baseline": "03.01"}
     box = grid.geographic_extent
     document = {
-        "type": "Feature", "stac_version": "1.0.0", "links": [],
+        "type": "Feature",
+        "stac_version": "1.0.0",
+        "links": [],
         "id": f"LC08_L1TP_063018_{stamp:%Y%m%d}_02_T1" if landsat else f"S2A_32TPS_{stamp:%Y%m%d}_0_L2A",
-        "collection": "landsat-c2-l1" if landsat else "sentinel-2-l2a", "geometry": box.json,
-        "bbox": list(box.boundingbox), "properties": {"datetime": stamp.isoformat(), **common, **properties},
+        "collection": "landsat-c2-l1" if landsat else "sentinel-2-l2a",
+        "geometry": box.json,
+        "bbox": list(box.boundingbox),
+        "properties": {"datetime": stamp.isoformat(), **common, **properties},
         "assets": {key: {"href": href, **fields(where)} for key, (href, where) in assets.items()},
-    }  # fmt: skip
+    }
     version = "v1.1.0" if spelling == "epsg" else "v2.0.0"
     document["stac_extensions"] = [f"https://stac-extensions.github.io/projection/{version}/schema.json"]
     return pystac.Item.from_dict(document)
@@ -155,9 +165,14 @@ def test_indexing_of_every_kind_reads_the_right_pixels(files) -> None:
     assert np.isfinite(whole).all()
     lazy = cube["image"]
     for key in [
-        (0, 5, 7), (slice(None), 5, 7), (1, slice(10, 40, 3), 7), (0, slice(40, 10, -2), slice(None, None, 50)),
-        ([1, 0], slice(3, 9), [4, 2, 2]), (slice(0, 0), 1, 1), (-1, -1, slice(-5, None)),
-    ]:  # fmt: skip
+        (0, 5, 7),
+        (slice(None), 5, 7),
+        (1, slice(10, 40, 3), 7),
+        (0, slice(40, 10, -2), slice(None, None, 50)),
+        ([1, 0], slice(3, 9), [4, 2, 2]),
+        (slice(0, 0), 1, 1),
+        (-1, -1, slice(-5, None)),
+    ]:
         np.testing.assert_array_equal(
             lazy[key].values, whole[np.ix_(*_lists(key, whole.shape))].reshape(lazy[key].shape)
         )
@@ -376,10 +391,12 @@ def test_a_cube_of_several_bands_holds_each_as_it_is_alone(banded, loader) -> No
         np.testing.assert_array_equal(cube["mask"].values, alone["mask"].values)
     whole, lazy = cube["image"].values, cube["image"]
     for key in [
-        (0, 1, slice(90, 130), slice(7, 50)), (slice(None), 0, slice(100, 120), slice(3, 39)),
-        (1, slice(None), slice(160, 140, -3), slice(20, 40)), ([1, 0], [1], slice(80, 95), [24, 2, 2]),
+        (0, 1, slice(90, 130), slice(7, 50)),
+        (slice(None), 0, slice(100, 120), slice(3, 39)),
+        (1, slice(None), slice(160, 140, -3), slice(20, 40)),
+        ([1, 0], [1], slice(80, 95), [24, 2, 2]),
         (slice(0, 0), 1, 1, 1),
-    ]:  # fmt: skip
+    ]:
         np.testing.assert_array_equal(
             lazy[key].values, whole[np.ix_(*_lists(key, whole.shape))].reshape(lazy[key].shape)
         )

@@ -38,11 +38,15 @@ def grid(size: float, pixels: int, left: float = 600000, top: float = 5200000) -
 @pytest.mark.parametrize(
     "whole",
     [
-        grid(1, 90, 600010, 5199990), grid(1.0002, 90), grid(1, 90, 600000.02), grid(0.4, 200), grid(5.3, 30),
+        grid(1, 90, 600010, 5199990),
+        grid(1.0002, 90),
+        grid(1, 90, 600000.02),
+        grid(0.4, 200),
+        grid(5.3, 30),
         GeoBox.from_bbox(grid(1, 120).to_crs("EPSG:32633").boundingbox, resolution=1.1),
     ],
     ids=["same", "almost", "beside", "finer", "coarser", "zone"],
-)  # fmt: skip
+)
 def test_every_window_is_the_slice_of_the_whole(whole, tmp_path):
     file = photograph(tmp_path / "a.tif", grid(1, 150))
     values = file.pixels(whole, "cubic")

@@ -34,9 +34,18 @@ LAYOUTS = {
 def asset(request: pytest.FixtureRequest, tmp_path: Path) -> Asset:
     dn = np.random.default_rng(0).integers(0, 9, GRID.shape, np.uint16)
     with rasterio.open(
-        tmp_path / "a.tif", "w", driver="GTiff", count=1, dtype="uint16", nodata=0, height=GRID.shape[0],
-        width=GRID.shape[1], crs="EPSG:32632", transform=GRID.affine, **LAYOUTS[request.param],
-    ) as file:  # fmt: skip
+        tmp_path / "a.tif",
+        "w",
+        driver="GTiff",
+        count=1,
+        dtype="uint16",
+        nodata=0,
+        height=GRID.shape[0],
+        width=GRID.shape[1],
+        crs="EPSG:32632",
+        transform=GRID.affine,
+        **LAYOUTS[request.param],
+    ) as file:
         file.write(dn, 1)
     return Asset("a", str(tmp_path / "a.tif"), GRID)
 

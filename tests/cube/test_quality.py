@@ -63,17 +63,31 @@ def test_landsat_over_greenland(data) -> None:
     assert len(np.unique(qa)) == 11
     # The low byte of each code, read off the bit table of the product guide by hand; the high byte is confidence.
     meaning = {
-        1: NO_DATA, 22280: CLOUD, 23826: CLOUD | SHADOW, 23888: SHADOW, 24082: CLOUD | SHADOW, 24144: SHADOW,
-        29986: CLOUD | SNOW, 30048: SNOW, 30242: CLOUD | SNOW, 30304: SNOW, 55052: CLOUD | CIRRUS,
-    }  # fmt: skip
+        1: NO_DATA,
+        22280: CLOUD,
+        23826: CLOUD | SHADOW,
+        23888: SHADOW,
+        24082: CLOUD | SHADOW,
+        24144: SHADOW,
+        29986: CLOUD | SNOW,
+        30048: SNOW,
+        30242: CLOUD | SNOW,
+        30304: SNOW,
+        55052: CLOUD | CIRRUS,
+    }
     mask = quality.decode("qa_pixel", qa)
     for code, bits in meaning.items():
         assert (mask[qa == code] == bits).all()
     counts = {name: int((mask & bit != 0).sum()) for bit, name in quality.MEANINGS.items()}
     assert counts == {
-        "cloud": 73833 + 813 + 2909 + 440 + 1178 + 1274, "shadow": 813 + 2497 + 2909 + 634,
-        "snow": 440 + 52484 + 1178 + 1310, "water": 0, "no_data": 124772, "saturated": 0, "cirrus": 1274,
-    }  # fmt: skip
+        "cloud": 73833 + 813 + 2909 + 440 + 1178 + 1274,
+        "shadow": 813 + 2497 + 2909 + 634,
+        "snow": 440 + 52484 + 1178 + 1310,
+        "water": 0,
+        "no_data": 124772,
+        "saturated": 0,
+        "cirrus": 1274,
+    }
     assert int(quality.usable(mask).sum()) == 52484 + 1310
 
 

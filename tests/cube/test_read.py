@@ -234,9 +234,14 @@ def test_almost_equal_grids_are_refused_with_figures(grid) -> None:
 def test_the_zone_that_relation_refuses_is_the_one_that_odc_pastes(scenes, window, pasted) -> None:
     """The limits of odc-stac, on which `relation` rests. If this fails after an update, `relation` must follow."""
     loaded = odc.stac.load(
-        [_read._item(scenes["sentinel"])], bands=["data"], geobox=window, dtype="float32", nodata=float("nan"),
-        resampling="cubic", groupby="id",
-    )["data"].values[0]  # fmt: skip
+        [_read._item(scenes["sentinel"])],
+        bands=["data"],
+        geobox=window,
+        dtype="float32",
+        nodata=float("nan"),
+        resampling="cubic",
+        groupby="id",
+    )["data"].values[0]
     inner = np.s_[5:-5, 5:-5]
     file = np.round(truth(SENTINEL))[inner]
     assert np.isfinite(loaded[inner]).all()
@@ -368,9 +373,17 @@ def test_a_short_answer_never_becomes_no_data(tmp_path, reader, monkeypatch) -> 
     noise = np.random.default_rng(1).integers(1, 4000, grid.shape)
     profile = {"driver": "GTiff", "tiled": True, "blockxsize": 16, "blockysize": 16, "compress": "DEFLATE", "zlevel": 1}
     with rasterio.open(
-        tmp_path / "a.tif", "w", height=1500, width=1400, count=1, dtype="uint16", nodata=0, crs="EPSG:32632",
-        transform=grid.affine, **profile,
-    ) as file:  # fmt: skip
+        tmp_path / "a.tif",
+        "w",
+        height=1500,
+        width=1400,
+        count=1,
+        dtype="uint16",
+        nodata=0,
+        crs="EPSG:32632",
+        transform=grid.affine,
+        **profile,
+    ) as file:
         file.write(noise.astype(np.uint16), 1)
     window = grid[700:740, 650:690]
     asked = [0, -1]
@@ -574,9 +587,12 @@ def bucket(scenes):
 @pytest.fixture
 def aws(monkeypatch, bucket):
     for name, value in {
-        "AWS_ENDPOINT_URL": bucket, "AWS_ACCESS_KEY_ID": "AKIAs3cr3t", "AWS_SECRET_ACCESS_KEY": "s3cr3t",
-        "AWS_REGION": "us-east-1", "AWS_EC2_METADATA_DISABLED": "true",
-    }.items():  # fmt: skip
+        "AWS_ENDPOINT_URL": bucket,
+        "AWS_ACCESS_KEY_ID": "AKIAs3cr3t",
+        "AWS_SECRET_ACCESS_KEY": "s3cr3t",
+        "AWS_REGION": "us-east-1",
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }.items():
         monkeypatch.setenv(name, value)
 
 

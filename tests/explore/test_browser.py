@@ -31,9 +31,15 @@ from support.servers import range_server
 WAIT = 180.0
 """Longest wait for anything [s]."""
 SPEC = WorldSpec(
-    size_km=(2.4, 3.0), n_sentinel2=10, n_landsat=0, start="2022-05-20", end="2022-09-30", cloud=0.02, speed=100.0,
+    size_km=(2.4, 3.0),
+    n_sentinel2=10,
+    n_landsat=0,
+    start="2022-05-20",
+    end="2022-09-30",
+    cloud=0.02,
+    speed=100.0,
     wedge=False,
-)  # fmt: skip
+)
 LARGE, SMALL = {"width": 1440, "height": 900}, {"width": 1024, "height": 700}
 SETTINGS = {"chip": "24", "step": "4"}
 """Of the matching, as typed; the rest is left as it is."""

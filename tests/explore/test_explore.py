@@ -33,9 +33,15 @@ from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
 
 SPEC = WorldSpec(
-    size_km=(2.4, 3.0), n_sentinel2=6, n_landsat=2, start="2022-05-20", end="2022-09-20", cloud=0.1, speed=100.0,
+    size_km=(2.4, 3.0),
+    n_sentinel2=6,
+    n_landsat=2,
+    start="2022-05-20",
+    end="2022-09-20",
+    cloud=0.1,
+    speed=100.0,
     wedge=False,
-)  # fmt: skip
+)
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +79,7 @@ def app(world: World) -> App:
     """A session on the synthetic archive."""
     config = run.RunConfig(
         search={"source": str(world.items_file)}, stable={"ice": str(world.outlines), "buffer": 100.0}
-    )  # fmt: skip
+    )
     return App(config, outlines=world.outlines)
 
 
@@ -196,9 +202,16 @@ def test_every_pair_rule_has_a_control(app: App) -> None:
     found(app)
     first = app.session.chosen[0]
     changes = {
-        "same_orbit": False, "same_sensor": False, "max_sun_difference": 40, "max_cloud": 90, "max_cloud_land": 80,
-        "exclude_platforms": ("sentinel-2a",), "years_apart": 0, "max_per_scene": 5, "reference": first,
-    }  # fmt: skip
+        "same_orbit": False,
+        "same_sensor": False,
+        "max_sun_difference": 40,
+        "max_cloud": 90,
+        "max_cloud_land": 80,
+        "exclude_platforms": ("sentinel-2a",),
+        "years_apart": 0,
+        "max_per_scene": 5,
+        "reference": first,
+    }
     for name, value in changes.items():
         app.pairs.controls[name].value = value
     for part, month in zip(app.pairs.controls["season"].children, (5, 9), strict=True):

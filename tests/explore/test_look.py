@@ -335,8 +335,15 @@ def test_stakes_are_drawn_and_found_by_a_click(session: Session, tmp_path: Path)
     assert list(look.points) == ["S7"]
     assert look.figure is not None
     assert "stakes" in look.figure.axes[0].get_legend_handles_labels()[1]
-    bare.upload.value = ({"name": "s.csv", "type": "text/csv", "size": 1, "last_modified": pd.Timestamp("2020-01-01"),
-                          "content": memoryview((tmp_path / "stakes.csv").read_bytes())},)  # fmt: skip
+    bare.upload.value = (
+        {
+            "name": "s.csv",
+            "type": "text/csv",
+            "size": 1,
+            "last_modified": pd.Timestamp("2020-01-01"),
+            "content": memoryview((tmp_path / "stakes.csv").read_bytes()),
+        },
+    )
     assert bare.notice.text == ""
     assert bare.stakes is not None
     assert bare.stakes["v"].tolist() == [180.0]

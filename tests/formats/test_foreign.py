@@ -153,9 +153,17 @@ def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
 
 @pytest.mark.parametrize(
     ("unit", "factor"),
-    [("m/day", 365), ("m d-1", 365), ("meters per day", 365), ("cm/day", 3.65), ("km/yr", 1000), ("m a-1", 1),
-     ("m/y", 1), ("metre/year", 1)],
-)  # fmt: skip
+    [
+        ("m/day", 365),
+        ("m d-1", 365),
+        ("meters per day", 365),
+        ("cm/day", 3.65),
+        ("km/yr", 1000),
+        ("m a-1", 1),
+        ("m/y", 1),
+        ("metre/year", 1),
+    ],
+)
 def test_velocities_of_any_unit_are_in_meter_a_year(tmp_path: Path, unit: str, factor: float) -> None:
     cube = itslive(np.random.default_rng(3))
     for name in ("vx", "vy", "v", "vx_error"):
@@ -283,10 +291,17 @@ def granule(box: GeoBox, value: int, first: str, second: str, **info: Any) -> xr
     vx = np.full(shape, value, np.int16)
     vx[0, 0] = -32767
     attrs = {
-        "units": "meter/year", "grid_mapping": "mapping", "_FillValue": np.int16(-32767), "error": np.float64(3.5),
-        "error_modeled": 34.0, "error_slow": -32767.0, "error_slow_description": "text", "stable_shift": -1.5,
-        "stable_shift_flag": np.int64(1), "stable_count_stationary": 700,
-    }  # fmt: skip
+        "units": "meter/year",
+        "grid_mapping": "mapping",
+        "_FillValue": np.int16(-32767),
+        "error": np.float64(3.5),
+        "error_modeled": 34.0,
+        "error_slow": -32767.0,
+        "error_slow_description": "text",
+        "stable_shift": -1.5,
+        "stable_shift_flag": np.int64(1),
+        "stable_count_stationary": 700,
+    }
     codes = {f"{k}_img{i}": v for k, v in (("mission", "S"), ("satellite", "2A"), ("sensor", "MSI")) for i in (1, 2)}
     dates = {"acquisition_date_img1": first, "acquisition_date_img2": second}
     return xr.Dataset(
@@ -424,8 +439,9 @@ def test_real_ticoi_series(data: Path) -> None:
     assert dict(series.sizes) == {"time": 78, "y": 31, "x": 41, "bnds": 2}
     np.testing.assert_array_equal(series["vx"].values, raw["vx"].transpose("mid_date", "y", "x").astype(np.float32))
     assert series["time_bnds"].values[[0, -1]].astype("M8[D]").astype(str).tolist() == [
-        ["2015-07-30", "2015-08-29"], ["2021-11-25", "2021-12-25"],
-    ]  # fmt: skip
+        ["2015-07-30", "2015-08-29"],
+        ["2021-11-25", "2021-12-25"],
+    ]
     gap = np.isnan(series["vx"].values)
     assert np.array_equal((series["flag"].values & flags.GAP) > 0, gap)
     assert str(grid.geobox_of(series).crs) == "EPSG:32632"
@@ -501,8 +517,12 @@ def test_displacements_of_ticoi_are_a_series(tmp_path: Path, dim: str) -> None:
     np.testing.assert_allclose(series["vy"].values[:, 0], [[-365, np.nan], *[[-365, -730]] * 4], rtol=1e-5)
     between, none = flags.INTERPOLATED, flags.GAP
     assert series["flag"].values[:, 0].tolist() == [
-        [between, none], [between, between], [0, between], [0, between], [0, between]
-    ]  # fmt: skip
+        [between, none],
+        [between, between],
+        [0, between],
+        [0, between],
+        [0, between],
+    ]
     assert og.open_velocity(tmp_path / "d.nc", units="cm")["vx"].values[2, 0, 0] == pytest.approx(3.65)
     one = file.isel(x=[0])
     one.to_netcdf(tmp_path / "one.nc")

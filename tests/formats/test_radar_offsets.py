@@ -27,11 +27,13 @@ def product(tmp_path):
 @pytest.mark.parametrize(
     ("frame", "how"),
     [
-        (FRAME, {}), (Frame(heading=192, look="Right"), {"polarisation": "VV"}), (FRAME, {"days": -24}),
+        (FRAME, {}),
+        (Frame(heading=192, look="Right"), {"polarisation": "VV"}),
+        (FRAME, {"days": -24}),
         (Frame(3031, (-400_000, -560_000), heading=240), {}),
     ],
     ids=["utm", "descending-right-vv", "later-image-first", "antarctica"],
-)  # fmt: skip
+)
 def test_range_and_azimuth_become_motion_on_the_map(frame, how, tmp_path):
     path = write_goff(tmp_path / "renamed.h5", frame, 300.0, -400.0, **how)
     velocity = og.open_velocity(path, dem=frame.dem()).compute()
@@ -196,11 +198,15 @@ def test_unfiltered_offsets_through_filters_and_stable_ground_to_a_series(tmp_pa
     shifts = np.random.default_rng(0).normal(0, 30, (12, 2))
     paths = [
         write_goff(
-            tmp_path / f"{k}.h5", replace(frame, heading=(-12, 192)[k % 2]), flow(0.6, shift[0]),
-            flow(0.8, shift[1]), start=start, seed=k,
+            tmp_path / f"{k}.h5",
+            replace(frame, heading=(-12, 192)[k % 2]),
+            flow(0.6, shift[0]),
+            flow(0.8, shift[1]),
+            start=start,
+            seed=k,
         )
         for k, (start, shift) in enumerate(zip(starts, shifts, strict=True))
-    ]  # fmt: skip
+    ]
     og.write(og.open_velocity(paths, dem=frame.dem()).chunk(mid_date=-1), tmp_path / "nisar.zarr")
     velocity = og.filters.outliers(og.open_velocity(tmp_path / "nisar.zarr").compute())
     velocity = og.correct.stable_ground(velocity, velocity["vx"].isel(mid_date=0, drop=True).copy(data=speed == 0))

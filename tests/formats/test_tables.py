@@ -68,7 +68,7 @@ def assert_plain(table: Table) -> None:
         PLAIN.replace("date", "date [MJD]").replace("2021-06-03", "59368").replace("2021-06-13", "59378.0"),
         PLAIN.replace("Höhe", "Ho\u0308he  ").replace("8.0312", "8.0312,").replace("8.0312,,", " 8.0312,"),
     ],
-)  # fmt: skip
+)
 def test_what_people_save_is_the_same_table(content: str | bytes, tmp_path: Path) -> None:
     assert_plain(saved(tmp_path, content))
 
@@ -78,10 +78,14 @@ def test_workbooks(tmp_path: Path) -> None:
     book.active.append(["Notes on the survey"])
     sheet = book.create_sheet("2021")
     rows = [
-        ["Stakes of 2021"], [], ["Stake", "Lon (°)", "Lat (°)", "Date", "v [m/d]"],
-        ["Höhe", 8.0312, 46.4521, dt.datetime(2021, 6, 3), 112.5 / 365], ["01", 8.0412, 46.4621, 44360, 1098.25 / 365],
-        [], ["Total", None, None, None, 3.3],
-    ]  # fmt: skip
+        ["Stakes of 2021"],
+        [],
+        ["Stake", "Lon (°)", "Lat (°)", "Date", "v [m/d]"],
+        ["Höhe", 8.0312, 46.4521, dt.datetime(2021, 6, 3), 112.5 / 365],
+        ["01", 8.0412, 46.4621, 44360, 1098.25 / 365],
+        [],
+        ["Total", None, None, None, 3.3],
+    ]
     for row in rows:
         sheet.append(row)
     book.save(tmp_path / "a.xlsx")
@@ -117,7 +121,7 @@ def test_workbooks(tmp_path: Path) -> None:
         ("lon, °W", "-49.3", "lon", "degree", -49.3),
         ("Lat (WGS 84)", "46.5", "lat", "degree", 46.5),
     ],
-)  # fmt: skip
+)
 def test_units_of_headings_are_applied(heading: str, value: str, column: str, unit: str, expected: float) -> None:
     for cells in ({heading: [value]}, {heading: [float(value)]}):
         of = np.array([50.0]) if column == "v_error" else None
@@ -126,10 +130,16 @@ def test_units_of_headings_are_applied(heading: str, value: str, column: str, un
 
 @pytest.mark.parametrize(
     ("heading", "column", "unit"),
-    [("v [m]", "v", "m/yr"), ("v_error (2 sigma)", "v_error", "m/yr"),
-     ("v (knots)", "v", "m/yr"), ("x [°]", "x", "m"), ("lat [rad]", "lat", "degree"),
-     ("v [%]", "v", "m/yr"), ("v [m/yr] [m/d]", "v", "m/yr")],
-)  # fmt: skip
+    [
+        ("v [m]", "v", "m/yr"),
+        ("v_error (2 sigma)", "v_error", "m/yr"),
+        ("v (knots)", "v", "m/yr"),
+        ("x [°]", "x", "m"),
+        ("lat [rad]", "lat", "degree"),
+        ("v [%]", "v", "m/yr"),
+        ("v [m/yr] [m/d]", "v", "m/yr"),
+    ],
+)
 def test_other_units_are_refused(heading: str, column: str, unit: str) -> None:
     with pytest.raises(ParameterError, match=r"unit.* Fix: give it in"):
         read(pd.DataFrame({heading: [1.0]})).numbers(column, unit)
@@ -163,11 +173,14 @@ def test_the_whole_column_says_what_a_date_is(dates: list[object], expected: lis
 @pytest.mark.parametrize(
     ("date", "readings"),
     [
-        ("2018.12", "2018-02-13, or month 12"), ("03/06/2021", "2021-06-03 or 2021-03-06"), ("03/06/21", "the year"),
-        ("59368", "2062-07-16, or a Modified Julian Day, 2021-06-03"), ("some day", "must hold dates"),
+        ("2018.12", "2018-02-13, or month 12"),
+        ("03/06/2021", "2021-06-03 or 2021-03-06"),
+        ("03/06/21", "the year"),
+        ("59368", "2062-07-16, or a Modified Julian Day, 2021-06-03"),
+        ("some day", "must hold dates"),
         ("2021-06-31", "must hold dates"),
     ],
-)  # fmt: skip
+)
 def test_dates_that_may_be_two_are_asked_for(date: str, readings: str) -> None:
     with pytest.raises(ParameterError, match=readings):
         read(pd.DataFrame({"date": [date]})).dates("date")
@@ -195,7 +208,7 @@ def test_dates_and_times_in_two_columns(tmp_path: Path) -> None:
         (b"PK\x03\x04" + bytes(100), "cannot be read"),
         ("", "no table"),
     ],
-)  # fmt: skip
+)
 def test_what_is_no_table_says_so(content: str | bytes, message: str, tmp_path: Path) -> None:
     with pytest.raises(ParameterError, match=message):
         saved(tmp_path, content)
@@ -205,8 +218,9 @@ def test_what_is_no_table_says_so(content: str | bytes, message: str, tmp_path: 
 
 def test_too_much_is_refused_with_a_short_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     contents = {
-        "1,000 columns": ",".join(["v"] * 20_000), "100,000 characters": PLAIN + "a" * 2_000_000 + ",1,2,2021,3\n",
-    }  # fmt: skip
+        "1,000 columns": ",".join(["v"] * 20_000),
+        "100,000 characters": PLAIN + "a" * 2_000_000 + ",1,2,2021,3\n",
+    }
     for message, content in contents.items():
         with pytest.raises(OgiveError, match=message) as error:
             saved(tmp_path, content)

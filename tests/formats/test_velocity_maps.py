@@ -164,8 +164,10 @@ def golive(vx: np.ndarray, vy: np.ndarray) -> xr.Dataset:
 def cci(vx: np.ndarray, vy: np.ndarray) -> xr.Dataset:
     """As the ice velocity from Sentinel-1 of ESA's Climate Change Initiative: a time of one, long names."""
     rate = {"units": "m/day", "grid_mapping": "crs", "_FillValue": np.float32(-9999)}
-    maps = {f"land_ice_surface_{n}_velocity": (("time", "y", "x"), v[None], rate)
-            for n, v in (("easting", vx), ("northing", vy))}  # fmt: skip
+    maps = {
+        f"land_ice_surface_{n}_velocity": (("time", "y", "x"), v[None], rate)
+        for n, v in (("easting", vx), ("northing", vy))
+    }
     return xr.Dataset({**maps, "crs": ((), 0, {"spatial_ref": CRS.from_epsg(32607).to_wkt()})})
 
 

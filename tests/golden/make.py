@@ -30,12 +30,22 @@ def item(date: str) -> pystac.Item:
     """A scene whose pixels are those of `support.runs`."""
     stamp, extent = pd.Timestamp(date, tz="UTC"), GRID.geographic_extent
     found = pystac.Item(
-        f"S2A_32TPS_{stamp:%Y%m%d}_0_L2A", extent.json, list(extent.boundingbox), stamp.to_pydatetime(),
-        {"platform": "sentinel-2a", "constellation": "sentinel-2", "sat:relative_orbit": 22, "eo:cloud_cover": 5.0,
-         "view:sun_azimuth": 150.0, "view:sun_elevation": 50.0, "proj:code": f"EPSG:{GRID.crs.epsg}",
-         "s2:processing_baseline": "03.01"},
+        f"S2A_32TPS_{stamp:%Y%m%d}_0_L2A",
+        extent.json,
+        list(extent.boundingbox),
+        stamp.to_pydatetime(),
+        {
+            "platform": "sentinel-2a",
+            "constellation": "sentinel-2",
+            "sat:relative_orbit": 22,
+            "eo:cloud_cover": 5.0,
+            "view:sun_azimuth": 150.0,
+            "view:sun_elevation": 50.0,
+            "proj:code": f"EPSG:{GRID.crs.epsg}",
+            "s2:processing_baseline": "03.01",
+        },
         collection="sentinel-2-l2a",
-    )  # fmt: skip
+    )
     fields = {"proj:shape": list(GRID.shape), "proj:transform": list(GRID.affine)[:6]}
     found.add_asset("nir", pystac.Asset(f"{found.id}_nir.tif", extra_fields=fields))
     return found

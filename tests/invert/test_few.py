@@ -123,8 +123,14 @@ def test_a_cell_does_not_depend_on_the_others(monkeypatch):
     assert (whole["flag"] == 0).mean() > 0.5
     monkeypatch.setattr(_sparse, "_ENTRIES", 500)
     for cells in (np.arange(60), np.arange(7, 8), np.arange(20, 43)):
-        part = answer(replace(o, **{name: getattr(o, name)[:, cells] for name in ("vx", "vy", "ex", "ey")},
-                              kappa=o.kappa[cells], season=o.season[cells]))  # fmt: skip
+        part = answer(
+            replace(
+                o,
+                **{name: getattr(o, name)[:, cells] for name in ("vx", "vy", "ex", "ey")},
+                kappa=o.kappa[cells],
+                season=o.season[cells],
+            )
+        )
         for name, values in part.items():
             np.testing.assert_array_equal(values, whole[name][..., cells], err_msg=name)
 

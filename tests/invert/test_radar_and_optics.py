@@ -99,10 +99,12 @@ def test_real_sentinel1_pairs_of_itslive(data):
     ]
     ice = radar["vx"].notnull().any("mid_date").values
     filled = [part["v"].notnull().values[:, ice].mean() for part in series]
-    apart = np.array([
-        abs(series[0][n] - series[1][n]) / np.hypot(series[0][f"{n}_error"], series[1][f"{n}_error"])
-        for n in ("vx", "vy")
-    ])  # fmt: skip
+    apart = np.array(
+        [
+            abs(series[0][n] - series[1][n]) / np.hypot(series[0][f"{n}_error"], series[1][f"{n}_error"])
+            for n in ("vx", "vy")
+        ]
+    )
     agree = (apart[np.isfinite(apart)] < 1.96).mean()
     print(f"{ice.sum()} cells, months with a value {np.round(filled, 3)}, sources agree in {agree:.1%}")  # noqa: T201
     assert filled[2] > max(filled[:2])

@@ -259,9 +259,13 @@ def test_a_misspelt_group_is_an_error_before_anything_runs():
 
 @pytest.mark.parametrize(
     ("missions", "groups"),
-    [(None, ("L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")), ("LLLSS", ("L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")),
-     ("LLLSN", ("L4_L5", "L7", "L8_L9", "N2A", "S1A_S1B")), ("LLLNS", ("L4_L5", "L7", "L8_L9", "N1", "S2A_S2B"))],
-)  # fmt: skip
+    [
+        (None, ("L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")),
+        ("LLLSS", ("L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")),
+        ("LLLSN", ("L4_L5", "L7", "L8_L9", "N2A", "S1A_S1B")),
+        ("LLLNS", ("L4_L5", "L7", "L8_L9", "N1", "S2A_S2B")),
+    ],
+)
 def test_the_mission_decides_to_which_group_a_satellite_belongs(missions, groups):
     """A satellite of another mission is alone, whatever its number."""
     cube, _ = velocity_cube("100")

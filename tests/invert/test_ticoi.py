@@ -112,12 +112,19 @@ def dense(o, edges, options):
         q = 1 - (e_used - low) / (high - low)
     w, x = q * (dt[use] <= 180 if options.detect_temporal_decorrelation else 1), None
     for solution in range(1, options.nb_max_iteration + 1):
-        old, x = x, np.array([
-            np.linalg.lstsq(
-                np.vstack([w[c][:, None] * a, options.coef * mu]),
-                np.concatenate([w[c] * y[c], options.coef * steps[c]]), rcond=None,
-            )[0] for c in range(2)
-        ])  # fmt: skip
+        old, x = (
+            x,
+            np.array(
+                [
+                    np.linalg.lstsq(
+                        np.vstack([w[c][:, None] * a, options.coef * mu]),
+                        np.concatenate([w[c] * y[c], options.coef * steps[c]]),
+                        rcond=None,
+                    )[0]
+                    for c in range(2)
+                ]
+            ),
+        )
         if solution > 1 and (np.abs(x - old).mean(axis=1) <= options.threshold_it).all():
             break
         if solution == options.nb_max_iteration or use.sum() < count:
@@ -139,9 +146,15 @@ def dense(o, edges, options):
         variance.append((h**2 * noise).sum(axis=1))
         xcount.append(np.maximum(g @ (w[c] @ a), 0))
     overlap = (one[use] < edges[:, 1:]) & (two[use] > edges[:, :1])
-    out = {"vx": g @ x[0] * to_year, "vy": g @ x[1] * to_year, "xcount_x": xcount[0], "xcount_y": xcount[1],
-           "vx_error": variance[0] ** 0.5 * to_year, "vy_error": variance[1] ** 0.5 * to_year,
-           "count": overlap @ w.mean(axis=0)}  # fmt: skip
+    out = {
+        "vx": g @ x[0] * to_year,
+        "vy": g @ x[1] * to_year,
+        "xcount_x": xcount[0],
+        "xcount_y": xcount[1],
+        "vx_error": variance[0] ** 0.5 * to_year,
+        "vy_error": variance[1] ** 0.5 * to_year,
+        "count": overlap @ w.mean(axis=0),
+    }
     return out, inside, {"passes": solution, "n_rejected": (w == 0).all(axis=0).sum(), "used": use.sum()}
 
 
@@ -194,11 +207,13 @@ def test_prior_filter_is_that_of_scipy(window, order):
     every, middle = savitzky_golay(window, order)
     x = np.random.default_rng(0).normal(size=4 * window)
     half = window // 2
-    found = np.concatenate([
-        every[:half] @ x[:window],
-        [middle @ x[i - (window - 1) // 2 :][:window] for i in range(half, len(x) - half)],
-        every[window - half :] @ x[-window:],
-    ])  # fmt: skip
+    found = np.concatenate(
+        [
+            every[:half] @ x[:window],
+            [middle @ x[i - (window - 1) // 2 :][:window] for i in range(half, len(x) - half)],
+            every[window - half :] @ x[-window:],
+        ]
+    )
     np.testing.assert_allclose(found, savgol_filter(x, window, order), rtol=1e-9, atol=1e-12)
 
 
@@ -368,8 +383,11 @@ def test_agrees_with_the_published_program(name, regu, delete_outliers, tmp_path
     cube, _ = velocity_cube(name)
     cube = cube.isel(y=slice(0, 12, 5), x=slice(0, 12, 5))  # more than three pixels would be averaged in its prior
     sentinel = cube["satellite_img1"].values == "2A"
-    codes = {f"{k}_img{i}": ("mid_date", np.where(sentinel, *v)) for i in (1, 2)
-             for k, v in {"mission": ("S", "L"), "sensor": ("MSI", "C")}.items()}  # fmt: skip
+    codes = {
+        f"{k}_img{i}": ("mid_date", np.where(sentinel, *v))
+        for i in (1, 2)
+        for k, v in {"mission": ("S", "L"), "sensor": ("MSI", "C")}.items()
+    }
     export.to_itslive(cube.assign_coords(codes), tmp_path / "cube.zarr", author=AUTHOR)
     peer = CubeDataClass()
     peer.load(str(tmp_path / "cube.zarr"), chunks=-1)
@@ -380,9 +398,17 @@ def test_agrees_with_the_published_program(name, regu, delete_outliers, tmp_path
     for pixel in range(9):
         y, x = (float(cube[d][i]) for d, i in zip("yx", divmod(pixel, 3), strict=True))
         theirs = process(
-            peer, x, y, None, regu=regu, obs_filt=prior, first_date_interpol=first, last_date_interpol=last,
-            proj=peer.ds.proj4, conf=False,
-        )  # fmt: skip
+            peer,
+            x,
+            y,
+            None,
+            regu=regu,
+            obs_filt=prior,
+            first_date_interpol=first,
+            last_date_interpol=last,
+            proj=peer.ds.proj4,
+            conf=False,
+        )
         edges = np.stack([(theirs[d].values - np.datetime64("1970-01-01", "ns")) / DAY for d in ("date1", "date2")], 1)
         if pixel == 0:
             ours = ticoi(o, edges, options)

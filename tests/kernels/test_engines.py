@@ -60,11 +60,22 @@ def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[n
 @pytest.mark.parametrize(
     ("engine", "chip", "search", "step"),
     [
-        ("dense", 31, 8, 1), ("dense", 9, 25, 1), ("blocks", 32, 8, 2), ("blocks", 31, 8, 3), ("blocks", 32, 8, 8),
-        ("blocks", (16, 32, 64), 25, 8), ("blocks", 32, 32, 16), ("blocks", 64, 16, 32), ("blocks", 32, 16, 32),
-        ("blocks", 16, 4, 16), ("blocks", 32, 8, 48), ("fft", 32, 8, 96), ("fft", 64, 32, 48), ("fft", 16, 4, 64),
+        ("dense", 31, 8, 1),
+        ("dense", 9, 25, 1),
+        ("blocks", 32, 8, 2),
+        ("blocks", 31, 8, 3),
+        ("blocks", 32, 8, 8),
+        ("blocks", (16, 32, 64), 25, 8),
+        ("blocks", 32, 32, 16),
+        ("blocks", 64, 16, 32),
+        ("blocks", 32, 16, 32),
+        ("blocks", 16, 4, 16),
+        ("blocks", 32, 8, 48),
+        ("fft", 32, 8, 96),
+        ("fft", 64, 32, 48),
+        ("fft", 16, 4, 64),
     ],
-)  # fmt: skip
+)
 def test_the_engine_is_the_one_that_was_measured_to_be_the_fastest(engine, chip, search, step) -> None:
     assert _search.engine_of(NCC(chip, search, step)._geometry) == engine
 

@@ -244,8 +244,9 @@ def test_orientation_is_the_published_formula(image) -> None:
         angle = np.arctan2(second(*one), second(*two))
         expected += np.cos(angle) + np.sin(angle)
     # Rounding of a small second difference turns its direction.
-    np.testing.assert_allclose(inner("orientation", apply("orientation", image)[0]), inner("orientation", expected),
-                               atol=2e-3)  # fmt: skip
+    np.testing.assert_allclose(
+        inner("orientation", apply("orientation", image)[0]), inner("orientation", expected), atol=2e-3
+    )
 
 
 def test_orientation_knows_directions_and_not_strength(image) -> None:
@@ -272,9 +273,17 @@ def test_orientation_of_a_paraboloid_of_revolution_is_its_diagonal() -> None:
 
 def test_halo_and_names() -> None:
     assert {n: f.halo for n, f in enhance.FILTERS.items()} == {
-        "none": 0, "band_pass": 9, "high_pass": 9, "box_high_pass": 4, "wallis": 10, "sobel_x": 1, "sobel_y": 1,
-        "sobel_sum": 1, "sobel": 1, "orientation": 3,
-    }  # fmt: skip
+        "none": 0,
+        "band_pass": 9,
+        "high_pass": 9,
+        "box_high_pass": 4,
+        "wallis": 10,
+        "sobel_x": 1,
+        "sobel_y": 1,
+        "sobel_sum": 1,
+        "sobel": 1,
+        "orientation": 3,
+    }
     with pytest.raises(ParameterError, match=r"enhance: .*none, band_pass.* \(found 'clahe'\)"):
         enhance.get("clahe")
 

@@ -318,9 +318,10 @@ def test_a_cube_of_dense_flow(moving) -> None:
     assert (inner["chip_size_width"].values > 0).all()
     assert (velocity["interp_mask"].values == 0).all()
     kept = og.track(
-        cube.assign(mask=cube["mask"].where(cube["x"] < 601000, 1).astype(np.uint8)), og.make_pairs(cube, days=[9, 11]),
+        cube.assign(mask=cube["mask"].where(cube["x"] < 601000, 1).astype(np.uint8)),
+        og.make_pairs(cube, days=[9, 11]),
         dataclasses.replace(kernel, fill="keep"),
-    ).compute()  # fmt: skip
+    ).compute()
     filled = kept["interp_mask"].values == 1
     assert filled.any()
     assert np.isfinite(kept["vx"].values[filled]).all()

@@ -205,13 +205,22 @@ def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
 def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
     image = scene(shape_of(kernel))
     every = np.ones(image.shape, bool)
-    window = {name: kernel.prepare(np.full_like(image, value), every) for name, value in
-              {"flat": 0.3, "zero": 0, "nan": np.nan, "inf": np.inf}.items()}  # fmt: skip
+    window = {
+        name: kernel.prepare(np.full_like(image, value), every)
+        for name, value in {"flat": 0.3, "zero": 0, "nan": np.nan, "inf": np.inf}.items()
+    }
     window |= {"image": kernel.prepare(image, every), "masked": kernel.prepare(image, ~every)}
     for pair in (
-        ("flat", "image"), ("image", "zero"), ("zero", "flat"), ("nan", "image"), ("image", "inf"), ("nan", "inf"),
-        ("masked", "image"), ("image", "masked"), ("masked", "masked"),
-    ):  # fmt: skip
+        ("flat", "image"),
+        ("image", "zero"),
+        ("zero", "flat"),
+        ("nan", "image"),
+        ("image", "inf"),
+        ("nan", "inf"),
+        ("masked", "image"),
+        ("image", "masked"),
+        ("masked", "masked"),
+    ):
         result = kernel.match(*(window[name] for name in pair))
         assert (result["flag"] & (flags.FLAT | flags.NO_DATA) != 0).all(), pair
         for name in ("dy", "dx", "corr"):

@@ -266,9 +266,13 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
 
 
 @given(
-    dy=st.floats(-0.9, 0.9), dx=st.floats(-0.9, 0.9), curvature=st.floats(0.01, 3), stretch=st.floats(0.2, 5),
-    skew=st.floats(-0.9, 0.9), top=st.floats(-1, 1),
-)  # fmt: skip
+    dy=st.floats(-0.9, 0.9),
+    dx=st.floats(-0.9, 0.9),
+    curvature=st.floats(0.01, 3),
+    stretch=st.floats(0.2, 5),
+    skew=st.floats(-0.9, 0.9),
+    top=st.floats(-1, 1),
+)
 def test_the_quadric_is_exact_on_a_paraboloid(dy, dx, curvature, stretch, skew, top) -> None:
     y, x = np.mgrid[-2.0:3, -2:3]
     hxx, hyy = curvature, curvature * stretch
@@ -307,10 +311,12 @@ def test_the_second_peak_is_looked_for_outside_a_box_of_five() -> None:
     ("name", "chip", "refine", "rmse"),
     # Measured .0230, .0374; a published tracker with a 64-fold pyramid has .025, .042. Refined .0081, .0187.
     [
-        ("P1", 64, "quadric", 0.024), ("P2", 32, "quadric", 0.0385),
-        ("P1", 32, "translation", 0.0085), ("P2", 64, "translation", 0.020),
+        ("P1", 64, "quadric", 0.024),
+        ("P2", 32, "quadric", 0.0385),
+        ("P1", 32, "translation", 0.0085),
+        ("P2", 64, "translation", 0.020),
     ],
-)  # fmt: skip
+)
 def test_error_on_a_winding_stream(name, chip, refine, rmse) -> None:
     got = score(cached_pair(name), NCC(chip=chip, search=8, step=8, refine=refine))
     # Neighbours that judge and correct a vector need a wider halo.

@@ -252,18 +252,20 @@ def kernels_of(bodies: dict[str, str]) -> str:
     )
 
 
-LINES = kernels_of({
-    "fill": "x[k] = n;",
-    "mirror": "memory[k] = k; __syncthreads(); x[k] = memory[n - 1 - k];",
-    "swap": "x[k] = __shfl_xor_sync(15, k, 1);",
-    "unguarded": "memory[k] = k; x[k] = memory[0];",
-    "two_barriers": "if (k < 2) __syncthreads();\n else __syncthreads();",
-    "read_unwritten": "x[k] = memory[k];",
-    "part_ways": "if (k < 2) __syncthreads(); x[k] = n;",
-    "write_behind": "x[n + k] = 1;",
-    "write_before": "x[k - 1] = 1;",
-    "share_too_much": "memory[n + k] = 1;",
-})  # fmt: skip
+LINES = kernels_of(
+    {
+        "fill": "x[k] = n;",
+        "mirror": "memory[k] = k; __syncthreads(); x[k] = memory[n - 1 - k];",
+        "swap": "x[k] = __shfl_xor_sync(15, k, 1);",
+        "unguarded": "memory[k] = k; x[k] = memory[0];",
+        "two_barriers": "if (k < 2) __syncthreads();\n else __syncthreads();",
+        "read_unwritten": "x[k] = memory[k];",
+        "part_ways": "if (k < 2) __syncthreads(); x[k] = n;",
+        "write_behind": "x[n + k] = 1;",
+        "write_before": "x[k - 1] = 1;",
+        "share_too_much": "memory[n + k] = 1;",
+    }
+)
 
 
 def run(name: str, *args: Any, threads: int = 4, shared: int = 0) -> None:

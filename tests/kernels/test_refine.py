@@ -210,8 +210,13 @@ def quadratic(shape: tuple[int, int], step: int, i: int, j: int) -> tuple[NDArra
     y, x = y - step * i, x - step * j
     terms = np.stack([np.ones(shape), x, y, x * x / 2, x * y, y * y / 2])
     field = np.tensordot(k[::-1], terms, 1)
-    gradient = np.stack([k[:, 1, None, None] + k[:, 3, None, None] * x + k[:, 4, None, None] * y,
-                         k[:, 2, None, None] + k[:, 4, None, None] * x + k[:, 5, None, None] * y], 1)  # fmt: skip
+    gradient = np.stack(
+        [
+            k[:, 1, None, None] + k[:, 3, None, None] * x + k[:, 4, None, None] * y,
+            k[:, 2, None, None] + k[:, 4, None, None] * x + k[:, 5, None, None] * y,
+        ],
+        1,
+    )
     return field, tuple(k[:, 1:].ravel()), gradient.reshape(4, *shape)
 
 
@@ -267,8 +272,14 @@ def test_scatter_is_what_neighbours_are_off_their_surface(half) -> None:
     lever = rng.standard_normal((2, 4, 5, 5)).astype(np.float32)
     quadratic = 0.5 * np.tensordot(bend.reshape(2, 3), [m * m, 2 * k * m, k * k], 1)
     u = np.tensordot(e.reshape(2, 2), [m, k], 1) + quadratic
-    gradient = np.stack([e[0] + bend[0] * m + bend[1] * k, e[1] + bend[1] * m + bend[2] * k,
-                         e[2] + bend[3] * m + bend[4] * k, e[3] + bend[4] * m + bend[5] * k])  # fmt: skip
+    gradient = np.stack(
+        [
+            e[0] + bend[0] * m + bend[1] * k,
+            e[1] + bend[1] * m + bend[2] * k,
+            e[2] + bend[3] * m + bend[4] * k,
+            e[3] + bend[4] * m + bend[5] * k,
+        ]
+    )
     field = 3 + u[::-1] + (lever * gradient).sum(1) + off
     part = np.s_[2 - half : 3 + half, 2 - half : 3 + half]
     got = scatter(field, lever, step, e, bend, half)
@@ -321,9 +332,16 @@ class Case:
 
     def refine(self, mode: Any = "translation", valid: Any = (None, None)) -> dict[str, NDArray[Any]]:
         return refine(
-            prepare(self.one, valid[0]), prepare(self.two, valid[1]), self.dy, self.dx, self.accepted, self.chip,
-            centre=self.centre, step=8, mode=mode,
-        )  # fmt: skip
+            prepare(self.one, valid[0]),
+            prepare(self.two, valid[1]),
+            self.dy,
+            self.dx,
+            self.accepted,
+            self.chip,
+            centre=self.centre,
+            step=8,
+            mode=mode,
+        )
 
 
 def case(pair: TruthPair, chip: int) -> Case:
@@ -338,8 +356,17 @@ def case(pair: TruthPair, chip: int) -> Case:
     bits = filters.neighbour_test(*stack, np.full(stack[0].shape, max(1, chip // 16)), noise=0.2)[0]
     height, width = pair.image1.shape
     inner = ((y > 72) & (y < height - 72))[:, None] & (x > 72) & (x < width - 72)
-    return Case(one, two, found["dy"], found["dx"], np.isfinite(found["dy"]) & (bits == 0),
-                np.stack(pair.displacement(y[:, None], x)), inner, centre, chip)  # fmt: skip
+    return Case(
+        one,
+        two,
+        found["dy"],
+        found["dx"],
+        np.isfinite(found["dy"]) & (bits == 0),
+        np.stack(pair.displacement(y[:, None], x)),
+        inner,
+        centre,
+        chip,
+    )
 
 
 @functools.cache
@@ -371,9 +398,14 @@ def covered(e: NDArray[Any], sigma: NDArray[Any]) -> None:
 @pytest.mark.parametrize(
     ("name", "chip", "mode", "rmse"),
     # Measured .0082, .0081, .0082; .0633, .0190.
-    [("P1", 32, "translation", 0.0085), ("P1", 32, "fixed", 0.0085), ("P1", 32, "affine", 0.0086),
-     ("P2", 16, "translation", 0.066), ("P2", 64, "translation", 0.0200)],
-)  # fmt: skip
+    [
+        ("P1", 32, "translation", 0.0085),
+        ("P1", 32, "fixed", 0.0085),
+        ("P1", 32, "affine", 0.0086),
+        ("P2", 16, "translation", 0.066),
+        ("P2", 64, "translation", 0.0200),
+    ],
+)
 def test_error_on_a_winding_stream_and_the_error_told(name, chip, mode, rmse) -> None:
     truth = named(name, chip)
     e, sigma = errors(truth.refine(mode), truth)
@@ -389,9 +421,13 @@ def test_error_on_a_winding_stream_and_the_error_told(name, chip, mode, rmse) ->
 @pytest.mark.parametrize(
     ("chip", "mode", "rmse", "z"),
     # Measured .0242, .0160, .0154, .0146; the translation alone has .072 and .101.
-    [(32, "translation", 0.026, 1.1), (64, "translation", 0.018, 1.1), (64, "fixed", 0.017, 1.1),
-     (64, "affine", 0.016, 1.1)],
-)  # fmt: skip
+    [
+        (32, "translation", 0.026, 1.1),
+        (64, "translation", 0.018, 1.1),
+        (64, "fixed", 0.017, 1.1),
+        (64, "affine", 0.016, 1.1),
+    ],
+)
 def test_error_on_alpine_texture(data, chip, mode, rmse, z) -> None:
     truth = named("P4", chip, image=data / EVEREST)
     e, sigma = errors(truth.refine(mode), truth)
@@ -418,8 +454,11 @@ def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> 
     rng = np.random.default_rng(2)
     noisy = []
     for image in (one, two):
-        noise = ndimage.gaussian_filter(rng.standard_normal(image.shape), smooth) if smooth else rng.standard_normal(
-            image.shape)  # fmt: skip
+        noise = (
+            ndimage.gaussian_filter(rng.standard_normal(image.shape), smooth)
+            if smooth
+            else rng.standard_normal(image.shape)
+        )
         noisy.append(np.round(800 * (image + 0.2 * noise / noise.std()) + 8000).astype(np.uint16))
     truth = case(TruthPair(noisy[0], noisy[1], uniform_field(0.4, 0.7), "uniform"), chip)
     e, sigma = errors(truth.refine(), truth)
@@ -444,8 +483,10 @@ def test_strain_is_found(mode) -> None:
     size, e = 256, (0.012, -0.008, 0.006, -0.01)
     one, two = scene_pair(size, sheared(size, e, 1.3, -0.6), noise=0.02)
     y = 63.5 + 8 * np.arange(17)
-    start = [np.round(1.3 + e[2] * (y - 127.5) + (e[3] * (y - 127.5))[:, None]),
-             np.round(-0.6 + e[0] * (y - 127.5) + (e[1] * (y - 127.5))[:, None])]  # fmt: skip
+    start = [
+        np.round(1.3 + e[2] * (y - 127.5) + (e[3] * (y - 127.5))[:, None]),
+        np.round(-0.6 + e[0] * (y - 127.5) + (e[1] * (y - 127.5))[:, None]),
+    ]
     got = refine(prepare(one), prepare(two), *start, np.ones((17, 17), bool), 48, centre=63.5, step=8, mode=mode)
     assert (got["iterations"] > 0).all()
     cells = np.s_[:] if mode == "affine" else np.s_[2:-2, 2:-2]
@@ -519,9 +560,16 @@ def masked_case(seed: int) -> tuple[Case, tuple[NDArray[np.bool_], NDArray[np.bo
 def test_any_crop_with_its_halo_gives_the_same_bits(mode) -> None:
     truth, valid, chips = masked_case(1)
     whole = refine(
-        prepare(truth.one, valid[0]), prepare(truth.two, valid[1]), truth.dy, truth.dx, truth.accepted, chips,
-        centre=truth.centre, step=8, mode=mode,
-    )  # fmt: skip
+        prepare(truth.one, valid[0]),
+        prepare(truth.two, valid[1]),
+        truth.dy,
+        truth.dx,
+        truth.accepted,
+        chips,
+        centre=truth.centre,
+        step=8,
+        mode=mode,
+    )
     assert (whole["iterations"] > 0).mean() > 0.8
     rng = np.random.default_rng(2)
     n, room = reach(32, 8), 16 + 8 + PIXELS
@@ -536,10 +584,16 @@ def test_any_crop_with_its_halo_gives_the_same_bits(mode) -> None:
         y, x = int(truth.centre - 3.5 + 8 * i) - margin, int(truth.centre - 3.5 + 8 * j) - margin
         pixels = np.s_[y : y + 2 * margin + 8 * m, x : x + 2 * margin + 8 * k]
         part = refine(
-            prepare(truth.one[pixels], valid[0][pixels]), prepare(truth.two[pixels], valid[1][pixels]),
-            truth.dy[cells], truth.dx[cells], truth.accepted[cells], chips[cells], centre=margin + 3.5, step=8,
+            prepare(truth.one[pixels], valid[0][pixels]),
+            prepare(truth.two[pixels], valid[1][pixels]),
+            truth.dy[cells],
+            truth.dx[cells],
+            truth.accepted[cells],
+            chips[cells],
+            centre=margin + 3.5,
+            step=8,
             mode=mode,
-        )  # fmt: skip
+        )
         if margin < room - 4:  # the image's own edge is too near
             continue
         for name, value in part.items():
@@ -577,9 +631,15 @@ def test_masked_pixels_have_no_influence() -> None:
     truth, valid, _ = masked_case(5)
     spoilt = [np.where(v, im, np.float32(0)) for im, v in zip((truth.one, truth.two), valid)]
     got = refine(
-        prepare(spoilt[0], valid[0]), prepare(spoilt[1], valid[1]), truth.dy, truth.dx, truth.accepted, 32,
-        centre=truth.centre, step=8,
-    )  # fmt: skip
+        prepare(spoilt[0], valid[0]),
+        prepare(spoilt[1], valid[1]),
+        truth.dy,
+        truth.dx,
+        truth.accepted,
+        32,
+        centre=truth.centre,
+        step=8,
+    )
     plain = truth.refine()
     done = got["iterations"] > 0
     touched = done & (got["corr"] != plain["corr"])
@@ -589,8 +649,9 @@ def test_masked_pixels_have_no_influence() -> None:
     assert rms(e[:, touched]) < 0.03
     assert 0.7 < nmad((e / sigma)[:, touched]) < 1.4
     # Zeros taken for data would be the brightest edges of the scene.
-    wrong = refine(prepare(spoilt[0]), prepare(spoilt[1]), truth.dy, truth.dx, truth.accepted, 32, centre=truth.centre,
-                   step=8)  # fmt: skip
+    wrong = refine(
+        prepare(spoilt[0]), prepare(spoilt[1]), truth.dy, truth.dx, truth.accepted, 32, centre=truth.centre, step=8
+    )
     assert rms((np.stack([wrong["dy"], wrong["dx"]]) - truth.truth)[:, touched]) > 2 * rms(e[:, touched])
 
 

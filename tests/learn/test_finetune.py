@@ -36,9 +36,15 @@ from ogive.learn import files, judge, losses, scenes, train  # noqa: E402
 
 F = np.float32
 SPEC = WorldSpec(
-    size_km=(2.4, 3.0), n_sentinel2=7, n_landsat=0, start="2022-06-20", end="2022-08-20", cloud=0.0, wedge=False,
+    size_km=(2.4, 3.0),
+    n_sentinel2=7,
+    n_landsat=0,
+    start="2022-06-20",
+    end="2022-08-20",
+    cloud=0.0,
+    wedge=False,
     red=True,
-)  # fmt: skip
+)
 QUICK = tuned.Tuning(steps=4, every=2, size=64, synthetic=1, rate=5e-3)
 
 SHORT = functools.lru_cache(functools.partial(flow_pair, size=64))
@@ -64,10 +70,15 @@ def pairs(cube: xr.Dataset) -> pd.DataFrame:
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Little to make and to judge by."""
     for name, value in {
-        "judge.LEVELS": {"easy": LEVELS["easy"]}, "judge.SEEDS": range(200, 201), "judge.SIZE": 96,
-        "judge._known": KNOWN, "card.SEEDS": range(100, 101), "card.flow_pair": SHORT,
-        "finetune.JUDGED": 2, "finetune.CHAPTER": 2,
-    }.items():  # fmt: skip
+        "judge.LEVELS": {"easy": LEVELS["easy"]},
+        "judge.SEEDS": range(200, 201),
+        "judge.SIZE": 96,
+        "judge._known": KNOWN,
+        "card.SEEDS": range(100, 101),
+        "card.flow_pair": SHORT,
+        "finetune.JUDGED": 2,
+        "finetune.CHAPTER": 2,
+    }.items():
         monkeypatch.setattr(f"ogive.learn.{name}", value)
 
 
@@ -344,10 +355,12 @@ def test_less_closure_at_the_price_of_bias_is_not_better() -> None:
 def test_command(world, start, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(tuned, "Tuning", lambda **given: replace(QUICK, **given))
     content = {
-        "output": "result", "search": {"source": str(world.items_file)},
+        "output": "result",
+        "search": {"source": str(world.items_file)},
         "pairs": {"days": [5, 60], "same_orbit": False},
-        "kernel": {"name": "flow_net", "weights": "start.json", "search": 6}, "invert": None,
-    }  # fmt: skip
+        "kernel": {"name": "flow_net", "weights": "start.json", "search": 6},
+        "invert": None,
+    }
     (tmp_path / "run.yaml").write_text(yaml.safe_dump(content))
     assert run.load(tmp_path / "run.yaml").make_kernel() == FlowNet(weights=str(start), search=6)
     line = ["finetune", str(tmp_path / "run.yaml"), "--steps", "2", "--output", str(tmp_path / "mine"), "--json"]
@@ -367,9 +380,12 @@ def test_several_bands_from_learning_to_the_store(world, start, tmp_path, monkey
     """The run file names bands; the kernel that it names compares one, so the command takes its own."""
     monkeypatch.setattr(tuned, "Tuning", lambda **given: replace(QUICK, **given))
     content = {
-        "output": str(tmp_path / "result"), "search": {"source": str(world.items_file)}, "invert": None,
-        "cube": {"band": ["nir", "red"]}, "pairs": {"days": [5, 60], "same_orbit": False},
-    }  # fmt: skip
+        "output": str(tmp_path / "result"),
+        "search": {"source": str(world.items_file)},
+        "invert": None,
+        "cube": {"band": ["nir", "red"]},
+        "pairs": {"days": [5, 60], "same_orbit": False},
+    }
     path = tmp_path / "run.yaml"
     path.write_text(yaml.safe_dump(content))
     mine = tmp_path / "mine"

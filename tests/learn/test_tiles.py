@@ -307,10 +307,12 @@ def test_what_was_interpolated_is_no_label(source, tmp_path) -> None:
         ({"velocity": lambda s: s.velocity.assign(stack_count=1)}, {}, ParameterError, "single pairs"),
         (
             {"velocity": lambda s: s.velocity.drop_vars(["vx_error", "vx_error_px"])},
-            {}, ParameterError, "needs vx_error",
+            {},
+            ParameterError,
+            "needs vx_error",
         ),
     ],
-)  # fmt: skip
+)
 def test_what_does_not_fit_is_named(source, tmp_path, change, options, error, message) -> None:
     changed = replace(source, **{name: make(source) for name, make in change.items()})
     with pytest.raises(error, match=message):

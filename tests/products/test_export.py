@@ -243,8 +243,9 @@ def test_flags_in_netcdf_have_the_type_of_their_variable(velocity: xr.Dataset, t
         velocity = xr.load_dataset(export.to_netcdf(velocity, tmp_path / "before.nc"), engine="h5netcdf")
     with h5py.File(export.to_netcdf(velocity, tmp_path / "v.nc")) as file:
         for name, key, values in (
-            ("flag", "flag_masks", [1 << k for k in range(16)]), ("interp_mask", "flag_values", [0, 1]),
-        ):  # fmt: skip
+            ("flag", "flag_masks", [1 << k for k in range(16)]),
+            ("interp_mask", "flag_values", [0, 1]),
+        ):
             assert file[name].attrs[key].dtype == file[name].dtype
             assert file[name].attrs[key].tolist() == values
         assert file["vx"].attrs["bands"].tolist() == [4, 8]

@@ -43,9 +43,18 @@ from yamllint.config import YamlLintConfig
 from support import DATA, ROOT
 
 DEPLOY = ROOT / "deploy"
-LINT = YamlLintConfig(yaml.safe_dump({"extends": "default", "rules": {
-    "line-length": {"max": 120}, "document-start": "disable", "comments": {"min-spaces-from-content": 1},
-}}))  # fmt: skip
+LINT = YamlLintConfig(
+    yaml.safe_dump(
+        {
+            "extends": "default",
+            "rules": {
+                "line-length": {"max": 120},
+                "document-start": "disable",
+                "comments": {"min-spaces-from-content": 1},
+            },
+        }
+    )
+)
 KUBERNETES = kubernetes_validate.latest_version()
 
 
@@ -135,9 +144,10 @@ def test_the_image_has_the_versions_of_these_tests() -> None:
     assert len(here) > 100
     assert {"dask", "distributed", "numpy", "zarr", "jupyterhub", "dask-gateway"} <= set(here)
     differs = {
-        name: version for name, version in here.items()
+        name: version
+        for name, version in here.items()
         if [str(r.specifier) for r in versions.get(name, [])] != [f"=={version}"]
-    }  # fmt: skip
+    }
     assert differs == {}, "run make lock, or make the environment anew"
 
 
@@ -389,13 +399,20 @@ def test_every_profile_makes_a_right_pod(name: str, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr("kubespawner.spawner.shared_client", lambda name: None)
     single = HUBS[name]["singleuser"]
     spawned = {
-        "image": f"{single['image']['name']}:{single['image']['tag']}", "service_account": single["serviceAccountName"],
-        "cpu_guarantee": single["cpu"]["guarantee"], "cpu_limit": single["cpu"]["limit"],
-        "mem_guarantee": single["memory"]["guarantee"], "mem_limit": single["memory"]["limit"],
-        "default_url": single["defaultUrl"], "start_timeout": single["startTimeout"], "namespace": "ogive",
-        "environment": single["extraEnv"], "lifecycle_hooks": single["lifecycleHooks"],
-        "volumes": single["storage"]["extraVolumes"], "volume_mounts": single["storage"]["extraVolumeMounts"],
-    }  # fmt: skip
+        "image": f"{single['image']['name']}:{single['image']['tag']}",
+        "service_account": single["serviceAccountName"],
+        "cpu_guarantee": single["cpu"]["guarantee"],
+        "cpu_limit": single["cpu"]["limit"],
+        "mem_guarantee": single["memory"]["guarantee"],
+        "mem_limit": single["memory"]["limit"],
+        "default_url": single["defaultUrl"],
+        "start_timeout": single["startTimeout"],
+        "namespace": "ogive",
+        "environment": single["extraEnv"],
+        "lifecycle_hooks": single["lifecycleHooks"],
+        "volumes": single["storage"]["extraVolumes"],
+        "volume_mounts": single["storage"]["extraVolumeMounts"],
+    }
     assert len([p for p in single["profileList"] if p.get("default")]) == 1
     assert (ROOT / "notebooks" / Path(single["defaultUrl"]).name).is_file()
     for profile in single["profileList"]:

@@ -29,9 +29,15 @@ TEXTS = [
 ]
 # The dates and the glacier's id are those of the real demo; slow ice, because the small glacier would shear too much.
 SPEC = WorldSpec(
-    size_km=(2.4, 3.0), n_sentinel2=6, n_landsat=0, start="2022-05-20", end="2022-09-20",
-    cloud=0.0, speed=100.0, wedge=False,
-)  # fmt: skip
+    size_km=(2.4, 3.0),
+    n_sentinel2=6,
+    n_landsat=0,
+    start="2022-05-20",
+    end="2022-09-20",
+    cloud=0.0,
+    speed=100.0,
+    wedge=False,
+)
 
 
 def blocks(page: Path, *tags: str) -> list[tuple[int, str]]:

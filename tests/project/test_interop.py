@@ -88,9 +88,16 @@ def test_ticoi_inverts_what_we_export(velocity: xr.Dataset, tmp_path: Path) -> N
     cube = ticoi(export.to_ticoi(velocity, tmp_path / "cube.nc"))
     x, y = float(velocity["x"][6]), float(velocity["y"][6])
     prior, _ = cube.filter_cube_before_inversion(
-        smooth_method="savgol", s_win=3, t_win=90, sigma=3, order=3, proj=cube.ds.proj4, regu="1accelnotnull",
-        delete_outliers={"mz_score": 3.5}, verbose=False,
-    )  # fmt: skip
+        smooth_method="savgol",
+        s_win=3,
+        t_win=90,
+        sigma=3,
+        order=3,
+        proj=cube.ds.proj4,
+        regu="1accelnotnull",
+        delete_outliers={"mz_score": 3.5},
+        verbose=False,
+    )
     result = core.process(cube, x, y, str(tmp_path), obs_filt=prior, proj=cube.ds.proj4, returned="invert", conf=False)
     result = result[0] if isinstance(result, list | tuple) else result
     assert len(result) > 20

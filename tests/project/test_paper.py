@@ -80,8 +80,11 @@ def test_the_edge_of_a_mask_is_no_edge_of_the_image(name) -> None:
 
 def scenes(first: int, second: int, summer: tuple[str, str] = ("2020-06-02", "2021-06-02")) -> pd.DataFrame:
     """So many scenes in two summers of 150 days, and some outside."""
-    dates = [pd.Timestamp(start) + pd.Timedelta(days=148.0 * k / (n - 1)) for start, n in zip(summer, (first, second))
-             for k in range(n)]  # fmt: skip
+    dates = [
+        pd.Timestamp(start) + pd.Timedelta(days=148.0 * k / (n - 1))
+        for start, n in zip(summer, (first, second))
+        for k in range(n)
+    ]
     dates += [pd.Timestamp(summer[0]) + pd.Timedelta(days=d) for d in (-10, 160, 200, 340)]
     return pd.DataFrame({"id": [f"s{k:02}" for k in range(len(dates))], "datetime": dates})
 
@@ -224,12 +227,20 @@ def three_pairs() -> xr.Dataset:
     dims, box = ("mid_date", "y", "x"), BOX[:1, :2]
     first = np.array(["2020-06-01", "2020-07-01", "2020-05-01"], "M8[ns]")
     return xr.Dataset(
-        {"vx": (dims, vx), "vy": (dims, -vx), "vx_error": ("mid_date", [5.0, 5.0, 4.0]), "vx_error_px": (dims, error),
-         "vy_error": ("mid_date", [1.0, 1.0, 1.0])},
-        {"acquisition_date_img1": ("mid_date", first),
-         "acquisition_date_img2": ("mid_date", first + np.timedelta64(1, "W")),
-         **grid.coordinates(box), "mapping": grid.mapping(box)},
-    )  # fmt: skip
+        {
+            "vx": (dims, vx),
+            "vy": (dims, -vx),
+            "vx_error": ("mid_date", [5.0, 5.0, 4.0]),
+            "vx_error_px": (dims, error),
+            "vy_error": ("mid_date", [1.0, 1.0, 1.0]),
+        },
+        {
+            "acquisition_date_img1": ("mid_date", first),
+            "acquisition_date_img2": ("mid_date", first + np.timedelta64(1, "W")),
+            **grid.coordinates(box),
+            "mapping": grid.mapping(box),
+        },
+    )
 
 
 def test_mosaics_counted_by_hand() -> None:
@@ -285,8 +296,17 @@ def study(folder: Path) -> tuple[Path, dict[str, xr.Dataset]]:
     # The published speeds are metres on the ground, the ends are places on the map.
     scale = pyproj.Proj(BOX.crs.to_wkt()).get_factors(*_degrees(x, np.full(3, y))).meridional_scale
     ends = [x + np.array(GPS) * scale * np.sin(azimuth), y + np.array(GPS) * scale * np.cos(azimuth)]
-    table = pd.DataFrame({"id": ["4", "5", "6"], "x": x, "y": y, "date0": "2020-09-15", "date1": "2021-09-15",
-                          "x1": ends[0], "y1": ends[1]})  # fmt: skip
+    table = pd.DataFrame(
+        {
+            "id": ["4", "5", "6"],
+            "x": x,
+            "y": y,
+            "date0": "2020-09-15",
+            "date1": "2021-09-15",
+            "x1": ends[0],
+            "y1": ends[1],
+        }
+    )
     table.to_csv(folder / "stakes.csv", index=False)
     nearest = np.abs(np.asarray(PLACE["x"])[:, None] - x).argmin(1)
     maps = {}

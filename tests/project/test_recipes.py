@@ -46,9 +46,13 @@ def run(tree: Path, program: str) -> str:
     """What a program says that uses the package of a tree."""
     path = os.pathsep.join([str(tree / "src"), str(ROOT / "tests")])
     done = subprocess.run(
-        [sys.executable, "-W", "ignore", "-c", program], capture_output=True, text=True, check=False, cwd=tree,
+        [sys.executable, "-W", "ignore", "-c", program],
+        capture_output=True,
+        text=True,
+        check=False,
+        cwd=tree,
         env={**os.environ, "PYTHONPATH": path},
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 

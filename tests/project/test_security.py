@@ -33,9 +33,15 @@ from support.servers import range_server, remote_range_server
 
 SOURCE = Path(og.__file__).parent
 SPEC = WorldSpec(
-    size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=0, start="2022-06-25", end="2022-08-10",
-    cloud=0.0, speed=60.0, wedge=False,
-)  # fmt: skip
+    size_km=(1.2, 1.5),
+    n_sentinel2=3,
+    n_landsat=0,
+    start="2022-06-25",
+    end="2022-08-10",
+    cloud=0.0,
+    speed=60.0,
+    wedge=False,
+)
 
 
 @pytest.fixture(scope="module")
@@ -67,13 +73,26 @@ def served(folder: Path, items: list[pystac.Item]) -> str:
 @pytest.mark.parametrize(
     "href",
     [
-        "/vsizip//vsicurl/http://127.0.0.1/a.zip/a.tif", "/vsicurl/http://127.0.0.1/a.tif", "//vsimem/a.tif",
-        "/VSISUBFILE/0_9,/etc/passwd", "WMS:http://127.0.0.1/wms", "HDF5:/a.h5://x", "GTIFF_DIR:1:/a.tif",
-        "vrt:///a.tif?bands=1", "zip+https://127.0.0.1/a.zip!a.tif", "ftp://127.0.0.1/a.tif", "<VRTDataset/>",
-        "http:///a.tif", "http://[/a.tif", "javascript:1", "", "a\nb.tif", "/data/\x00.tif",
+        "/vsizip//vsicurl/http://127.0.0.1/a.zip/a.tif",
+        "/vsicurl/http://127.0.0.1/a.tif",
+        "//vsimem/a.tif",
+        "/VSISUBFILE/0_9,/etc/passwd",
+        "WMS:http://127.0.0.1/wms",
+        "HDF5:/a.h5://x",
+        "GTIFF_DIR:1:/a.tif",
+        "vrt:///a.tif?bands=1",
+        "zip+https://127.0.0.1/a.zip!a.tif",
+        "ftp://127.0.0.1/a.tif",
+        "<VRTDataset/>",
+        "http:///a.tif",
+        "http://[/a.tif",
+        "javascript:1",
+        "",
+        "a\nb.tif",
+        "/data/\x00.tif",
         "DERIVED_SUBDATASET:X:/a.tif",
     ],
-)  # fmt: skip
+)
 def test_an_address_is_a_file_or_an_object_and_nothing_else(world: World, href: str) -> None:
     with pytest.raises(ItemError, match=r"path or an address|Invalid IPv6"):
         og.open_cube(naming(world, href), "nir")
@@ -272,8 +291,12 @@ def test_the_source_executes_and_unpickles_nothing() -> None:
             at = f"{path.relative_to(SOURCE)}:{node.lineno} {name}"
             found += [at] if name in NEVER or name.startswith(("pickle.", "marshal.")) else []
             found += [at] if name == "cloudpickle.loads" and path.name not in OWN_TASKS else []
-            found += [f"{at}({k.arg})" for k in node.keywords if k.arg in ("allow_pickle", "shell") and
-                      not (isinstance(k.value, ast.Constant) and k.value.value is False)]  # fmt: skip
+            found += [
+                f"{at}({k.arg})"
+                for k in node.keywords
+                if k.arg in ("allow_pickle", "shell")
+                and not (isinstance(k.value, ast.Constant) and k.value.value is False)
+            ]
     assert found == []
 
 
@@ -360,9 +383,13 @@ def assert_no_secret_below(folder: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["", "missing image", "refused"])
 def test_planted_secrets_are_found_nowhere(
-    world: World, tmp_path: Path, fault: str, caplog: pytest.LogCaptureFixture, capsys: pytest.CaptureFixture[str],
+    world: World,
+    tmp_path: Path,
+    fault: str,
+    caplog: pytest.LogCaptureFixture,
+    capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
+) -> None:
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", KEY)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "someone")
     folder = world.items_file.parent
@@ -381,9 +408,12 @@ def test_planted_secrets_are_found_nowhere(
         pystac.ItemCollection(items, clone_items=False).save_object(str(folder / "signed.json"))
         source = f"{server.url}/signed.json?sig={QUERY}".replace("http://", f"http://me:{PASSWORD}@")
         content = {
-            "output": "out", "search": {"source": source}, "pairs": {"days": [5, 60], "same_orbit": False},
-            "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8}, "invert": None,
-        }  # fmt: skip
+            "output": "out",
+            "search": {"source": source},
+            "pairs": {"days": [5, 60], "same_orbit": False},
+            "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8},
+            "invert": None,
+        }
         (tmp_path / "in").mkdir()
         (tmp_path / "in/run.yaml").write_text(yaml.safe_dump({**content, "output": str(tmp_path / "out")}))
         try:

@@ -29,13 +29,22 @@ def rtc(day=0, seconds=0, *, href="/none.tif", grid=GRID, band="vv", satellite="
     """An item as Planetary Computer's API gives it."""
     time, outline = START + timedelta(day, seconds), grid.geographic_extent
     properties = {
-        "platform": f"SENTINEL-1{satellite}", "sat:relative_orbit": orbit, "sat:orbit_state": state,
-        "proj:epsg": grid.crs.epsg, "proj:shape": list(grid.shape), "proj:transform": list(grid.affine),
-    }  # fmt: skip
+        "platform": f"SENTINEL-1{satellite}",
+        "sat:relative_orbit": orbit,
+        "sat:orbit_state": state,
+        "proj:epsg": grid.crs.epsg,
+        "proj:shape": list(grid.shape),
+        "proj:transform": list(grid.affine),
+    }
     return pystac.Item(
-        f"S1{satellite}_IW_GRDH_1SDV_{time:%Y%m%dT%H%M%S}_rtc", outline.json, list(outline.boundingbox), time,
-        properties, collection="sentinel-1-rtc", assets={band: pystac.Asset(str(href))},
-    )  # fmt: skip
+        f"S1{satellite}_IW_GRDH_1SDV_{time:%Y%m%dT%H%M%S}_rtc",
+        outline.json,
+        list(outline.boundingbox),
+        time,
+        properties,
+        collection="sentinel-1-rtc",
+        assets={band: pystac.Asset(str(href))},
+    )
 
 
 def image(items, **options):
@@ -54,9 +63,11 @@ def write_gcov(folder, cycle=0, look="Left"):
     layers = {"HHHH": POWER, "HVHV": POWER / 10, "mask": mask, "projection": np.uint32(32632)}
     layers |= {f"{axis}Coordinates": GRID.coordinates[axis].values for axis in "xy"}
     fields = {
-        "trackNumber": np.uint8(42), "orbitPassDirection": np.bytes_("Ascending"), "lookDirection": np.bytes_(look),
+        "trackNumber": np.uint8(42),
+        "orbitPassDirection": np.bytes_("Ascending"),
+        "lookDirection": np.bytes_(look),
         "zeroDopplerStartTime": np.bytes_(f"{START + cycle * REPEAT:%Y-%m-%dT%H:%M:%S}.000000000"),
-    }  # fmt: skip
+    }
     with h5py.File(path, "w") as file:
         file.create_group("science/LSAR/GCOV/grids/frequencyA").update(layers)
         file.create_group("science/LSAR/identification").update(fields)

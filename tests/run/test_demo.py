@@ -17,9 +17,15 @@ from ogive.testing.plan import WorldSpec
 
 # Slow ice, because a small glacier of the usual speed would shear more than any real one.
 SPEC = WorldSpec(
-    size_km=(2.2, 2.8), n_sentinel2=5, n_landsat=2, start="2022-06-10", end="2022-08-25",
-    cloud=0.0, speed=100.0, wedge=False,
-)  # fmt: skip
+    size_km=(2.2, 2.8),
+    n_sentinel2=5,
+    n_landsat=2,
+    start="2022-06-10",
+    end="2022-08-25",
+    cloud=0.0,
+    speed=100.0,
+    wedge=False,
+)
 
 
 @pytest.fixture(scope="module")

@@ -25,9 +25,15 @@ from support.runs import plain_report
 from support.servers import remote_range_server, stac_server
 
 SPEC = WorldSpec(
-    size_km=(1.6, 2.0), n_sentinel2=7, n_landsat=0, start="2022-06-25", end="2022-08-10",
-    cloud=0.0, speed=80.0, wedge=False,
-)  # fmt: skip
+    size_km=(1.6, 2.0),
+    n_sentinel2=7,
+    n_landsat=0,
+    start="2022-06-25",
+    end="2022-08-10",
+    cloud=0.0,
+    speed=80.0,
+    wedge=False,
+)
 PAIRS = 19  # of 21: two scenes lie too close to their neighbours
 
 
@@ -198,7 +204,7 @@ def test_the_name_of_a_kernel_alone_is_enough(tmp_path: Path) -> None:
         ({"cube": {"loader": "magic"}}, ParameterError, "loader: must be one of"),
         ({"stable": {"ice": "missing.gpkg"}}, OgiveError, "missing.gpkg"),
     ],
-)  # fmt: skip
+)
 def test_a_wrong_setting_is_found_before_anything_is_written(
     make: Callable[..., run.RunConfig], tmp_path: Path, sections: dict[str, Any], error: type[Exception], named: str
 ) -> None:
@@ -210,9 +216,19 @@ def test_a_wrong_setting_is_found_before_anything_is_written(
 @pytest.mark.slow
 def test_a_finished_run(finished: Path, world: World) -> None:
     assert {p.name for p in finished.iterdir()} == {
-        "matches.zarr", "matches.zarr.ledger", "velocity.zarr", "velocity.zarr.ledger", "series.zarr",
-        "series.zarr.ledger", "run.json", "report.html", "map.png", "series.png", "pairs.csv", "choices.json",
-    }  # fmt: skip
+        "matches.zarr",
+        "matches.zarr.ledger",
+        "velocity.zarr",
+        "velocity.zarr.ledger",
+        "series.zarr",
+        "series.zarr.ledger",
+        "run.json",
+        "report.html",
+        "map.png",
+        "series.png",
+        "pairs.csv",
+        "choices.json",
+    }
     for name in (run.MATCHES, run.VELOCITY, run.SERIES):
         count = store.status(finished / name)
         assert count["done"] == count["blocks"] > 0
@@ -450,9 +466,12 @@ def test_over_http_the_bytes_are_the_same(
                 asset.href = f"{files.url}/{Path(asset.href).relative_to(folder)}"
         with stac_server(remote) as api:
             search = {
-                "source": api.url, "aoi": "RGI60-00.00001", "outlines": str(world.outlines), "sensor": "sentinel-2-l2a",
+                "source": api.url,
+                "aoi": "RGI60-00.00001",
+                "outlines": str(world.outlines),
+                "sensor": "sentinel-2-l2a",
                 "datetime": "2022-06/2022-09",
-            }  # fmt: skip
+            }
             result = run.run(make(search=search), progress=False)
             assert any(r.path.endswith("/search") and r.status == 200 for r in api.requests)
     assert sum(r.status == 206 for r in files.requests) >= 10

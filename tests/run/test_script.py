@@ -17,9 +17,15 @@ from support import programs
 from support.runs import plain_report
 
 SPEC = WorldSpec(
-    size_km=(1.4, 1.6), n_sentinel2=7, n_landsat=0, start="2022-06-25", end="2022-08-10",
-    cloud=0.0, speed=80.0, wedge=False,
-)  # fmt: skip
+    size_km=(1.4, 1.6),
+    n_sentinel2=7,
+    n_landsat=0,
+    start="2022-06-25",
+    end="2022-08-10",
+    cloud=0.0,
+    speed=80.0,
+    wedge=False,
+)
 
 
 @pytest.mark.slow
@@ -29,12 +35,14 @@ def test_the_program_repeats_the_run(tmp_path: Path) -> None:
         {
             "output": str(tmp_path / "result"),
             "search": {"source": str(world.items_file), "aoi": "RGI60-00.00001", "outlines": str(world.outlines)},
-            "cube": {"buffer": 200}, "pairs": {"days": [5, 60], "same_orbit": False},
+            "cube": {"buffer": 200},
+            "pairs": {"days": [5, 60], "same_orbit": False},
             "kernel": {"name": "ncc", "chip": 16, "search": 6, "step": 8},
             "stable": {"ice": str(world.outlines), "rock": str(world.rock), "buffer": 80},
-            "filters": {"speed_limit": {"maximum": 2000.0}, "local_median": {}}, "invert": {"every": "20D"},
+            "filters": {"speed_limit": {"maximum": 2000.0}, "local_median": {}},
+            "invert": {"every": "20D"},
         }
-    )  # fmt: skip
+    )
     with mock.patch.object(summary, "write", plain_report):  # the program draws its own figures
         result = run.run(config, progress=False)
     series = run.store.open_velocity(tmp_path / "result" / "series.zarr")

@@ -25,9 +25,17 @@ def raster(path, box: GeoBox, height=lambda easting: easting) -> str:
     """A raster that holds its own easting [m] at every pixel, so that a shift of the cut shows."""
     easting = np.broadcast_to(grid.coordinates(box)["x"].values, box.shape).astype(np.float32)
     with rasterio.open(
-        path, "w", driver="GTiff", height=box.shape[0], width=box.shape[1], count=1, dtype="float32",
-        crs=str(box.crs), transform=box.affine, nodata=-9999,
-    ) as out:  # fmt: skip
+        path,
+        "w",
+        driver="GTiff",
+        height=box.shape[0],
+        width=box.shape[1],
+        count=1,
+        dtype="float32",
+        crs=str(box.crs),
+        transform=box.affine,
+        nodata=-9999,
+    ) as out:
         out.write(height(easting), 1)
     return str(path)
 

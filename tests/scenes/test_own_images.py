@@ -61,13 +61,17 @@ def left_out(items: Any) -> str:
 @pytest.mark.parametrize(
     ("name", "date"),
     [
-        ("aletsch_2021-07-01", "2021-07-01T00:00:00"), ("20210701_ortho", "2021-07-01T00:00:00"),
-        ("drone 01.07.2021", "2021-07-01T00:00:00"), ("a2021182_x", "2021-07-01T00:00:00"),
-        ("IMG_20210701_101530", "2021-07-01T10:15:30"), ("25-12-2020", "2020-12-25T00:00:00"),
-        ("21JUL01101530-M2AS-012345678010_01_P001", "2021-07-01T10:15:30"), ("3Jul2021", "2021-07-03T00:00:00"),
+        ("aletsch_2021-07-01", "2021-07-01T00:00:00"),
+        ("20210701_ortho", "2021-07-01T00:00:00"),
+        ("drone 01.07.2021", "2021-07-01T00:00:00"),
+        ("a2021182_x", "2021-07-01T00:00:00"),
+        ("IMG_20210701_101530", "2021-07-01T10:15:30"),
+        ("25-12-2020", "2020-12-25T00:00:00"),
+        ("21JUL01101530-M2AS-012345678010_01_P001", "2021-07-01T10:15:30"),
+        ("3Jul2021", "2021-07-03T00:00:00"),
         ("2021-07-01-00:00_2021-07-01-23:59_true", "2021-07-01T00:00:00"),
     ],
-)  # fmt: skip
+)
 def test_dates_in_names(name, date, tmp_path):
     save(tmp_path / f"{name}.tif", texture())
     (item,) = local_items(tmp_path)
@@ -77,10 +81,13 @@ def test_dates_in_names(name, date, tmp_path):
 @pytest.mark.parametrize(
     ("name", "said"),
     [
-        ("rhone_01-07-2021", "2021-07-01 or 2021-01-07"), ("rhone_210703", "2021-07-03 or 2003-07-21"),
-        ("2021-06-01_2021-07-01", "2021-06-01 or 2021-07-01"), ("1953_ortho", "only 1953"), ("ortho", "needs a date"),
+        ("rhone_01-07-2021", "2021-07-01 or 2021-01-07"),
+        ("rhone_210703", "2021-07-03 or 2003-07-21"),
+        ("2021-06-01_2021-07-01", "2021-06-01 or 2021-07-01"),
+        ("1953_ortho", "only 1953"),
+        ("ortho", "needs a date"),
     ],
-)  # fmt: skip
+)
 def test_a_date_that_is_not_clear_is_a_question(name, said, tmp_path):
     save(tmp_path / f"{name}.tif", texture())
     with pytest.raises(ItemError, match=said) as error:
@@ -106,10 +113,11 @@ def test_dates_from_a_table_a_pattern_or_one_for_all(tmp_path):
 @pytest.mark.parametrize(
     "table",
     [
-        "by,date,file\nme,7/13/2021 10:15,a.tif\nme,8/1/2021 9:00,b.tif\n", "a.tif 2021-07-13\nb.tif 2021-08-01\n",
+        "by,date,file\nme,7/13/2021 10:15,a.tif\nme,8/1/2021 9:00,b.tif\n",
+        "a.tif 2021-07-13\nb.tif 2021-08-01\n",
         "My photographs\n\nname;date\na;13.07.2021\nb;01.08.2021\n",
     ],
-)  # fmt: skip
+)
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_tables_as_people_save_them(table, encoding, tmp_path):
     for name in ("a", "b"):
@@ -199,10 +207,15 @@ def test_files_of_one_moment_are_one_scene(tmp_path):
 @pytest.mark.parametrize(
     ("dtype", "border", "how"),
     [
-        ("uint8", 0, {}), ("uint8", 255, {}), ("uint16", 0, {"nodata": 0}), ("float32", -9999, {}),
-        ("float32", np.nan, {}), ("int16", -32768, {"nodata": -32768}), ("uint8", None, {}),
+        ("uint8", 0, {}),
+        ("uint8", 255, {}),
+        ("uint16", 0, {"nodata": 0}),
+        ("float32", -9999, {}),
+        ("float32", np.nan, {}),
+        ("int16", -32768, {"nodata": -32768}),
+        ("uint8", None, {}),
     ],
-)  # fmt: skip
+)
 def test_no_data_with_and_without_a_tag(dtype, border, how, tmp_path):
     image = texture()
     image[30, 30] = 0

@@ -38,9 +38,12 @@ def files_of_sentinel2(folder):
 def answer_of_odata(folder):
     square = {"type": "Polygon", "coordinates": [[[9, 46], [10, 46], [10, 47], [9, 47], [9, 46]]]}
     product = {
-        "Name": f"{SENTINEL2.format('1C')}.SAFE", "GeoFootprint": square, "S3Path": "/eodata/S2B.SAFE",
-        "ContentDate": {"Start": "2023-07-05T10:10:31.024Z"}, "Attributes": [{"Name": "cloudCover", "Value": 12.5}],
-    }  # fmt: skip
+        "Name": f"{SENTINEL2.format('1C')}.SAFE",
+        "GeoFootprint": square,
+        "S3Path": "/eodata/S2B.SAFE",
+        "ContentDate": {"Start": "2023-07-05T10:10:31.024Z"},
+        "Attributes": [{"Name": "cloudCover", "Value": 12.5}],
+    }
     (folder / "odata.json").write_text(json.dumps({"@odata.context": "$metadata#Products", "value": [product]}))
     return search(None, source=folder / "odata.json")
 
@@ -123,12 +126,15 @@ def test_real_scenes(name, tmp_path):
 @pytest.mark.parametrize(
     "name",
     [
-        "cdse/cdse_items.json", "eodag_provider_responses/earth_search_search.json",
-        "eodag_provider_responses/cop_dataspace_search.json", "planetary_computer/landsat-c2-l2-pc.json",
-        "planetary_computer/sentinel-2-l2a-pc.json", "odc_stac/LC08_L2SR_081119_20200101_20200823_02_T2.json",
+        "cdse/cdse_items.json",
+        "eodag_provider_responses/earth_search_search.json",
+        "eodag_provider_responses/cop_dataspace_search.json",
+        "planetary_computer/landsat-c2-l2-pc.json",
+        "planetary_computer/sentinel-2-l2a-pc.json",
+        "odc_stac/LC08_L2SR_081119_20200101_20200823_02_T2.json",
         "odc_stac/S2A_28QCH_20200714_0_L2A.json",
     ],
-)  # fmt: skip
+)
 def test_items_of_archives(name, tmp_path):
     items = search(None, source=DATA / "stac" / name, files=Path("/"))
     path = write_items(items, tmp_path / "items.json")

@@ -149,7 +149,7 @@ def test_pairs_that_are_there_are_refused_by_name(path) -> None:
         (lambda ds: ds.chunk(mid_date=(2, 4, 1), y=10), r"one block of the store"),
         (lambda ds: ds.drop_vars("image_id2"), "image_id2, which is missing"),
     ],
-)  # fmt: skip
+)
 def test_what_does_not_continue_the_store_is_refused(path, change, message) -> None:
     before = contents(path)
     with pytest.raises(StoreError, match=message):

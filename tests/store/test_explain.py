@@ -70,7 +70,7 @@ def groups(*rows: Sequence[Sequence[int]]) -> list[np.ndarray]:
         # A stack needs all its scenes at once, in both roles where it has them.
         (groups([(0, 1), (1, 2), (2, 3)]), 1, 3 * 3000 + 4 * 1000 + 3 * 100 + 3 * 10),
     ],
-)  # fmt: skip
+)
 def test_memory_follows_the_scenes_that_a_block_keeps(rows, batch, held) -> None:
     kernel = Counted()
     layout = block_layer.Blocks((4, 4), len(rows), 8, batch, 1, 0)
@@ -286,7 +286,13 @@ def test_what_is_not_lazy_is_refused(lazy) -> None:
 def test_the_bound_holds_what_forty_pairs_of_a_full_tile_take(block, kept, region, peak) -> None:
     """Peaks of `benchmarks/full_tile.py` [GB], which takes half an hour."""
     cost = MODULE.Explanation(
-        blocks=450, pairs=40, read_gigabytes=7.0, write_gigabytes=1.4, block_gigabytes=block, kept_gigabytes=kept,
-        region=region, ahead_gigabytes=MODULE.AHEAD,
-    )  # fmt: skip
+        blocks=450,
+        pairs=40,
+        read_gigabytes=7.0,
+        write_gigabytes=1.4,
+        block_gigabytes=block,
+        kept_gigabytes=kept,
+        region=region,
+        ahead_gigabytes=MODULE.AHEAD,
+    )
     assert peak <= cost.worker_gigabytes <= 2

@@ -85,9 +85,11 @@ def test_others_open_it_without_ogive(folder: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("left", "lengths", "said"),
-    [("unfinished-2", "map", "noted no functions and values"),
-     ("unfinished-2-noted", "ground", "another version of ogive")],
-)  # fmt: skip
+    [
+        ("unfinished-2", "map", "noted no functions and values"),
+        ("unfinished-2-noted", "ground", "another version of ogive"),
+    ],
+)
 def test_what_an_earlier_release_left_unfinished_is_finished(
     left: str, lengths: str, said: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

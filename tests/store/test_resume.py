@@ -254,9 +254,13 @@ def test_another_process_sees_the_same_computation(moving: Callable[..., Any], t
     found = []
     for seed in "17":
         done = subprocess.run(
-            [sys.executable, "-c", textwrap.dedent(script)], capture_output=True, text=True, check=False, cwd=tmp_path,
+            [sys.executable, "-c", textwrap.dedent(script)],
+            capture_output=True,
+            text=True,
+            check=False,
+            cwd=tmp_path,
             env={**os.environ, "PYTHONHASHSEED": seed},
-        )  # fmt: skip
+        )
         assert done.returncode == 0, done.stderr
         found.append(done.stdout.split())
     assert found[0] == found[1]

@@ -147,7 +147,7 @@ def test_variables_without_one_of_the_dimensions_are_written_once(tmp_path) -> N
             **grid.coordinates(GeoBox((20, 30), Affine(80, 0, 0, 0, -80, 0), "EPSG:32632")),
         },
         {"kind": "series", "schema_version": grid.SCHEMA_VERSION},
-    )  # fmt: skip
+    )
     path = write(ds, tmp_path / "s.zarr")
     opened = og.open_velocity(path)
     same(opened.drop_attrs(), ds.drop_attrs())

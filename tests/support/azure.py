@@ -71,14 +71,24 @@ def _azurite(timeout: float = 60.0) -> Iterator[int]:
     with tempfile.TemporaryDirectory(prefix="ogive-") as name:
         log = Path(name, "log")
         command = [
-            _node(), str(AZURITE), "--blobHost", "127.0.0.1", "--blobPort", "0",
-            "--inMemoryPersistence", "--silent", "--disableTelemetry",
-        ]  # fmt: skip
+            _node(),
+            str(AZURITE),
+            "--blobHost",
+            "127.0.0.1",
+            "--blobPort",
+            "0",
+            "--inMemoryPersistence",
+            "--silent",
+            "--disableTelemetry",
+        ]
         with log.open("wb") as output:
             process = subprocess.Popen(
-                command, cwd=name, env={**os.environ, "AZURITE_ACCOUNTS": f"{ACCOUNT}:{KEY}"}, stdout=output,
+                command,
+                cwd=name,
+                env={**os.environ, "AZURITE_ACCOUNTS": f"{ACCOUNT}:{KEY}"},
+                stdout=output,
                 stderr=subprocess.STDOUT,
-            )  # fmt: skip
+            )
         try:
             yield _port(process, log, timeout)
         finally:

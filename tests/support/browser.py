@@ -173,8 +173,15 @@ def explorer(folder: Path, *options: str, timeout: float = 120.0) -> Iterator[tu
 def lab(notebook: Path, *, timeout: float = 120.0) -> Iterator[str]:
     """A notebook in JupyterLab; yields its address."""
     (port,), token = free_ports(1), secrets.token_hex(16)
-    command = ["jupyterlab", "--no-browser", f"--port={port}", "--ip=127.0.0.1", "--ServerApp.port_retries=0",
-               f"--IdentityProvider.token={token}", f"--ServerApp.root_dir={notebook.parent}"]  # fmt: skip
+    command = [
+        "jupyterlab",
+        "--no-browser",
+        f"--port={port}",
+        "--ip=127.0.0.1",
+        "--ServerApp.port_retries=0",
+        f"--IdentityProvider.token={token}",
+        f"--ServerApp.root_dir={notebook.parent}",
+    ]
     command += ["--allow-root"] if os.name == "posix" and os.getuid() == 0 else []
     with _served(command, port, timeout):
         yield f"http://127.0.0.1:{port}/lab/tree/{notebook.name}?token={token}"
@@ -189,10 +196,12 @@ def _served(command: list[str], port: int, timeout: float) -> Iterator[None]:
         settings.parent.mkdir(parents=True)
         settings.write_text(json.dumps({"fetchNews": "false", "checkForUpdates": False}))
         environment = {
-            **os.environ, "JUPYTER_CONFIG_DIR": str(folder / "config"), "JUPYTER_RUNTIME_DIR": str(folder / "runtime"),
+            **os.environ,
+            "JUPYTER_CONFIG_DIR": str(folder / "config"),
+            "JUPYTER_RUNTIME_DIR": str(folder / "runtime"),
             "JUPYTERLAB_SETTINGS_DIR": str(folder / "settings"),
             "JUPYTERLAB_WORKSPACES_DIR": str(folder / "workspaces"),
-        }  # fmt: skip
+        }
         log = folder / "log"
         with log.open("wb") as output:
             server = subprocess.Popen(

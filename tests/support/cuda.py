@@ -102,9 +102,10 @@ class Cpu:
             raise OgiveError(f"arguments of kernel {name}", rule=f"must be {expected}", value=given)
         if shared > SHARED or not 0 < threads <= 1024 or min(grid) < 1 or max(grid[1:]) > 65535:
             raise OgiveError(
-                f"launch of kernel {name}", rule=f"a device takes {SHARED} bytes, 1024 threads, 65535 blocks in z, y",
+                f"launch of kernel {name}",
+                rule=f"a device takes {SHARED} bytes, 1024 threads, 65535 blocks in z, y",
                 value=f"{shared} bytes, {threads} threads, grid {grid}",
-            )  # fmt: skip
+            )
         values = [np.array(np.uintp(a.ctypes.data) if isinstance(a, np.ndarray) else a) for a in args]
         pointers = (ctypes.c_void_p * len(args))(*(value.ctypes.data for value in values))
         outcome = library[f"launch_{name}"](

@@ -136,6 +136,14 @@ def dense_fit(
         return s**2 * g @ u + (x @ u).T @ spread @ (x @ u)
 
     return SimpleNamespace(
-        rows=rows, walk=p, joint=solution, covariance=covariance, kappa=kappa, evidence=found, omega=omega, s=s,
-        part=part, middle=middle,
-    )  # fmt: skip
+        rows=rows,
+        walk=p,
+        joint=solution,
+        covariance=covariance,
+        kappa=kappa,
+        evidence=found,
+        omega=omega,
+        s=s,
+        part=part,
+        middle=middle,
+    )

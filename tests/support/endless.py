@@ -16,10 +16,16 @@ def scene(number: int) -> dict[str, Any]:
     """One every third day, from 2016 on."""
     date = f"{2016 + number // 120}-{1 + number // 10 % 12:02}-{1 + number % 10 * 3:02}"
     return {
-        "type": "Feature", "stac_version": "1.0.0", "id": f"S2A_32TPS_{date.replace('-', '')}_0_L2A", "links": [],
-        "collection": "sentinel-2-l2a", "geometry": SQUARE, "bbox": [10, 46, 11, 47], "assets": {},
+        "type": "Feature",
+        "stac_version": "1.0.0",
+        "id": f"S2A_32TPS_{date.replace('-', '')}_0_L2A",
+        "links": [],
+        "collection": "sentinel-2-l2a",
+        "geometry": SQUARE,
+        "bbox": [10, 46, 11, 47],
+        "assets": {},
         "properties": {"datetime": f"{date}T10:20:00Z", "platform": "sentinel-2a"},
-    }  # fmt: skip
+    }
 
 
 class Api:
@@ -42,23 +48,40 @@ class Api:
             }
             links += [to_search]
             conforms = ["core", "collections", "item-search", *self.also.get("conforms", ())]
-            return {"type": "Catalog", "id": "a", "description": "a", "stac_version": "1.0.0", "links": links,
-                    "conformsTo": [f"https://api.stacspec.org/v1.0.0/{name}" for name in conforms]}  # fmt: skip
+            return {
+                "type": "Catalog",
+                "id": "a",
+                "description": "a",
+                "stac_version": "1.0.0",
+                "links": links,
+                "conformsTo": [f"https://api.stacspec.org/v1.0.0/{name}" for name in conforms],
+            }
         if path == "/collections":
             self.lists += 1
             extent = {
                 "spatial": {"bbox": [[-180, -90, 180, 90]]},
                 "temporal": {"interval": [["2015-01-01T00:00:00Z", None]]},
             }
-            one = {"type": "Collection", "description": "a", "license": "x", "stac_version": "1.0.0", "links": [],
-                   "extent": extent}  # fmt: skip
+            one = {
+                "type": "Collection",
+                "description": "a",
+                "license": "x",
+                "stac_version": "1.0.0",
+                "links": [],
+                "extent": extent,
+            }
             names = ["sentinel-2-l2a", *(self.also["collections"](self.lists) if "collections" in self.also else ())]
             again = [{"rel": "next", "href": f"{self.url}/collections"}] if "collections" in self.also else []
             return {"links": again, "collections": [{**one, "id": name} for name in names[len(names) > 2 :]]}
         self.asked.append(body)
         number = int(body.get("token", 0))
-        link = {"rel": "next", "href": f"{self.url}/search", "method": "POST", "merge": True,
-                "body": {"token": str(number + 1)}}  # fmt: skip
+        link = {
+            "rel": "next",
+            "href": f"{self.url}/search",
+            "method": "POST",
+            "merge": True,
+            "body": {"token": str(number + 1)},
+        }
         return {
             "type": "FeatureCollection",
             "features": self.page(number),

@@ -114,10 +114,15 @@ def gateway_server(
         password = secrets.token_hex(16)
         dask = str(Path(sys.executable).parent / "dask")
         told = {
-            "password": password, "private": private, "public": public, "proxy": proxy, "start_timeout": start_timeout,
-            "folder": str(folder / "clusters"), "scheduler": [dask, *scheduler],
+            "password": password,
+            "private": private,
+            "public": public,
+            "proxy": proxy,
+            "start_timeout": start_timeout,
+            "folder": str(folder / "clusters"),
+            "scheduler": [dask, *scheduler],
             "worker": [dask, "worker", "--host", "127.0.0.1"],
-        }  # fmt: skip
+        }
         (folder / "gateway.json").write_text(json.dumps(told))
         (folder / "config.py").write_text(_CONFIGURATION)
         log = folder / "log"

@@ -102,9 +102,19 @@ def _centres(box: GeoBox) -> Any:
 
 
 def write_goff(
-    path: Path, frame: Frame, vx: Any, vy: Any, *, start: Any = "2026-01-05T06:00", days: int = 12, seed: Any = None,
-    polarisation: str = "HH", release: str = "P05023", version: str = "0.25.8", centred: bool = False,
-) -> Path:  # fmt: skip
+    path: Path,
+    frame: Frame,
+    vx: Any,
+    vy: Any,
+    *,
+    start: Any = "2026-01-05T06:00",
+    days: int = 12,
+    seed: Any = None,
+    polarisation: str = "HH",
+    release: str = "P05023",
+    version: str = "0.25.8",
+    centred: bool = False,
+) -> Path:
     """A product of ice that moves by vx, vy [m/yr], numbers or functions of x and y; a seed adds noise and outliers."""
     offsets, lags = np.empty((3, 2, *frame.shape)), []
     for k, chip in enumerate(CHIPS):
@@ -136,11 +146,14 @@ def write_goff(
             layer = _gridded(file, f"{OFFSETS}/{polarisation}/layer{k + 1}", frame.box)
             (across, cross), (_, along) = COVARIANCE * (CHIPS[0] / chip) ** 2
             for name, values, unit in (
-                ("slantRangeOffset", offsets[k, 0], "meters"), ("alongTrackOffset", offsets[k, 1], "meters"),
-                ("slantRangeOffsetVariance", across, "meters^2"), ("alongTrackOffsetVariance", along, "meters^2"),
-                ("crossOffsetVariance", cross, "meters^2"), ("correlationSurfacePeak", peaks[k], "1"),
+                ("slantRangeOffset", offsets[k, 0], "meters"),
+                ("alongTrackOffset", offsets[k, 1], "meters"),
+                ("slantRangeOffsetVariance", across, "meters^2"),
+                ("alongTrackOffsetVariance", along, "meters^2"),
+                ("crossOffsetVariance", cross, "meters^2"),
+                ("correlationSurfacePeak", peaks[k], "1"),
                 ("snr", peaks[k] * chip, "1"),
-            ):  # fmt: skip
+            ):
                 layer[name] = np.full(frame.shape, values, np.float32)
                 layer[name].attrs.update(units=np.bytes_(unit), _FillValue=np.float32(np.nan))
             for way in ("slantRange", "alongTrack"):

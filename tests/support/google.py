@@ -73,9 +73,11 @@ class _GoogleHandler(_Handler):
 
     def _headers(self, data: bytes, generation: int) -> dict[str, str]:
         return {
-            "ETag": self._tag(data), "x-goog-generation": str(generation), "Content-Length": str(len(data)),
+            "ETag": self._tag(data),
+            "x-goog-generation": str(generation),
+            "Content-Length": str(len(data)),
             "Last-Modified": formatdate(time.time(), usegmt=True),
-        }  # fmt: skip
+        }
 
     def _list(self, bucket: str) -> None:
         asked = parse_qs(urlsplit(self.path).query)

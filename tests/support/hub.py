@@ -77,9 +77,11 @@ def _only_hub(folder: Path) -> Iterator[int]:
             fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise ParameterError(
-                "hub", rule=f"runs already in {folder}", value=os.pread(number, 200, 0).decode() or "starting",
+                "hub",
+                rule=f"runs already in {folder}",
+                value=os.pread(number, 200, 0).decode() or "starting",
                 fix="use that one, end its process, or name another folder",
-            ) from None  # fmt: skip
+            ) from None
         os.ftruncate(number, 0)
         yield number
     finally:
@@ -138,13 +140,19 @@ def local_hub(folder: Path | None = None, *, port: int = 0, timeout: float = 120
         hub, proxy, gateway, gateway_api, schedulers = free[1:]
         password = secrets.token_urlsafe(12)
         told = {
-            "hub": f"http://{address}", "hub_private": f"http://{hub}", "proxy_private": f"http://{proxy}",
-            "gateway": f"http://{gateway}", "gateway_private": f"http://{gateway_api}",
+            "hub": f"http://{address}",
+            "hub_private": f"http://{hub}",
+            "proxy_private": f"http://{proxy}",
+            "gateway": f"http://{gateway}",
+            "gateway_private": f"http://{gateway_api}",
             "gateway_schedulers": f"gateway://{schedulers}",
-            "proxy_command": [str(proxy_command())], "notebooks": str(CHECKOUT / "notebooks"),
-            "password": password, "proxy_token": secrets.token_hex(32),
-            "cookie_secret": secrets.token_hex(32), "timeout": timeout,
-        }  # fmt: skip
+            "proxy_command": [str(proxy_command())],
+            "notebooks": str(CHECKOUT / "notebooks"),
+            "password": password,
+            "proxy_token": secrets.token_hex(32),
+            "cookie_secret": secrets.token_hex(32),
+            "timeout": timeout,
+        }
         secret = folder / "hub.json"
         secret.unlink(missing_ok=True)
         secret.touch(mode=0o600)
@@ -156,9 +164,14 @@ def local_hub(folder: Path | None = None, *, port: int = 0, timeout: float = 120
         command = [sys.executable, "-m", "jupyterhub", "-f", str(configuration)]
         with log.open("wb") as output:
             server = subprocess.Popen(
-                command, cwd=folder, env=environment, stdout=output, stderr=subprocess.STDOUT, start_new_session=True,
+                command,
+                cwd=folder,
+                env=environment,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
                 pass_fds=(lock,),
-            )  # fmt: skip
+            )
         stack.callback(stop_all, server, folder)
         os.pwrite(lock, f"http://{address}, process {server.pid}".encode(), 0)
         wait_healthy(server, address, "/hub/health", timeout, log)

@@ -95,9 +95,13 @@ def score(pair: TruthPair, kernel: Any) -> Score:
     rmse, bias = np.sqrt((e[:, near] ** 2).mean()), np.abs(e[:, near].mean(1)).max()
     share = good.sum() / inner.sum()
     return Score(
-        int(inner.sum()), float(share), float(1 - near.mean()), float(rmse), float(np.mean([nmad(c) for c in e])),
+        int(inner.sum()),
+        float(share),
+        float(1 - near.mean()),
+        float(rmse),
+        float(np.mean([nmad(c) for c in e])),
         float(bias),
-    )  # fmt: skip
+    )
 
 
 def nmad(e: NDArray[Any]) -> float:

@@ -44,13 +44,52 @@ from ogive.track.pairs import make_pairs
 PLANTED = "planted-secret.tif"
 """A file beside the trials' folder, which documents name and nobody may open."""
 JUNK: tuple[Any, ...] = (
-    None, True, False, 0, -1, 3, 1e308, float("nan"), float("inf"), 10**30, "", " ", "x" * 5000, "\x00", "\u202e",
-    "NaN", "2021-13-45", "2021-07-01", "EPSG:32632", "EPSG:0", "../../" + PLANTED, "../" + PLANTED, "/etc/passwd",
-    "file:///etc/passwd", "http://127.0.0.1:9/a.tif", "https://u:p@127.0.0.1:9/a.tif", "s3://bucket/a.tif", "http://[",
-    "/vsizip//vsicurl/http://127.0.0.1:9/a.zip", "WMS:http://127.0.0.1:9", "<VRTDataset/>", "+init=/etc/passwd:1",
-    "{env(HOME)}", "{func(os:system)}", "{{ 1 }}", "os:system", "builtins:eval", [], {}, [[]], [None], {"a": {}},
-    [1, 2], {"__class__": "x"}, {"type": "Point", "coordinates": []},
-)  # fmt: skip
+    None,
+    True,
+    False,
+    0,
+    -1,
+    3,
+    1e308,
+    float("nan"),
+    float("inf"),
+    10**30,
+    "",
+    " ",
+    "x" * 5000,
+    "\x00",
+    "\u202e",
+    "NaN",
+    "2021-13-45",
+    "2021-07-01",
+    "EPSG:32632",
+    "EPSG:0",
+    "../../" + PLANTED,
+    "../" + PLANTED,
+    "/etc/passwd",
+    "file:///etc/passwd",
+    "http://127.0.0.1:9/a.tif",
+    "https://u:p@127.0.0.1:9/a.tif",
+    "s3://bucket/a.tif",
+    "http://[",
+    "/vsizip//vsicurl/http://127.0.0.1:9/a.zip",
+    "WMS:http://127.0.0.1:9",
+    "<VRTDataset/>",
+    "+init=/etc/passwd:1",
+    "{env(HOME)}",
+    "{func(os:system)}",
+    "{{ 1 }}",
+    "os:system",
+    "builtins:eval",
+    [],
+    {},
+    [[]],
+    [None],
+    {"a": {}},
+    [1, 2],
+    {"__class__": "x"},
+    {"type": "Point", "coordinates": []},
+)
 """Values put in the place of others."""
 
 
@@ -100,8 +139,26 @@ def spoil_text(text: str, rng: random.Random) -> str:
     """
     start = rng.randrange(len(text))
     stop = min(len(text), start + rng.randint(1, 40))
-    piece = rng.choice(["", text[start:stop] * 2, "[" * 3000, "{", "}", "&a [*a,*a]", "*a", "!!python/name:os.system ",
-                        "\t", "\ud7ff", "\x00", "- ", ": ", "\n", '"', "9" * 5000])  # fmt: skip
+    piece = rng.choice(
+        [
+            "",
+            text[start:stop] * 2,
+            "[" * 3000,
+            "{",
+            "}",
+            "&a [*a,*a]",
+            "*a",
+            "!!python/name:os.system ",
+            "\t",
+            "\ud7ff",
+            "\x00",
+            "- ",
+            ": ",
+            "\n",
+            '"',
+            "9" * 5000,
+        ]
+    )
     return text[:start] + piece + text[stop:]
 
 
@@ -133,9 +190,12 @@ class Bench:
         ]
         self.items = {"type": "FeatureCollection", "features": found}
         self.catalogue = {
-            "type": "Catalog", "id": "root", "stac_version": "1.0.0", "description": "a catalogue on disk",
+            "type": "Catalog",
+            "id": "root",
+            "stac_version": "1.0.0",
+            "description": "a catalogue on disk",
             "links": [{"rel": "item", "href": f"./{k}.json"} for k in range(len(found))],
-        }  # fmt: skip
+        }
         self.run = yaml.safe_load(runfile.template())
         self.run |= {
             "output": "out",
@@ -264,9 +324,13 @@ def try_foreign(bench: Bench, rng: random.Random) -> None:
 
 
 TRIALS: dict[str, Callable[[Bench, random.Random], None]] = {
-    "items": try_items, "catalogue": try_catalogue, "intake": try_intake, "run": try_run, "store": try_store,
+    "items": try_items,
+    "catalogue": try_catalogue,
+    "intake": try_intake,
+    "run": try_run,
+    "store": try_store,
     "foreign": try_foreign,
-}  # fmt: skip
+}
 
 
 @dataclass
@@ -282,8 +346,15 @@ class Tally:
 
 
 _WATCHED: list[tuple[Path, list[str], bool]] = []
-_FORBIDDEN = ("socket.connect", "socket.getaddrinfo", "subprocess.Popen", "os.system", "os.exec", "os.posix_spawn",
-              "os.fork")  # fmt: skip
+_FORBIDDEN = (
+    "socket.connect",
+    "socket.getaddrinfo",
+    "subprocess.Popen",
+    "os.system",
+    "os.exec",
+    "os.posix_spawn",
+    "os.fork",
+)
 
 
 def _hook(event: str, arguments: tuple[Any, ...]) -> None:

@@ -71,9 +71,12 @@ def worker(machine: Path, scheduler: str, compiled: bool = True) -> Iterator[Non
     environment = {**os.environ} | ({} if compiled else {"NUMBA_CACHE_DIR": str(HOME / "compiled")})
     with (machine / "log").open("wb") as log:
         process = subprocess.Popen(
-            [sys.executable, "-m", "dask", *command, "--local-directory", str(_TEMPORARY)], cwd=machine,
-            env=environment, stdout=log, stderr=subprocess.STDOUT,
-        )  # fmt: skip
+            [sys.executable, "-m", "dask", *command, "--local-directory", str(_TEMPORARY)],
+            cwd=machine,
+            env=environment,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+        )
     try:
         yield
     finally:

@@ -11,9 +11,12 @@ def found(store: str, variable: str) -> dict[str, Any]:
     """Place, unit, missing value and all values."""
     with rasterio.open(f'ZARR:"{store}":/{variable}') as source:
         return {
-            "epsg": source.crs and source.crs.to_epsg(), "transform": list(source.transform)[:6],
-            "unit": source.units[0], "nodata": source.nodata, "values": source.read().tolist(),
-        }  # fmt: skip
+            "epsg": source.crs and source.crs.to_epsg(),
+            "transform": list(source.transform)[:6],
+            "unit": source.units[0],
+            "nodata": source.nodata,
+            "values": source.read().tolist(),
+        }
 
 
 if __name__ == "__main__":

@@ -108,12 +108,21 @@ def _item(scene: str) -> pystac.Item:
     box = GRID.geographic_extent
     item = pystac.Item(
         id=f"S2A_32TPS_{date.replace('-', '')}{'_' * bool(more)}{more}",
-        geometry=box.json, bbox=list(box.boundingbox), datetime=pd.Timestamp(date, tz="UTC").to_pydatetime(),
+        geometry=box.json,
+        bbox=list(box.boundingbox),
+        datetime=pd.Timestamp(date, tz="UTC").to_pydatetime(),
         collection="sentinel-2-l2a",
-        properties={"platform": "sentinel-2a", "constellation": "sentinel-2", "sat:relative_orbit": 22,
-                    "eo:cloud_cover": 5.0, "view:sun_azimuth": 150.0, "view:sun_elevation": 50.0,
-                    "s2:processing_baseline": "03.01", "proj:code": f"EPSG:{32633 if 'zone' in more else 32632}"},
-    )  # fmt: skip
+        properties={
+            "platform": "sentinel-2a",
+            "constellation": "sentinel-2",
+            "sat:relative_orbit": 22,
+            "eo:cloud_cover": 5.0,
+            "view:sun_azimuth": 150.0,
+            "view:sun_elevation": 50.0,
+            "s2:processing_baseline": "03.01",
+            "proj:code": f"EPSG:{32633 if 'zone' in more else 32632}",
+        },
+    )
     fields = {"proj:shape": list(GRID.shape), "proj:transform": list(GRID.affine)[:6]}
     item.add_asset("nir", pystac.Asset(f"{item.id}_nir.tif", extra_fields=fields))
     return item

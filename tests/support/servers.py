@@ -336,9 +336,15 @@ def range_server(
     """
     log = Server("")
     handler = _handler(
-        _RangeHandler, server_log=log, root=Path(folder).resolve(), missing=frozenset(missing), fail_first=fail_first,
-        faults=faults or Faults(), secret=secret, life=life,
-    )  # fmt: skip
+        _RangeHandler,
+        server_log=log,
+        root=Path(folder).resolve(),
+        missing=frozenset(missing),
+        fail_first=fail_first,
+        faults=faults or Faults(),
+        secret=secret,
+        life=life,
+    )
     with _running(handler) as url:
         log.url = url
         yield log

@@ -159,7 +159,10 @@ def trial_cube(name: str, size: int = 3) -> tuple[xr.Dataset, Callable[[Dates, D
     second = (one >= trial.second[0]) & (one < trial.second[1])
     source = {"source": np.where(second, "radar", "optical")} if second.any() else {}
     values = {
-        "vx": vx.astype(np.float32), "vy": vy.astype(np.float32), "wrong": wild | stuck,
-        "vx_error": error.astype(np.float32), "vy_error": error.astype(np.float32),
-    }  # fmt: skip
+        "vx": vx.astype(np.float32),
+        "vy": vy.astype(np.float32),
+        "wrong": wild | stuck,
+        "vx_error": error.astype(np.float32),
+        "vy_error": error.astype(np.float32),
+    }
     return velocity_of(place, t1, t2, values, source), truth

@@ -71,9 +71,13 @@ def test_every_tiling_gives_the_same_bytes(moving: Callable[..., Any], place: st
 
 @pytest.mark.parametrize(
     ("place", "side", "sigma"),
-    [("UTM at the edge of its zone", 960, 30.0), ("polar north at 79 degrees", 960, 30.0),
-     ("Web Mercator at 60 degrees", 481, 15.03), ("US survey feet", 293, 9.144)],
-)  # fmt: skip
+    [
+        ("UTM at the edge of its zone", 960, 30.0),
+        ("polar north at 79 degrees", 960, 30.0),
+        ("Web Mercator at 60 degrees", 481, 15.03),
+        ("US survey feet", 293, 9.144),
+    ],
+)
 def test_chips_and_expected_errors_are_as_large_as_on_the_ground(
     moving: Callable[..., Any], place: str, side: int, sigma: float
 ) -> None:

@@ -64,7 +64,7 @@ FOUR = ("2021-07-01", "2021-07-11", "2021-07-16", "2022-07-06")
             ["ab"],
         ),
     ],
-)  # fmt: skip
+)
 def test_each_rule(rules, columns, expected) -> None:
     assert names(og.make_pairs(table(*FOUR, **columns), **rules)) == expected
 
@@ -85,11 +85,18 @@ def test_the_table_of_pairs_is_exact() -> None:
     pairs = og.make_pairs(scenes.assign(sensor="sentinel-2"), og.PairRules(days=(5, 30)))
     assert pairs.drop(columns=["sun_difference"]).to_dict("records") == [
         {
-            "pair_id": 0, "i1": 0, "i2": 1,
-            "t1": pd.Timestamp("2021-07-01T10:30"), "t2": pd.Timestamp("2021-07-11T22:30"), "date_dt": 10.5,
-            "same_orbit": True, "id1": "a", "id2": "b", "sensor": "sentinel-2",
+            "pair_id": 0,
+            "i1": 0,
+            "i2": 1,
+            "t1": pd.Timestamp("2021-07-01T10:30"),
+            "t2": pd.Timestamp("2021-07-11T22:30"),
+            "date_dt": 10.5,
+            "same_orbit": True,
+            "id1": "a",
+            "id2": "b",
+            "sensor": "sentinel-2",
         }
-    ]  # fmt: skip
+    ]
     assert pairs["sun_difference"][0] == pytest.approx(3, abs=1e-6)
     assert pairs["pair_id"].dtype == pairs["i1"].dtype == np.int64
     assert pairs.attrs["rules"]["days"] == (5, 30)

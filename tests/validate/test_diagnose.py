@@ -31,11 +31,15 @@ def moving(dates, pairs, displacement, shape=(3, 4)):
     cube = np.broadcast_to(v[:, :, None, None], (*v.shape, *shape)).copy()
     error = ("mid_date", np.full(len(i), 5.0, np.float32))
     return xr.Dataset(
-        {"vx": (("mid_date", "y", "x"), cube[:, 0]), "vy": (("mid_date", "y", "x"), cube[:, 1]),
-         "flag": (("mid_date", "y", "x"), np.zeros((len(i), *shape), np.uint16)),
-         "vx_error": error, "vy_error": error},
+        {
+            "vx": (("mid_date", "y", "x"), cube[:, 0]),
+            "vy": (("mid_date", "y", "x"), cube[:, 1]),
+            "flag": (("mid_date", "y", "x"), np.zeros((len(i), *shape), np.uint16)),
+            "vx_error": error,
+            "vy_error": error,
+        },
         coordinates(t1, t2, GEOBOX),
-    )  # fmt: skip
+    )
 
 
 def network(days=400, step=10, reach=6):
@@ -153,9 +157,15 @@ def test_why_names_doubts(series):
     doubtful["v_error"][10, 3, 4], doubtful["count"][10, 3, 4] = 1000, 2.0
     text = why(doubtful, **at, time=series["time"].values[10])
     share = 300 / (int(series["n_pairs"][3, 4]) - 100)
-    for part in ("residuals are 2.4 times", "kappa 2", "pairs above 180 d", "100 were screened out",
-                 "hardly one pair confirms another", f"({100 * share:.0f} % of those",
-                 "times that of other windows"):  # fmt: skip
+    for part in (
+        "residuals are 2.4 times",
+        "kappa 2",
+        "pairs above 180 d",
+        "100 were screened out",
+        "hardly one pair confirms another",
+        f"({100 * share:.0f} % of those",
+        "times that of other windows",
+    ):
         assert part in text
     assert "times that of other windows" not in why(doubtful, **at, time=series["time"].values[12])
 
@@ -168,8 +178,12 @@ def test_why_of_pairs_counts_flags(cube):
     spoilt["vx"][good[:13], 2, 3] = np.nan
     cloud = 500 - good.size
     text = why(spoilt, **place(cube, 2, 3))
-    parts = [f"{n} {t}" for n, t in sorted([(10, "low correlation"), (cloud, "no data or masked"),
-                                            (3, "peak on rim of search window")], reverse=True)]  # fmt: skip
+    parts = [
+        f"{n} {t}"
+        for n, t in sorted(
+            [(10, "low correlation"), (cloud, "no data or masked"), (3, "peak on rim of search window")], reverse=True
+        )
+    ]
     assert re.fullmatch(rf"{good.size - 13} of 500 pairs .*valid; {', '.join(parts)}\.", text)
     t1, t2 = cube["acquisition_date_img1"].values, cube["acquisition_date_img2"].values
     when = np.datetime64("2018-06-15", "ns")
@@ -309,9 +323,11 @@ def test_triangles_against_brute_force():
     two = one + rng.integers(1, 5, 40)
     expected = [
         [a, b, c]
-        for a in range(40) for b in range(40) for c in range(40)
+        for a in range(40)
+        for b in range(40)
+        for c in range(40)
         if two[a] == one[b] and one[a] == one[c] and two[b] == two[c]
-    ]  # fmt: skip
+    ]
     assert len(expected) > 20
     assert triangles_of(one, two).tolist() == expected
 

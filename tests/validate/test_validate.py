@@ -175,9 +175,15 @@ def test_rows_that_cannot_be_used_stay_and_say_why():
     series = invert(cube)
     good = {"x": float(cube.x[0]), "y": float(cube.y[0]), "t1": "2017-06-01", "t2": "2017-09-01", "v": 40.0}
     changes = [
-        {}, {"x": 0.0}, {"y": np.nan}, {"t1": None}, {"t2": "2017-06-01"}, {"t2": "2017-05-01"}, {"v": np.nan},
+        {},
+        {"x": 0.0},
+        {"y": np.nan},
+        {"t1": None},
+        {"t2": "2017-06-01"},
+        {"t2": "2017-05-01"},
+        {"v": np.nan},
         {"t1": "2030-01-01", "t2": "2031-01-01"},
-    ]  # fmt: skip
+    ]
     expected = ["", "off the grid", "no position", "no date", *["t2 is not later than t1"] * 2, "no measured velocity"]
     table = pd.DataFrame([good | change for change in changes])
     for more, last in (({}, "outside the series"), ({"velocity": cube}, "gap in time")):

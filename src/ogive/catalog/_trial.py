@@ -41,24 +41,28 @@ _LATER = "try again later, or check the network, if others fail, too"
 _CAUSES = (
     (r"no scene is left", "no scene of this area and these dates", "name others with --aoi and --datetime"),
     (
-        r"requester pays", "the requester pays for pixels, and you have not agreed to",
+        r"requester pays",
+        "the requester pays for pixels, and you have not agreed to",
         'if you do: AWS_REQUEST_PAYER=requester, or open_cube(items, sign="aws-requester-pays")',
     ),
     (
-        r"AWS_SECRET_ACCESS_KEY|[Cc]redentials", "keys are missing",
+        r"AWS_SECRET_ACCESS_KEY|[Cc]redentials",
+        "keys are missing",
         "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to your keys for this archive; for usgs, to those of AWS",
     ),
     (
         r"code: 40[13]\b|\b40[13] Client Error|Access ?Denied|Forbidden|Unauthorized|Access Key Id|signature",
-        "refused", "check your keys, and that your account may read this archive",
+        "refused",
+        "check your keys, and that your account may read this archive",
     ),
     (
-        r"code: 4(?:04|10)\b|\b4(?:04|10) Client Error|does not exist|Not Found", "not there",
+        r"code: 4(?:04|10)\b|\b4(?:04|10) Client Error|does not exist|Not Found",
+        "not there",
         "try other dates with --datetime; if all fail, the archive has moved: update ogive, or correct your catalog",
     ),
     (r"code: 429\b|\b429 (?:Client )?Error|code: 5\d\d\b|\b5\d\d (?:Server )?[Ee]rror", "the archive is busy", _LATER),
     (r"[Tt]imed? ?out|too slow|[Cc]onnect|resolve|reset by peer|Empty reply", "no answer", _LATER),
-)  # fmt: skip
+)
 """What is found in an error, what it means, and the cure; the first that fits."""
 
 

@@ -46,9 +46,16 @@ _SMALL = 1.5
 
 
 def align(
-    items: Iterable[pystac.Item], *, ice: Any = None, rock: Any = None, water: Any = None, crs: Any = None,
-    reach: float = _REACH, band: Any = None, reference: str | None = None,
-) -> pystac.ItemCollection:  # fmt: skip
+    items: Iterable[pystac.Item],
+    *,
+    ice: Any = None,
+    rock: Any = None,
+    water: Any = None,
+    crs: Any = None,
+    reach: float = _REACH,
+    band: Any = None,
+    reference: str | None = None,
+) -> pystac.ItemCollection:
     """Take out the shifts between images, as stable ground shows them.
 
     Parameters
@@ -160,9 +167,15 @@ def _aligned(
     # Whole pixels, so that nothing is resampled for it.
     east, north = (round(part / pixel) * pixel for part, pixel in zip((east, north), _pixels(own, grid), strict=True))
     log.log(
-        log_level, "%s lies %.1f m %s and %.1f m %s of %s; taken out", item.id, abs(east) * metre,
-        "west" if east > 0 else "east", abs(north) * metre, "south" if north > 0 else "north", partner.id,
-    )  # fmt: skip
+        log_level,
+        "%s lies %.1f m %s and %.1f m %s of %s; taken out",
+        item.id,
+        abs(east) * metre,
+        "west" if east > 0 else "east",
+        abs(north) * metre,
+        "south" if north > 0 else "north",
+        partner.id,
+    )
     return moved(item, east, north, grid)
 
 

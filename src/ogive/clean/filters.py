@@ -122,8 +122,14 @@ def outliers(
     >>> flags.explain(outliers(velocity)["flag"].values[0, 5, 5])
     ['neighbours_disagree']
     """
-    numbers = _checked(tolerance=tolerance, share=share, threshold=threshold, noise=noise,
-                       min_neighbours=min_neighbours, max_stride=max_stride)  # fmt: skip
+    numbers = _checked(
+        tolerance=tolerance,
+        share=share,
+        threshold=threshold,
+        noise=noise,
+        min_neighbours=min_neighbours,
+        max_stride=max_stride,
+    )
     velocity, plan, metres = planned(velocity, "outliers", numbers, "tolerance", "noise")
     fits = partial(neighbours.normalised_median, threshold=threshold, noise=metres["noise"], few=min_neighbours)
     steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * 3 + [Step(fits, flags.OUTLIER)] * 2
@@ -173,8 +179,9 @@ def agreement(
     >>> flags.explain(agreement(velocity)["flag"].values[0, 5, 5])
     ['neighbours_disagree']
     """
-    numbers = _checked(tolerance=tolerance, share=share, rounds=rounds, min_neighbours=min_neighbours,
-                       max_stride=max_stride)  # fmt: skip
+    numbers = _checked(
+        tolerance=tolerance, share=share, rounds=rounds, min_neighbours=min_neighbours, max_stride=max_stride
+    )
     velocity, plan, metres = planned(velocity, "agreement", numbers, "tolerance")
     steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * rounds
     return judged(velocity, plan._replace(steps=steps))
@@ -224,8 +231,9 @@ def vector_median(
     >>> flags.explain(vector_median(velocity)["flag"].values[0, 5, 5])
     ['local_median_outlier']
     """
-    numbers = _checked(window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours,
-                       max_stride=max_stride)  # fmt: skip
+    numbers = _checked(
+        window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours, max_stride=max_stride
+    )
     return median_test(velocity, "vector_median", neighbours.vector_median, numbers)
 
 
@@ -285,8 +293,9 @@ def local_median(
     if form not in THRESHOLDS:
         raise ParameterError("form", rule=f"must be one of {', '.join(THRESHOLDS)}", value=repr(form))
     threshold = THRESHOLDS[form] if threshold is None else threshold
-    numbers = _checked(window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours,
-                       max_stride=max_stride)  # fmt: skip
+    numbers = _checked(
+        window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours, max_stride=max_stride
+    )
     return median_test(velocity, "local_median", MEDIANS[form], {"form": form, **numbers})
 
 

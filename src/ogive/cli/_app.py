@@ -50,10 +50,13 @@ class _Commands(TyperGroup):
 
 
 app = typer.Typer(
-    cls=_Commands, no_args_is_help=True, add_completion=False, pretty_exceptions_enable=False,
+    cls=_Commands,
+    no_args_is_help=True,
+    add_completion=False,
+    pretty_exceptions_enable=False,
     rich_markup_mode="markdown",  # a unit in brackets is no markup there
     help="Glacier velocity cubes and time series from satellite scene archives.",
-)  # fmt: skip
+)
 
 
 def _say_version(asked: bool) -> None:
@@ -179,9 +182,7 @@ def items(
     from ..scenes.local import LEFT_OUT, beyond, read_folder, write_items
     from ..scenes.search import scene_table
 
-    scenes = read_folder(
-        folder, band=band, dates=dates, pixel_size=pixel_size, crs=crs, relative_orbit=relative_orbit
-    )  # fmt: skip
+    scenes = read_folder(folder, band=band, dates=dates, pixel_size=pixel_size, crs=crs, relative_orbit=relative_orbit)
     left_out = scenes.extra_fields.get(LEFT_OUT, {})
     if ice is not None or rock is not None:
         from ..clean.align import align
@@ -380,9 +381,14 @@ def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground
     for topic, text in result.notes.items():
         console.print(f"{topic}: {text}", markup=False, highlight=False)
     pictures = [result.report.parent / name for name in ("map.png", "series.png", "profile.png")]
-    files = [("matches", result.matches), ("velocity", result.velocity), ("series", result.series),
-             *(("figure", path) for path in pictures if path.exists()), *(("areas", path) for path in result.files),
-             ("report", result.report)]  # fmt: skip
+    files = [
+        ("matches", result.matches),
+        ("velocity", result.velocity),
+        ("series", result.series),
+        *(("figure", path) for path in pictures if path.exists()),
+        *(("areas", path) for path in result.files),
+        ("report", result.report),
+    ]
     for kind, path in files:
         if path is not None:
             console.print(f"{kind:8}  {path}", markup=False, soft_wrap=True)

@@ -69,9 +69,13 @@ def finetune(
     config = config.model_copy(update={"pairs": {"days": runs.pair_rules({}).days} | config.pairs})
     cube, _ = runs.prepare(config, kernel=kernel)
     tuned = learn(
-        cube, make_pairs(cube, runs.pair_rules(config.pairs)), output, weights=weights or kernel.weights,
-        tuning=Tuning(steps=steps, seed=seed, search=kernel.search), **how,
-    )  # fmt: skip
+        cube,
+        make_pairs(cube, runs.pair_rules(config.pairs)),
+        output,
+        weights=weights or kernel.weights,
+        tuning=Tuning(steps=steps, seed=seed, search=kernel.search),
+        **how,
+    )
     if tuned is None:
         aside(f"not done yet: the same line goes on from {output}.checkpoint")
         return

@@ -21,9 +21,13 @@ SCHEDULER = "scheduler"
 
 
 def connect(
-    where: str = "local", *, workers: int | tuple[int, int] | None = None, threads: int = 1, timeout: float = 300.0,
+    where: str = "local",
+    *,
+    workers: int | tuple[int, int] | None = None,
+    threads: int = 1,
+    timeout: float = 300.0,
     **options: Any,
-) -> Any:  # fmt: skip
+) -> Any:
     """A Dask client, its scheduler and workers checked.
 
     Parameters
@@ -135,9 +139,11 @@ def _scheduler(address: str, timeout: float) -> Any:
         return Client(address, timeout=timeout)  # type: ignore[no-untyped-call]
     except (OSError, ValueError) as error:  # ValueError: a protocol that nobody speaks
         raise ClusterError(
-            f"scheduler {address}", rule=f"must answer within {timeout:.0f} s",
-            value=f"{type(error).__name__}: {error}", fix="start the scheduler, or check its address",
-        ) from error  # fmt: skip
+            f"scheduler {address}",
+            rule=f"must answer within {timeout:.0f} s",
+            value=f"{type(error).__name__}: {error}",
+            fix="start the scheduler, or check its address",
+        ) from error
 
 
 def check_versions(client: Any, *, timeout: float = 60.0) -> None:
@@ -161,9 +167,11 @@ def check_versions(client: Any, *, timeout: float = 60.0) -> None:
 def mismatch(found: dict[str, list[str]]) -> ClusterError:
     """The error that says what `differences` found."""
     return ClusterError(
-        "cluster", rule="must have the versions of the client", value=described(found),
+        "cluster",
+        rule="must have the versions of the client",
+        value=described(found),
         fix="use one environment or image for client, scheduler and workers",
-    )  # fmt: skip
+    )
 
 
 def workers_of(client: Any, timeout: float) -> dict[str, dict[str, Any]]:
@@ -206,9 +214,11 @@ def assert_room(client: Any, cost: "Cost", *, timeout: float = 60.0) -> None:
     if least is None or least >= _IMPORTS + cost.block_gigabytes:
         return
     raise ClusterError(
-        "cluster", rule=f"must have workers with room for a block, {_IMPORTS + cost.block_gigabytes:.2f} GB",
-        value=f"{least:.2f} GB", fix="start workers with more memory, or make smaller blocks: track(tile=...)",
-    )  # fmt: skip
+        "cluster",
+        rule=f"must have workers with room for a block, {_IMPORTS + cost.block_gigabytes:.2f} GB",
+        value=f"{least:.2f} GB",
+        fix="start workers with more memory, or make smaller blocks: track(tile=...)",
+    )
 
 
 def least_memory(client: Any, *, timeout: float = 60.0) -> float | None:

@@ -171,9 +171,14 @@ class Dispatch:
         given.home = home
         given.workers = frozenset([home] if self._rows else self._slots)
         given.future = self._client.submit(
-            heard, self._function, *given.arguments, key=key, retries=2, workers=sorted(given.workers),
+            heard,
+            self._function,
+            *given.arguments,
+            key=key,
+            retries=2,
+            workers=sorted(given.workers),
             resources=self._resources or None,
-        )  # fmt: skip
+        )
         self._given[key] = given
         given.future.add_done_callback(self._done.put)
 
@@ -305,9 +310,11 @@ class Dispatch:
     def _nothing_seen(self) -> ClusterError:
         missing = sorted({file for files in self._blind.values() for file in files})
         return ClusterError(
-            folders(missing), rule="workers must see this folder, as the process does that calls them",
-            value=f"{len(self._blind)} of {len(self._known) - 1} workers that do not", fix=SHARED,
-        )  # fmt: skip
+            folders(missing),
+            rule="workers must see this folder, as the process does that calls them",
+            value=f"{len(self._blind)} of {len(self._known) - 1} workers that do not",
+            fix=SHARED,
+        )
 
     def _room(self, worker: dict[str, Any]) -> int:
         """How many tasks a worker runs at once."""
@@ -322,15 +329,19 @@ class Dispatch:
             workers += f", {len(self._paused)} of them paused for want of memory"
             fix = "give each more memory, or fewer threads"
         return ClusterError(
-            "cluster", rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._patience:g} s",
-            value=f"{workers}; {described(self._refused)}" if self._refused else workers, fix=fix,
-        )  # fmt: skip
+            "cluster",
+            rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._patience:g} s",
+            value=f"{workers}; {described(self._refused)}" if self._refused else workers,
+            fix=fix,
+        )
 
     def _lost(self, reason: str) -> ClusterError:
         return ClusterError(
-            "scheduler", rule="must answer until the last block is done", value=reason,
+            "scheduler",
+            rule="must answer until the last block is done",
+            value=reason,
             fix="what is done is kept: connect again and run the same line",
-        )  # fmt: skip
+        )
 
 
 def folders(files: Iterable[str]) -> str:

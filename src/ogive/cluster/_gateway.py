@@ -156,9 +156,11 @@ async def _cluster(
                     await asyncio.sleep(0.2)
                 if report.status.name != "RUNNING":
                     raise ClusterError(
-                        f"gateway cluster {name}", rule="must start", value=report.status.name.lower(),
+                        f"gateway cluster {name}",
+                        rule="must start",
+                        value=report.status.name.lower(),
                         fix=f"search the Gateway's log for {name}",
-                    )  # fmt: skip
+                    )
                 if ours and (least or most is None):
                     await _within_limits(gateway.scale_cluster(name, least or 2))
                 if most is not None:

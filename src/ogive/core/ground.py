@@ -249,10 +249,12 @@ def assert_map(geobox: GeoBox) -> None:
         return
     crs = _map_for(geobox)
     raise GridError(
-        "grid", rule="must lie on a map in metres or feet, because degrees are no lengths", value=geobox.crs,
+        "grid",
+        rule="must lie on a map in metres or feet, because degrees are no lengths",
+        value=geobox.crs,
         fix=f"reproject the images (gdalwarp -t_srs {crs} -r cubic), or have them resampled: "
         f'open_cube(items, grid=ogive.grid.geobox_of(cube).to_crs("{crs}"))',
-    )  # fmt: skip
+    )
 
 
 def assert_nearly_true(geobox: GeoBox) -> None:
@@ -266,10 +268,11 @@ def assert_nearly_true(geobox: GeoBox) -> None:
     scale = _scale(geobox)
     if abs(scale - 1) >= NOMINAL:
         raise GridError(
-            "grid", rule="velocities in metres of the map are wrong where these are no metres on the ground",
+            "grid",
+            rule="velocities in metres of the map are wrong where these are no metres on the ground",
             value=f"{geobox.crs}, on which one is {scale:.3f} m",
             fix="match anew, into another folder or with overwrite=True: velocities then are metres on the ground",
-        )  # fmt: skip
+        )
 
 
 def _map_for(geobox: GeoBox) -> str:
@@ -304,9 +307,11 @@ def _system(crs: str) -> tuple[pyproj.Transformer, float, pyproj.Transformer]:
     globe, geodetic = system.get_geod(), system.geodetic_crs
     if not system.is_projected or globe is None or geodetic is None:
         raise GridError(
-            "coordinate system", rule="must be that of a map, because degrees are no lengths", value=system.name,
+            "coordinate system",
+            rule="must be that of a map, because degrees are no lengths",
+            value=system.name,
             fix="use the UTM zone of the place, for example EPSG:32632",
-        )  # fmt: skip
+        )
     angles = f"+proj=unitconvert +xy_in={geodetic.axis_info[0].unit_conversion_factor!r} +xy_out=rad"
     to_space = f"+proj=pipeline +step {angles} +step +proj=cart +a={globe.a!r} +b={globe.b!r}"
     return (

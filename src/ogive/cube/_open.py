@@ -396,9 +396,11 @@ def _grid(scenes: tuple[Scene, ...], aoi: Any, buffer: float, resolution: float 
     y0, y1 = math.floor((a.f - top) / pixel + 1e-6), math.ceil((a.f - bottom) / pixel - 1e-6)
     if max(y1 - y0, x1 - x0) > sensors.LARGEST:
         raise GridError(
-            "grid", rule=f"must have at most {sensors.LARGEST} pixels a side", value=(y1 - y0, x1 - x0),
+            "grid",
+            rule=f"must have at most {sensors.LARGEST} pixels a side",
+            value=(y1 - y0, x1 - x0),
             fix="choose a smaller area or a larger resolution",
-        )  # fmt: skip
+        )
     transform = Affine(pixel, 0, a.c + x0 * pixel, 0, -pixel, a.f - y0 * pixel)
     return GeoBox((max(1, y1 - y0), max(1, x1 - x0)), transform, reference.crs)
 
@@ -414,10 +416,11 @@ def _on_one_map(scenes: tuple[Scene, ...]) -> list[GeoBox]:
     systems = Counter(str(asset.geobox.crs) for asset in fixed or assets)
     if fixed and len(systems) > 1:
         raise GridError(
-            "scenes", rule="must share one coordinate system",
+            "scenes",
+            rule="must share one coordinate system",
             value=", ".join(f"{crs}: {n} scenes" for crs, n in sorted(systems.items())),
             fix="search one tile or path-row, or pass grid= to resample all of them to one grid",
-        )  # fmt: skip
+        )
     common = next(asset.geobox for asset in assets if str(asset.geobox.crs) == systems.most_common(1)[0][0])
     crs: Any = common.crs
     if crs.geographic and not fixed:
@@ -467,8 +470,14 @@ def _warn_if_oversized(grid: GeoBox, items: Iterable[pystac.Item]) -> None:
         area = tuple(round(degrees, 4) for degrees in box) if min(width, height) > 0.1 else "your_area"
         log.warning(
             "open_cube: opens whole scenes, %d x %d px, but the search was for %.1f x %.1f km: %.0f times the work. "
-            "Fix: open_cube(items, aoi=%s, buffer=1000)", grid.width, grid.height, width, height, times, area,
-        )  # fmt: skip
+            "Fix: open_cube(items, aoi=%s, buffer=1000)",
+            grid.width,
+            grid.height,
+            width,
+            height,
+            times,
+            area,
+        )
 
 
 def _check_overlap(grid: GeoBox, scenes: tuple[Scene, ...]) -> None:
@@ -478,6 +487,8 @@ def _check_overlap(grid: GeoBox, scenes: tuple[Scene, ...]) -> None:
     if not touching:
         box = [round(v) for v in scenes[0].bands[0].asset.geobox.boundingbox]
         raise GridError(
-            "AOI", rule="must lie inside at least one scene", value=[round(v) for v in grid.boundingbox],
+            "AOI",
+            rule="must lie inside at least one scene",
+            value=[round(v) for v in grid.boundingbox],
             fix=f"the first scene covers {box} in {grid.crs}",
-        )  # fmt: skip
+        )

@@ -40,23 +40,30 @@ def assert_reached(images: Any, error: ReadError) -> None:
         files = scene_files(images) if is_missing(str(error), error.url) else []
         if files and not any(Path(file).exists() for file in files):
             raise _out_of_reach(
-                error, "is not there, nor is any other scene of the cube",
+                error,
+                "is not there, nor is any other scene of the cube",
                 "mount the disk; for a cluster, put scenes into a folder that all workers share, or into a bucket",
-            )  # fmt: skip
+            )
         return
     stack = innermost(images)
     if isinstance(stack, SceneStack) and not _one_is_there(stack, error.scene):
         raise _out_of_reach(
-            error, "cannot be read, nor can other scenes of the cube",
+            error,
+            "cannot be read, nor can other scenes of the cube",
             "check the address of the archive and your right to read it, then run the same line again",
-        )  # fmt: skip
+        )
 
 
 def _out_of_reach(error: ReadError, rule: str, fix: str) -> ReadError:
     return ReadError(
-        f"scene {error.scene}", rule=rule, value=str(error) if is_url(error.url) else error.url, fix=fix,
-        scene=error.scene, url=error.url, window=error.window,
-    )  # fmt: skip
+        f"scene {error.scene}",
+        rule=rule,
+        value=str(error) if is_url(error.url) else error.url,
+        fix=fix,
+        scene=error.scene,
+        url=error.url,
+        window=error.window,
+    )
 
 
 def _one_is_there(stack: SceneStack, lost: str) -> bool:

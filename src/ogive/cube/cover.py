@@ -33,9 +33,13 @@ _MERCATOR = 85.0
 
 
 def scene_cover(
-    items: Iterable[pystac.Item], ice: Any, *, pixels: int = 256, loader: str | Reader = "odc",
+    items: Iterable[pystac.Item],
+    ice: Any,
+    *,
+    pixels: int = 256,
+    loader: str | Reader = "odc",
     sign: Sign | str | None = None,
-) -> pd.DataFrame:  # fmt: skip
+) -> pd.DataFrame:
     """Shares of the glacier that each scene shows, shows cloudy, and shows snowy; one small read for each scene.
 
     Parameters
@@ -69,9 +73,13 @@ def scene_cover(
 
 
 def each_cover(
-    items: Iterable[pystac.Item], ice: Any, *, pixels: int = 256, loader: str | Reader = "odc",
+    items: Iterable[pystac.Item],
+    ice: Any,
+    *,
+    pixels: int = 256,
+    loader: str | Reader = "odc",
     sign: Sign | str | None = None,
-) -> Iterator[tuple[str, dict[str, float]]]:  # fmt: skip
+) -> Iterator[tuple[str, dict[str, float]]]:
     """The rows of `scene_cover` one after the other, as they are read."""
     ordered = list(items)
     if not ordered:
@@ -165,9 +173,14 @@ def _grid(area: BaseGeometry, crs: Any, pixels: int, finest: float = 0.0, *, tig
 
 
 def thumbnails(
-    items: Iterable[pystac.Item], aoi: Any, *, band: Any = None, pixels: int = 256, loader: str | Reader = "odc",
+    items: Iterable[pystac.Item],
+    aoi: Any,
+    *,
+    band: Any = None,
+    pixels: int = 256,
+    loader: str | Reader = "odc",
     sign: Sign | str | None = None,
-) -> xr.Dataset:  # fmt: skip
+) -> xr.Dataset:
     """Small pictures of scenes in the projection of web maps (EPSG:3857): a lazy cube, one read for each scene.
 
     Parameters

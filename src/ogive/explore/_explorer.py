@@ -146,10 +146,18 @@ class Explorer:
 
 @accepts_text
 def explore(
-    source: Any = None, *, archive: str | Path = "earth-search", outlines: Any = None, stakes: Any = None,
-    kernel: Any = None, cubes: Any = None, client: Any = None, basemap: Any = None, config: Any = None,
+    source: Any = None,
+    *,
+    archive: str | Path = "earth-search",
+    outlines: Any = None,
+    stakes: Any = None,
+    kernel: Any = None,
+    cubes: Any = None,
+    client: Any = None,
+    basemap: Any = None,
+    config: Any = None,
     view: str | None = None,
-) -> Explorer:  # fmt: skip
+) -> Explorer:
     """Open the explorer.
 
     Parameters

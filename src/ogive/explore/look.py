@@ -137,9 +137,11 @@ class Look:
         self.pairs = ipywidgets.Checkbox(True, description="pairs behind it", indent=False, layout={"width": "130px"})
         self.anomaly = ipywidgets.Checkbox(False, description="anomaly", indent=False, layout={"width": "90px"})
         self.at = ipywidgets.Text(
-            description="x, y", placeholder="click, or type and press enter", continuous_update=False,
+            description="x, y",
+            placeholder="click, or type and press enter",
+            continuous_update=False,
             layout={"flex": "1 1 170px", "width": "auto"},
-        )  # fmt: skip
+        )
         self.keep = ipywidgets.Button(description="Keep this place", layout={"width": "auto"})
         self.forget = ipywidgets.Button(description="Forget all", layout={"width": "auto"})
         self.upload = ipywidgets.FileUpload(accept=".csv,.txt,.xlsx", description="Stakes", layout={"width": "110px"})
@@ -149,23 +151,56 @@ class Look:
         self.report.layout.display = "none"
         self.report_link = ipywidgets.HTML()
         named(self.beside, "Other stores in the chart")
-        for name in ("store", "layer", "scale", "arrows", "minus", "time", "play", "median", "what", "beside", "pairs",
-                     "anomaly", "at", "keep", "forget", "upload", "words"):  # fmt: skip
+        for name in (
+            "store",
+            "layer",
+            "scale",
+            "arrows",
+            "minus",
+            "time",
+            "play",
+            "median",
+            "what",
+            "beside",
+            "pairs",
+            "anomaly",
+            "at",
+            "keep",
+            "forget",
+            "upload",
+            "words",
+        ):
             getattr(self, name).add_class(f"ogive-look-{name}")
         on_map = (self.scale, self.low, self.high, self.arrows, self.median)
-        calls = {self.choose: [self.store], self.draw: on_map, self.typed: [self.at], self.uploaded: [self.upload],
-                 self._other_layer: (self.layer, self.minus), self._other_time: [self.time], self._dated: [self.date],
-                 self.draw_figure: (self.what, self.beside, self.pairs, self.anomaly)}  # fmt: skip
+        calls = {
+            self.choose: [self.store],
+            self.draw: on_map,
+            self.typed: [self.at],
+            self.uploaded: [self.upload],
+            self._other_layer: (self.layer, self.minus),
+            self._other_time: [self.time],
+            self._dated: [self.date],
+            self.draw_figure: (self.what, self.beside, self.pairs, self.anomaly),
+        }
         for call, controls in calls.items():
             for control in controls:
                 control.observe(lambda _, call=call: self.quiet or call(), "value")
         self.keep.on_click(lambda _: self.keep_point())
         self.forget.on_click(lambda _: self.forget_points())
-        left = [row_of(self.store, self.layer, self.arrows), row_of(self.scale, self.low, self.high, self.minus),
-                self.map.widget, row_of(self.median, self.date, self.time, self.play)]  # fmt: skip
-        right = [row_of(self.at, self.keep, self.forget), self.what, self.picture.widget,
-                 row_of(self.beside, self.pairs, self.anomaly, self.upload), self.words,
-                 row_of(self.report, self.report_link)]  # fmt: skip
+        left = [
+            row_of(self.store, self.layer, self.arrows),
+            row_of(self.scale, self.low, self.high, self.minus),
+            self.map.widget,
+            row_of(self.median, self.date, self.time, self.play),
+        ]
+        right = [
+            row_of(self.at, self.keep, self.forget),
+            self.what,
+            self.picture.widget,
+            row_of(self.beside, self.pairs, self.anomaly, self.upload),
+            self.words,
+            row_of(self.report, self.report_link),
+        ]
         self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, (500, 410))])
         self.widget.add_class("ogive-look")
 
@@ -540,10 +575,18 @@ class Look:
     def _draw_figure(self) -> None:
         if self.source is None or not self.points:
             return
-        drawing = {"series": self._series, "flow line": self._profile, "through time": self._hovmoller,
-                "pairs": self._network}[self.what.value]  # fmt: skip
-        for control, kinds in ((self.beside, ("series",)), (self.anomaly, ("through time",)),
-                               (self.pairs, ("series", "pairs")), (self.upload, ("series",))):  # fmt: skip
+        drawing = {
+            "series": self._series,
+            "flow line": self._profile,
+            "through time": self._hovmoller,
+            "pairs": self._network,
+        }[self.what.value]
+        for control, kinds in (
+            (self.beside, ("series",)),
+            (self.anomaly, ("through time",)),
+            (self.pairs, ("series", "pairs")),
+            (self.upload, ("series",)),
+        ):
             control.layout.display = None if self.what.value in kinds else "none"
         self.figure = drawing(self.source)
         self.map.draw_line(None if self.line is None else self.line[["x", "y"]].to_numpy())

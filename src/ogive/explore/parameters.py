@@ -189,13 +189,16 @@ class Parameters:
             self.session.kernel = kernel if name == OWN else None
             written = {"name": name, **self.form(name).changed()} if name in KERNELS else described(kernel)
             self.session.configure(
-                kernel=written, cube=self.cube.values(), stable=self.stable.values(),
-                filters={key: self.form(key).changed() for key in used}, correct=self.correct.values(),
+                kernel=written,
+                cube=self.cube.values(),
+                stable=self.stable.values(),
+                filters={key: self.form(key).changed() for key in used},
+                correct=self.correct.values(),
                 invert=self.series.values() if self.series_on.value else None,
                 areas={k: self.areas.fields[k].default if v is None else v for k, v in self.areas.values().items()},
                 change=self.change.values(),
                 **{k: self.whole.fields[k].default if v is None else v for k, v in self.whole.values().items()},
-            )  # fmt: skip
+            )
 
     @guarded
     def find_ready(self) -> None:

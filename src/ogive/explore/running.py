@@ -29,9 +29,10 @@ from .scenes import chosen_items, prepared
 _REDRAW = 3.0
 """Least time between two pictures of the blocks [s]: drawing takes a core from the run."""
 _PLACES: dict[str | None, tuple[str, str]] = {
-    None: ("threads of this notebook", "all cores"), "local": ("processes of this machine", "one for each core"),
+    None: ("threads of this notebook", "all cores"),
+    "local": ("processes of this machine", "one for each core"),
     "gateway": ("a cluster of the Dask Gateway", "two"),
-}  # fmt: skip
+}
 """By `cluster` of the run file: what it is, and how many workers there are unless it is said."""
 _RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {runs.MATCHES: "matching", runs.VELOCITY: "correcting and filtering", runs.SERIES: "inverting"}
@@ -84,9 +85,13 @@ class Running:
             named(control, name).add_class(f"ogive-{name}").layout = {"flex": "1 1 0", "width": "auto"}
         left = [
             *(line(label(name, "70px"), control) for name, control in fields.items()),
-            ipywidgets.HBox([self.measure, self.minutes]), self.price,
-            ipywidgets.HBox([self.start_button, self.stop_button]), self.bar, self.told, self.file,
-        ]  # fmt: skip
+            ipywidgets.HBox([self.measure, self.minutes]),
+            self.price,
+            ipywidgets.HBox([self.start_button, self.stop_button]),
+            self.bar,
+            self.told,
+            self.file,
+        ]
         self.widget = columns(left, [self.notice.widget, self.picture.widget], (380, 500))
         self._priced: list[Any] = []
         self._ran: list[Any] = []
@@ -167,8 +172,9 @@ class Running:
         else:
             stores = {"matches": result.matches, "velocity": result.velocity, "series": result.series}
             self.session.stores = {
-                **self.session.stores, **{name: str(path) for name, path in stores.items() if path is not None}
-            }  # fmt: skip
+                **self.session.stores,
+                **{name: str(path) for name, path in stores.items() if path is not None},
+            }
             self.session.results, self._ran = config.output, settings
             self._mark()
             remarks = [f"Warning: {result.notes[key]}" for key in ("Warning", FAILED_CHECK) if key in result.notes]
@@ -226,9 +232,11 @@ class _Progress:
             self.draw()
         if step._stop.is_set():
             raise CancelledError(
-                "run", rule="is stopped", value=f"{step.bar.value - self.failed} of {step.bar.max} blocks done",
+                "run",
+                rule="is stopped",
+                value=f"{step.bar.value - self.failed} of {step.bar.max} blocks done",
                 fix="press Run to go on",
-            )  # fmt: skip
+            )
 
     def draw(self) -> None:
         """Draw the blocks."""

@@ -79,12 +79,16 @@ class Scenes:
         self.map.follow(session)
         self.shown = ipywidgets.HTML("Click on a date to see the scene.").add_class("ogive-shown")
         fields = [self._labelled(name) for name in ("source", "datetime", "sensor", "max_cloud")]
-        self.widget = ipywidgets.VBox([
-            ipywidgets.HBox([*fields, self.search_button, self.cover_button, self.progress],
-                            layout={"align_items": "flex-end", "flex_flow": "row wrap"}),
-            self.notice.widget,
-            columns([self.table.widget], [self.map, self.shown], (640, 300)),
-        ])  # fmt: skip
+        self.widget = ipywidgets.VBox(
+            [
+                ipywidgets.HBox(
+                    [*fields, self.search_button, self.cover_button, self.progress],
+                    layout={"align_items": "flex-end", "flex_flow": "row wrap"},
+                ),
+                self.notice.widget,
+                columns([self.table.widget], [self.map, self.shown], (640, 300)),
+            ]
+        )
         self.widget.children[-1].children[0].layout.flex = "50 1 640px"  # spare room goes to the map
         self._searched: list[Any] = []
         self.form.on_change(self._mark)

@@ -67,8 +67,11 @@ class Where:
         by_name = "" if outlines is None else "<p>Type the name of a glacier, or click on it.</p>"
         side = [
             ipywidgets.HTML(f"<h3>Glacier or area</h3>{by_name}<p class='ogive-help'>{_HOW}</p>"),
-            line(self.text, self.button), self.notice.widget, self.matches, self.told,
-        ]  # fmt: skip
+            line(self.text, self.button),
+            self.notice.widget,
+            self.matches,
+            self.told,
+        ]
         self.widget = columns(side, [self.map, line(label("Background"), self.background)], (270, 490))
         session.observe(self.show, "aoi")
         session.observe(lambda _: self.map.put(session.scene) if session.scene else self.map.drop("scene"), "scene")

@@ -68,11 +68,15 @@ def assemble(
     centre = microseconds(pairs.get("date_center", dates[0] + (dates[1] - dates[0]) // 2))
     middle = microseconds(pairs["mid_date"]) if "mid_date" in pairs else token_date(centre, dates[0])
     coords: dict[str, Any] = {
-        "mid_date": middle, "date_center": centre, "acquisition_date_img1": dates[0], "acquisition_date_img2": dates[1],
-        "date_dt": ((dates[1] - dates[0]) / np.timedelta64(1, "D")).astype(np.float32), "pair_id": np.arange(count),
+        "mid_date": middle,
+        "date_center": centre,
+        "acquisition_date_img1": dates[0],
+        "acquisition_date_img2": dates[1],
+        "date_dt": ((dates[1] - dates[0]) / np.timedelta64(1, "D")).astype(np.float32),
+        "pair_id": np.arange(count),
         **{n: pairs[n] for n in CODES if n in pairs},
         "source": np.broadcast_to(source.astype(object), count).copy(),
-    }  # fmt: skip
+    }
     for name, values in pairs.items():
         if PER_PAIR.fullmatch(name):
             units = {"units": "meter/year"} if name[0] == "v" else {}

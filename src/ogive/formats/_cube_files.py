@@ -92,9 +92,12 @@ def open_cube(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
         if mask in raw:
             velocity[mask] = raw[mask].drop_vars(raw[mask].coords).chunk({d: chunks[d] for d in ("y", "x")})
             velocity[mask].attrs = {
-                "long_name": _MASKS[mask], "flag_values": [0, 1], "flag_meanings": "other_ground ice",
-                "missing_value": 255, "grid_mapping": "mapping",
-            }  # fmt: skip
+                "long_name": _MASKS[mask],
+                "flag_values": [0, 1],
+                "flag_meanings": "other_ground ice",
+                "missing_value": 255,
+                "grid_mapping": "mapping",
+            }
     return velocity
 
 
@@ -128,6 +131,8 @@ def _assert_whole(raw: xr.Dataset, name: str) -> None:
             continue
         if array.nchunks_initialized < array.nchunks:
             raise StoreError(
-                f"{name}/{component}", rule="lacks chunks, which would read as a velocity of 0",
-                value=f"{array.nchunks_initialized} of {array.nchunks}", fix="copy the cube again",
-            )  # fmt: skip
+                f"{name}/{component}",
+                rule="lacks chunks, which would read as a velocity of 0",
+                value=f"{array.nchunks_initialized} of {array.nchunks}",
+                fix="copy the cube again",
+            )

@@ -23,8 +23,12 @@ _SPELLINGS = {
 _DOUBTS = ("error", "err", "std", "stddev", "sigma")
 COMPONENTS = {spelling: name for name, spellings in _SPELLINGS.items() for spelling in spellings.split()}
 """Lower-case spellings of `vx`, `vy` and their errors."""
-COMPONENTS |= {f"{spelling}_{doubt}": f"{name}_error" for spelling, name in COMPONENTS.items() for doubt in _DOUBTS
-               if not name.endswith("_error")}  # fmt: skip
+COMPONENTS |= {
+    f"{spelling}_{doubt}": f"{name}_error"
+    for spelling, name in COMPONENTS.items()
+    for doubt in _DOUBTS
+    if not name.endswith("_error")
+}
 _LONGEST_FIRST = "|".join(sorted(COMPONENTS, key=len, reverse=True))
 _COMPONENT = re.compile(rf"(?<![a-z0-9])(?:{_LONGEST_FIRST})(?![a-z0-9])", re.IGNORECASE)
 

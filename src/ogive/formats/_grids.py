@@ -213,9 +213,11 @@ def union(sheets: Sequence[Sheet]) -> tuple[GeoBox, list[tuple[int, int]]]:
         same = np.allclose((affine.a, affine.e), (across, down), rtol=1e-6, atol=0)
         if sheet.box.crs != first.box.crs or not same or not whole:
             raise GridError(
-                sheet.path, rule=f"must lie on the lattice of {first.path}", value=f"{sheet.box.crs} {affine[:6]}",
+                sheet.path,
+                rule=f"must lie on the lattice of {first.path}",
+                value=f"{sheet.box.crs} {affine[:6]}",
                 fix="open the files of each grid for themselves and join them with ogive.fuse",
-            )  # fmt: skip
+            )
         places.append((round(row), round(column)))
         height, width = max(height, places[-1][0] + shape.y), max(width, places[-1][1] + shape.x)
     return GeoBox((height, width), Affine(across, 0, left, 0, down, top), first.box.crs), places

@@ -47,16 +47,18 @@ _LABELS = {
     "date_center": ("image_pair_center_date", "midpoint of image 1 and image 2 acquisition date", ""),
     "mid_date": (
         "image_pair_center_date_with_time_separation",
-        "midpoint of image 1 and image 2 acquisition date, plus the date of image 1 (YYMMDD) as microseconds", "",
+        "midpoint of image 1 and image 2 acquisition date, plus the date of image 1 (YYMMDD) as microseconds",
+        "",
     ),
     "date_dt": ("image_pair_time_separation", "time separation between acquisition of image 1 and image 2", "days"),
-}  # fmt: skip
+}
 """Standard name, description and unit of each variable."""
 _CHIP = {"chip_size_coordinates": "image projection geometry: width = x, height = y"}
 _MORE: dict[str, dict[str, Any]] = {
-    "chip_size_width": _CHIP, "chip_size_height": _CHIP,
+    "chip_size_width": _CHIP,
+    "chip_size_height": _CHIP,
     "interp_mask": {"flag_values": [0, 1], "flag_meanings": "measured interpolated"},
-}  # fmt: skip
+}
 _PER_PAIR = ("vx_error", "vy_error", "vx_stable_shift", "vy_stable_shift")
 _WIDTHS = {"mission": 1, "satellite": 2, "sensor": 3}
 
@@ -157,9 +159,11 @@ def _dates(velocity: xr.Dataset) -> dict[str, xr.Variable]:
     first, second = (velocity[f"acquisition_date_img{i}"].values.astype("datetime64[ns]") for i in (1, 2))
     center = velocity["date_center"].values if "date_center" in velocity.variables else first + (second - first) // 2
     dates = {
-        "acquisition_date_img1": first, "acquisition_date_img2": second, "date_center": center,
+        "acquisition_date_img1": first,
+        "acquisition_date_img2": second,
+        "date_center": center,
         "mid_date": token_date(center, first),
-    }  # fmt: skip
+    }
     return {name: xr.Variable("mid_date", values, _attrs(name)) for name, values in dates.items()}
 
 
@@ -171,8 +175,9 @@ def _pairs(velocity: xr.Dataset, dates: dict[str, xr.Variable]) -> dict[str, xr.
         for name, values in {"date_dt": days, **rates}.items()
     }
     for name, dtype, unit in (
-        ("stable_shift_flag", np.uint8, {}), ("stable_count_stationary", np.uint16, {"units": "count"}),
-    ):  # fmt: skip
+        ("stable_shift_flag", np.uint8, {}),
+        ("stable_count_stationary", np.uint16, {"units": "count"}),
+    ):
         if name in velocity:
             attrs = {"standard_name": name, "description": str(velocity[name].attrs.get("long_name", name)), **unit}
             values = np.minimum(velocity[name].values, np.iinfo(dtype).max).astype(dtype)

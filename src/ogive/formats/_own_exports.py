@@ -115,9 +115,11 @@ def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
         raise StoreError(name, rule=rule, value=schema, fix="update ogive")
     if raw.attrs.get(STATUS) == WRITING and not partial:
         raise StoreError(
-            name, rule="is a copy of a store that was not finished, without its ledger", value=f"status {WRITING!r}",
+            name,
+            rule="is a copy of a store that was not finished, without its ledger",
+            value=f"status {WRITING!r}",
             fix="finish the store and copy it again, or open this one with partial=True",
-        )  # fmt: skip
+        )
 
 
 def _decoded(raw: xr.Dataset) -> xr.Dataset:

@@ -127,9 +127,14 @@ class Reading(NamedTuple):
 
 
 def reading_of(
-    name: str, variable: xr.Variable, path: str, given: Given, *, attrs: Mapping[Any, Any] | None = None,
+    name: str,
+    variable: xr.Variable,
+    path: str,
+    given: Given,
+    *,
+    attrs: Mapping[Any, Any] | None = None,
     default: str = "",
-) -> Reading:  # fmt: skip
+) -> Reading:
     """How to read a variable.
 
     Parameters

@@ -87,10 +87,17 @@ def open_displacement(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
         down = given.vy_down and component == "dy"
         moved.append(Reading(-factor if down else factor, tagged=False).lazily(array))
     series = xr.apply_ufunc(
-        _between, *moved, since, kwargs={"ends": ends, "nodes": nodes}, input_core_dims=[["time"], ["time"], []],
-        exclude_dims={"time"}, output_core_dims=[["time"]] * 5, dask="parallelized",
-        output_dtypes=[*[np.float32] * 4, np.uint16], dask_gufunc_kwargs={"output_sizes": {"time": len(nodes) - 1}},
-    )  # fmt: skip
+        _between,
+        *moved,
+        since,
+        kwargs={"ends": ends, "nodes": nodes},
+        input_core_dims=[["time"], ["time"], []],
+        exclude_dims={"time"},
+        output_core_dims=[["time"]] * 5,
+        dask="parallelized",
+        output_dtypes=[*[np.float32] * 4, np.uint16],
+        dask_gufunc_kwargs={"output_sizes": {"time": len(nodes) - 1}},
+    )
     maps = dict(zip(("vx", "vy", "dx", "dy", "flag"), (a.transpose("time", "y", "x") for a in series), strict=True))
     if len(starts) != 1:
         del maps["dx"], maps["dy"]

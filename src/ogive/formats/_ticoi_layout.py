@@ -20,14 +20,15 @@ AT_REST = np.float32(1e-3)
 """Stands for a component of 0 [meter/year]."""
 CHUNK = (20000, 10, 10)
 _BLOCK_BYTES = 64 * 2**20
-NAMES = {
-    "date1": "acquisition_date_img1", "date2": "acquisition_date_img2", "errorx": "vx_error", "errory": "vy_error",
-}  # fmt: skip
+NAMES = {"date1": "acquisition_date_img1", "date2": "acquisition_date_img2", "errorx": "vx_error", "errory": "vy_error"}
 """Names of this layout, and those of ogive."""
 _ERRORS = ("errorx", "errory")
 _LONG_NAMES = {
-    "date1": "start, UTC", "date2": "end, UTC", "sensor": "satellite, or series", "source": "origin of the values",
-}  # fmt: skip
+    "date1": "start, UTC",
+    "date2": "end, UTC",
+    "sensor": "satellite, or series",
+    "source": "origin of the values",
+}
 
 
 def layout(dataset: xr.Dataset, author: str) -> tuple[xr.Dataset, dict[str, dict[str, Any]]]:

@@ -139,8 +139,11 @@ def _beside(common: str, given: list[str]) -> list[str]:
     if common in given or not Path(given[0]).is_file():
         return []
     pattern = "*".join(map(glob.escape, Path(common).name.split("*")))
-    return [path for path in sorted(map(str, Path(common).parent.glob(pattern)))
-            if _common_name(path) == common and path not in given]  # fmt: skip
+    return [
+        path
+        for path in sorted(map(str, Path(common).parent.glob(pattern)))
+        if _common_name(path) == common and path not in given
+    ]
 
 
 def _parts(path: str, given: Given) -> list[Sheet]:
@@ -157,9 +160,11 @@ def _parts(path: str, given: Given) -> list[Sheet]:
     if not kept:
         shown_names = [str(array.attrs.get("long_name", name)) for name, array in arrays.items()]
         raise StoreError(
-            path, rule="does not say which component of the velocity it holds", value=", ".join(shown_names)[:200],
+            path,
+            rule="does not say which component of the velocity it holds",
+            value=", ".join(shown_names)[:200],
             fix="call the files NAME_vx.tif and NAME_vy.tif, or the bands vx and vy",
-        )  # fmt: skip
+        )
     # 2. Their maps on one grid, and how their numbers become velocities.
     box, raw = on_grid(raw.drop_vars(arrays.keys() - set(kept.values())), path, given.crs)
     product = product_of(path)

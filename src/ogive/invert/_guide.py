@@ -48,9 +48,11 @@ def guided(guide: xr.Dataset, velocity: xr.Dataset) -> list[xr.DataArray]:
     if not _same_grid(guide, velocity):
         shapes = [" x ".join(str(d.sizes[name]) for name in ("y", "x")) for d in (guide, velocity)]
         raise ParameterError(
-            "guide", rule=f"must lie on the grid of the velocity, {shapes[1]} cells",
-            value=f"{shapes[0]} cells, or others", fix="invert this velocity without a guide first",
-        )  # fmt: skip
+            "guide",
+            rule=f"must lie on the grid of the velocity, {shapes[1]} cells",
+            value=f"{shapes[0]} cells, or others",
+            fix="invert this velocity without a guide first",
+        )
     chunks = {name: c for name, c in velocity["vx"].variable.chunksizes.items() if name != "mid_date"}
     fields = guide[["kappa", *SEASON]].transpose("y", "x", ...)
     fields = fields.chunk(chunks) if chunks else fields

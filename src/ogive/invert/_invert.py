@@ -243,20 +243,33 @@ def _lazy_block(arrays: list[xr.DataArray], fixed: tuple[Any, ...], baselines: B
     }
     chunks = few_cells({name: chunks[name] for name in ("y", "x")}, len(arrays[0]))
     blocks = da.blockwise(
-        _block, "yx", *operands(arrays, chunks), fixed=fixed, baselines=baselines, dtype=object, concatenate=True,
+        _block,
+        "yx",
+        *operands(arrays, chunks),
+        fixed=fixed,
+        baselines=baselines,
+        dtype=object,
+        concatenate=True,
         meta=np.empty((0, 0), object),
-    )  # fmt: skip
+    )
     times = len(fixed[2])
     return {
         name: cast(
             da.Array,
             da.blockwise(
-                _pick, dims + "yx", blocks, "yx", name, None, new_axes={"t": times} if dims else {}, dtype=dtype,
+                _pick,
+                dims + "yx",
+                blocks,
+                "yx",
+                name,
+                None,
+                new_axes={"t": times} if dims else {},
+                dtype=dtype,
                 meta=np.empty((0,) * (2 + len(dims)), dtype),
             ),
         )
         for name, (dims, dtype, _) in fixed[0].variables.items()
-    }  # fmt: skip
+    }
 
 
 def _pick(block: dict[str, NDArray[Any]], name: str) -> NDArray[Any]:

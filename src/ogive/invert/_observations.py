@@ -198,9 +198,14 @@ class Screening(Options):
         fix = 'for example exclude=("S1A_S1B",)'
         self._must("exclude", isinstance(cast(object, self.exclude), tuple), "must be a tuple of names", fix)
         for name, low, high in (
-            ("floor", 0, np.inf), ("angle", 0, 180), ("long", 16, np.inf), ("min_pairs", 3, np.inf),
-            ("slowdown", 0, 1), ("contrast", 0, np.inf), ("certainty", 0, np.inf),
-        ):  # fmt: skip
+            ("floor", 0, np.inf),
+            ("angle", 0, 180),
+            ("long", 16, np.inf),
+            ("min_pairs", 3, np.inf),
+            ("slowdown", 0, 1),
+            ("contrast", 0, np.inf),
+            ("certainty", 0, np.inf),
+        ):
             rule = f"must be {low} to {high}" if high < np.inf else f"must be at least {low}"
             self._must(name, low <= getattr(self, name) <= high, rule)
         self._must("fastest", self.fastest is None or self.fastest > 0, "must be positive")

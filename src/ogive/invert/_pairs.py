@@ -14,9 +14,7 @@ from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ._observations import Observations
 
-GROUPS = {
-    "L4": "L4_L5", "L5": "L4_L5", "L7": "L7", "L8": "L8_L9", "L9": "L8_L9", "S1": "S1A_S1B", "S2": "S2A_S2B",
-}  # fmt: skip
+GROUPS = {"L4": "L4_L5", "L5": "L4_L5", "L7": "L7", "L8": "L8_L9", "L9": "L8_L9", "S1": "S1A_S1B", "S2": "S2A_S2B"}
 """Satellite groups as in the ITS_LIVE composites, by mission and first digit of the satellite. Others are alone."""
 SAME_IMAGE = np.timedelta64(120, "s")
 """Acquisitions of one satellite closer than this are one image: tiles of the same overpass share their errors."""
@@ -43,9 +41,16 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
     group, groups = _numbered(np.array([GROUPS.get(name[:2], name) for name in satellites[0]]))
     source, sources = _numbered(velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, ""))
     fields = {
-        "t1": days_of(t1), "t2": days_of(t2), "image1": image1, "image2": image2, "group": group, "groups": groups,
-        "source": source, "sources": sources, "pixel": provenance.pixel_size(velocity) or Observations.pixel,
-    }  # fmt: skip
+        "t1": days_of(t1),
+        "t2": days_of(t2),
+        "image1": image1,
+        "image2": image2,
+        "group": group,
+        "groups": groups,
+        "source": source,
+        "sources": sources,
+        "pixel": provenance.pixel_size(velocity) or Observations.pixel,
+    }
     if "v_sun_drift_error" in velocity:
         fields["drift"] = float(np.sqrt(np.mean(np.nan_to_num(velocity["v_sun_drift_error"].values) ** 2)))
     return fields, t1, t2
@@ -96,10 +101,13 @@ def _satellites(velocity: xr.Dataset, k: int, count: int) -> NDArray[np.str_]:
         for name in ("satellite", "mission")
     )
     # Where none is given: codes of Landsat are digits alone, of the Sentinels also a letter ("1", "2" in old cubes).
-    return np.array([
-        satellite and (mission or ("L" if satellite in {"4", "5", "7", "8", "9"} else "S")) + satellite
-        for mission, satellite in zip(missions, satellites, strict=True)
-    ], str)  # fmt: skip
+    return np.array(
+        [
+            satellite and (mission or ("L" if satellite in {"4", "5", "7", "8", "9"} else "S")) + satellite
+            for mission, satellite in zip(missions, satellites, strict=True)
+        ],
+        str,
+    )
 
 
 def _images(satellites: NDArray[np.str_], times: NDArray[np.datetime64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:

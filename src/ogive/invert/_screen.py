@@ -66,9 +66,14 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
     else:
         chunks = {**arrays[0].variable.chunksizes, **arrays[1].variable.chunksizes}
         data = da.blockwise(
-            _block, ("mid_date", "y", "x"), *operands(arrays, chunks), fixed=fixed, dtype=np.uint8, concatenate=True,
+            _block,
+            ("mid_date", "y", "x"),
+            *operands(arrays, chunks),
+            fixed=fixed,
+            dtype=np.uint8,
+            concatenate=True,
             meta=np.empty((0, 0, 0), np.uint8),
-        )  # fmt: skip
+        )
     attrs = {
         "long_name": "reason why screening leaves the pair out, 0 = may enter an inversion",
         "standard_name": "status_flag",

@@ -86,9 +86,12 @@ class Pairs(NamedTuple):
         """The same less the pairs marked in (S, C)."""
         filled = self.filled & ~outlier
         return Pairs(
-            filled, np.where(filled, self.times, 0.0), np.where(filled[:, None], self.moved, 0.0),
-            np.where(filled, self.sigma, 0.0), np.where(filled, self.images, -1),
-        )  # fmt: skip
+            filled,
+            np.where(filled, self.times, 0.0),
+            np.where(filled[:, None], self.moved, 0.0),
+            np.where(filled, self.sigma, 0.0),
+            np.where(filled, self.images, -1),
+        )
 
 
 class Fit(NamedTuple):
@@ -206,9 +209,12 @@ def _gather(
     t = times[:, slot]
     middle = 0.5 * (np.where(filled, t[0], np.inf).min(0) + np.where(filled, t[1], -np.inf).max(0))
     pairs = Pairs(
-        filled, t - middle, np.stack([m[slot, few] for m in moved], 1), np.sqrt(variance[slot, few]),
+        filled,
+        t - middle,
+        np.stack([m[slot, few] for m in moved], 1),
+        np.sqrt(variance[slot, few]),
         keys[:2, first][:, slot],
-    )  # fmt: skip
+    )
     return few, pairs.without(~filled), middle
 
 

@@ -171,9 +171,17 @@ def tuning_of(options: AdaptiveOptions) -> Tuning:
     c = options
     # As floats, however they are given: other types are compiled anew, for half a minute.
     return Tuning(
-        float(c.knot_spacing), float(c.huber), float(c.tukey), float(c.tolerance), float(c.start_kappa),
-        c.slowest / YEAR_DAYS, float(c.min_count), c.min_pairs, c.huber_passes, c.max_passes,
-    )  # fmt: skip
+        float(c.knot_spacing),
+        float(c.huber),
+        float(c.tukey),
+        float(c.tolerance),
+        float(c.start_kappa),
+        c.slowest / YEAR_DAYS,
+        float(c.min_count),
+        c.min_pairs,
+        c.huber_passes,
+        c.max_passes,
+    )
 
 
 @holds_drift
@@ -231,21 +239,34 @@ def adaptive(
     seasonal = last - first >= c.season_years * JULIAN_YEAR
     wave = (
         np.stack([np.sin(OMEGA * times), -np.cos(OMEGA * times)], 1) / OMEGA,
-        harmonic(first + c.knot_spacing * np.arange(intervals + 1)), np.eye(2),
-    )  # fmt: skip
+        harmonic(first + c.knot_spacing * np.arange(intervals + 1)),
+        np.eye(2),
+    )
     screened = screen_pixels(o.arrays, rules_of(screening, o))
     counts[0], counts[1], fixed[3] = screened.valid, screened.valid - screened.entered, screened.longest
     flag[:] = without_fit(screened, c.min_pairs)
     task = _Task(
-        times, (spans, knots, fractions, defined, passed), wave, np.array(c.kappas, np.float64),
-        np.array(o.kappa, np.float64), float(c.surge) if seasonal else 0.0, along, fixed, flag, counts[2], waves,
-    )  # fmt: skip
+        times,
+        (spans, knots, fractions, defined, passed),
+        wave,
+        np.array(c.kappas, np.float64),
+        np.array(o.kappa, np.float64),
+        float(c.surge) if seasonal else 0.0,
+        along,
+        fixed,
+        flag,
+        counts[2],
+        waves,
+    )
     space = workspace(network, locate(times, first, c.knot_spacing, intervals), intervals)
     _pixels(o.arrays, network, screened, space, tuning_of(c), _reads(knots + fractions, intervals), task)
     out: dict[str, NDArray[np.generic]] = {
-        **dict(zip(_ALONG, along)), **dict(zip(_FIXED, fixed)), **dict(zip(_COUNTS, counts)), "flag": flag,
+        **dict(zip(_ALONG, along)),
+        **dict(zip(_FIXED, fixed)),
+        **dict(zip(_COUNTS, counts)),
+        "flag": flag,
         "vy_error": along[2].copy(),
-    }  # fmt: skip
+    }
     out["v"], out["v_error"] = speed(along[0], along[1], along[2], along[2])
     out |= _seasons(together(waves, o.season))
     out = answer_few(out, o, edges, Limits(c.min_pairs, c.min_count, c.start_kappa, c.slowest), screening)
@@ -300,11 +321,15 @@ def _reads(at: Float, intervals: int) -> Reads:
     tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]
     begin, length = np.append(0, needed.sum(axis=1).cumsum()), VECTOR * (intervals + 1 + PIVOTS)
     return Reads(
-        *locate(nodes, 0.0, 1.0, intervals), all_knots, begin, PIVOTS * needed.nonzero()[1],
+        *locate(nodes, 0.0, 1.0, intervals),
+        all_knots,
+        begin,
+        PIVOTS * needed.nonzero()[1],
         np.ascontiguousarray(factors),
         np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(at), -1)),
-        aligned(len(needed) * length).reshape(-1, length), aligned(begin[-1] * PIVOTS * VECTOR),
-    )  # fmt: skip
+        aligned(len(needed) * length).reshape(-1, length),
+        aligned(begin[-1] * PIVOTS * VECTOR),
+    )
 
 
 @njit(**JIT)

@@ -192,9 +192,13 @@ def annual(
     chosen = (middle >= years[wanted].min(initial=9999)) & (middle < years[wanted].max(initial=0) + 1)
     pixels = o.vx.shape[1]
     out = Annual(
-        np.full((7, count, pixels), np.nan), np.zeros((count, pixels), np.uint16), np.full((6, 3, pixels), np.nan),
-        np.zeros((3, pixels), np.uint32), np.full((2, pixels), np.nan), np.full(pixels, np.nan),
-    )  # fmt: skip
+        np.full((7, count, pixels), np.nan),
+        np.zeros((count, pixels), np.uint16),
+        np.full((6, 3, pixels), np.nan),
+        np.zeros((3, pixels), np.uint32),
+        np.full((2, pixels), np.nan),
+        np.full(pixels, np.nan),
+    )
     screened = screen_pixels(o.arrays, rules_of(screening, o))
     since = _since(years, years[wanted], c.intercept, c.robust)
     table = Years(inside | c.partial, np.diff(starts).astype(np.float64), since, wanted, chosen)

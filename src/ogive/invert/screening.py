@@ -144,11 +144,23 @@ def rules_of(screening: Screening | None, observations: Observations) -> Rules:
         first = float(np.floor(o.t1[mine].min()))
         bins = int((np.ceil(o.t2[mine].max()) - first) // _BIN_DAYS)
     return Rules(
-        _LIMITS[limit], float(cast(float, days)), DIRECTIONS[s.direction], float(np.cos(np.deg2rad(s.angle))),
-        float(s.floor), np.inf if s.fastest is None else float(s.fastest), float(s.long), float(s.min_pairs),
-        float(s.slowdown), float(s.contrast), float(s.certainty), np.isin(np.array(o.groups), s.exclude),
-        (witness if repeated else witness[:0]).astype(np.int64), reference, first, bins,
-    )  # fmt: skip
+        _LIMITS[limit],
+        float(cast(float, days)),
+        DIRECTIONS[s.direction],
+        float(np.cos(np.deg2rad(s.angle))),
+        float(s.floor),
+        np.inf if s.fastest is None else float(s.fastest),
+        float(s.long),
+        float(s.min_pairs),
+        float(s.slowdown),
+        float(s.contrast),
+        float(s.certainty),
+        np.isin(np.array(o.groups), s.exclude),
+        (witness if repeated else witness[:0]).astype(np.int64),
+        reference,
+        first,
+        bins,
+    )
 
 
 @njit(**JIT)

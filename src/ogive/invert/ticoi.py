@@ -175,17 +175,28 @@ def ticoi(
         (np.ascontiguousarray(edges), *(np.searchsorted(network.days, e, side) for e, side in _sides(edges))),
         Settings(
             # As floats, however they are given: other types are compiled anew.
-            np.array(REGULARISATIONS[c.regu]), float(c.coef**2), float(c.threshold_it), c.nb_max_iteration, c.min_pairs,
+            np.array(REGULARISATIONS[c.regu]),
+            float(c.coef**2),
+            float(c.threshold_it),
+            c.nb_max_iteration,
+            c.min_pairs,
             float(c.min_count),
-            FILTERS.index(c.delete_outliers), c.detect_temporal_decorrelation, c.apriori_weight,
-            c.apriori_weight_in_second_iteration, c.regu == "1accelnotnull", c.error_propagation,
+            FILTERS.index(c.delete_outliers),
+            c.detect_temporal_decorrelation,
+            c.apriori_weight,
+            c.apriori_weight_in_second_iteration,
+            c.regu == "1accelnotnull",
+            c.error_propagation,
         ),
         (in_time, flag, counts, passes, longest),
-    )  # fmt: skip
+    )
     out: dict[str, NDArray[Any]] = {
-        **dict(zip(_IN_TIME, in_time, strict=True)), **dict(zip(_COUNTS, counts, strict=True)),
-        "flag": flag, "passes": passes, "dt_max": longest,
-    }  # fmt: skip
+        **dict(zip(_IN_TIME, in_time, strict=True)),
+        **dict(zip(_COUNTS, counts, strict=True)),
+        "flag": flag,
+        "passes": passes,
+        "dt_max": longest,
+    }
     out["v"], out["v_error"] = speed(*(out[name] for name in ("vx", "vy", "vx_error", "vy_error")))
     return answer_few(out, o, edges, Limits(c.min_pairs, c.min_count), screening)
 

@@ -82,9 +82,11 @@ class Custom(KernelBase):
         result = [np.asarray(r, np.float32) for r in self.function(first[0], second[0], first[1], second[1])]
         if len(result) not in (2, 3) or any(r.shape != shape for r in result):
             raise ParameterError(
-                "kernel function", rule=f"must return (dy, dx) or (dy, dx, corr), each of shape {shape}",
-                value=[r.shape for r in result], fix="check step and margin",
-            )  # fmt: skip
+                "kernel function",
+                rule=f"must return (dy, dx) or (dy, dx, corr), each of shape {shape}",
+                value=[r.shape for r in result],
+                fix="check step and margin",
+            )
         dy, dx, *corr = result
         return self.answers(dy, dx, **({"corr": corr[0]} if corr else {}))
 

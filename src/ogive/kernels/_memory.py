@@ -57,9 +57,12 @@ class Footprint:
     def __add__(self, other: "Footprint") -> "Footprint":
         """One stage of a match and another one after it: what is kept adds up, what is in the making does not."""
         return Footprint(
-            self.scene + other.scene, self.first + other.first, self.second + other.second,
-            self.prepare + other.prepare, max(self.match, other.match),
-        )  # fmt: skip
+            self.scene + other.scene,
+            self.first + other.first,
+            self.second + other.second,
+            self.prepare + other.prepare,
+            max(self.match, other.match),
+        )
 
 
 def polyphase(shape: Shape, step: int) -> float:

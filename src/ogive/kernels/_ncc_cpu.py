@@ -131,9 +131,16 @@ def _refined(chosen: Displacements, fine: Fine, g: Geometry, rules: Rules) -> No
     spare = rules.margin - edge
     dy, dx, accepted, chip = (part[spare:-spare, spare:-spare] for part in (dy, dx, accepted, chosen["chip"]))
     better = refine.refine(
-        *fine, dy, dx, accepted, chip.astype(np.int64), centre=g.origin + (g.chips[-1] - 1) / 2 + spare * g.step,
-        step=g.step, mode=cast(refine.Mode, rules.refine), edge=edge,
-    )  # fmt: skip
+        *fine,
+        dy,
+        dx,
+        accepted,
+        chip.astype(np.int64),
+        centre=g.origin + (g.chips[-1] - 1) / 2 + spare * g.step,
+        step=g.step,
+        mode=cast(refine.Mode, rules.refine),
+        edge=edge,
+    )
     done = better.pop("iterations") > 0
     better["corr"] = np.minimum(better["corr"], np.float32(1))  # rounding
     for name, values in better.items():

@@ -160,9 +160,11 @@ class HornSchunck(KernelBase):
             raise ParameterError("median", rule="must be odd, or 0", value=self.median, fix="9")
         if self.step % self._coarsest:
             raise ParameterError(
-                "step", rule=f"must be a multiple of {self._coarsest} px, the largest pixel of {self.levels} levels",
-                value=self.step, fix="levels=1",
-            )  # fmt: skip
+                "step",
+                rule=f"must be a multiple of {self._coarsest} px, the largest pixel of {self.levels} levels",
+                value=self.step,
+                fix="levels=1",
+            )
         if not 0 <= self.min_correlation <= 1:
             raise ParameterError("min_correlation", rule="must lie in 0 ... 1", value=self.min_correlation)
 
@@ -187,9 +189,10 @@ class HornSchunck(KernelBase):
         n = height * width
         pyramid = 4 / 3 if self.levels > 1 else 1
         taken = Footprint(
-            scene=(24 * bands + 4) * n * pyramid + n, prepare=(28 * bands * pyramid + 36) * n,
+            scene=(24 * bands + 4) * n * pyramid + n,
+            prepare=(28 * bands * pyramid + 36) * n,
             match=68 * n + CHOSEN * cells[0] * cells[1],
-        )  # fmt: skip
+        )
         if self.start == "none":
             return taken
         starter = self._starter
@@ -249,9 +252,17 @@ class HornSchunck(KernelBase):
         omegas, before = solver.accelerations(STEPS), flow.copy()
         for done in range(0, STEPS, EVERY):
             solver.linearise(
-                one.planes, one.rise, one.known, two.planes, two.seen, flow, self.limit(k), self.fall,
-                self._alpha(k), system,
-            )  # fmt: skip
+                one.planes,
+                one.rise,
+                one.known,
+                two.planes,
+                two.seen,
+                flow,
+                self.limit(k),
+                self.fall,
+                self._alpha(k),
+                system,
+            )
             flow, before = solver.relax(flow, before, system, omegas[done : done + EVERY])
         return flow
 
@@ -275,7 +286,7 @@ class HornSchunck(KernelBase):
         # 1. Evidence of every pixel, summed over the window of each cell.
         planes = judge.evidence(
             one.planes, one.rise, one.known, two.planes, two.seen, flow, self.limit(0), self.fall, self._spare
-        )  # fmt: skip
+        )
         sums = judge.windows(planes, corner, step, chip, judge.BLOCK, shape)
         vectors = judge.centres(flow, halo, step, shape)
         width = judge.resolution(sums, chip, self._alpha(0))
@@ -306,9 +317,15 @@ class HornSchunck(KernelBase):
         dy, dx = np.where(bad, nan, vectors)
         dy_error, dx_error = np.where(bad | filled, nan, judge.errors(sums))
         return self.answers(
-            dy, dx, dy_error=dy_error, dx_error=dx_error, corr=np.where(measured, corr, nan), valid_fraction=share1,
-            chip=np.where(measured & (width < judge.WIDEST), np.rint(width), 0).astype(np.uint16), flag=flag,
-        )  # fmt: skip
+            dy,
+            dx,
+            dy_error=dy_error,
+            dx_error=dx_error,
+            corr=np.where(measured, corr, nan),
+            valid_fraction=share1,
+            chip=np.where(measured & (width < judge.WIDEST), np.rint(width), 0).astype(np.uint16),
+            flag=flag,
+        )
 
     @property
     def _starter(self) -> NCC | OrientationCorrelation:

@@ -129,15 +129,20 @@ class NCC(KernelBase):
         if not self.chips or list(self.chips) != sorted(set(self.chips)):
             raise ParameterError("chip", rule="must be one width, or different ones in rising order", value=self.chip)
         for name, least, values in (
-            ("chip", 4, self.chips), ("search", 1, (self.search,)), ("step", 1, (self.step,)),
-            ("coarse", 1, (self.coarse,)), ("prior", 0, (self.prior,)),
-        ):  # fmt: skip
+            ("chip", 4, self.chips),
+            ("search", 1, (self.search,)),
+            ("step", 1, (self.step,)),
+            ("coarse", 1, (self.coarse,)),
+            ("prior", 0, (self.prior,)),
+        ):
             for pixels in values:
                 if not isinstance(pixels, int | np.integer) or isinstance(pixels, bool) or pixels < least:
                     raise ParameterError(
-                        name, rule=f"must be a whole number of pixels, at least {least}", value=pixels,
+                        name,
+                        rule=f"must be a whole number of pixels, at least {least}",
+                        value=pixels,
                         fix="search = maximum speed [m/yr] x days / 365 / resolution [m]" if name == "search" else "",
-                    )  # fmt: skip
+                    )
         check_centred(self.chips, self.step)
         check_limits(self.min_correlation, self.max_peak_ratio)
         for name, known in (("backend", ("auto", "numba", "cupy", "reference")), ("refine", REFINE)):
@@ -146,14 +151,18 @@ class NCC(KernelBase):
                 raise ParameterError(name, rule=f"must be {', '.join(known[:-1])} or {known[-1]}", value=value)
         if self.refine == "affine" and self.chips[0] < SMALLEST:
             raise ParameterError(
-                "chip", rule=f"must be at least {SMALLEST} px for refine='affine': six parameters need texture",
-                value=self.chip, fix="refine='translation'",
-            )  # fmt: skip
+                "chip",
+                rule=f"must be at least {SMALLEST} px for refine='affine': six parameters need texture",
+                value=self.chip,
+                fix="refine='translation'",
+            )
         if self.coarse > 1 and self.step % self.coarse:
             raise ParameterError(
-                "coarse", rule=f"must divide the step of {self.step} px, so that coarse pixels fit the cells",
-                value=self.coarse, fix="coarse=1",
-            )  # fmt: skip
+                "coarse",
+                rule=f"must divide the step of {self.step} px, so that coarse pixels fit the cells",
+                value=self.coarse,
+                fix="coarse=1",
+            )
         for name in (self.enhance, self.search_enhance or self.enhance):
             enhance.get(name)
 
@@ -232,9 +241,11 @@ class NCC(KernelBase):
             centre = np.rint(np.where(missing, 0, prior)).astype(np.int64)
             if prior.shape[1:] != shape or np.abs(centre).max() > self.prior:
                 raise ParameterError(
-                    "prior", rule=f"must have shape {(2, *shape)} and stay within {self.prior} px: no more was read",
-                    value=f"shape {prior.shape}, {np.abs(centre).max()} px", fix="NCC(prior=largest displacement)",
-                )  # fmt: skip
+                    "prior",
+                    rule=f"must have shape {(2, *shape)} and stay within {self.prior} px: no more was read",
+                    value=f"shape {prior.shape}, {np.abs(centre).max()} px",
+                    fix="NCC(prior=largest displacement)",
+                )
             passes = [Pass(self.search, np.ones_like(missing), centre)]
         elif self._factor > 1:
             passes, missing = self._coarse_to_fine(first, second)
@@ -331,9 +342,14 @@ class NCC(KernelBase):
     def _coarse(self) -> "NCC":
         step = self.step // self._factor
         return replace(
-            self, chip=COARSE_CHIP + (COARSE_CHIP - step) % 2, search=-(-self.search // self._factor) + 1, step=step,
-            refine="quadric", coarse=1, search_enhance=None,
-        )  # fmt: skip
+            self,
+            chip=COARSE_CHIP + (COARSE_CHIP - step) % 2,
+            search=-(-self.search // self._factor) + 1,
+            step=step,
+            refine="quadric",
+            coarse=1,
+            search_enhance=None,
+        )
 
     def _filtered(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
         filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)

@@ -147,14 +147,15 @@ class OrientationCorrelation(KernelBase):
         good = ~flags.invalid(flag)
         nan = np.float32(np.nan)
         return self.answers(
-            np.where(good, dy, nan), np.where(good, dx, nan),
+            np.where(good, dy, nan),
+            np.where(good, dx, nan),
             corr=np.where(matched, corr, nan),
             snr=np.where(matched & (mean > 0), corr / np.where(mean > 0, mean, 1), nan),
             peak_ratio=np.where(matched, ratio, nan).astype(np.float32),
             valid_fraction=usable.astype(np.float32),
             chip=np.where(matched, self.chip, 0).astype(np.uint16),
             flag=flag,
-        )  # fmt: skip
+        )
 
     @property
     def _geometry(self) -> Geometry:

@@ -90,9 +90,14 @@ class PhaseCorrelation(KernelBase):
     @property
     def _whole(self) -> NCC:
         return NCC(
-            self.chip, self.search, self.step, self.enhance, "quadric", min_correlation=self.min_correlation,
+            self.chip,
+            self.search,
+            self.step,
+            self.enhance,
+            "quadric",
+            min_correlation=self.min_correlation,
             max_peak_ratio=self.max_peak_ratio,
-        )  # fmt: skip
+        )
 
     def halo(self) -> int:
         """Pixels needed beyond the output cells, as NCC."""

@@ -34,12 +34,19 @@ def publish(net: Any, recipe: Recipe, stem: Path) -> Path:
     task = TASKS[recipe.net]
     command = f"ogive train FOLDER --net {recipe.net} --seed {recipe.seed} --steps {recipe.steps} --name {stem.name}"
     content = {
-        "name": stem.name, "kernel": recipe.net, "passes": recipe.passes, "reach": task.reach(net), "spread": 1.0,
-        "sha256": task.write(net, stem), "licence": "BSD-3-Clause",
-        "command": command, "recipe": asdict(recipe), "data": DATA,
+        "name": stem.name,
+        "kernel": recipe.net,
+        "passes": recipe.passes,
+        "reach": task.reach(net),
+        "spread": 1.0,
+        "sha256": task.write(net, stem),
+        "licence": "BSD-3-Clause",
+        "command": command,
+        "recipe": asdict(recipe),
+        "data": DATA,
         "made with": {name: version(name) for name in ("ogive", "torch", "numpy", "numba", "scipy", "onnx")}
         | {"python": platform.python_version(), "machine": platform.machine()},
-    }  # fmt: skip
+    }
     pairs = {level: [flow_pair(level, seed) for seed in SEEDS] for level in LEVELS}
     with tempfile.TemporaryDirectory() as folder:
         # Cards are read once in a process: the one without a fitted factor must have another path.

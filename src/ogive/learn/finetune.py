@@ -124,10 +124,17 @@ class Finetuned:
 
 @standard_input()
 def finetune(
-    cube: xr.Dataset, pairs: pd.DataFrame, output: str | Path, *, weights: str = "flow-net-1",
-    tuning: Tuning | None = None, held_out: Sequence[str] | None = None, minutes: float = np.inf, device: str = "cpu",
+    cube: xr.Dataset,
+    pairs: pd.DataFrame,
+    output: str | Path,
+    *,
+    weights: str = "flow-net-1",
+    tuning: Tuning | None = None,
+    held_out: Sequence[str] | None = None,
+    minutes: float = np.inf,
+    device: str = "cpu",
     report: Callable[[str], Any] = print,
-) -> Finetuned | None:  # fmt: skip
+) -> Finetuned | None:
     """Fit the learned matcher to the scenes of a cube; no displacement need be known.
 
     Parameters
@@ -176,12 +183,14 @@ def finetune(
     scenes, split = Scenes(cube, tuning.size, tuning.search), Split.of(located(cube, pairs), _positions(held_out, ids))
     net, recipe = loaded(about)
     conditions = {
-        "parent": {"name": about.path.stem, "sha256": dict(about.sha256)}, "tuning": asdict(tuning),
-        "scenes": ids, "held out": [ids[k] for k in split.held_out],
+        "parent": {"name": about.path.stem, "sha256": dict(about.sha256)},
+        "tuning": asdict(tuning),
+        "scenes": ids,
+        "held out": [ids[k] for k in split.held_out],
         "learned from": [[ids[k] for k in dates] for dates in split.learned],
         "grid": [*scenes.shape, float(cube["y"][0]), float(cube["x"][0])],
         "bands": [str(name) for name in cube["band"].values] if "band" in cube.dims else [],
-    }  # fmt: skip
+    }
     run = Progress(net.to(device), tuning.rate, conditions, stem.with_name(stem.name + ".checkpoint"))
     new_card = stem.with_name(stem.name + ".json")
     if new_card.exists() and not run.path.exists():
@@ -331,11 +340,11 @@ def _publish(net: FlowNetwork, recipe: Recipe, stem: Path, about: Card, conditio
         draft = publish(net, recipe, Path(folder) / stem.name)
         content = json.loads(draft.read_text(encoding="utf-8")) | {
             "command": f"ogive finetune RUN.yaml --weights {about.path.stem} --steps {conditions['tuning']['steps']} "
-                       f"--seed {conditions['tuning']['seed']} --output {stem.name}",
+            f"--seed {conditions['tuning']['seed']} --output {stem.name}",
             "data": f"Fine-tuned from {about.path.stem} on the scenes listed here, whose motion is not known, and on "
-                    f"synthetic glaciers.",
+            f"synthetic glaciers.",
             "fine-tuning": conditions,
-        }  # fmt: skip
+        }
         write_file(draft, json.dumps(content, indent=2) + "\n")
         for suffix in (*SUFFIXES.values(), ".json"):
             draft.with_suffix(suffix).replace(stem.with_name(stem.name + suffix))

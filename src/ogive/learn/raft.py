@@ -112,14 +112,22 @@ class Raft(nets.Network):
         kind, feature, motion = hidden(width), hidden(FEATURES), hidden(MOTION)
         seen = Kind.of(*(around(RADIUS) for _ in SPACINGS))
         both = Kind.of(kind, kind, motion, vector(), *(vector() for _ in SPACINGS))
-        self.parts = nn.ModuleDict({
-            "image": Convolution(IMAGE, feature, wide=4), "image2": Convolution(feature, feature),
-            "plain": Convolution(IMAGE, feature, wide=4), "feature": Convolution(feature, feature, zero=True),
-            "state": Convolution(feature, kind, wide=4), "context": Convolution(feature, kind, wide=4),
-            "motion": Convolution(seen, motion, wide=1), "keep": Convolution(both, kind),
-            "open": Convolution(both, kind), "new": Convolution(both, kind), "head": Convolution(kind, kind),
-            "answer": Convolution(kind, ANSWER, wide=1, zero=True),
-        })  # fmt: skip
+        self.parts = nn.ModuleDict(
+            {
+                "image": Convolution(IMAGE, feature, wide=4),
+                "image2": Convolution(feature, feature),
+                "plain": Convolution(IMAGE, feature, wide=4),
+                "feature": Convolution(feature, feature, zero=True),
+                "state": Convolution(feature, kind, wide=4),
+                "context": Convolution(feature, kind, wide=4),
+                "motion": Convolution(seen, motion, wide=1),
+                "keep": Convolution(both, kind),
+                "open": Convolution(both, kind),
+                "new": Convolution(both, kind),
+                "head": Convolution(kind, kind),
+                "answer": Convolution(kind, ANSWER, wide=1, zero=True),
+            }
+        )
 
     def forward(self, one: Tensor, two: Tensor, passes: int) -> list[tuple[Tensor, Tensor]]:
         """Flow [px] and the logarithm of its error after each update, each (n, 2, h, w)."""

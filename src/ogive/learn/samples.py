@@ -68,10 +68,14 @@ def _level(rng: np.random.Generator) -> flow_pairs.Level:
         return easy
     t = rng.uniform(0, 1.2)
     return flow_pairs.Level(
-        persistence=1 - (1 - hard.persistence) * t, azimuth=hard.azimuth * t, elevation=hard.elevation * t,
-        shading=hard.shading * t**0.5, snow=hard.snow * t, gain=hard.gain * t,
+        persistence=1 - (1 - hard.persistence) * t,
+        azimuth=hard.azimuth * t,
+        elevation=hard.elevation * t,
+        shading=hard.shading * t**0.5,
+        snow=hard.snow * t,
+        gain=hard.gain * t,
         noise=easy.noise + (hard.noise - easy.noise) * t,
-    )  # fmt: skip
+    )
 
 
 def _texture(rng: np.random.Generator, n: int, rough: tuple[float, float]) -> NDArray[np.float64]:

@@ -74,10 +74,14 @@ class Split:
         """
         triplets, couples = triplets_of(pairs), np.unique(pairs[["i1", "i2"]].to_numpy(np.int64), axis=0)
         scenes, most = np.unique(couples), max(3, len(np.unique(couples)) // SHARE)
-        choices = [np.asarray(held_out, np.int64)] if held_out is not None else [
-            *(scenes[k : k + most] for k in range(len(scenes) - most + 1)),
-            *triplets[:: max(1, len(triplets) // CHOSEN)],
-        ]  # fmt: skip
+        choices = (
+            [np.asarray(held_out, np.int64)]
+            if held_out is not None
+            else [
+                *(scenes[k : k + most] for k in range(len(scenes) - most + 1)),
+                *triplets[:: max(1, len(triplets) // CHOSEN)],
+            ]
+        )
 
         def worth(choice: NDArray[np.int64]) -> tuple[int, ...]:
             judged = int(np.isin(triplets, choice).all(1).sum())
@@ -87,10 +91,11 @@ class Split:
         best = max(choices, key=worth, default=None)
         if best is None or not any(worth(best)):
             raise PairError(
-                "pairs", rule="must hold a triplet to judge by, A with B, B with C and A with C, and a pair of others",
+                "pairs",
+                rule="must hold a triplet to judge by, A with B, B with C and A with C, and a pair of others",
                 value=f"{len(triplets)} triplets among {len(scenes)} scenes",
                 fix="at least five scenes, and wider rules of make_pairs",
-            )  # fmt: skip
+            )
         judged = triplets[np.isin(triplets, best).all(1)]
         learned = triplets[(~np.isin(triplets, best)).all(1)]
         inside = {(int(a), int(b)) for t in learned for a, b in ((t[0], t[1]), (t[1], t[2]), (t[0], t[2]))}
@@ -175,12 +180,15 @@ def tile(
     core = np.s_[halo:-halo, halo:-halo]
     return Tile(
         [window.inner(halo).levels[0] for window in prepared],
-        np.stack([
-            [_scaled(band[core], ok[core]) for band in image.reshape(-1, *ok.shape)]
-            for image, ok in zip(images, valid)
-        ]),
-        np.stack([ok[core] for ok in valid]), np.stack(starts),
-    )  # fmt: skip
+        np.stack(
+            [
+                [_scaled(band[core], ok[core]) for band in image.reshape(-1, *ok.shape)]
+                for image, ok in zip(images, valid)
+            ]
+        ),
+        np.stack([ok[core] for ok in valid]),
+        np.stack(starts),
+    )
 
 
 def _scaled(image: NDArray[np.float32], ok: NDArray[np.bool_]) -> NDArray[np.float32]:

@@ -57,9 +57,15 @@ class Tiles(NamedTuple):
 
 
 def export_tiles(
-    sources: Sequence[TileSource], path: str | Path, *, size: int = 256, stride: int | None = None,
-    min_ice: float = 0.1, ratios: Sequence[float] = (0.81, 0.09, 0.10), seed: int = 0,
-) -> pd.DataFrame:  # fmt: skip
+    sources: Sequence[TileSource],
+    path: str | Path,
+    *,
+    size: int = 256,
+    stride: int | None = None,
+    min_ice: float = 0.1,
+    ratios: Sequence[float] = (0.81, 0.09, 0.10),
+    seed: int = 0,
+) -> pd.DataFrame:
     """Write tiles of image pairs and their displacements, split into training, validation and test.
 
     All images of one glacier and calendar year go to one split; a pair of images of two splits is left out. Glaciers
@@ -119,10 +125,18 @@ def export_tiles(
     draft = target.with_name(f"{target.name}.{uuid.uuid4().hex}.partial")
     try:
         attributes = {
-            "kind": "tiles", "version": VERSION, "size": size, "stride": stride, "step": step, "min_ice": min_ice,
-            "seed": seed, "ratios": list(ratios), "pairs_left_out": dropped, "pairs": pairs,
+            "kind": "tiles",
+            "version": VERSION,
+            "size": size,
+            "stride": stride,
+            "step": step,
+            "min_ice": min_ice,
+            "seed": seed,
+            "ratios": list(ratios),
+            "pairs_left_out": dropped,
+            "pairs": pairs,
             "provenance": [provenance.read(source.velocity) for source in sources],
-        }  # fmt: skip
+        }
         root = zarr.create_group(draft, attributes=attributes)
         shards = {name: Split(root, name, count, size, size // step) for name, count in counts.items()}
         for number, source in enumerate(sources):

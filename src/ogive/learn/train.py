@@ -221,13 +221,20 @@ def _rate(recipe: Recipe, step: int) -> float:
 
 TASKS = {
     "flow_net": Task(
-        lambda recipe: FlowNetwork(recipe.width, recipe.apart), supervised, files.write, lambda net: reach(net.apart),
-        {}, {},
+        lambda recipe: FlowNetwork(recipe.width, recipe.apart),
+        supervised,
+        files.write,
+        lambda net: reach(net.apart),
+        {},
+        {},
     ),
     "raft": Task(
-        lambda recipe: raft.Raft(recipe.width), raft.loss, raft_files.write, lambda net: raft.REACH,
+        lambda recipe: raft.Raft(recipe.width),
+        raft.loss,
+        raft_files.write,
+        lambda net: raft.REACH,
         {"passes": 6, "width": 48, "apart": (), "repeats": 12, "steps": 1000, "rate": 2.5e-3, "rough": (1.2, 2.6)},
         {"finish": False},
     ),
-}  # fmt: skip
+}
 """Networks by their names."""

@@ -23,9 +23,16 @@ Float = NDArray[np.float64]
 
 @standard_input()
 def flowline(
-    velocity: xr.Dataset, x: float, y: float, *, when: int | None = None, upstream: float | None = None,
-    downstream: float | None = None, step: float | None = None, slowest: float = 1.0,
-) -> pd.DataFrame:  # fmt: skip
+    velocity: xr.Dataset,
+    x: float,
+    y: float,
+    *,
+    when: int | None = None,
+    upstream: float | None = None,
+    downstream: float | None = None,
+    step: float | None = None,
+    slowest: float = 1.0,
+) -> pd.DataFrame:
     """The flow line through a place, traced up and down through one map or the median over time.
 
     Fourth-order Runge-Kutta along the direction of the velocity, with components interpolated bilinearly between the
@@ -169,9 +176,11 @@ def sample_bilinear(values: NDArray[Any], row: NDArray[Any], column: NDArray[Any
 
 @standard_input()
 def along(
-    velocity: xr.Dataset, line: shapely.LineString | Sequence[tuple[float, float]] | pd.DataFrame, *,
+    velocity: xr.Dataset,
+    line: shapely.LineString | Sequence[tuple[float, float]] | pd.DataFrame,
+    *,
     spacing: float | None = None,
-) -> xr.Dataset:  # fmt: skip
+) -> xr.Dataset:
     """A velocity or series along a line through time: the values of the cells that the line crosses, none in between.
 
     Parameters

@@ -416,8 +416,10 @@ class Weights:
         if not pick.size:
             return (_nothing, source.shape[0], shape)
         at = np.divmod(self.source[pick], self.size[1])
-        spans = [(int(np.searchsorted(e, p.min(), "right")) - 1, int(np.searchsorted(e, p.max(), "right")))
-                 for e, p in zip(edges, at)]  # fmt: skip
+        spans = [
+            (int(np.searchsorted(e, p.min(), "right")) - 1, int(np.searchsorted(e, p.max(), "right")))
+            for e, p in zip(edges, at)
+        ]
         (top, bottom), (left, right) = spans
         keys = [[(source.name, 0, r, c) for c in range(left, right)] for r in range(top, bottom)]
         width = int(edges[1][right] - edges[1][left])

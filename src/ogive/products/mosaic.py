@@ -97,10 +97,14 @@ def mosaic(
     if method == "weighted":
         inputs += [vector_errors(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
     results = xr.apply_ufunc(
-        _mosaic, *(uncut(array, "mid_date") for array in inputs), kwargs=options, dask="parallelized",
-        input_core_dims=[["mid_date"]] * len(inputs), output_core_dims=[()] * len(VARIABLES),
+        _mosaic,
+        *(uncut(array, "mid_date") for array in inputs),
+        kwargs=options,
+        dask="parallelized",
+        input_core_dims=[["mid_date"]] * len(inputs),
+        output_core_dims=[()] * len(VARIABLES),
         output_dtypes=[dtype for dtype, _ in VARIABLES.values()],
-    )  # fmt: skip
+    )
     maps = {name: labelled(array, VARIABLES[name][1]) for name, array in zip(VARIABLES, results, strict=True)}
     speed = labelled(np.hypot(maps["vx"], maps["vy"]), of_map("v"))
     out = xr.Dataset({"v": speed, **maps}).reset_coords(drop=True)

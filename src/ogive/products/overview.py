@@ -45,9 +45,14 @@ _BLOCK_BYTES = 160 * 2**20
 
 
 def overview(
-    source: "str | Path | xr.Dataset | icechunk.Repository", path: str | Path | None = None, *, pixels: int = _PIXELS,
-    client: Any = None, progress: bool = True, workers: int | None = None,
-) -> str | Path:  # fmt: skip
+    source: "str | Path | xr.Dataset | icechunk.Repository",
+    path: str | Path | None = None,
+    *,
+    pixels: int = _PIXELS,
+    client: Any = None,
+    progress: bool = True,
+    workers: int | None = None,
+) -> str | Path:
     """Write a coarse copy of a velocity or series store, in which one date is one read.
 
     Components are means over the valid pixels of a cell, valid where at least half of them are; `valid_share` says
@@ -231,10 +236,11 @@ def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     )
     # 3. What belongs to the dates.
     along = {
-        n: v.compute() for n, v in velocity.variables.items()
+        n: v.compute()
+        for n, v in velocity.variables.items()
         # The names of images are lazy where reading them takes long.
         if {time} <= set(v.dims) <= {time, "bnds"} and (v.chunks is None or v.dtype != object)
-    }  # fmt: skip
+    }
     out = out.assign(along).set_coords([n for n in along if n in velocity.coords])
     out.attrs = {**velocity.attrs, "kind": KIND, "schema_version": grid.SCHEMA_VERSION, "overview_factor": factor}
     return provenance.record(out, "overview", factor=factor)
@@ -248,9 +254,16 @@ def _lazy(inputs: list[xr.DataArray], names: list[str], factor: int) -> dict[str
     operands = [part for array in arrays for part in (array, "tyx")]
     small = {axis: tuple(-(-n // factor) for n in arrays[0].chunks[i]) for i, axis in ((1, "y"), (2, "x"))}
     cells = da.blockwise(
-        _cells, "tyx", *operands, names=names, factor=factor, adjust_chunks=small, dtype=object,
-        meta=np.empty((0, 0, 0), object), concatenate=True,
-    )  # fmt: skip
+        _cells,
+        "tyx",
+        *operands,
+        names=names,
+        factor=factor,
+        adjust_chunks=small,
+        dtype=object,
+        meta=np.empty((0, 0, 0), object),
+        concatenate=True,
+    )
     types = {**dict.fromkeys(names, np.float32), "flag": np.uint16, "valid_share": np.float32}
     tiles = _tiles(cells.chunks, sum(np.dtype(dtype).itemsize for dtype in types.values()))
     return {name: pick(cells, name, dtype).rechunk(tiles, method="tasks") for name, dtype in types.items()}

@@ -94,9 +94,11 @@ def prepare(
         share = usable_share(items, cube, part.band, sign=part.sign)
         if (share > 0).sum() < 2:
             raise PairError(
-                "scenes", rule="at least two must have usable pixels in the area", value=share.round(3).to_dict(),
+                "scenes",
+                rule="at least two must have usable pixels in the area",
+                value=share.round(3).to_dict(),
                 fix="widen the dates, or look at the masks",
-            )  # fmt: skip
+            )
         cube = without_empty(cube, share)
 
     def survey(candidates: pd.DataFrame) -> Survey:
@@ -186,9 +188,14 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
 
 
 def run(
-    config: RunConfig, *, client: Any = None, progress: bool = True, kernel: Any = None,
-    watch: Callable[[str, dict[str, Any] | None], None] | None = None, items: pystac.ItemCollection | None = None,
-) -> RunResult:  # fmt: skip
+    config: RunConfig,
+    *,
+    client: Any = None,
+    progress: bool = True,
+    kernel: Any = None,
+    watch: Callable[[str, dict[str, Any] | None], None] | None = None,
+    items: pystac.ItemCollection | None = None,
+) -> RunResult:
     """Do the whole job; run it again after an interruption and it goes on where it was.
 
     Parameters

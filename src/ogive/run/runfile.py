@@ -60,9 +60,10 @@ def dump(config: RunConfig) -> str:
         if isinstance(section, Section):
             fields_of = type(section).model_fields.items()
             changed = [
-                k for k, f in fields_of
+                k
+                for k, f in fields_of
                 if k == "source" or getattr(section, k) != f.get_default(call_default_factory=True)
-            ]  # fmt: skip
+            ]
             lines += _section(name, section, changed)
         else:
             lines += [f"{name}: {one_line(plain[name])}  # {info.description}"]

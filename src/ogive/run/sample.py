@@ -17,9 +17,16 @@ from ..testing.scenes import make_surface, make_world
 from .demo import pair_scores
 
 SPEC = WorldSpec(
-    size_km=(3.0, 4.2), n_sentinel2=10, n_landsat=0, start="2022-04-10", end="2022-09-20",
-    cloud=0.0, speed=110.0, wedge=False, snow=False,
-)  # fmt: skip
+    size_km=(3.0, 4.2),
+    n_sentinel2=10,
+    n_landsat=0,
+    start="2022-04-10",
+    end="2022-09-20",
+    cloud=0.0,
+    speed=110.0,
+    wedge=False,
+    snow=False,
+)
 """Clear scenes around the speed-up of June. Clouds, snow and a second sensor are the demo's."""
 
 _MARK = "# ogive's sample."

@@ -169,8 +169,9 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
         f"kernel = {_call(kernel.__name__, '', parameters)}",
         f"matching = og.track(cube, pairs, kernel, stack={config.stack!r}, unreadable={config.unreadable!r}{begun})",
         f"og.write(matching, folder / {_text(MATCHES)}{write}",
-        "", f"velocity = matches = og.open_velocity(folder / {_text(MATCHES)})",
-    ]  # fmt: skip
+        "",
+        f"velocity = matches = og.open_velocity(folder / {_text(MATCHES)})",
+    ]
     known = {"ice": ground.ice, "rock": ground.rock, **ground.limits()}
     known = {k: v for k, v in known.items() if k != "max_slope" or ground.dem is not None}
     corrected = _call("og.correct.stable_ground", "matches, stable", {"max_offset": ground.max_offset})
@@ -193,12 +194,17 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
         lines += ["if not stable.any():", "    velocity = og.correct.add_registration_error(velocity)"]
     elif not ground.named:
         lines += ["velocity = og.correct.add_registration_error(velocity)"]
-    lines += [f"og.write(velocity, folder / {_text(VELOCITY)}, overwrite=True, resume=True{write if where else ')'}",
-              f"velocity = og.open_velocity(folder / {_text(VELOCITY)})"]  # fmt: skip
+    lines += [
+        f"og.write(velocity, folder / {_text(VELOCITY)}, overwrite=True, resume=True{write if where else ')'}",
+        f"velocity = og.open_velocity(folder / {_text(VELOCITY)})",
+    ]
     if config.invert is not None and _has_series(config):
-        lines += ["", f"og.write({_call('og.invert', 'velocity', dict(config.invert))}, folder / {_text(SERIES)}, "
-                  f"overwrite=True, resume=True{write if where else ')'}",
-                  f"series = og.open_velocity(folder / {_text(SERIES)})"]  # fmt: skip
+        lines += [
+            "",
+            f"og.write({_call('og.invert', 'velocity', dict(config.invert))}, folder / {_text(SERIES)}, "
+            f"overwrite=True, resume=True{write if where else ')'}",
+            f"series = og.open_velocity(folder / {_text(SERIES)})",
+        ]
     return imports, [*lines, ""]
 
 
@@ -209,8 +215,11 @@ def _pictures(view: View) -> list[str]:
     out = [_call("og.view.layer_map", f"{store}, {_text(view.layer)}", picture)]
     if view.points:
         places = {name: tuple(round(float(c), 2) for c in point) for name, point in view.points.items()}
-        out += [f"points = {places!r}", f'og.view.plot_series({store}, points, path="series.png")',
-                f'og.export.to_points({store}, "points.csv", points, overwrite=True)']  # fmt: skip
+        out += [
+            f"points = {places!r}",
+            f'og.view.plot_series({store}, points, path="series.png")',
+            f'og.export.to_points({store}, "points.csv", points, overwrite=True)',
+        ]
     if view.line is not None:
         x, y = (round(float(c), 2) for c in view.line)
         line = [f"line = og.flowline({store}, {x}, {y})", f'og.view.hovmoller({store}, line, path="through-time.png")']

@@ -161,10 +161,15 @@ def _median(values: "pd.Series[float]") -> float:
 
 
 def write(
-    output: Path, config: "RunConfig", raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None,
-    found: dict[str, pd.DataFrame], notes: dict[str, str] | None = None,
+    output: Path,
+    config: "RunConfig",
+    raw: xr.Dataset,
+    corrected: xr.Dataset,
+    series: xr.Dataset | None,
+    found: dict[str, pd.DataFrame],
+    notes: dict[str, str] | None = None,
     areas: Sequence[str | Exhibit] = (),
-) -> Path:  # fmt: skip
+) -> Path:
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
     `found` are the tables of `tables`, `notes` those of `RunResult`, `areas` the section on means and change.
@@ -227,10 +232,14 @@ def write(
     findings += [f"{topic}. {notes[topic]}" for topic in ("Sunlight", "Areas") if topic in notes]
     warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", FAILED_CHECK) if topic in notes]
     return write_report(
-        output / "report.html", title=config.title, tables={}, figures={}, sections=sections,
+        output / "report.html",
+        title=config.title,
+        tables={},
+        figures={},
+        sections=sections,
         summary=[*warnings, *findings],
         provenance={**json.loads(raw.attrs["provenance"]), "run": config.model_dump()},
-    )  # fmt: skip
+    )
 
 
 def sentences(

@@ -163,9 +163,11 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     if changes := kernel_changes(described(kernel), provenance.read(stored)["kernel"]):
         name, (ours, theirs) = min(changes.items())
         raise ParameterError(
-            "kernel", rule="must be that of the run", fix="name its parameters in the run file, or make a new run",
+            "kernel",
+            rule="must be that of the run",
+            fix="name its parameters in the run file, or make a new run",
             value=f"{name.removeprefix('kernel ')}: {ours}, in the run {theirs}",
-        )  # fmt: skip
+        )
 
     # 1. All pairs that the scenes of today make, and where each of them stands in the table.
     stored_pairs = pair_names(stored)
@@ -186,17 +188,26 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
         table["pair_id"] = np.arange(first, first + len(table))
         table.attrs = pairs.attrs
         return track(
-            cube, table, kernel, unreadable=config.unreadable, lengths=lengths, tile=tile, batch=batch,
-            offset=first % batch, stack="none",
-        )  # fmt: skip
+            cube,
+            table,
+            kernel,
+            unreadable=config.unreadable,
+            lengths=lengths,
+            tile=tile,
+            batch=batch,
+            offset=first % batch,
+            stack="none",
+        )
 
     # 2. Blocks are missing, of an interrupted run or after a repair: all pairs again, in the order of the store.
     if not (is_complete := _complete(path)):
         if lost := [pair for pair in stored_pairs if pair not in row_of]:
             raise StoreError(
-                str(path), rule="is not finished, and scenes of its pairs are not found any more", value=lost[0],
+                str(path),
+                rule="is not finished, and scenes of its pairs are not found any more",
+                value=lost[0],
                 fix="search as the run did",
-            )  # fmt: skip
+            )
         store.write(matched(stored_pairs, 0, as_stored(config, cube)).assign_attrs(stored.attrs), path, **how)
 
     # 3. The new pairs. A scene whose quick version the run has is no other measurement: with old scenes it makes none.
@@ -249,9 +260,11 @@ def _cube(
     foreign = [item.id for item in in_zones if sensors.epsg_of(item) not in known]
     if foreign:
         raise GridError(
-            "scenes", rule=f"must share the coordinate system of the run, {box.crs}", value=foreign[:3],
+            "scenes",
+            rule=f"must share the coordinate system of the run, {box.crs}",
+            value=foreign[:3],
             fix="search one tile or path-row",
-        )  # fmt: skip
+        )
     part = config.cube
     on_grid: Callable[..., xr.Dataset] = partial(
         open_cube, grid=box, **part.model_dump(exclude={"resolution", "buffer"})

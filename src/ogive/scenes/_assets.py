@@ -136,9 +136,7 @@ def together(grids: Sequence[GeoBox]) -> GeoBox:
     corners = []
     for grid in grids:
         a, (height, width) = joined(~first.affine, grid.affine), grid.shape
-        corners += [
-            (a.a * x + a.b * y + a.c, a.d * x + a.e * y + a.f) for x in (0, width) for y in (0, height)
-        ]  # fmt: skip
+        corners += [(a.a * x + a.b * y + a.c, a.d * x + a.e * y + a.f) for x in (0, width) for y in (0, height)]
     x, y = zip(*corners, strict=True)
     left, top = math.floor(min(x) + 1e-3), math.floor(min(y) + 1e-3)
     shape = (math.ceil(max(y) - 1e-3) - top, math.ceil(max(x) - 1e-3) - left)

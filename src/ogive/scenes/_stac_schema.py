@@ -15,10 +15,15 @@ from ..core._inputs.untrusted import understood
 _EXTENSIONS = {
     prefix: f"https://stac-extensions.github.io/{name}/schema.json"
     for prefix, name in {
-        "proj": "projection/v2.0.0", "eo": "eo/v1.1.0", "view": "view/v1.0.0", "raster": "raster/v1.1.0",
-        "sat": "sat/v1.0.0", "grid": "grid/v1.1.0", "mgrs": "mgrs/v1.0.0",
+        "proj": "projection/v2.0.0",
+        "eo": "eo/v1.1.0",
+        "view": "view/v1.0.0",
+        "raster": "raster/v1.1.0",
+        "sat": "sat/v1.0.0",
+        "grid": "grid/v1.1.0",
+        "mgrs": "mgrs/v1.0.0",
     }.items()
-}  # fmt: skip
+}
 """Prefix of the fields -> the version whose fields ogive writes."""
 
 

@@ -26,10 +26,16 @@ UNKNOWN = 24.0
 _SAME_TRACK, _SAME_TILE = 0.1, 0.4
 """Errors of a time that is taken from another scene [hours]; neighbouring tracks are ten minutes apart."""
 _EQUATOR = {
-    "landsat": (10.15, 0.5), "landsat-4": (9.6, 1.0), "landsat-5": (9.6, 1.0), "landsat-7": (10.0, 2.5),
-    "sentinel-2": (10.5, 0.4), "aster": (10.5, 1.5), "spot": (10.25, 1.0), "pleiades": (10.5, 1.0),
+    "landsat": (10.15, 0.5),
+    "landsat-4": (9.6, 1.0),
+    "landsat-5": (9.6, 1.0),
+    "landsat-7": (10.0, 2.5),
+    "sentinel-2": (10.5, 0.4),
+    "aster": (10.5, 1.5),
+    "spot": (10.25, 1.0),
+    "pleiades": (10.5, 1.0),
     "planetscope": (10.25, 2.0),
-}  # fmt: skip
+}
 """Local mean time at which a sensor or platform crosses the equator southwards, and its error [hours]."""
 _INCLINATION = math.radians(98.3)
 """Of these orbits, to half a degree."""

@@ -181,9 +181,11 @@ def _resolve(aoi: Any, outlines: Any) -> BaseGeometry:
     if isinstance(aoi, Sequence) and len(aoi) == 2 and all(isinstance(v, Real) and math.isfinite(v) for v in aoi):
         square = tuple(round(degrees, 3) for degrees in _square(*map(float, aoi)))
         raise SearchError(
-            "aoi", rule=f"must be a box or an outline; this is a point {whereabouts(shapely.Point(aoi))}", value=aoi,
+            "aoi",
+            rule=f"must be a box or an outline; this is a point {whereabouts(shapely.Point(aoi))}",
+            value=aoi,
             fix=f"give (west, south, east, north), longitude first; {square} is {2 * _AROUND:g} km wide around it",
-        )  # fmt: skip
+        )
     raise SearchError(
         "aoi",
         rule="must be a box (west, south, east, north), GeoJSON, a vector file, a geometry or an RGI id",

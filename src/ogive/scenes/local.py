@@ -48,9 +48,14 @@ _TAKEN = ("EXIF_DateTimeOriginal", "ACQUISITIONDATETIME", "DATE_ACQUIRED", "ACQU
 
 @accepts_text
 def local_items(
-    folder: str | Path, *, band: str | Sequence[str] | None = None, relative_orbit: int | None = None,
-    dates: Any = None, pixel_size: float | None = None, crs: Any = None,
-) -> pystac.ItemCollection:  # fmt: skip
+    folder: str | Path,
+    *,
+    band: str | Sequence[str] | None = None,
+    relative_orbit: int | None = None,
+    dates: Any = None,
+    pixel_size: float | None = None,
+    crs: Any = None,
+) -> pystac.ItemCollection:
     """Make STAC items of the image files in a folder (its subfolders and .tar archives included).
 
     Parameters
@@ -86,9 +91,7 @@ def local_items(
     ItemError
         The same, where there is one reason only.
     """
-    found = read_folder(
-        folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs
-    )  # fmt: skip
+    found = read_folder(folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs)
     if left_out := found.extra_fields.get(LEFT_OUT):
         log.warning("folder %s: %d files are left out: %s", folder, len(left_out), listed(left_out.values()))
     return found
@@ -96,9 +99,14 @@ def local_items(
 
 @accepts_text
 def read_folder(
-    folder: str | Path, *, band: str | Sequence[str] | None, relative_orbit: int | None, dates: Any,
-    pixel_size: float | None, crs: Any,
-) -> pystac.ItemCollection:  # fmt: skip
+    folder: str | Path,
+    *,
+    band: str | Sequence[str] | None,
+    relative_orbit: int | None,
+    dates: Any,
+    pixel_size: float | None,
+    crs: Any,
+) -> pystac.ItemCollection:
     """`local_items` for who says himself what is left out."""
     root = Path(folder)
     if not root.is_dir():
@@ -121,10 +129,11 @@ def _refuse(root: Path, left_out: Mapping[str, str], errors: Sequence[OgiveError
         raise errors[-1]
     first = next(iter(left_out.values()), "")
     raise SearchError(
-        f"folder {str(root)!r}", rule="must hold images that can be taken",
+        f"folder {str(root)!r}",
+        rule="must hold images that can be taken",
         value=Quoted(f"{len(left_out)} files that cannot, the first: {first}") if left_out else "none",
         fix="" if left_out else "name the folder that the images are in",
-    )  # fmt: skip
+    )
 
 
 def _names(band: str | Sequence[str] | None) -> tuple[str, ...]:
@@ -146,9 +155,15 @@ class _Reader:
     """Makes the items of one folder."""
 
     def __init__(
-        self, files: Folder, root: Path, bands: tuple[str, ...], relative_orbit: int | None, dates: Dates,
-        pixel_size: float | None, crs: str | None,
-    ) -> None:  # fmt: skip
+        self,
+        files: Folder,
+        root: Path,
+        bands: tuple[str, ...],
+        relative_orbit: int | None,
+        dates: Dates,
+        pixel_size: float | None,
+        crs: str | None,
+    ) -> None:
         self.files, self.root, self.bands, self.relative_orbit = files, root, bands, relative_orbit
         self.dates, self.pixel_size, self.crs = dates, pixel_size, crs
         self.local: str | None = None
@@ -264,9 +279,10 @@ class _Reader:
         """An image with a grid: its own, or one that the user has given."""
         if header.transform is None and self.pixel_size is None:
             raise ItemError(
-                f"file {header.path}", rule="needs a coordinate system and a transform: it has no place on a map",
+                f"file {header.path}",
+                rule="needs a coordinate system and a transform: it has no place on a map",
                 fix="say pixel_size=<metres> for a grid of its own, or add a world file (.tfw, .jgw, .pgw)",
-            )  # fmt: skip
+            )
         if header.transform is None:
             size = float(self.pixel_size or 1)
             header = replace(header, transform=Affine(size, 0, 0, 0, -size, 0), crs=None)
@@ -361,6 +377,8 @@ def read_mtl(path: str | Path) -> dict[str, str]:
 
 def _unplaced(header: Header) -> ItemError:
     return ItemError(
-        f"file {header.path}", rule="needs a coordinate system and a transform", value=header.crs or "none",
+        f"file {header.path}",
+        rule="needs a coordinate system and a transform",
+        value=header.crs or "none",
         fix="say crs='EPSG:...', or copy the file from the product again",
-    )  # fmt: skip
+    )

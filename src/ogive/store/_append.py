@@ -43,9 +43,14 @@ _MAY_DIFFER = frozenset({"items", "resampled", "pairs", APPENDED})
 
 @accepts_text
 def append(
-    ds: xr.Dataset, path: str | Path, *, client: Any = None, overwrite: bool = False, progress: bool = True,
+    ds: xr.Dataset,
+    path: str | Path,
+    *,
+    client: Any = None,
+    overwrite: bool = False,
+    progress: bool = True,
     workers: int | None = None,
-) -> Path | str:  # fmt: skip
+) -> Path | str:
     """Compute new pairs of images and put them behind those of a store; interrupt it, run the same line again.
 
     Whoever opens the store meanwhile finds it as it was; all new pairs appear at once, when everything is done.
@@ -191,9 +196,11 @@ def _new(ds: xr.Dataset, old: xr.Dataset, name: str) -> bool:
     twice = sorted({pair for pair in ours if ours.count(pair) > 1} | (set(ours) & set(theirs)))
     if twice:
         raise StoreError(
-            name, rule=f"{len(twice)} of the pairs are there already, or given twice",
-            value="; ".join(f"{pair[0]} and {pair[1]}" for pair in twice[:3]), fix="append only new pairs",
-        )  # fmt: skip
+            name,
+            rule=f"{len(twice)} of the pairs are there already, or given twice",
+            value="; ".join(f"{pair[0]} and {pair[1]}" for pair in twice[:3]),
+            fix="append only new pairs",
+        )
     return True
 
 
@@ -283,10 +290,11 @@ def _check_blocks(grid: BlockGrid, plan: Plan, following: Plan, name: str) -> No
         tile = max(c[0] for c in plan.chunks[1:])
         chunks = dict(zip(plan.dims, wanted, strict=True))
         raise StoreError(
-            name, rule="each new block must belong to one block of the store",
+            name,
+            rule="each new block must belong to one block of the store",
             value=tuple(c[:2] for c in grid.chunks),
             fix=f"track(..., tile={tile}, batch={batch}, offset={before % batch}), or ds.chunk({chunks})",
-        )  # fmt: skip
+        )
 
 
 def _announce(
@@ -313,9 +321,11 @@ def _announce(
             return begun
         if not overwrite:
             raise StoreError(
-                books.target.name, rule="the append of other pairs was interrupted here", value=verdict.other,
+                books.target.name,
+                rule="the append of other pairs was interrupted here",
+                value=verdict.other,
                 fix="finish that one first, or pass overwrite=True to take it back",
-            )  # fmt: skip
+            )
     present = take_back(books)
     count = sum(following.chunks[0]) - sum(present.chunks[0])
     note(books, made, NEXT, pairs=count, scenes=scenes.record(noted_scenes(books)))
@@ -334,8 +344,9 @@ def _compare_last(books: Books, count: int, total: int, made: Computation) -> No
         log.info("%s: holds these pairs already", name)
     elif record["built_by"] == made.built_by:
         raise StoreError(
-            name, rule="holds these pairs already, computed by other functions or from other values",
+            name,
+            rule="holds these pairs already, computed by other functions or from other values",
             fix="write all pairs anew, with overwrite=True",
-        )  # fmt: skip
+        )
     else:
         log.warning("%s: holds these pairs already; values cannot be compared between releases of libraries", name)

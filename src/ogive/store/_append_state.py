@@ -116,9 +116,11 @@ def grown(
     objects, problem = _whole(books, row["kept"])
     if problem:
         raise StoreError(
-            books.target.name, rule=f"block {row['block']} cannot be extended", value=problem,
+            books.target.name,
+            rule=f"block {row['block']} cannot be extended",
+            value=problem,
             fix="ogive verify --repair, then compute that block again",
-        )  # fmt: skip
+        )
     old = decoded(plan.metadata, objects, {**span, first: [span[first][0], pairs]})
     whole = {name: np.concatenate([old[name], new.astype(old[name].dtype)]) for name, new in values.items()}
     return whole, digests(objects)

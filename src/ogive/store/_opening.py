@@ -98,9 +98,11 @@ def open_store(target: Once, partial: bool) -> xr.Dataset | None:
     if not whole and not partial:
         count = counts(books, plan)
         raise StoreError(
-            target.name, rule="is not finished", value=f"{count['done']} of {count['blocks']} blocks done, "
-            f"{count['failed']} failed", fix="run the same write again, or open it with partial=True",
-        )  # fmt: skip
+            target.name,
+            rule="is not finished",
+            value=f"{count['done']} of {count['blocks']} blocks done, {count['failed']} failed",
+            fix="run the same write again, or open it with partial=True",
+        )
     place = target.storage
     source = _source(place, target.get(ROOT))
     assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)

@@ -103,9 +103,11 @@ class RangeCheck:
         return Limits(speeds.astype(np.float32), own.days.astype(np.float32), is_short, self.job["kernel"].step)
 
     def warn(
-        self, suspects: Mapping[tuple[int, ...], list[dict[str, Any]]], books: Books,
+        self,
+        suspects: Mapping[tuple[int, ...], list[dict[str, Any]]],
+        books: Books,
         spread: Callable[..., Iterator[tuple[str, Any]]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Probe some suspects of the blocks where these were computed; log and record what the user should know."""
         try:
             located = [self._locate(suspect, index) for index in sorted(suspects) for suspect in suspects[index]]

@@ -102,9 +102,13 @@ def state_of(books: Books, plan: Plan, whole: bool) -> str:
 
 
 def judge(
-    stored: Plan, record: dict[str, Any], job: str, blocks: dict[str, tuple[int, ...]], made: Computation,
+    stored: Plan,
+    record: dict[str, Any],
+    job: str,
+    blocks: dict[str, tuple[int, ...]],
+    made: Computation,
     described: Callable[[], tuple[xr.Dataset, xr.Dataset, frozenset[str]]],
-) -> Verdict:  # fmt: skip
+) -> Verdict:
     """Compare a store with a computation.
 
     Parameters
@@ -252,21 +256,26 @@ class Job:
             attrs = plan.metadata["attributes"]
             extended = APPENDED in provenance.of(attrs)
             cures = [
-                "append to it (`ogive update run.yaml`)" * extended, other_lengths(verdict.other, attrs),
+                "append to it (`ogive update run.yaml`)" * extended,
+                other_lengths(verdict.other, attrs),
                 "choose another path, or pass overwrite=True to compute everything anew",
-            ]  # fmt: skip
+            ]
             raise StoreError(
-                books.target.name, rule="was extended since" if extended else "holds the result of another job",
-                value=verdict.other, fix=", ".join(filter(None, cures)),
-            )  # fmt: skip
+                books.target.name,
+                rule="was extended since" if extended else "holds the result of another job",
+                value=verdict.other,
+                fix=", ".join(filter(None, cures)),
+            )
         if self.replace:
             # Where the old result may go, none is kept of which it is not certain that it is the same.
             return not verdict.other and not verdict.unsure
         if verdict.unsure:
             log.warning(
                 "%s: blocks that are done are kept; scenes, pairs, parameters and coordinates are the same, but %s. "
-                "overwrite=True computes everything anew", books.target.name, verdict.unsure,
-            )  # fmt: skip
+                "overwrite=True computes everything anew",
+                books.target.name,
+                verdict.unsure,
+            )
         return True
 
     def judge(self, books: Books, plan: Plan) -> Verdict:

@@ -57,9 +57,17 @@ class Runner:
     """
 
     def __init__(
-        self, ds: xr.Dataset, target: Storage, *, client: Any, workers: int | None, progress: bool,
-        resources: dict[str, float] | None = None, watch: Watch | None = None, cost: Explanation | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        ds: xr.Dataset,
+        target: Storage,
+        *,
+        client: Any,
+        workers: int | None,
+        progress: bool,
+        resources: dict[str, float] | None = None,
+        watch: Watch | None = None,
+        cost: Explanation | None = None,
+    ) -> None:
         self.progress, self.watch = progress, watch
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
@@ -70,15 +78,26 @@ class Runner:
         self._kept = None if cost is None or not cost.region else Kept(int(1e9 * cost.kept_gigabytes), self._side)
         self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._kept)
         self.spread = partial(
-            execute, client=client, workers=workers, resources=needs(ds) if resources is None else resources,
+            execute,
+            client=client,
+            workers=workers,
+            resources=needs(ds) if resources is None else resources,
             files=partial(files_for, ds, target),
-        )  # fmt: skip
+        )
         assert_card(ds, partial(self.spread, files=list))  # the store is not there yet
 
     def compute(
-        self, grid: BlockGrid, plan: Plan, books: Books, body: Callable[..., Any], still_ours: Callable[[], None],
-        *, take: Callable[[Any], dict[str, Any]] = dict, first: int = 0, rows: list[dict[str, Any]] | None = None,
-    ) -> list[dict[str, Any]]:  # fmt: skip
+        self,
+        grid: BlockGrid,
+        plan: Plan,
+        books: Books,
+        body: Callable[..., Any],
+        still_ours: Callable[[], None],
+        *,
+        take: Callable[[Any], dict[str, Any]] = dict,
+        first: int = 0,
+        rows: list[dict[str, Any]] | None = None,
+    ) -> list[dict[str, Any]]:
         """Run `body` on the blocks that are not done; the rows of those that failed.
 
         Parameters
@@ -163,9 +182,11 @@ def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: s
     """The error of a run of which some blocks failed; `left` says what became of the others."""
     first = failures[0]["error"]
     return StoreError(
-        name, rule=f"{len(failures)} of {count} blocks failed ({left})", value=f"block {failures[0]['block']}: {first}",
+        name,
+        rule=f"{len(failures)} of {count} blocks failed ({left})",
+        value=f"block {failures[0]['block']}: {first}",
         fix=MEMORY if first.startswith("MemoryError") else "",
-    )  # fmt: skip
+    )
 
 
 def _died(books: Books, key: str, error: BaseException) -> dict[str, Any]:
@@ -184,9 +205,15 @@ def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
     from rich import progress as rich
 
     # Seconds per block measured over the whole run: blocks take long and differ, a short window would swing.
-    columns = (rich.TextColumn("{task.description}"), rich.BarColumn(), rich.MofNCompleteColumn(),
-               rich.TextColumn("blocks"), rich.TimeElapsedColumn(), rich.TextColumn("left"),
-               rich.TimeRemainingColumn())  # fmt: skip
+    columns = (
+        rich.TextColumn("{task.description}"),
+        rich.BarColumn(),
+        rich.MofNCompleteColumn(),
+        rich.TextColumn("blocks"),
+        rich.TimeElapsedColumn(),
+        rich.TextColumn("left"),
+        rich.TimeRemainingColumn(),
+    )
     with rich.Progress(*columns, speed_estimate_period=3600) as bar:
         task = bar.add_task(name, total=total, completed=done)
         try:

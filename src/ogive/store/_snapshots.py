@@ -225,9 +225,11 @@ def _outside(key: str, name: str, objects: dict[str, bytes]) -> bool:
     if len(at) != len(document["shape"]):
         # Icechunk 2 would keep the old chunks for ever.
         raise StoreError(
-            f"{name}/{array}", rule="has another number of dimensions in this job", value=len(at),
+            f"{name}/{array}",
+            rule="has another number of dimensions in this job",
+            value=len(at),
             fix="choose another path",
-        )  # fmt: skip
+        )
     lengths = document["chunk_grid"]["configuration"]["chunk_shape"]
     return any(k * length >= n for k, length, n in zip(at, lengths, document["shape"], strict=True))
 

@@ -65,9 +65,11 @@ class BlockGrid(Blocks):
             for dim, sizes in zip(map(str, variable.dims), variable.data.chunks, strict=True):
                 if by_dim.setdefault(dim, sizes) != sizes:
                     raise StoreError(
-                        f"variable {name}", rule=f"must have the same chunks along {dim!r} as the others",
-                        value=sizes[:4], fix="ds.unify_chunks()",
-                    )  # fmt: skip
+                        f"variable {name}",
+                        rule=f"must have the same chunks along {dim!r} as the others",
+                        value=sizes[:4],
+                        fix="ds.unify_chunks()",
+                    )
                 if even and (any(s != sizes[0] for s in sizes[:-1]) or sizes[-1] > sizes[0]):
                     raise StoreError(
                         f"variable {name}", rule=f"needs even chunks along {dim!r}", value=sizes[:4], fix="ds.chunk()"

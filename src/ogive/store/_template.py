@@ -154,7 +154,7 @@ def in_memory(objects: Mapping[str, bytes]) -> dict[str, Any]:
 
 def labelled(
     source: Any, plan: Plan, *, state: str = "", one_root: bool = True, objects: Mapping[str, bytes] | None = None
-) -> xr.Dataset:  # fmt: skip
+) -> xr.Dataset:
     """A Zarr store as `open_velocity` gives it: blocks lazy, all the rest in memory.
 
     Parameters

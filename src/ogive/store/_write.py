@@ -38,10 +38,17 @@ if TYPE_CHECKING:
 
 @accepts_text
 def write(
-    ds: xr.Dataset, path: "str | Path | icechunk.Repository", *, client: Any = None, overwrite: bool = False,
-    progress: bool = True, workers: int | None = None, resources: dict[str, float] | None = None,
-    watch: Watch | None = None, resume: bool = False,
-) -> "Path | str | icechunk.Repository":  # fmt: skip
+    ds: xr.Dataset,
+    path: "str | Path | icechunk.Repository",
+    *,
+    client: Any = None,
+    overwrite: bool = False,
+    progress: bool = True,
+    workers: int | None = None,
+    resources: dict[str, float] | None = None,
+    watch: Watch | None = None,
+    resume: bool = False,
+) -> "Path | str | icechunk.Repository":
     """Compute a lazy dataset block by block into a store; interrupt it, run the same line again, it goes on.
 
     Parameters
@@ -139,10 +146,16 @@ def write(
 
 @accepts_text
 def open_velocity(
-    path: "str | Path | Sequence[str | Path] | icechunk.Repository", *, partial: bool = False,
-    snapshot: str | datetime | None = None, units: str | None = None, dates: Any = None, crs: Any = None,
-    vy_down: bool = False, dem: Any = None,
-) -> xr.Dataset:  # fmt: skip
+    path: "str | Path | Sequence[str | Path] | icechunk.Repository",
+    *,
+    partial: bool = False,
+    snapshot: str | datetime | None = None,
+    units: str | None = None,
+    dates: Any = None,
+    crs: Any = None,
+    vy_down: bool = False,
+    dem: Any = None,
+) -> xr.Dataset:
     """Open velocities lazily: a store written by `write`, or what others made.
 
     Of others these are understood: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
@@ -243,9 +256,11 @@ def _check_free(books: Books) -> None:
     foreign = [k for k in books.place.objects() if not k.endswith(ours)]
     if foreign:
         raise StoreError(
-            books.place.name, rule="must be free for the ledger, and holds other files", value=foreign[:3],
+            books.place.name,
+            rule="must be free for the ledger, and holds other files",
+            value=foreign[:3],
             fix="choose another path",
-        )  # fmt: skip
+        )
 
 
 def _without_regained(books: Books, ds: xr.Dataset) -> list[dict[str, Any]]:

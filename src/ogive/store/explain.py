@@ -233,10 +233,13 @@ def _in_regions(cost: Explanation, job: dict[str, Any]) -> Explanation:
     cells = layout.cells[0] * layout.cells[1] * layout.step**2
     kept = _regions.kept_bytes(layout, scenes, side) / 1e9
     return replace(
-        cost, region=side, kept_gigabytes=kept, ahead_gigabytes=min(ahead, kept),
+        cost,
+        region=side,
+        kept_gigabytes=kept,
+        ahead_gigabytes=min(ahead, kept),
         read_gigabytes=block_layer.read_bytes(layout.bands) * np.unique(np.concatenate(groups)).size * pixels / 1e9,
         amplification=pixels / cells,
-    )  # fmt: skip
+    )
 
 
 def assert_fits(ds: xr.Dataset, client: Any, workers: int | None = None) -> Explanation | None:
@@ -301,9 +304,12 @@ def _as_one(costs: list[Explanation]) -> Explanation:
         return costs[0]
     series, tracking = costs
     return replace(
-        series, scenes=tracking.scenes, read_gigabytes=tracking.read_gigabytes, amplification=tracking.amplification,
+        series,
+        scenes=tracking.scenes,
+        read_gigabytes=tracking.read_gigabytes,
+        amplification=tracking.amplification,
         block_gigabytes=series.block_gigabytes + tracking.block_gigabytes - TASK,
-    )  # fmt: skip
+    )
 
 
 def _layer(ds: xr.Dataset, function: Callable[..., Any]) -> Any:
@@ -352,13 +358,18 @@ def _tracking(ds: xr.Dataset, job: dict[str, Any]) -> Explanation:
         if (searched := search_range(ds, kernel)) is not None:
             fastest = (float(searched.speeds[longest]), float(searched.speeds[shortest]))
     return Explanation(
-        blocks=layout.count, pairs=sum(len(group) for group in groups), scenes=np.unique(np.concatenate(groups)).size,
+        blocks=layout.count,
+        pairs=sum(len(group) for group in groups),
+        scenes=np.unique(np.concatenate(groups)).size,
         read_gigabytes=block_layer.read_bytes(layout.bands) * windows * sides[0] * sides[1] / 1e9,
         write_gigabytes=_written(ds),
         block_gigabytes=TASK + UNUSED * block_layer.memory(layout, groups, kernel) / 1e9,
         amplification=sides[0] * sides[1] / (layout.cells[0] * layout.cells[1] * layout.step**2),
-        precision=precision, days=spans, fastest=fastest, has_prior=job["prior"] is not None,
-    )  # fmt: skip
+        precision=precision,
+        days=spans,
+        fastest=fastest,
+        has_prior=job["prior"] is not None,
+    )
 
 
 def _series(ds: xr.Dataset, job: dict[str, Any]) -> Explanation:
@@ -368,10 +379,12 @@ def _series(ds: xr.Dataset, job: dict[str, Any]) -> Explanation:
     read = pairs * (4 * sum(len(index) == 3 for index in job["operands"]) - 2 * (job["baselines"] is not None))
     largest = max(ds.chunksizes.get("y", [1])) * max(ds.chunksizes.get("x", [1]))
     return Explanation(
-        blocks=ds["vx"].data.npartitions, pairs=pairs,
-        read_gigabytes=read * ny * nx / 1e9, write_gigabytes=_written(ds),
+        blocks=ds["vx"].data.npartitions,
+        pairs=pairs,
+        read_gigabytes=read * ny * nx / 1e9,
+        write_gigabytes=_written(ds),
         block_gigabytes=TASK + UNUSED * largest * inversion.memory(fixed, read) / 1e9,
-    )  # fmt: skip
+    )
 
 
 def _written(ds: xr.Dataset) -> float:

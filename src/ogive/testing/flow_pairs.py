@@ -66,9 +66,14 @@ class FlowPair:
 
 
 def flow_pair(
-    level: str | Level, seed: int, size: int = 256, *, texture: NDArray[Any] | None = None, fastest: float = FASTEST,
+    level: str | Level,
+    seed: int,
+    size: int = 256,
+    *,
+    texture: NDArray[Any] | None = None,
+    fastest: float = FASTEST,
     band: int = 0,
-) -> FlowPair:  # fmt: skip
+) -> FlowPair:
     """One pair, the same for the same arguments.
 
     Parameters
@@ -158,11 +163,19 @@ class _Valley:
     @classmethod
     def random(cls, rng: np.random.Generator, width: int, centre: float, fastest: float) -> "_Valley":
         return cls(
-            width, centre, angle=rng.uniform(0, 2 * np.pi), curve=rng.uniform(-0.35, 0.35),
-            offset=rng.uniform(-0.08, 0.08), half=rng.uniform(0.22, 0.36), widening=rng.uniform(-0.2, 0.2),
-            plug=rng.uniform(3, 8), wave=rng.uniform(-0.35, 0.35), waves=rng.uniform(0.5, 1.2),
-            phase=rng.uniform(0, 1), fastest=fastest * rng.uniform(0.8, 1.0),
-        )  # fmt: skip
+            width,
+            centre,
+            angle=rng.uniform(0, 2 * np.pi),
+            curve=rng.uniform(-0.35, 0.35),
+            offset=rng.uniform(-0.08, 0.08),
+            half=rng.uniform(0.22, 0.36),
+            widening=rng.uniform(-0.2, 0.2),
+            plug=rng.uniform(3, 8),
+            wave=rng.uniform(-0.35, 0.35),
+            waves=rng.uniform(0.5, 1.2),
+            phase=rng.uniform(0, 1),
+            fastest=fastest * rng.uniform(0.8, 1.0),
+        )
 
     def along(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
         """Distances along the valley and to its left."""
@@ -186,9 +199,14 @@ class _Valley:
 
 
 def noise(
-    rng: np.random.Generator, n: int, power: float, low: float = 2.0, high: float = math.inf, stretch: float = 1.0,
+    rng: np.random.Generator,
+    n: int,
+    power: float,
+    low: float = 2.0,
+    high: float = math.inf,
+    stretch: float = 1.0,
     angle: float = 0.0,
-) -> Floats:  # fmt: skip
+) -> Floats:
     """Noise of standard deviation 1 with a power spectrum k^-power between `low` and `high` waves in n points.
 
     `stretch` makes features that many times longer along the direction `angle` [radian from x towards y].

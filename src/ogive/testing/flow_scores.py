@@ -66,6 +66,10 @@ def figures(kernel: Kernel, pairs: Sequence[FlowPair]) -> dict[str, float]:
     z = e / sigma
     spread = 1.4826 * np.median(np.abs(z - np.median(z)))
     return {
-        "valid": valid, "RMSE": rmse, "error": median, "bias along": bias, "z": float(spread),
+        "valid": valid,
+        "RMSE": rmse,
+        "error": median,
+        "bias along": bias,
+        "z": float(spread),
         "rank": float(spearmanr(np.abs(e), sigma)[0]),
-    }  # fmt: skip
+    }

@@ -24,9 +24,16 @@ REPEAT = timedelta(days=12)
 
 
 def radar_series(
-    shape: tuple[int, int], dates: int, *, dy: float = 0.0, dx: ArrayLike = 0.0, looks: int = 4,
-    texture: ArrayLike = 3.0, coherence: ArrayLike = 0.7, seed: int = 0,
-) -> NDArray[np.float32]:  # fmt: skip
+    shape: tuple[int, int],
+    dates: int,
+    *,
+    dy: float = 0.0,
+    dx: ArrayLike = 0.0,
+    looks: int = 4,
+    texture: ArrayLike = 3.0,
+    coherence: ArrayLike = 0.7,
+    seed: int = 0,
+) -> NDArray[np.float32]:
     """Backscatter (dates, rows, columns) in linear power, about -10 dB.
 
     Parameters
@@ -85,9 +92,18 @@ def write_rtc(path: Path, values: NDArray[Any], grid: GeoBox | None = None) -> P
     grid = radar_grid(values.shape) if grid is None else grid
     path.parent.mkdir(parents=True, exist_ok=True)
     with rasterio.open(
-        path, "w", driver="GTiff", height=grid.height, width=grid.width, count=1, dtype="float32", nodata=-32768,
-        crs=str(grid.crs), transform=grid.affine, tiled=True,
-    ) as file:  # fmt: skip
+        path,
+        "w",
+        driver="GTiff",
+        height=grid.height,
+        width=grid.width,
+        count=1,
+        dtype="float32",
+        nodata=-32768,
+        crs=str(grid.crs),
+        transform=grid.affine,
+        tiled=True,
+    ) as file:
         file.write(values.astype(np.float32), 1)
     return path
 

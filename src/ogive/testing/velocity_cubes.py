@@ -232,14 +232,21 @@ def _dataset(
     geobox = GeoBox((spec.size, spec.size), Affine(120, 0, 700072.5, 0, -120, 3399967.5), "EPSG:32645")
     satellite = _CODES[pairs.sensor]
     about: dict[str, NDArray[Any]] = {
-        "date_center": first + (second - first) // 2, "date_dt": pairs.days.astype(np.float32),
-        "pair_id": np.arange(len(first)), "satellite_img1": satellite, "satellite_img2": satellite.copy(),
-    }  # fmt: skip
+        "date_center": first + (second - first) // 2,
+        "date_dt": pairs.days.astype(np.float32),
+        "pair_id": np.arange(len(first)),
+        "satellite_img1": satellite,
+        "satellite_img2": satellite.copy(),
+    }
     values: dict[str, NDArray[Any]] = {
-        "vx": vx.astype(np.float32), "vy": vy.astype(np.float32), "v": np.hypot(vx, vy).astype(np.float32),
-        "flag": np.where(np.isfinite(vx), 0, flags.NO_DATA).astype(np.uint16), "outlier": outlier,
-        "vx_error": error, "vy_error": error.copy(),
-    }  # fmt: skip
+        "vx": vx.astype(np.float32),
+        "vy": vy.astype(np.float32),
+        "v": np.hypot(vx, vy).astype(np.float32),
+        "flag": np.where(np.isfinite(vx), 0, flags.NO_DATA).astype(np.uint16),
+        "outlier": outlier,
+        "vx_error": error,
+        "vy_error": error.copy(),
+    }
     velocity = velocity_of(geobox, first, second, values, about)
     velocity["outlier"].attrs["long_name"] = "true where a match of something else was put in on purpose"
     title = f"synthetic velocities, {pd.Timestamp(first.min()):%Y}"

@@ -173,9 +173,11 @@ def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | No
     names = set() if pairs is None else set(pairs.get("sensor", ()))
     if len({radar.is_radar([name]) for name in names}) > 1:
         raise PairError(
-            "pairs", rule="must be all radar or all optical", value=sorted(names),
+            "pairs",
+            rule="must be all radar or all optical",
+            value=sorted(names),
             fix="track each kind by itself, and join the velocities with ogive.fuse",
-        )  # fmt: skip
+        )
     return Speckle() if radar.is_radar(names) else NCC()
 
 
@@ -253,9 +255,11 @@ def _prior(
     if isinstance(prior, xr.Dataset):
         if grids.geobox_of(prior).crs != geobox.crs:
             raise GridError(
-                "prior", rule=f"must be in the cube's coordinate system, EPSG:{geobox.crs.epsg}",
-                value=str(grids.geobox_of(prior).crs), fix="reproject it, components and grid",
-            )  # fmt: skip
+                "prior",
+                rule=f"must be in the cube's coordinate system, EPSG:{geobox.crs.epsg}",
+                value=str(grids.geobox_of(prior).crs),
+                fix="reproject it, components and grid",
+            )
         where = {name: np.asarray(values) for name, values in grids.coordinates(output).items()}
         vx, vy = (_on_cells(prior[name], where) for name in ("vx", "vy"))
     else:
@@ -267,9 +271,11 @@ def _prior(
     farthest = float(np.nanmax(np.abs(rate), initial=0.0)) * float(np.abs(factors).max())
     if not farthest < min(geobox.shape):
         raise ParameterError(
-            "prior", rule=f"must stay inside the image of {geobox.shape[0]} x {geobox.shape[1]} px",
-            value=f"{farthest:.0f} px between the images of a pair", fix="give meter/year, or leave out long pairs",
-        )  # fmt: skip
+            "prior",
+            rule=f"must stay inside the image of {geobox.shape[0]} x {geobox.shape[1]} px",
+            value=f"{farthest:.0f} px between the images of a pair",
+            fix="give meter/year, or leave out long pairs",
+        )
     kernel = replace(kernel, prior=math.ceil(farthest))
     rate = np.pad(rate, ((0, 0), *[(kernel.margin, kernel.margin)] * 2), mode="edge")
     return kernel, block_layer.Prior(rate, factors, kernel.margin)

@@ -189,17 +189,20 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
     height, width, bands = cube.sizes["y"], cube.sizes["x"], cube.sizes.get("band", 1)
     if bands > 1 and not isinstance(kernel, Multiband):
         raise ParameterError(
-            "kernel", rule=f"must compare several bands, as the cube has {bands}", value=type(kernel).__name__,
+            "kernel",
+            rule=f"must compare several bands, as the cube has {bands}",
+            value=type(kernel).__name__,
             fix="choose one band, or hs_robust or flow_net",
-        )  # fmt: skip
+        )
     cells = (height // kernel.step, width // kernel.step)
     least = max(np.max(kernel.chip), kernel.step)
     if min(height, width) < least:
         raise ParameterError(
-            "chip", rule=f"must fit into the image of {height} x {width} px",
+            "chip",
+            rule=f"must fit into the image of {height} x {width} px",
             value=f"chip={kernel.chip}, step={kernel.step}",
             fix=f"use a chip of at most {min(height, width)} px, or a larger area",
-        )  # fmt: skip
+        )
     if tile is None and isinstance(kernel, Multipass):
         pixels = _MULTIPASS_WIDE_TILE_PIXELS if batch is None and count <= 4 else _MULTIPASS_TILE_PIXELS
         tile = max(32, min(pixels // kernel.step // 32 * 32, 512))
@@ -265,10 +268,22 @@ def map_overlapping(
             ]
     base = da.blockwise(
         # Dask would make a name from all pixels of a cube in memory.
-        _block, "byx", *arguments, name=f"match-{uuid4().hex}", dtype=object, concatenate=True, align_arrays=False,
-        adjust_chunks=dict(zip("byx", blocks.chunks, strict=True)), meta=np.empty((0, 0, 0), object),
-        source=source, kernel=kernel, blocks=blocks, prior=prior, unreadable=unreadable, ranges=ranges,
-    )  # fmt: skip
+        _block,
+        "byx",
+        *arguments,
+        name=f"match-{uuid4().hex}",
+        dtype=object,
+        concatenate=True,
+        align_arrays=False,
+        adjust_chunks=dict(zip("byx", blocks.chunks, strict=True)),
+        meta=np.empty((0, 0, 0), object),
+        source=source,
+        kernel=kernel,
+        blocks=blocks,
+        prior=prior,
+        unreadable=unreadable,
+        ranges=ranges,
+    )
     return {name: pick(base, name, dtype) for name, dtype in outputs(kernel).items()}
 
 

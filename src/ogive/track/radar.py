@@ -101,9 +101,11 @@ def without_melt(
     dates = listed(f"{t1:%Y-%m-%d}/{t2:%Y-%m-%d}" for t1, t2 in zip(pairs["t1"][melted], pairs["t2"][melted]))
     if melted.all():
         raise PairError(
-            "pairs", rule=f"the backscatter of one at least must change by {max_change:g} dB or less", value=dates,
+            "pairs",
+            rule=f"the backscatter of one at least must change by {max_change:g} dB or less",
+            value=dates,
             fix="take dates without melt, or raise max_change (in a run file: max_backscatter_change)",
-        )  # fmt: skip
+        )
     if melted.any():
         log.warning("pairs whose backscatter changes by more than %g dB are left out: %s", max_change, dates)
     return pairs[~melted].reset_index(drop=True)

@@ -22,9 +22,16 @@ from ._track import matcher, pair_error, track
 
 @standard_input(north_up=True)
 def try_tile(
-    cube: xr.Dataset, pairs: pd.DataFrame, kernel: Kernel | Callable[..., Any] | None = None, *, x: float, y: float,
-    pair: int = 0, cells: int = 32, crs: Any = None,
-) -> xr.Dataset:  # fmt: skip
+    cube: xr.Dataset,
+    pairs: pd.DataFrame,
+    kernel: Kernel | Callable[..., Any] | None = None,
+    *,
+    x: float,
+    y: float,
+    pair: int = 0,
+    cells: int = 32,
+    crs: Any = None,
+) -> xr.Dataset:
     """Match one pair on the cells around a point, now; nothing is written.
 
     Parameters

@@ -152,9 +152,15 @@ def _velocities(one: pd.DataFrame, shortest: pd.Timedelta | None, crs: Any) -> p
     years = np.diff(when) / _DAY / grid.YEAR_DAYS
     azimuth, _, distance = pyproj.Geod(ellps="WGS84").inv(lon[:-1], lat[:-1], lon[1:], lat[1:])
     columns = {
-        "name": name, "t1": when[:-1], "t2": when[1:], "lon": (lon[:-1] + lon[1:]) / 2, "lat": (lat[:-1] + lat[1:]) / 2,
-        "distance": distance, "azimuth": np.asarray(azimuth) % 360, "v": distance / years,
-    }  # fmt: skip
+        "name": name,
+        "t1": when[:-1],
+        "t2": when[1:],
+        "lon": (lon[:-1] + lon[1:]) / 2,
+        "lat": (lat[:-1] + lat[1:]) / 2,
+        "distance": distance,
+        "azimuth": np.asarray(azimuth) % 360,
+        "v": distance / years,
+    }
     if crs is not None:
         x, y = pyproj.Transformer.from_crs("EPSG:4326", crs, always_xy=True).transform(lon, lat)
         columns |= {"x": (x[:-1] + x[1:]) / 2, "y": (y[:-1] + y[1:]) / 2}

@@ -69,17 +69,19 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: ArrayLike | None = 
     good = scored & np.isfinite(a + b).all(0)
     faster = (np.hypot(*b) - np.hypot(*a))[good]
     return {
-        "count": float(good.sum()), "rmse": rms(faster), "bias": mean(faster), "nmad": nmad(faster),
+        "count": float(good.sum()),
+        "rmse": rms(faster),
+        "bias": mean(faster),
+        "nmad": nmad(faster),
         "q95": float(np.quantile(np.abs(faster), 0.95)) if faster.size else float("nan"),
         "vector_rmse": rms(np.hypot(*(b - a))[good]),
-    }  # fmt: skip
+    }
 
 
 @standard_input()
 def stake_table(
-    stakes: str | Path | pd.DataFrame, maps: Mapping[str, xr.Dataset], *, at: Place = "path",
-    how: Sampling = "bilinear",
-) -> pd.DataFrame:  # fmt: skip
+    stakes: str | Path | pd.DataFrame, maps: Mapping[str, xr.Dataset], *, at: Place = "path", how: Sampling = "bilinear"
+) -> pd.DataFrame:
     """Maps of several methods beside what was measured at stakes.
 
     Parameters

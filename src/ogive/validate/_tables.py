@@ -37,9 +37,14 @@ SPELLINGS: dict[str, tuple[str, ...]] = {
 }
 """Column names in lower case, without units, the preferred one first."""
 INTERVALS = (
-    ("t1", "t2"), ("date1", "date2"), ("date_1", "date_2"), ("date0", "date1"), ("start", "end"),
-    ("start_date", "end_date"), ("date_start", "date_end"),
-)  # fmt: skip
+    ("t1", "t2"),
+    ("date1", "date2"),
+    ("date_1", "date_2"),
+    ("date0", "date1"),
+    ("start", "end"),
+    ("start_date", "end_date"),
+    ("date_start", "date_end"),
+)
 
 
 _PARTS = ("year", "month", "day")

@@ -252,8 +252,10 @@ def _about_window(cell: xr.Dataset, when: np.datetime64) -> str:
     bounds = cell["time_bnds"].values
     start, end = _span(cell, when)
     if end <= when or start > when:
-        return f"No window contains {_day(when)}: the series has windows from {_day(bounds[:, 0].min())} to " \
-               f"{_day(bounds[:, 1].max())}."  # fmt: skip
+        return (
+            f"No window contains {_day(when)}: the series has windows from {_day(bounds[:, 0].min())} to "
+            f"{_day(bounds[:, 1].max())}."
+        )
     now = cell.isel(time=_window(bounds, when))
     window = f"from {_day(start)} to {_day(end)}"
     if not np.isfinite(now["vx"]):

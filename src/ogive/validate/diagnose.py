@@ -99,9 +99,13 @@ def gaps(series: xr.Dataset) -> xr.DataArray:
     bounds = days_of(series["time_bnds"].values)
     valid = series["vx"].notnull() & series["vy"].notnull()
     out: xr.DataArray = xr.apply_ufunc(
-        _longest_gap, uncut(valid, "time"), kwargs={"bounds": bounds}, input_core_dims=[["time"]],
-        dask="parallelized", output_dtypes=[np.float32],
-    )  # fmt: skip
+        _longest_gap,
+        uncut(valid, "time"),
+        kwargs={"bounds": bounds},
+        input_core_dims=[["time"]],
+        dask="parallelized",
+        output_dtypes=[np.float32],
+    )
     out.attrs = {"long_name": "longest time without a velocity", "units": "day", "grid_mapping": "mapping"}
     return out.rename("gap")
 
@@ -167,10 +171,15 @@ def residuals(velocity: xr.Dataset, series: xr.Dataset) -> xr.Dataset:
     for component in ("x", "y"):
         known = series[f"d{component}" if given else f"v{component}"].drop_vars("reference_date", errors="ignore")
         out[f"{component}_residual"] = xr.apply_ufunc(
-            _away, uncut(velocity[f"v{component}"], "mid_date"), uncut(known, "time"), kwargs=kwargs,
-            input_core_dims=[["mid_date"], ["time"]], output_core_dims=[["mid_date"]],
-            dask="parallelized", output_dtypes=[np.float32],
-        ).transpose("mid_date", "y", "x")  # fmt: skip
+            _away,
+            uncut(velocity[f"v{component}"], "mid_date"),
+            uncut(known, "time"),
+            kwargs=kwargs,
+            input_core_dims=[["mid_date"], ["time"]],
+            output_core_dims=[["mid_date"]],
+            dask="parallelized",
+            output_dtypes=[np.float32],
+        ).transpose("mid_date", "y", "x")
         long_name = f"measured minus predicted displacement along {component}"
         out[f"{component}_residual"].attrs = {"long_name": long_name, "units": "metre", "grid_mapping": "mapping"}
     return xr.Dataset(out)
@@ -330,8 +339,10 @@ def triangle_statistics(moved: NDArray[Any], triangles: NDArray[np.int64]) -> di
 def _per_image(table: xr.Dataset, image1: NDArray[np.int64], image2: NDArray[np.int64]) -> xr.Dataset:
     """The same by image: over all triangles that it is in."""
     ab, bc = table["ab"].values, table["bc"].values
-    columns = {"offset": np.hypot(table["x_median"].values, table["y_median"].values),
-               "spread": np.sqrt((table["x_nmad"].values ** 2 + table["y_nmad"].values ** 2) / 2)}  # fmt: skip
+    columns = {
+        "offset": np.hypot(table["x_median"].values, table["y_median"].values),
+        "spread": np.sqrt((table["x_nmad"].values ** 2 + table["y_nmad"].values ** 2) / 2),
+    }
     corners = [(image1[ab], "t_a"), (image2[ab], "t_b"), (image2[bc], "t_c")]
     parts = [pd.DataFrame({"image": image, "date": table[date].values, **columns}) for image, date in corners]
     by = pd.concat(parts).groupby("image")

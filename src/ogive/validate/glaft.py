@@ -103,9 +103,14 @@ def spread(x: ArrayLike, y: ArrayLike, *, z: float = 2.0) -> Spread:
     top_y, top_x = np.unravel_index(int(density.argmax()), density.shape)
     out = (points[0] < x0) | (points[0] > x1) | (points[1] < y0) | (points[1] > y1)
     return Spread(
-        x=float(x1 - x0) / 2, y=float(y1 - y0) / 2, peak_x=float(nodes[top_x, 0]), peak_y=float(nodes[top_y, 1]),
-        outside=float(out.mean()), count=n, bandwidth=bandwidth,
-    )  # fmt: skip
+        x=float(x1 - x0) / 2,
+        y=float(y1 - y0) / 2,
+        peak_x=float(nodes[top_x, 0]),
+        peak_y=float(nodes[top_y, 1]),
+        outside=float(out.mean()),
+        count=n,
+        bandwidth=bandwidth,
+    )
 
 
 @njit(error_model="numpy", nogil=True, cache=True)

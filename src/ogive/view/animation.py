@@ -16,9 +16,14 @@ from . import maps, style
 
 @standard_input(directions="unused")
 def speed_animation(
-    velocity: xr.Dataset, path: str | Path, *, per_second: int = 4, scale: str = "auto",
-    limits: tuple[float, float] | None = None, overwrite: bool = False,
-) -> Figure:  # fmt: skip
+    velocity: xr.Dataset,
+    path: str | Path,
+    *,
+    per_second: int = 4,
+    scale: str = "auto",
+    limits: tuple[float, float] | None = None,
+    overwrite: bool = False,
+) -> Figure:
     """The speed map of every date, one after the other, in the same colours; saved as an animated GIF.
 
     Parameters

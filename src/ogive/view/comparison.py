@@ -122,7 +122,12 @@ def _draw_stakes(ax: Axes, stakes: pd.DataFrame | None) -> list[Line2D]:
     ax.plot(stakes["x"], stakes["y"], zorder=7, **mark)
     for name, x, y in zip(stakes["name"], stakes["x"], stakes["y"], strict=True):
         ax.annotate(
-            str(name), (x, y), (5, 4), textcoords="offset points", fontsize=7, zorder=8,
+            str(name),
+            (x, y),
+            (5, 4),
+            textcoords="offset points",
+            fontsize=7,
+            zorder=8,
             bbox={"boxstyle": "round,pad=0.15", "fc": "white", "ec": "none", "alpha": 0.75},
-        )  # fmt: skip
+        )
     return [Line2D([], [], label="stake", **mark)]

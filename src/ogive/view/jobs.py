@@ -172,9 +172,19 @@ def _draw_vectors(figure: Figure, ax: Axes, pair: xr.Dataset) -> None:
     fastest = max(float(np.percentile(speed[valid], 95)), 1e-6)
     scale = fastest / (2.2 * size)
     arrows = ax.quiver(
-        x[valid], y[valid], pair["vx"].values[valid], pair["vy"].values[valid], speed[valid], cmap=style.SPEED_COLOURS,
-        norm=Normalize(0, fastest), angles="xy", scale_units="xy", scale=scale, width=0.006, zorder=3,
-    )  # fmt: skip
+        x[valid],
+        y[valid],
+        pair["vx"].values[valid],
+        pair["vy"].values[valid],
+        speed[valid],
+        cmap=style.SPEED_COLOURS,
+        norm=Normalize(0, fastest),
+        angles="xy",
+        scale_units="xy",
+        scale=scale,
+        width=0.006,
+        zorder=3,
+    )
     _bar_below(figure, ax, arrows, f"Speed ({style.SPEED_UNIT})")
 
 

@@ -113,9 +113,13 @@ class Layer:
 
 
 def layer(
-    dataset: xr.Dataset, name: str = "speed", *, when: int | None = None, scale: str = "auto",
+    dataset: xr.Dataset,
+    name: str = "speed",
+    *,
+    when: int | None = None,
+    scale: str = "auto",
     limits: tuple[float, float] | None = None,
-) -> Layer:  # fmt: skip
+) -> Layer:
     """One map of a dataset, ready to be coloured.
 
     Parameters
@@ -177,10 +181,16 @@ def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = N
 
 @standard_input(directions="unused")
 def layer_map(
-    dataset: xr.Dataset, name: str = "error", *, when: int | None = None, scale: str = "auto",
-    limits: tuple[float, float] | None = None, title: str | None = None, path: str | Path | None = None,
+    dataset: xr.Dataset,
+    name: str = "error",
+    *,
+    when: int | None = None,
+    scale: str = "auto",
+    limits: tuple[float, float] | None = None,
+    title: str | None = None,
+    path: str | Path | None = None,
     **options: Any,
-) -> Figure:  # fmt: skip
+) -> Figure:
     """Map of any layer: what the explorer shows, as a figure.
 
     Parameters

@@ -134,18 +134,32 @@ def speed_map(
     maps = map_at(velocity, ["vx", "vy", "v"], when=when, adjust_pairs=True)
     speed = maps["v"].values
     figure = value_figure(
-        speed, grid.geobox_of(maps), style.SPEED_COLOURS, style.speed_norm(speed, scale, limits), style.SPEED_LABEL,
-        title_text(velocity, when, title), outlines=outlines, background=background,
+        speed,
+        grid.geobox_of(maps),
+        style.SPEED_COLOURS,
+        style.speed_norm(speed, scale, limits),
+        style.SPEED_LABEL,
+        title_text(velocity, when, title),
+        outlines=outlines,
+        background=background,
         vectors=(maps["vx"].values, maps["vy"].values) if arrows else None,
-    )  # fmt: skip
+    )
     return style.save(figure, path)
 
 
 def value_figure(
-    values: NDArray[Any], geobox: GeoBox, colours: str, norm: Normalize, label: str, title: str, *,
-    vectors: tuple[NDArray[Any], NDArray[Any]] | None = None, outlines: Any = None,
-    background: xr.DataArray | None = None, veiled: NDArray[np.bool_] | None = None,
-) -> Figure:  # fmt: skip
+    values: NDArray[Any],
+    geobox: GeoBox,
+    colours: str,
+    norm: Normalize,
+    label: str,
+    title: str,
+    *,
+    vectors: tuple[NDArray[Any], NDArray[Any]] | None = None,
+    outlines: Any = None,
+    background: xr.DataArray | None = None,
+    veiled: NDArray[np.bool_] | None = None,
+) -> Figure:
     """A map of any number with its colour bar, arrows where `vectors` (`vx`, `vy`) agree, and `veiled` cells faded."""
     valid = np.isfinite(values)
     figure, ax = style.map_figure(geobox)
@@ -265,9 +279,16 @@ def draw_places(ax: Axes, points: Mapping[str, tuple[float, float]], profile: Se
         side = 1 if place[0] < np.mean(ax.get_xlim()) else -1
         ax.plot(*place, "o", mfc=style.LINES[4], mec="black", ms=6, zorder=10)
         ax.annotate(
-            name, place, (6 * side, 6), textcoords="offset points", ha="left" if side > 0 else "right", fontsize=8,
-            bbox=label, zorder=10, parse_math=False,
-        )  # fmt: skip
+            name,
+            place,
+            (6 * side, 6),
+            textcoords="offset points",
+            ha="left" if side > 0 else "right",
+            fontsize=8,
+            bbox=label,
+            zorder=10,
+            parse_math=False,
+        )
 
 
 def colour_bar(figure: Figure, ax: Axes, image: ScalarMappable, label: str, values: NDArray[Any]) -> None:
@@ -447,9 +468,14 @@ def difference_map(
             text += f"\n{which}: {label}"
     limit = difference_limit(difference)
     figure = value_figure(
-        difference, geobox, style.DIFFERENCE_COLOURS, Normalize(-limit, limit),
-        f"Difference of {name} ({style.SPEED_UNIT})", f"{title}\n{text}" if title else text, outlines=outlines,
-    )  # fmt: skip
+        difference,
+        geobox,
+        style.DIFFERENCE_COLOURS,
+        Normalize(-limit, limit),
+        f"Difference of {name} ({style.SPEED_UNIT})",
+        f"{title}\n{text}" if title else text,
+        outlines=outlines,
+    )
     return style.save(figure, path)
 
 

@@ -208,9 +208,15 @@ def _draw_series(
 
 
 def _draw_pairs(
-    ax: Axes, pairs: xr.Dataset, name: str, point: tuple[float, float], *, colour: str = "0.35", label: str = "pairs",
+    ax: Axes,
+    pairs: xr.Dataset,
+    name: str,
+    point: tuple[float, float],
+    *,
+    colour: str = "0.35",
+    label: str = "pairs",
     errors: bool = False,
-) -> float:  # fmt: skip
+) -> float:
     """A bar from date 1 to date 2 for each valid pair, with its error if wanted."""
     (row,), (column,) = locate(pairs, {name: point})
     wanted = [n for n in ("vx", "vy", "flag", "acquisition_date_img1", "acquisition_date_img2") if n in pairs.variables]

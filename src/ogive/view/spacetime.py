@@ -22,10 +22,16 @@ from .style import edges_of
 
 @standard_input(directions="unused")
 def hovmoller(
-    velocity: xr.Dataset, line: shapely.LineString | Sequence[tuple[float, float]] | pd.DataFrame, *,
-    anomaly: bool = False, scale: str = "auto", limits: tuple[float, float] | None = None,
-    spacing: float | None = None, title: str | None = None, path: str | Path | None = None,
-) -> Figure:  # fmt: skip
+    velocity: xr.Dataset,
+    line: shapely.LineString | Sequence[tuple[float, float]] | pd.DataFrame,
+    *,
+    anomaly: bool = False,
+    scale: str = "auto",
+    limits: tuple[float, float] | None = None,
+    spacing: float | None = None,
+    title: str | None = None,
+    path: str | Path | None = None,
+) -> Figure:
     """Distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
 
     Parameters

@@ -75,10 +75,7 @@ def stakes_scatter(table: pd.DataFrame, *, title: str | None = None, path: str |
 def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None:
     """Points with their 95 % bars on equal axes, over the line of agreement."""
     measured, modelled = (shown[name].to_numpy(np.float64) for name in ("measured", "modelled"))
-    bars = [
-        WIDTH_95 * np.nan_to_num(shown[f"{name}_error"].to_numpy(np.float64))
-        for name in ("measured", "modelled")
-    ]  # fmt: skip
+    bars = [WIDTH_95 * np.nan_to_num(shown[f"{name}_error"].to_numpy(np.float64)) for name in ("measured", "modelled")]
     values = np.concatenate([measured - bars[0], measured + bars[0], modelled - bars[1], modelled + bars[1]])
     # One wild bar of many must not squash the points.
     beyond = 2 if values.size > 100 else 0
@@ -96,13 +93,28 @@ def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None
     for of_kind, colour, label in kinds:
         if of_kind.any():
             ax.errorbar(
-                measured[of_kind], modelled[of_kind], xerr=bars[0][of_kind], yerr=bars[1][of_kind], fmt="none",
-                ecolor=colour, elinewidth=0.8, alpha=0.6 * faint, zorder=3,
-            )  # fmt: skip
+                measured[of_kind],
+                modelled[of_kind],
+                xerr=bars[0][of_kind],
+                yerr=bars[1][of_kind],
+                fmt="none",
+                ecolor=colour,
+                elinewidth=0.8,
+                alpha=0.6 * faint,
+                zorder=3,
+            )
             ax.plot(
-                measured[of_kind], modelled[of_kind], "o", color=colour, ms=4.5, mec="white", mew=0.4,
-                alpha=max(faint, 0.6), zorder=5, label=f"{label} ({of_kind.sum()})",
-            )  # fmt: skip
+                measured[of_kind],
+                modelled[of_kind],
+                "o",
+                color=colour,
+                ms=4.5,
+                mec="white",
+                mew=0.4,
+                alpha=max(faint, 0.6),
+                zorder=5,
+                label=f"{label} ({of_kind.sum()})",
+            )
     ax.set_xlim(low, high)
     ax.set_ylim(low, high)
     ax.set_aspect("equal")

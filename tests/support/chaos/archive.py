@@ -57,12 +57,22 @@ def scenes(
             file.write(np.round(level + 3000 * image).clip(1, 65535).astype(np.uint16), 1)
         box = grid.geographic_extent
         item = pystac.Item(
-            name, box.json, list(box.boundingbox), date,
-            {"platform": "sentinel-2a", "constellation": "sentinel-2", "proj:code": "EPSG:32632",
-             "sat:relative_orbit": 22, "eo:cloud_cover": 1.0, "view:sun_azimuth": 150.0, "view:sun_elevation": 50.0,
-             "s2:processing_baseline": "03.01"},
+            name,
+            box.json,
+            list(box.boundingbox),
+            date,
+            {
+                "platform": "sentinel-2a",
+                "constellation": "sentinel-2",
+                "proj:code": "EPSG:32632",
+                "sat:relative_orbit": 22,
+                "eo:cloud_cover": 1.0,
+                "view:sun_azimuth": 150.0,
+                "view:sun_elevation": 50.0,
+                "s2:processing_baseline": "03.01",
+            },
             collection="sentinel-2-l2a",
-        )  # fmt: skip
+        )
         fields = {"proj:shape": [height, width], "proj:transform": list(grid.affine)[:6]}
         item.add_asset("nir", pystac.Asset(str(folder / f"{name}.tif"), extra_fields=fields))
         items.append(item)

@@ -49,8 +49,14 @@ class _Job:
 
 _LONG = _Job(
     GeoBox((2560, 5120), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632"),
-    NCC(step=16), 32, 1, 5, 3, replace(BAD, stall_at=25), {},
-)  # fmt: skip
+    NCC(step=16),
+    32,
+    1,
+    5,
+    3,
+    replace(BAD, stall_at=25),
+    {},
+)
 """50 tiles of 512 px, 10 pairs of 5 scenes, one pair a block: 500 blocks, and some 40 requests."""
 _SHORT = _Job(GRID, KERNEL, 16, 1, 2, 2, replace(BAD, latency=0.01, stall=30.0, stall_at=6), QUICK)
 """4 blocks."""

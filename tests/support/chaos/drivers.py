@@ -35,8 +35,12 @@ def killed_drivers(short: bool, seed: int) -> Row:
     good = ("folder: identical", "bucket: identical", *(f"killed {where}" for where in _PHASES))
     row = trials(
         "driver killed (kill -9) at a random moment, same line again",
-        f"all byte-identical, at most {THREADS} blocks begun twice", len(found), seed, found.__getitem__, good,
-    )  # fmt: skip
+        f"all byte-identical, at most {THREADS} blocks begun twice",
+        len(found),
+        seed,
+        found.__getitem__,
+        good,
+    )
     return replace(row, seconds=time.perf_counter() - start)
 
 
@@ -119,9 +123,13 @@ def two_writers(short: bool, seed: int) -> Row:
         start = time.perf_counter()
         found = isolated("support.chaos.drivers:meet_often", folder, count, seed)
     row = trials(
-        "three drivers start one store at once", "one writes, the others are refused or find it done", count, seed,
-        found.__getitem__, ("one wrote, 2 refused", "one wrote, 1 refused", "one wrote, 0 refused"),
-    )  # fmt: skip
+        "three drivers start one store at once",
+        "one writes, the others are refused or find it done",
+        count,
+        seed,
+        found.__getitem__,
+        ("one wrote, 2 refused", "one wrote, 1 refused", "one wrote, 0 refused"),
+    )
     return replace(row, seconds=time.perf_counter() - start)
 
 
@@ -160,8 +168,12 @@ def replaced_stores(short: bool, seed: int) -> Row:
         found = isolated("support.chaos.drivers:replace_often", folder, count, seed)
     row = trials(
         "store replaced (overwrite) while tasks of a dead driver still write",
-        "nothing of the old job in the new store", count, seed, found.__getitem__, ("identical",),
-    )  # fmt: skip
+        "nothing of the old job in the new store",
+        count,
+        seed,
+        found.__getitem__,
+        ("identical",),
+    )
     return replace(row, seconds=time.perf_counter() - start)
 
 

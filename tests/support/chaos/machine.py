@@ -51,9 +51,13 @@ def full_disks(short: bool, seed: int) -> Row:
         else:
             found = isolated("support.chaos.machine:limit_often", folder, count, seed)
     row = trials(
-        "disk full", "one clear error, the run stops at once, same line finishes it", count, seed, found.__getitem__,
+        "disk full",
+        "one clear error, the run stops at once, same line finishes it",
+        count,
+        seed,
+        found.__getitem__,
         (*(f"full {where}, finished later" for where in ("before the first block", "between blocks")), "large enough"),
-    )  # fmt: skip
+    )
     return replace(row, seconds=time.perf_counter() - start)
 
 
@@ -111,9 +115,16 @@ def _clear(path: Path) -> None:
 
 
 def _suffer(
-    place: Path, log: Path, whole: dict[str, str], count: int, seed: int, needed: int, limited: Callable[[int], None],
-    relieved: Callable[[], None], shape: Shape = _SMALL,
-) -> list[list[str]]:  # fmt: skip
+    place: Path,
+    log: Path,
+    whole: dict[str, str],
+    count: int,
+    seed: int,
+    needed: int,
+    limited: Callable[[int], None],
+    relieved: Callable[[], None],
+    shape: Shape = _SMALL,
+) -> list[list[str]]:
     draw, velocity, found = random.Random(seed), paced_velocity(log, 0, *shape), []
     for number in range(count):
         path = place / f"{number}.zarr"
@@ -163,9 +174,12 @@ def read_only_targets(short: bool, seed: int) -> Row:
             found = isolated("support.chaos.machine:lock_often", folder, count, seed, prefix=PRIVATE)
     row = trials(
         "target read-only" if count else "target read-only: not tried, nothing can be mounted here",
-        "one clear error, what is written stays valid, same line finishes it", count, seed, found.__getitem__,
+        "one clear error, what is written stays valid, same line finishes it",
+        count,
+        seed,
+        found.__getitem__,
         ("read-only from the start", "read-only under the run"),
-    )  # fmt: skip
+    )
     return replace(row, met=row.met or not count, seconds=time.perf_counter() - start)
 
 

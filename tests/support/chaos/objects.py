@@ -38,10 +38,14 @@ def damaged_objects(short: bool, seed: int) -> Row:
         log.setLevel(level)
     good = {*(f"{name}: found and mended" for name in DAMAGES), "blocks computed again"}
     return Row(
-        f"objects damaged, {count} of each kind", count * len(DAMAGES), outcomes,
-        "all found, 0 false alarms, only those computed again", outcomes.keys() <= good,
-        time.perf_counter() - start, seed,
-    )  # fmt: skip
+        f"objects damaged, {count} of each kind",
+        count * len(DAMAGES),
+        outcomes,
+        "all found, 0 false alarms, only those computed again",
+        outcomes.keys() <= good,
+        time.perf_counter() - start,
+        seed,
+    )
 
 
 class _Store:
@@ -129,9 +133,11 @@ class Damage:
     """
 
     def __init__(
-        self, do: Callable[[list[Path], list[bytes], random.Random], None], arity: int = 1,
+        self,
+        do: Callable[[list[Path], list[bytes], random.Random], None],
+        arity: int = 1,
         of: Callable[[Path], bool] = lambda file: True,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.do, self.arity, self.of = do, arity, of
 
 

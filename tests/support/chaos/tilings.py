@@ -55,9 +55,13 @@ def random_tilings(short: bool, seed: int) -> Row:
             return _compared("matching", _matched(order, KERNELS[which], *cuts, store), whole[which])
 
         return trials(
-            "random tiling, batch of pairs, threads, order of scenes", "difference exactly 0", count, seed, cut,
+            "random tiling, batch of pairs, threads, order of scenes",
+            "difference exactly 0",
+            count,
+            seed,
+            cut,
             ("matching: equal", "inversion: equal"),
-        )  # fmt: skip
+        )
 
 
 def _compared(name: str, ds: xr.Dataset, expected: xr.Dataset) -> list[str]:
@@ -94,12 +98,22 @@ def _item(number: int) -> pystac.Item:
     when = datetime(2021, 7, 1, tzinfo=UTC) + timedelta(days=8 * number)
     box = GRID.geographic_extent
     item = pystac.Item(
-        id=f"S2A_32TPS_{when:%Y%m%d}_0_L2A", geometry=box.json, bbox=list(box.boundingbox), datetime=when,
+        id=f"S2A_32TPS_{when:%Y%m%d}_0_L2A",
+        geometry=box.json,
+        bbox=list(box.boundingbox),
+        datetime=when,
         collection="sentinel-2-l2a",
-        properties={"platform": "sentinel-2a", "constellation": "sentinel-2", "sat:relative_orbit": 22,
-                    "eo:cloud_cover": 5.0, "view:sun_azimuth": 150.0, "view:sun_elevation": 50.0,
-                    "s2:processing_baseline": "03.01", "proj:code": "EPSG:32632"},
-    )  # fmt: skip
+        properties={
+            "platform": "sentinel-2a",
+            "constellation": "sentinel-2",
+            "sat:relative_orbit": 22,
+            "eo:cloud_cover": 5.0,
+            "view:sun_azimuth": 150.0,
+            "view:sun_elevation": 50.0,
+            "s2:processing_baseline": "03.01",
+            "proj:code": "EPSG:32632",
+        },
+    )
     fields = {"proj:shape": list(GRID.shape), "proj:transform": list(GRID.affine)[:6]}
     item.add_asset("nir", pystac.Asset(f"{item.id}_nir.tif", extra_fields=fields))
     return item

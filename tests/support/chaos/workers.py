@@ -35,10 +35,13 @@ def killed_workers(short: bool, seed: int) -> Row:
         limit = 60 + LIMIT * count
         found = isolated("support.chaos.workers:kill_workers_often", folder, count, seed, timeout=limit)
     row = trials(
-        f"workers killed (exit, segfault, kill -9), at least {kills}", "0 wrong blocks, 0 runs that hang", count, seed,
+        f"workers killed (exit, segfault, kill -9), at least {kills}",
+        "0 wrong blocks, 0 runs that hang",
+        count,
+        seed,
         found.__getitem__,
         (*(f"killed by {way}" for way in WAYS), "run identical", "run refused, identical when repeated"),
-    )  # fmt: skip
+    )
     total = sum(n for what, n in row.outcomes.items() if what.startswith("killed"))
     return replace(row, met=row.met and total >= kills, seconds=time.perf_counter() - start)
 

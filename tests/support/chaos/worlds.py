@@ -92,9 +92,13 @@ def isolated(function: str, *arguments: Any, prefix: tuple[str, ...] = (), timeo
     source = str(Path(__file__).parents[3] / "src")
     path = os.pathsep.join(filter(None, [source, os.environ.get("PYTHONPATH")]))
     done = subprocess.run(
-        [*prefix, sys.executable, "-W", "ignore", "-c", *given], capture_output=True, text=True, timeout=timeout,
-        check=False, env={**os.environ, "PYTHONPATH": path},
-    )  # fmt: skip
+        [*prefix, sys.executable, "-W", "ignore", "-c", *given],
+        capture_output=True,
+        text=True,
+        timeout=timeout,
+        check=False,
+        env={**os.environ, "PYTHONPATH": path},
+    )
     if done.returncode != 0:
         raise RuntimeError(f"{function} ended with {done.returncode}: {done.stderr}")
     return json.loads(done.stdout.splitlines()[-1])

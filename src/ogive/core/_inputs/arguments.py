@@ -18,10 +18,24 @@ from .._files import expand_home
 P = ParamSpec("P")
 R = TypeVar("R")
 
-PATH_NAMES = frozenset({
-    *("path", "folder", "output", "source", "files", "config", "archive", "weights", "table", "stakes", "positions"),
-    *("aoi", "outlines", "places", "ice", "rock", "water", "dem", "background", "dates"),
-})  # fmt: skip
+PATH_NAMES = frozenset(
+    {
+        *(
+            "path",
+            "folder",
+            "output",
+            "source",
+            "files",
+            "config",
+            "archive",
+            "weights",
+            "table",
+            "stakes",
+            "positions",
+        ),
+        *("aoi", "outlines", "places", "ice", "rock", "water", "dem", "background", "dates"),
+    }
+)
 """Parameters that may name a file."""
 _NUMBER = re.compile(r"[-+]?((\d+\.?\d*|\.\d+)(e[-+]?\d+)?|inf)", re.IGNORECASE)
 _TRUTH = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}

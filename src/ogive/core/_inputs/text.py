@@ -11,9 +11,12 @@ from ...errors import OgiveError, ParameterError
 from .. import limits
 
 _MARKS = {
-    codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16",
-}  # fmt: skip
+    codecs.BOM_UTF8: "utf-8-sig",
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
 """Byte-order marks, the longer ones first where one begins another."""
 _SIGNS = frozenset("°²³±µ·–—’‘“”„…´§×ØøÆæŒœßªº½¼¾€\xa0«»™®©‰")
 """Of code page 1252, beside letters with accents."""

@@ -55,13 +55,23 @@ CODECS = frozenset(
 )
 """Zarr codecs that turn bytes into numbers or texts; others unpickle, or are whatever happens to be installed."""
 _STUMBLES = (
-    TypeError, ValueError, LookupError, AttributeError, ArithmeticError, AssertionError, RecursionError, MemoryError,
-    NotImplementedError, struct.error,
-)  # fmt: skip
+    TypeError,
+    ValueError,
+    LookupError,
+    AttributeError,
+    ArithmeticError,
+    AssertionError,
+    RecursionError,
+    MemoryError,
+    NotImplementedError,
+    struct.error,
+)
 _STUMBLES_OF = (
-    ("pystac", "STACError"), ("pystac", "STACTypeError"), ("pyproj.exceptions", "ProjError"),
+    ("pystac", "STACError"),
+    ("pystac", "STACTypeError"),
+    ("pyproj.exceptions", "ProjError"),
     ("shapely.errors", "ShapelyError"),
-)  # fmt: skip
+)
 _opened: set[str] = set()
 """Addresses, without queries, of the scenes that are known to be images."""
 
@@ -99,9 +109,11 @@ def understood(what: str, kind: type[OgiveError] = ItemError) -> Iterator[None]:
         text = f"{type(error).__name__}: {error}"
         shown = without_secrets(text)
         raise kind(
-            what, rule="holds what cannot be understood", value=" ".join(shown.split()),
+            what,
+            rule="holds what cannot be understood",
+            value=" ".join(shown.split()),
             fix="correct what is named, or leave it out",
-        ) from (error if shown == text else None)  # fmt: skip
+        ) from (error if shown == text else None)
 
 
 def check_href(href: Any, what: str) -> str:
@@ -132,16 +144,20 @@ def check_href(href: Any, what: str) -> str:
             plain = password = False
         if password:
             raise ItemError(
-                what, rule="its address must not hold a user or a password", value=without_secrets(text),
+                what,
+                rule="its address must not hold a user or a password",
+                value=without_secrets(text),
                 fix="leave them out and pass sign=, or set GDAL_HTTP_USERPWD",
-            )  # fmt: skip
+            )
     else:
         plain = plain and scheme_of(text) in ("", "file")
     if not plain:
         raise ItemError(
-            what, rule="must be a path or an address of a file (http, https, s3, gs, file)",
-            value=repr(without_secrets(str(href))), fix="correct the item",
-        )  # fmt: skip
+            what,
+            rule="must be a path or an address of a file (http, https, s3, gs, file)",
+            value=repr(without_secrets(str(href))),
+            fix="correct the item",
+        )
     return text
 
 
@@ -190,9 +206,11 @@ def assert_codecs(group: "zarr.Group", name: str) -> None:
         for codec in _names([parts.get("codecs"), parts.get("filters"), parts.get("compressor")]):
             if codec.removeprefix("numcodecs.") not in CODECS:
                 raise StoreError(
-                    f"{name}/{key}", rule=f"must be encoded by {', '.join(sorted(CODECS))}", value=codec,
+                    f"{name}/{key}",
+                    rule=f"must be encoded by {', '.join(sorted(CODECS))}",
+                    value=codec,
                     fix="do not open this store: such a codec can run code",
-                )  # fmt: skip
+                )
 
 
 def _names(node: Any) -> Iterator[str]:

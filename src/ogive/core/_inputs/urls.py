@@ -22,9 +22,13 @@ _SECRETS = (
     (re.compile(r"(authorization\W+)(?:(?:basic|bearer)\s+)?[^\s'\",}]+", re.IGNORECASE), r"\1..."),
 )
 _TALKATIVE = (
-    "urllib3.connectionpool", "urllib3.util.retry", "pystac_client.stac_api_io", "odc.loader._rio", "stackstac.timer",
+    "urllib3.connectionpool",
+    "urllib3.util.retry",
+    "pystac_client.stac_api_io",
+    "odc.loader._rio",
+    "stackstac.timer",
     *(f"rasterio.{part}" for part in ("_base", "_env", "_err", "_io", "_warp")),
-)  # fmt: skip
+)
 """Loggers of libraries that print every address that they ask for, and one of them the headers, too."""
 
 

@@ -187,9 +187,11 @@ _comparison(">", operator.gt)
 _comparison(">=", operator.ge)
 _comparison("==", operator.eq)
 _define(
-    operator.and_, lambda a, b: _TRUTH if a == b == _TRUTH else None, lambda call: call.builder.and_(*call.values),
+    operator.and_,
+    lambda a, b: _TRUTH if a == b == _TRUTH else None,
+    lambda call: call.builder.and_(*call.values),
     (Lanes, Lanes),
-)  # fmt: skip
+)
 
 
 @_operation(lambda array, at, lanes=(0,) * WIDTH: Lanes(array.dtype, len(lanes)) if array.layout == "C" else None)

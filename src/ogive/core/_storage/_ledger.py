@@ -213,9 +213,11 @@ class Books:
             return _plan(data, self.target.name)
         except stumbles() as error:
             raise StoreError(
-                f"{self.place.name}/{files.plan}", rule="is damaged", value=error,
+                f"{self.place.name}/{files.plan}",
+                rule="is damaged",
+                value=error,
                 fix="verify the store with repair=True, its template holds a copy",
-            ) from None  # fmt: skip
+            ) from None
 
     def put_plan(self, plan: Plan, files: Files = PRESENT) -> None:
         """Write the plan."""
@@ -354,9 +356,10 @@ def attributes_of(target: Storage) -> dict[str, Any]:
     attrs = _attributes(target)
     if not attrs.keys() >= _MARKS:
         raise StoreError(
-            target.name, rule="is not an ogive store" if target.exists() else "does not exist",
+            target.name,
+            rule="is not an ogive store" if target.exists() else "does not exist",
             fix="choose another path; ogive never touches what it did not write",
-        )  # fmt: skip
+        )
     _check_schema(target.name, attrs["schema_version"])
     return attrs
 
@@ -365,9 +368,12 @@ def _check_schema(name: str, version: Any) -> None:
     if not isinstance(version, int) or not _OLDEST <= version <= SCHEMA_VERSION:
         newer = isinstance(version, int) and version > SCHEMA_VERSION
         raise StoreError(
-            name, rule=f"was written by {'a newer' if newer else 'an unreleased'} ogive (this one knows the schemas "
-            f"{_OLDEST} to {SCHEMA_VERSION})", value=version, fix="update ogive" if newer else "write it anew",
-        )  # fmt: skip
+            name,
+            rule=f"was written by {'a newer' if newer else 'an unreleased'} ogive (this one knows the schemas "
+            f"{_OLDEST} to {SCHEMA_VERSION})",
+            value=version,
+            fix="update ogive" if newer else "write it anew",
+        )
 
 
 def is_store(target: Storage) -> bool:

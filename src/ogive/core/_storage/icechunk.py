@@ -129,10 +129,16 @@ class Snapshot(Storage):
         size = {"chunk_shape": [len(data)]}
         group = {"zarr_format": 3, "node_type": "group", "attributes": {}}
         array = {
-            "zarr_format": 3, "node_type": "array", "attributes": {}, "shape": [len(data)], "data_type": "uint8",
-            "chunk_grid": {"name": "regular", "configuration": size}, "fill_value": 0, "codecs": [{"name": "bytes"}],
+            "zarr_format": 3,
+            "node_type": "array",
+            "attributes": {},
+            "shape": [len(data)],
+            "data_type": "uint8",
+            "chunk_grid": {"name": "regular", "configuration": size},
+            "fill_value": 0,
+            "codecs": [{"name": "bytes"}],
             "chunk_key_encoding": {"name": "default", "configuration": {"separator": "/"}},
-        }  # fmt: skip
+        }
         self.put("ledger/zarr.json", json.dumps(group).encode())
         self.put("ledger/files/zarr.json", json.dumps(array).encode())
         self.put(_LEDGER, data)
@@ -252,9 +258,10 @@ def _storage(place: Folder | Bucket) -> Any:
     address, environment = urlsplit(place.url), os.environ.get
     if address.scheme != "s3":
         raise StoreError(
-            place.name, rule="only s3:// and paths are opened by name",
+            place.name,
+            rule="only s3:// and paths are opened by name",
             fix="open the icechunk.Repository yourself and pass it as path",
-        )  # fmt: skip
+        )
     own = _store_keys.settings()
     endpoint = own.get("endpoint") or environment("AWS_ENDPOINT_URL_S3") or environment("AWS_ENDPOINT_URL")
     keys: dict[str, Any] = {"from_env": True}
@@ -262,11 +269,14 @@ def _storage(place: Folder | Bucket) -> Any:
         ours = own["credential_provider"]()
         keys = {name: ours[name] for name in ("access_key_id", "secret_access_key")} | {"session_token": ours["token"]}
     return icechunk.s3_storage(
-        bucket=address.netloc, prefix=address.path.strip("/"), endpoint_url=endpoint, **keys,
+        bucket=address.netloc,
+        prefix=address.path.strip("/"),
+        endpoint_url=endpoint,
+        **keys,
         region=own.get("region") or environment("AWS_REGION") or environment("AWS_DEFAULT_REGION"),
         force_path_style=endpoint is not None,
         allow_http="http://" in str(own.get("endpoint")) or environment("AWS_ALLOW_HTTP", "").lower() in ("true", "1"),
-    )  # fmt: skip
+    )
 
 
 def imported() -> Any:
@@ -280,9 +290,10 @@ def imported() -> Any:
 def overtaken(name: str) -> StoreError:
     """The error of a run whose main has moved."""
     return StoreError(
-        name, rule="main has moved: another run has committed since this one started, nothing of this one is on main",
+        name,
+        rule="main has moved: another run has committed since this one started, nothing of this one is on main",
         fix="look at what it wrote; then run the same line again, with overwrite=True to replace it",
-    )  # fmt: skip
+    )
 
 
 @contextmanager

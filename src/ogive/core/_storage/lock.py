@@ -55,9 +55,10 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
         assert isinstance(target, Bucket)
         if target.service == "http":
             raise UnwritableError(
-                target.name, rule="lies on a web server, which is for reading",
+                target.name,
+                rule="lies on a web server, which is for reading",
                 fix="write to a folder, or to s3://, gs:// or az://",
-            )  # fmt: skip
+            )
         with _beating(target.beside(".lock")) as still_ours:
             yield still_ours
 
@@ -161,9 +162,10 @@ def _held(path: Path, alone: bool) -> int | None:
             os.close(number)
             if time.monotonic() > end:
                 raise StoreError(
-                    str(path.parent).removesuffix(".ledger"), rule="tasks of another run are still writing to it",
+                    str(path.parent).removesuffix(".ledger"),
+                    rule="tasks of another run are still writing to it",
                     fix="stop the cluster of that run",
-                ) from None  # fmt: skip
+                ) from None
             time.sleep(0.01)
         except (OSError, ImportError):  # the file system has no locks; `only_writer` has said so
             return number
@@ -217,9 +219,10 @@ def _beating(place: Bucket) -> Iterator[Callable[[], None]]:
     def still_ours() -> None:
         if lost.is_set():
             raise StoreError(
-                place.name.removesuffix(".lock"), rule="another run has taken over; this one gave no sign of life",
+                place.name.removesuffix(".lock"),
+                rule="another run has taken over; this one gave no sign of life",
                 fix="let the other one finish",
-            )  # fmt: skip
+            )
 
     thread = threading.Thread(target=beat, args=(first_tag,), daemon=True)
     thread.start()

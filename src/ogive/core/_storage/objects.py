@@ -182,9 +182,11 @@ class Bucket(Storage):
             self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **how)
         except Exception as error:
             raise StoreError(
-                self.name, rule="must be the address of a bucket", value=_first_line(error),
+                self.name,
+                rule="must be the address of a bucket",
+                value=_first_line(error),
                 fix=_store_keys.LOGIN.get(self.service, "begin it with s3://, gs:// or az://"),
-            ) from None  # fmt: skip
+            ) from None
 
     def beside(self, suffix: str) -> "Bucket":
         path, mark, query = self.url.partition("?")

@@ -117,11 +117,25 @@ def _text(text: str, path: str, known: Known, kind: type[OgiveError]) -> Sheet:
     commas = (b'"' if separator == "," else b",") in body
     del text
     used = [k for k, heading in enumerate(headings) if known(heading)]
-    cells = pd.read_csv(
-        io.BytesIO(body), sep=separator, header=None, names=range(width), usecols=[*used, width - 1], dtype=str,
-        keep_default_na=False, na_filter=False, skipinitialspace=True, index_col=False, engine="c", encoding="utf-8",
-        low_memory=False,
-    ).iloc[1:].fillna("")  # fmt: skip
+    cells = (
+        pd.read_csv(
+            io.BytesIO(body),
+            sep=separator,
+            header=None,
+            names=range(width),
+            usecols=[*used, width - 1],
+            dtype=str,
+            keep_default_na=False,
+            na_filter=False,
+            skipinitialspace=True,
+            index_col=False,
+            engine="c",
+            encoding="utf-8",
+            low_memory=False,
+        )
+        .iloc[1:]
+        .fillna("")
+    )
     wide = ~_are_blank(cells[width - 1])
     if wide.any():
         shown = " ".join(cells[wide].iloc[0])

@@ -8,13 +8,24 @@ from ...errors import StoreError
 from .. import grid
 
 METRES = {
-    "mm": 1e-3, "cm": 1e-2, "m": 1.0, "km": 1e3, "ft": 0.3048, "millimeter": 1e-3, "centimeter": 1e-2, "meter": 1.0,
-    "kilometer": 1e3, "foot": 0.3048, "feet": 0.3048,
-}  # fmt: skip
+    "mm": 1e-3,
+    "cm": 1e-2,
+    "m": 1.0,
+    "km": 1e3,
+    "ft": 0.3048,
+    "millimeter": 1e-3,
+    "centimeter": 1e-2,
+    "meter": 1.0,
+    "kilometer": 1e3,
+    "foot": 0.3048,
+    "feet": 0.3048,
+}
 DAYS = {
-    **dict.fromkeys(("s", "sec", "second"), 1 / 86400), **dict.fromkeys(("h", "hr", "hour"), 1 / 24),
-    **dict.fromkeys(("d", "day"), 1.0), **dict.fromkeys(("a", "y", "yr", "year", "annum"), grid.YEAR_DAYS),
-}  # fmt: skip
+    **dict.fromkeys(("s", "sec", "second"), 1 / 86400),
+    **dict.fromkeys(("h", "hr", "hour"), 1 / 24),
+    **dict.fromkeys(("d", "day"), 1.0),
+    **dict.fromkeys(("a", "y", "yr", "year", "annum"), grid.YEAR_DAYS),
+}
 _SPEED = re.compile(r"([a-z]+)(?:/([a-z]+)|[ .*]+([a-z]+)-1)")
 """A length over a time, or a length times a time to the power of -1."""
 _ANGLE = re.compile(
@@ -22,8 +33,17 @@ _ANGLE = re.compile(
     r"(?: ?\(?wgs[ -]?84\)?)?"
 )
 """Degrees, with the side to which they count."""
-_WRITTEN = (("metre", "meter"), ("⁻¹", "-1"), ("−", "-"), ("·", " "), ("**", ""), ("^", ""), ("{", ""), ("}", ""),
-            (" per ", "/"))  # fmt: skip
+_WRITTEN = (
+    ("metre", "meter"),
+    ("⁻¹", "-1"),
+    ("−", "-"),
+    ("·", " "),
+    ("**", ""),
+    ("^", ""),
+    ("{", ""),
+    ("}", ""),
+    (" per ", "/"),
+)
 
 
 def per_year(unit: str) -> float | None:

@@ -12,10 +12,35 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 LIBRARIES = sys.stdlib_module_names | {
-    "bottleneck", "cloudpickle", "cupy", "cv2", "cytoolz", "dask", "distributed", "geopandas", "icechunk", "numba",
-    "numcodecs", "numpy", "odc", "ogive", "onnxruntime", "pandas", "pyproj", "rasterio", "rioxarray", "scipy",
-    "shapely", "skimage", "sklearn", "tlz", "toolz", "torch", "xarray", "zarr",
-}  # fmt: skip
+    "bottleneck",
+    "cloudpickle",
+    "cupy",
+    "cv2",
+    "cytoolz",
+    "dask",
+    "distributed",
+    "geopandas",
+    "icechunk",
+    "numba",
+    "numcodecs",
+    "numpy",
+    "odc",
+    "ogive",
+    "onnxruntime",
+    "pandas",
+    "pyproj",
+    "rasterio",
+    "rioxarray",
+    "scipy",
+    "shapely",
+    "skimage",
+    "sklearn",
+    "tlz",
+    "toolz",
+    "torch",
+    "xarray",
+    "zarr",
+}
 """Packages whose functions are known by name."""
 _FILLS = frozenset({"add", "append", "appendleft", "clear", "extend", "insert", "pop", "popleft", "remove", "update"})
 """Methods that change what they belong to."""

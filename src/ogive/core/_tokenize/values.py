@@ -26,9 +26,26 @@ from .._jit.cache import PACKAGE
 from .bytecode import is_library, members, parts, state
 
 _WRITTEN = (
-    type(None), bool, int, float, complex, bytes, range, slice, type(...), np.generic, np.dtype, Path, Enum, re.Pattern,
-    dt.date, dt.time, dt.timedelta, dt.tzinfo, GeoBox,
-)  # fmt: skip
+    type(None),
+    bool,
+    int,
+    float,
+    complex,
+    bytes,
+    range,
+    slice,
+    type(...),
+    np.generic,
+    np.dtype,
+    Path,
+    Enum,
+    re.Pattern,
+    dt.date,
+    dt.time,
+    dt.timedelta,
+    dt.tzinfo,
+    GeoBox,
+)
 """Values that are what they look like in print."""
 _HOLD_NOTHING = frozenset({"_thread", "itertools", "logging", "threading"})
 """Modules whose objects are no values: locks, counters, loggers."""

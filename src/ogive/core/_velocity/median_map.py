@@ -149,13 +149,21 @@ def _above_noise(pairs: xr.Dataset, level: xr.Dataset) -> xr.DataArray:
 def _measured(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines | None) -> xr.Dataset:
     """Medians of velocities in units of the pace about them."""
     part = _lasting(part, "time", baselines)
-    return xr.Dataset({
-        name: xr.apply_ufunc(
-            _paced_median, _time_last(_valid(part, name), "time"), part["row"], part["column"], kwargs={"tiles": tiles},
-            input_core_dims=[["time"], [], []], dask="parallelized", output_dtypes=[np.float32],
-        )
-        for name in ("vx", "vy")
-    })  # fmt: skip
+    return xr.Dataset(
+        {
+            name: xr.apply_ufunc(
+                _paced_median,
+                _time_last(_valid(part, name), "time"),
+                part["row"],
+                part["column"],
+                kwargs={"tiles": tiles},
+                input_core_dims=[["time"], [], []],
+                dask="parallelized",
+                output_dtypes=[np.float32],
+            )
+            for name in ("vx", "vy")
+        }
+    )
 
 
 def _paced_median(

@@ -119,10 +119,14 @@ def _slice(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarF
     if scale not in _TO_POWER:
         raise ItemError(what, rule=f"{_passes.SCALE} must be one of {', '.join(_TO_POWER)}", value=scale)
     return RadarFile(
-        item.id, href, sensors.file_geobox(item, key), bands=(int(fields.get(_passes.LAYER, 1)),), scale=scale,
+        item.id,
+        href,
+        sensors.file_geobox(item, key),
+        bands=(int(fields.get(_passes.LAYER, 1)),),
+        scale=scale,
         term=polarisation[:2].upper() * 2 if is_gcov else "",
         shadow=OwnFile(item.id, address(mask), sensors.file_geobox(item, mask)) if mask in item.assets else None,
-    )  # fmt: skip
+    )
 
 
 def decibels(

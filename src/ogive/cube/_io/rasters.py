@@ -126,9 +126,8 @@ class OwnFile(Asset):
         )
         if rows.stop > rows.start and columns.stop > columns.start:
             place = Window(
-                offset[1] + columns.start, offset[0] + rows.start,
-                columns.stop - columns.start, rows.stop - rows.start,
-            )  # fmt: skip
+                offset[1] + columns.start, offset[0] + rows.start, columns.stop - columns.start, rows.stop - rows.start
+            )
             out[rows, columns] = self._values(source, place)
         return out
 
@@ -201,14 +200,16 @@ def asset_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> Asse
     parts = fields.get(_assets.PARTS, ())
     dx, dy = fields.get(_assets.SHIFT) or (0.0, 0.0)
     return OwnFile(
-        item.id, address(name), grid,
+        item.id,
+        address(name),
+        grid,
         bands=tuple(map(int, fields.get(_assets.BITS) or (number or 1,))),
         # What is no image of one's own is a scene of a satellite, where 0 is no data.
         blank=None if fields.get(_assets.BLANK, 0) is None else float(fields.get(_assets.BLANK, 0)),
         shift=(float(dx), float(dy)),
         tiles=tuple(Tile(address(part), sensors.file_geobox(item, part)) for part in (name, *parts)) if parts else (),
         member=str(fields.get(_assets.MEMBER, "")),
-    )  # fmt: skip
+    )
 
 
 def fitting(asset: Asset, grid: GeoBox) -> tuple[Asset, bool]:
@@ -266,9 +267,16 @@ def _warped(
         # In pixels of the window, far from 0: GDAL takes pixels of 1 that begin there for an image without a place.
         away = Affine.translation(_AWAY, _AWAY)
         reproject(
-            values, out, src_transform=joined(away, joined(~window.affine, transform)), src_crs=_PLANE,
-            src_nodata=np.nan, dst_transform=away, dst_crs=_PLANE, dst_nodata=np.nan, **how,
-        )  # fmt: skip
+            values,
+            out,
+            src_transform=joined(away, joined(~window.affine, transform)),
+            src_crs=_PLANE,
+            src_nodata=np.nan,
+            dst_transform=away,
+            dst_crs=_PLANE,
+            dst_nodata=np.nan,
+            **how,
+        )
         return out
     # Between two systems `reproject` interpolates places along the window's rows, to an eighth of a pixel.
     about = {"driver": "GTiff", "height": values.shape[0], "width": values.shape[1], "count": 1, "dtype": "float32"}
@@ -278,10 +286,18 @@ def _warped(
         with (
             memory.open() as file,
             WarpedVRT(
-                file, crs=str(window.crs), transform=window.affine, height=height, width=width, src_nodata=np.nan,
-                nodata=np.nan, dtype="float32", tolerance=1e-6, **how,
+                file,
+                crs=str(window.crs),
+                transform=window.affine,
+                height=height,
+                width=width,
+                src_nodata=np.nan,
+                nodata=np.nan,
+                dtype="float32",
+                tolerance=1e-6,
+                **how,
             ) as vrt,
-        ):  # fmt: skip
+        ):
             return np.asarray(vrt.read(1), np.float32)
 
 
@@ -293,9 +309,13 @@ def _offset(grid: GeoBox, window: GeoBox) -> tuple[int, int] | None:
     height, width = window.shape
     # What counts is how far the pixels lie apart at the far end.
     off = max(
-        abs(a.a - 1) * width, abs(a.e - 1) * height, abs(a.b) * height, abs(a.d) * width, abs(a.c - round(a.c)),
+        abs(a.a - 1) * width,
+        abs(a.e - 1) * height,
+        abs(a.b) * height,
+        abs(a.d) * width,
+        abs(a.c - round(a.c)),
         abs(a.f - round(a.f)),
-    )  # fmt: skip
+    )
     return (round(a.f), round(a.c)) if off <= _SAME else None
 
 

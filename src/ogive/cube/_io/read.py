@@ -131,9 +131,16 @@ class OdcReader(_Loader):
         import odc.stac
 
         loaded = odc.stac.load(
-            [_item(asset)], bands=["data"], geobox=window, dtype="float32", nodata=float("nan"),
-            resampling=resampling, fail_on_error=True, groupby="id", use_overviews=self.overviews,
-        )  # fmt: skip
+            [_item(asset)],
+            bands=["data"],
+            geobox=window,
+            dtype="float32",
+            nodata=float("nan"),
+            resampling=resampling,
+            fail_on_error=True,
+            groupby="id",
+            use_overviews=self.overviews,
+        )
         return loaded["data"].values[0]
 
 
@@ -150,11 +157,21 @@ class StackstacReader(_Loader):
         item["properties"]["proj:epsg"] = _epsg(window)
         item["assets"]["data"]["proj:epsg"] = _epsg(asset.geobox)
         stack = stackstac.stack(
-            [item], assets=["data"], epsg=_epsg(window), resolution=abs(window.resolution.x),
-            bounds=tuple(window.boundingbox), snap_bounds=False, xy_coords="center", rescale=False, dtype="float32",
-            fill_value=np.float32("nan"), resampling=Resampling[resampling], errors_as_nodata=(),
-            properties=False, band_coords=False,
-        )  # fmt: skip
+            [item],
+            assets=["data"],
+            epsg=_epsg(window),
+            resolution=abs(window.resolution.x),
+            bounds=tuple(window.boundingbox),
+            snap_bounds=False,
+            xy_coords="center",
+            rescale=False,
+            dtype="float32",
+            fill_value=np.float32("nan"),
+            resampling=Resampling[resampling],
+            errors_as_nodata=(),
+            properties=False,
+            band_coords=False,
+        )
         return stack.data.compute(scheduler="synchronous")[0, 0]
 
 
@@ -203,9 +220,11 @@ def relation(grid: GeoBox, scene: GeoBox, tolerance: float = 1e-3) -> str:
         return "congruent"
     if scale > 1e-9 or shift < 0.05:
         raise GridError(
-            "grid", rule="a scene's pixels must coincide with the grid's, or differ enough to be resampled",
-            value=f"shift {shift:.4f} px, pixel size {scale:.1e} off", fix="take the grid from the scene (grid=None)",
-        )  # fmt: skip
+            "grid",
+            rule="a scene's pixels must coincide with the grid's, or differ enough to be resampled",
+            value=f"shift {shift:.4f} px, pixel size {scale:.1e} off",
+            fix="take the grid from the scene (grid=None)",
+        )
     return "resample"
 
 
@@ -259,9 +278,14 @@ def read(
 def unpaid_error(asset: Asset) -> ReadError:
     """What is said of a scene for which somebody must agree to pay."""
     return ReadError(
-        f"scene {asset.scene}", rule="lies where the requester pays", value=asset.url, fix=PAY,
-        scene=asset.scene, url=asset.url, window="",
-    )  # fmt: skip
+        f"scene {asset.scene}",
+        rule="lies where the requester pays",
+        value=asset.url,
+        fix=PAY,
+        scene=asset.scene,
+        url=asset.url,
+        window="",
+    )
 
 
 FAILURES = (OSError, RuntimeError, ValueError, RasterioError)
@@ -354,11 +378,15 @@ def _failure(error: Exception, asset: Asset, window: GeoBox, sign: Sign | None) 
         link = link.__cause__
     cause = ": ".join(causes)
     return ReadError(
-        f"scene {asset.scene}", rule="its pixels must be readable",
+        f"scene {asset.scene}",
+        rule="its pixels must be readable",
         value=Quoted(f"{quoted(asset.url)}, window {_text(window)}: {type(error).__name__}: {diagnosis(cause)}"),
         fix="check the address, the file and the access rights, then run the same line again",
-        scene=asset.scene, url=asset.url, window=_text(window), permanent=_final(cause, asset, sign is not None),
-    )  # fmt: skip
+        scene=asset.scene,
+        url=asset.url,
+        window=_text(window),
+        permanent=_final(cause, asset, sign is not None),
+    )
 
 
 _GONE = (404, 410)
@@ -466,9 +494,13 @@ def _item(asset: Asset) -> pystac.Item:
     """A minimal STAC item of one asset, all that the loaders need."""
     box = _outline(asset.geobox)
     item = pystac.Item(
-        id=asset.scene, geometry=box.json, bbox=list(box.boundingbox), properties={},
-        datetime=_EPOCH, stac_extensions=["https://stac-extensions.github.io/projection/v2.0.0/schema.json"],
-    )  # fmt: skip
+        id=asset.scene,
+        geometry=box.json,
+        bbox=list(box.boundingbox),
+        properties={},
+        datetime=_EPOCH,
+        stac_extensions=["https://stac-extensions.github.io/projection/v2.0.0/schema.json"],
+    )
     fields: dict[str, Any] = {
         "proj:code": f"EPSG:{_epsg(asset.geobox)}",
         "proj:shape": list(asset.geobox.shape),
@@ -490,8 +522,15 @@ def _warp_untagged(asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.
     with (
         rasterio.open(asset.href) as source,
         WarpedVRT(
-            source, crs=str(window.crs), transform=window.affine, height=window.shape[0], width=window.shape[1],
-            resampling=Resampling[resampling], src_nodata=0, nodata=np.nan, dtype="float32",
+            source,
+            crs=str(window.crs),
+            transform=window.affine,
+            height=window.shape[0],
+            width=window.shape[1],
+            resampling=Resampling[resampling],
+            src_nodata=0,
+            nodata=np.nan,
+            dtype="float32",
         ) as vrt,
-    ):  # fmt: skip
+    ):
         return np.asarray(vrt.read(1), np.float32)

@@ -51,10 +51,16 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
         self, name: str, height: str, basemap: Any = None, clicked: Callable[[float, float], Any] | None = None
     ) -> None:
         super().__init__(
-            layers=(), center=(30.0, 10.0), zoom=2, zoom_snap=0.25, max_zoom=18, scroll_wheel_zoom=True,
-            attribution_control=False, layout={"height": height, "width": "100%"},
+            layers=(),
+            center=(30.0, 10.0),
+            zoom=2,
+            zoom_snap=0.25,
+            max_zoom=18,
+            scroll_wheel_zoom=True,
+            attribution_control=False,
+            layout={"height": height, "width": "100%"},
             panes={_LAND: {"zIndex": 150}, _SCENE: {"zIndex": 380}, BELOW: {"zIndex": 390}},
-        )  # fmt: skip
+        )
         self._tiles: Any = None
         self._land: Any = None
         self._unfitted: tuple[float, float, float, float] | None = None

@@ -70,9 +70,16 @@ class GridMap:
         self.leaflet = ipyleaflet.Map(
             crs=ipyleaflet.projections.Simple,
             layers=(self.picture, self.detail, *self.outlines, *self.arrows, *self.lines, self.pins),
-            center=(0, 0), zoom=0, min_zoom=-20, max_zoom=10, zoom_snap=1 / 8, zoom_delta=0.5,
-            scroll_wheel_zoom=True, attribution_control=False, layout={"width": "100%", "height": height(226)},
-        )  # fmt: skip
+            center=(0, 0),
+            zoom=0,
+            min_zoom=-20,
+            max_zoom=10,
+            zoom_snap=1 / 8,
+            zoom_delta=0.5,
+            scroll_wheel_zoom=True,
+            attribution_control=False,
+            layout={"width": "100%", "height": height(226)},
+        )
         self.ruler = ipyleaflet.ScaleControl(position="bottomleft", imperial=False)
         self.leaflet.add_class("ogive-map")
         on_click(self.leaflet, clicked)
@@ -171,14 +178,18 @@ class GridMap:
         """Discs on the map: place, colour and letter by name."""
         self.pins.layers = tuple(
             ipyleaflet.Marker(
-                location=(y, x), draggable=False, title=name, keyboard=False,
+                location=(y, x),
+                draggable=False,
+                title=name,
+                keyboard=False,
                 icon=ipyleaflet.DivIcon(
                     html=f'<b style="background:{colour}">{html.escape(letter)}</b>',
-                    icon_size=[24, 24], icon_anchor=[12, 12],
+                    icon_size=[24, 24],
+                    icon_anchor=[12, 12],
                 ),
             )
             for name, ((x, y), colour, letter) in pins.items()
-        )  # fmt: skip
+        )
 
     def draw_line(self, line: Any) -> None:
         """A line of (x, y); none without."""

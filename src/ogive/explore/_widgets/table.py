@@ -35,9 +35,11 @@ class TickTable:
     """
 
     def __init__(
-        self, columns: dict[str, tuple[str, str, Callable[[Any], str]]], on_ticks: Callable[[], None],
+        self,
+        columns: dict[str, tuple[str, str, Callable[[Any], str]]],
+        on_ticks: Callable[[], None],
         on_row: Callable[[Any], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.columns, self.on_ticks, self.on_row = columns, on_ticks, on_row
         self.frame, self.ticked = pd.DataFrame(columns=list(columns)), set[Any]()
         self.order, self.falling, self.page, self._filling = "", False, 0, False

@@ -47,8 +47,9 @@ def open_goff(paths: list[str], dem: Any) -> xr.Dataset:
     if dem is None:
         log.warning(
             "%s: without dem= the ground is taken as flat; each degree of slope towards or away from the radar makes "
-            "the motion across its track wrong by about 2 %%", paths[0],
-        )  # fmt: skip
+            "the motion across its track wrong by about 2 %%",
+            paths[0],
+        )
     surface = None if dem is None else _surface(dem, box)
     chunks = da.core.normalize_chunks((1, _TILE, _TILE), (len(products), *map(int, box.shape)))
     cells = da.map_blocks(_Tiles(products, corners, surface), chunks=chunks, meta=np.empty((0, 0, 0), _CELL))

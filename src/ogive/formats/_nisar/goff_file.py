@@ -42,9 +42,12 @@ _NO_RELEASE = "A10000"
 _ROWS = 256
 """Rows of a layer that are read at once in search of a variance."""
 _LENGTHS = (
-    "slantRangeOffset", "alongTrackOffset", "slantRangeOffsetVariance", "alongTrackOffsetVariance",
+    "slantRangeOffset",
+    "alongTrackOffset",
+    "slantRangeOffsetVariance",
+    "alongTrackOffsetVariance",
     "crossOffsetVariance",
-)  # fmt: skip
+)
 _MAPS = (*_LENGTHS, "correlationSurfacePeak")
 _VECTORS = ("losUnitVectorX", "losUnitVectorY", "alongTrackUnitVectorX", "alongTrackUnitVectorY")
 _AXES = ("heightAboveEllipsoid", "yCoordinates", "xCoordinates")

@@ -73,9 +73,17 @@ def _triangle(band: Any, a: Any, down: Any, right: Any) -> Any:
     """Four rows and columns from a place on the diagonal, row by row."""
     b, c, d = a + down + right, a + 2 * (down + right), a + 3 * (down + right)
     return (
-        band[a], band[a + right], band[a + 2 * right], band[a + 3 * right],
-        band[b], band[b + right], band[b + 2 * right], band[c], band[c + right], band[d],
-    )  # fmt: skip
+        band[a],
+        band[a + right],
+        band[a + 2 * right],
+        band[a + 3 * right],
+        band[b],
+        band[b + right],
+        band[b + 2 * right],
+        band[c],
+        band[c + right],
+        band[d],
+    )
 
 
 @njit(**FUSED, forceinline=True)

@@ -12,7 +12,7 @@ import numpy as np
 from ...core._jit.cache import njit
 from ...core._jit.simd import FOUR, TWO, add_to, lane, lanes_of, load, store
 from .._numerics.banded import PIVOTS, factorise, solve
-from .._numerics.median import (  # fmt: skip
+from .._numerics.median import (
     MIN_SOURCE,
     RANDOM,
     RAYLEIGH_MEDIAN,

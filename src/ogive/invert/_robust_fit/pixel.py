@@ -39,9 +39,13 @@ def by_time(o: Observations) -> tuple[Float, Network]:
     rank[order] = np.arange(len(stored))
     image1, image2 = rank[position[: len(o.t1)]], rank[position[len(o.t1) :]]
     return times[order], Network(
-        image1, image2, np.lexsort([o.t2, o.t1, o.source, image2, image1]), o.source, len(o.sources),
+        image1,
+        image2,
+        np.lexsort([o.t2, o.t1, o.source, image2, image1]),
+        o.source,
+        len(o.sources),
         *(np.stack([signs(n, k) for k in lanes], 1) for n, lanes in ((len(o.t1), (0, 1)), (len(times), (2, 3)))),
-    )  # fmt: skip
+    )
 
 
 def locate(t: Float, first: float, spacing: float, intervals: int) -> tuple[NDArray[np.int64], Float]:
@@ -83,13 +87,35 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     begin = room.cumsum() - room
     links = np.stack([begin, begin], 1), np.zeros(room.sum(), np.int32), np.zeros(2 * room.sum())
     return Cell(
-        knot, fraction, image1, image2, dx, dy, precision, source, weight, rho, scratch,
-        sums=aligned(4 * size), begin=np.zeros(size + 1, np.int64), at=np.zeros((size, 2)), typical=np.zeros(size),
-        normal=aligned(rows * stride, 1), diagonals=np.zeros((n + 1, 4)), band=aligned(rows * stride),
-        rhs=rhs, p=p, best=best, n=n, width=width, stride=stride, use=use,
+        knot,
+        fraction,
+        image1,
+        image2,
+        dx,
+        dy,
+        precision,
+        source,
+        weight,
+        rho,
+        scratch,
+        sums=aligned(4 * size),
+        begin=np.zeros(size + 1, np.int64),
+        at=np.zeros((size, 2)),
+        typical=np.zeros(size),
+        normal=aligned(rows * stride, 1),
+        diagonals=np.zeros((n + 1, 4)),
+        band=aligned(rows * stride),
+        rhs=rhs,
+        p=p,
+        best=best,
+        n=n,
+        width=width,
+        stride=stride,
+        use=use,
         buffers=(aligned(VECTOR * rows), aligned(VECTOR * size), aligned(VECTOR * size), aligned(VECTOR * size)),
-        border=aligned(VECTOR * rows), links=links,
-    )  # fmt: skip
+        border=aligned(VECTOR * rows),
+        links=links,
+    )
 
 
 @njit(**JIT, inline="always")  # a tuple that is returned has the references of all its arrays counted
@@ -97,11 +123,35 @@ def part_of(space: Cell, count: Any, width: Any) -> Cell:
     """The same arrays for the first of the pairs, and a narrower band."""
     s = space
     return Cell(
-        s.knot, s.fraction, s.image1[:count], s.image2[:count], s.dx[:count], s.dy[:count], s.precision[:count],
-        s.source[:count], s.weight[:count], s.rho[:count], s.scratch[:count], s.sums, s.begin, s.at, s.typical,
-        s.normal, s.diagonals, s.band, s.rhs, s.p, s.best, s.n, width, stride_of(width), s.use, s.buffers, s.border,
+        s.knot,
+        s.fraction,
+        s.image1[:count],
+        s.image2[:count],
+        s.dx[:count],
+        s.dy[:count],
+        s.precision[:count],
+        s.source[:count],
+        s.weight[:count],
+        s.rho[:count],
+        s.scratch[:count],
+        s.sums,
+        s.begin,
+        s.at,
+        s.typical,
+        s.normal,
+        s.diagonals,
+        s.band,
+        s.rhs,
+        s.p,
+        s.best,
+        s.n,
+        width,
+        stride_of(width),
+        s.use,
+        s.buffers,
+        s.border,
         s.links,
-    )  # fmt: skip
+    )
 
 
 @njit(**JIT)

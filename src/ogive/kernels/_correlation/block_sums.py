@@ -109,9 +109,14 @@ def shapes(geometry: Geometry, radius: int, nx: int, products: int) -> tuple[tup
 
 
 def begin(
-    images: tuple[NDArray[np.float32], NDArray[np.float32]], geometry: Geometry, products: Sequence[Product],
-    cell: tuple[int, int], corner: tuple[int, int], radius: int, precise: bool = False,
-) -> Sums:  # fmt: skip
+    images: tuple[NDArray[np.float32], NDArray[np.float32]],
+    geometry: Geometry,
+    products: Sequence[Product],
+    cell: tuple[int, int],
+    corner: tuple[int, int],
+    radius: int,
+    precise: bool = False,
+) -> Sums:
     """No sums yet, of the points from a cell on; `corner` is the first displacement (y, x) [px]."""
     (ny, nx), block = products[0].points.shape, int(np.diff(geometry.cuts).max())
     room = partial(roomy, dtype=np.float64 if precise else np.float32)
@@ -128,12 +133,18 @@ def begin(
     first, second = factor(images[0], (0, 0), 0), factor(images[1], corner, 2 * radius)
     small, large = first.square.shape, second.square.shape
     return Sums(
-        first, second, geometry.cuts, np.array([p[:3] for p in products]),
-        needs.reshape(len(products), ny, -1, WIDTH).max(3), np.zeros(ring[:2], np.int64),
-        room(ring, blank=False), room(down),
-        Queue(room(small), room(large), np.zeros(WIDTH, np.int64), room(large)), roomy(ring[3], np.int64),
+        first,
+        second,
+        geometry.cuts,
+        np.array([p[:3] for p in products]),
+        needs.reshape(len(products), ny, -1, WIDTH).max(3),
+        np.zeros(ring[:2], np.int64),
+        room(ring, blank=False),
+        room(down),
+        Queue(room(small), room(large), np.zeros(WIDTH, np.int64), room(large)),
+        roomy(ring[3], np.int64),
         room((len(products), *ring[4:])),
-    )  # fmt: skip
+    )
 
 
 @njit(**LEAN)

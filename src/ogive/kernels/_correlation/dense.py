@@ -38,16 +38,23 @@ def search_dense(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint
     rows = int(np.clip(_TILE_BYTES // (4 * (2 * g.search + 1) ** 2 * points), 16, 64))
     rows += -(rows + chip - 1) % TURN
     _search(
-        first.image, second.image, (g.origin, g.search, before), (0,) * chip, first.points(g, every),
-        second.tables(g, every)[:, 0, 0], clean, (rows, points), out,
-    )  # fmt: skip
+        first.image,
+        second.image,
+        (g.origin, g.search, before),
+        (0,) * chip,
+        first.points(g, every),
+        second.tables(g, every)[:, 0, 0],
+        clean,
+        (rows, points),
+        out,
+    )
     return out
 
 
 @njit(**JIT)
 def _search(
     a: Any, b: Any, geometry: Any, chip: Any, points1: Any, tables2: Any, wanted: Any, tile: Any, out: Any
-) -> Any:  # fmt: skip
+) -> Any:
     """Search the tiles that have a wanted point.
 
     Parameters
@@ -92,9 +99,19 @@ def _search(
                 dy, dx = d // size, d % size
                 _sums(tile1, tile2, U(dy * length + dx), U(length), chip, U(deep), U(columns), work, sums)
                 _surface(
-                    sums, chip, U(columns), level1, level2, U(dy * reach + dx), U(reach), U(rows), U(points), c,
-                    U(d * points), U(size * size * points),
-                )  # fmt: skip
+                    sums,
+                    chip,
+                    U(columns),
+                    level1,
+                    level2,
+                    U(dy * reach + dx),
+                    U(reach),
+                    U(rows),
+                    U(points),
+                    c,
+                    U(d * points),
+                    U(size * size * points),
+                )
             for row in range(here.shape[0]):
                 for i in range(0, here.shape[1], WIDTH):
                     place = (row * size * size * points + i, points)
@@ -113,9 +130,7 @@ def _cut(image: Any, y: Any, x: Any, columns: Any, skip: Any, out: Any) -> Any:
 
 
 @njit(**JIT)
-def _sums(
-    one: Any, two: Any, shift: Any, length: Any, chip: Any, deep: Any, columns: Any, work: Any, sums: Any
-) -> Any:  # fmt: skip
+def _sums(one: Any, two: Any, shift: Any, length: Any, chip: Any, deep: Any, columns: Any, work: Any, sums: Any) -> Any:
     """Products of a tile at one displacement, `shift` in image 2, summed down the chips, from row TURN of `sums` on."""
     for x in range(U(0), columns, U(LANES)):
         column_sums(
@@ -125,13 +140,33 @@ def _sums(
 
 @njit(**JIT)
 def _surface(
-    sums: Any, chip: Any, columns: Any, level1: Any, level2: Any, shift: Any, reach: Any, rows: Any, points: Any,
-    c: Any, to: Any, pitch: Any,
-) -> Any:  # fmt: skip
+    sums: Any,
+    chip: Any,
+    columns: Any,
+    level1: Any,
+    level2: Any,
+    shift: Any,
+    reach: Any,
+    rows: Any,
+    points: Any,
+    c: Any,
+    to: Any,
+    pitch: Any,
+) -> Any:
     """Correlations of a tile at one displacement, `shift` in the tables of image 2, into c[to + row * pitch + x]."""
     gap1, gap2 = U(level1.size // 2), U(level2.size // 2)
     for y in range(rows):
         row_correlations(
-            sums, (U(TURN) + y) * columns, chip, level1, y * points, gap1, level2, shift + y * reach, gap2, c,
-            to + y * pitch, points // U(LANES),
-        )  # fmt: skip
+            sums,
+            (U(TURN) + y) * columns,
+            chip,
+            level1,
+            y * points,
+            gap1,
+            level2,
+            shift + y * reach,
+            gap2,
+            c,
+            to + y * pitch,
+            points // U(LANES),
+        )

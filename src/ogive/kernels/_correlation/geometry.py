@@ -55,9 +55,11 @@ def check_centred(chips: tuple[int, ...], step: int) -> None:
     """
     if any((chip - step) % 2 for chip in chips):
         raise ParameterError(
-            "chip and step", rule="must both be even or both be odd, so that chips are centred on their cells",
-            value=f"chip={chips[0] if len(chips) == 1 else chips}, step={step}", fix="add 1 to the chip",
-        )  # fmt: skip
+            "chip and step",
+            rule="must both be even or both be odd, so that chips are centred on their cells",
+            value=f"chip={chips[0] if len(chips) == 1 else chips}, step={step}",
+            fix="add 1 to the chip",
+        )
 
 
 def check_limits(min_correlation: float, max_peak_ratio: float) -> None:
@@ -84,9 +86,11 @@ def check_window(image: NDArray[np.float32], halo: int, step: int, about: str) -
     least = 2 * halo + step
     if min(image.shape[-2:]) < least:
         raise ParameterError(
-            "image", rule=f"must be at least {least} px wide for {about}", value=image.shape,
+            "image",
+            rule=f"must be at least {least} px wide for {about}",
+            value=image.shape,
             fix="use a smaller chip or search, or a larger area",
-        )  # fmt: skip
+        )
 
 
 @dataclass(frozen=True)

@@ -82,9 +82,16 @@ def tile_of(
     (j, v), (i, u) = (np.divmod(g.search + start + o, g.step) for start, o in zip(corner, (oy, ox), strict=True))
     places = np.ravel_multi_index((v, u, rows.start + j, columns.start + i), table_2.shape[1:])
     return sums, Tile(
-        in_vectors(kind, EMPTY), points.least, in_vectors(table_1[:, rows, columns]), table_2, places.ravel(), corner,
-        size, np.zeros((2, 0, 0), np.float32), radius,
-    )  # fmt: skip
+        in_vectors(kind, EMPTY),
+        points.least,
+        in_vectors(table_1[:, rows, columns]),
+        table_2,
+        places.ravel(),
+        corner,
+        size,
+        np.zeros((2, 0, 0), np.float32),
+        radius,
+    )
 
 
 def _searched(sums: Sums, tile: Tile, columns: slice) -> NDArray[np.float32]:
@@ -125,8 +132,13 @@ def engine_of(geometry: Geometry) -> str:
     engine = "fft" if transforms < blocks else "blocks"
     log.debug(
         "chip %d, step %d, search %d: %s (about %.0f us a point by blocks, %.0f us by transforms)",
-        chip, step, geometry.search, engine, blocks / 1000, transforms / 1000,
-    )  # fmt: skip
+        chip,
+        step,
+        geometry.search,
+        engine,
+        blocks / 1000,
+        transforms / 1000,
+    )
     return engine
 
 

@@ -118,7 +118,7 @@ class Table:
 @njit(**LEAN)
 def _tables(
     phased: Any, chip: Any, first: Any, runs: Any, rows: Any, columns: Any, down: Any, across: Any, out: Any
-) -> Any:  # fmt: skip
+) -> Any:
     """Fill `runs` of cells, each (row, first column, end)."""
     height, step, pitch = phased.shape
     _, places, _, cells_y, cells_x = out.shape

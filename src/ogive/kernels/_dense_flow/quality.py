@@ -28,9 +28,7 @@ Planes = NDArray[np.float32]
 
 
 @njit(**JIT)
-def evidence(
-    one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, limit: Any, fall: Any, spare: Any
-) -> Any:  # fmt: skip
+def evidence(one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, limit: Any, fall: Any, spare: Any) -> Any:
     """At every pixel but the outermost `spare`: products ab, aa, bb of the features; weighted squares yy, yx, xx of the
     slopes; weighted slopes times residual y, x."""
     h, w = known.shape

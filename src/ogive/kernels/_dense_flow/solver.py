@@ -39,11 +39,15 @@ def _taps(t: Any) -> Any:
     t2 = t * t
     t3 = t2 * t
     return (
-        F(-0.5) * t3 + t2 - F(0.5) * t, F(1.5) * t3 - F(2.5) * t2 + F(1),
-        F(-1.5) * t3 + F(2) * t2 + F(0.5) * t, F(0.5) * t3 - F(0.5) * t2,
-        F(-1.5) * t2 + F(2) * t - F(0.5), F(4.5) * t2 - F(5) * t,
-        F(-4.5) * t2 + F(4) * t + F(0.5), F(1.5) * t2 - t,
-    )  # fmt: skip
+        F(-0.5) * t3 + t2 - F(0.5) * t,
+        F(1.5) * t3 - F(2.5) * t2 + F(1),
+        F(-1.5) * t3 + F(2) * t2 + F(0.5) * t,
+        F(0.5) * t3 - F(0.5) * t2,
+        F(-1.5) * t2 + F(2) * t - F(0.5),
+        F(4.5) * t2 - F(5) * t,
+        F(-4.5) * t2 + F(4) * t + F(0.5),
+        F(1.5) * t2 - t,
+    )
 
 
 @njit(**JIT)
@@ -92,7 +96,7 @@ def agreement(one: Any, rise: Any, known: Any, two: Any, seen: Any, y: Any, x: A
 @njit(**JIT)
 def linearise(
     one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, limit: Any, softness: Any, alpha: Any, out: Any
-) -> Any:  # fmt: skip
+) -> Any:
     """The relaxation step at the present flow: d = out[3:5] + [[out[0], out[1]], [out[1], out[2]]] (sum of neighbours).
 
     `softness` is the residual beyond which the weight falls (Charbonnier); infinite: none does.

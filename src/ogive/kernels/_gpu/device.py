@@ -84,9 +84,11 @@ class Gpu:
                 stream.synchronize()
             except RuntimeError as error:
                 raise BrokenError(
-                    "GPU", rule="has failed, and answers no call of this process any more", value=str(error),
+                    "GPU",
+                    rule="has failed, and answers no call of this process any more",
+                    value=str(error),
                     fix='start Python anew and run the same line, or say NCC(backend="numba")',
-                ) from None  # fmt: skip
+                ) from None
             finally:
                 self._streams.put(stream)
 

@@ -62,9 +62,11 @@ def card() -> Gpu:
     if isinstance(gpu, Gpu):
         return gpu
     raise GpuError(
-        'backend "cupy"', rule="needs CuPy with its compiler, and an NVIDIA GPU that works", value=gpu,
+        'backend "cupy"',
+        rule="needs CuPy with its compiler, and an NVIDIA GPU that works",
+        value=gpu,
         fix='install ogive with its extra cuda12 or cuda13 where nvidia-smi shows a card, or say backend="numba"',
-    )  # fmt: skip
+    )
 
 
 @cache
@@ -118,9 +120,11 @@ def match(
             SHELF.shrink(SHELF.bytes / 2)
             if (budget := budget // 2) < LEAST_BYTES:
                 raise GpuError(
-                    "GPU", rule="must have room for the scenes of a match", value=str(error),
+                    "GPU",
+                    rule="must have room for the scenes of a match",
+                    value=str(error),
                     fix="end other programs on the card, or make blocks smaller: track(tile=64)",
-                ) from None  # fmt: skip
+                ) from None
 
 
 def _matched(
@@ -155,9 +159,24 @@ def _classify(scenes: Scenes, pairs: Pairs, search: Pass, fraction: Any) -> tupl
     for k, (first, second) in enumerate(pairs):
         for m, chip in enumerate(g.chips):
             for_each(
-                device, "classify", ny * nx, scenes.masked(first), scenes.masked(second), first.image.shape[1], asked,
-                ny, nx, search.limit, g.first(chip), g.step, chip, m, k, kinds[k], fraction,
-            )  # fmt: skip
+                device,
+                "classify",
+                ny * nx,
+                scenes.masked(first),
+                scenes.masked(second),
+                first.image.shape[1],
+                asked,
+                ny,
+                nx,
+                search.limit,
+                g.first(chip),
+                g.step,
+                chip,
+                m,
+                k,
+                kinds[k],
+                fraction,
+            )
     return asked, kinds
 
 
@@ -212,11 +231,24 @@ def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
         windows = list(_search.tiles(search.centre, np.max(search.wanted, 0), search.limit, g.search, (ny, nx)))
     todo = [
         Tile(
-            rows.start, columns.start, rows.stop - rows.start, columns.stop - columns.start, ny, nx, y - radius,
-            x - radius, 2 * radius + 1, search.limit, g.origin, g.step, g.chips[-1], g.block, line,
+            rows.start,
+            columns.start,
+            rows.stop - rows.start,
+            columns.stop - columns.start,
+            ny,
+            nx,
+            y - radius,
+            x - radius,
+            2 * radius + 1,
+            search.limit,
+            g.origin,
+            g.step,
+            g.chips[-1],
+            g.block,
+            line,
         )
         for rows, columns, (y, x), radius in windows
-    ]  # fmt: skip
+    ]
     per_sum = (8 if search.precise else 4) * _products(pairs, search.precise)
     while todo:
         tile = todo.pop()
@@ -244,9 +276,20 @@ def _search_tile(
         for_each(device, f"block_sums{form}", blocks * pitch // 4, *tile, *images, needed, sums, layers=products)
         for m, chip in enumerate(chips):
             for_each(
-                device, f"correlate{form}", tile.correlations, *tile, sums, *(scenes.table(s, chip) for s in pair),
-                kinds[k], asked, m, chip, int(rules.least[m]), k, surfaces[m],
-            )  # fmt: skip
+                device,
+                f"correlate{form}",
+                tile.correlations,
+                *tile,
+                sums,
+                *(scenes.table(s, chip) for s in pair),
+                kinds[k],
+                asked,
+                m,
+                chip,
+                int(rules.least[m]),
+                k,
+                surfaces[m],
+            )
     limits = float(rules.min_correlation), float(rules.max_peak_ratio)
     for m, surface in enumerate(surfaces):
         device.launch("peaks", (tile.rows * tile.columns, 1, 1), WARP, (*tile, surface, asked, m, *limits, judged))
@@ -258,10 +301,21 @@ def _refine_cells(scenes: Scenes, fine: Fine, g: Geometry, rules: Rules, out: An
     plane, kept = (widest + 2) * (widest + 4), device.empty((ny, nx, CELL_FLOATS), np.float32)
     warps, room = (ny * nx, 0) if plane <= SHARED_FLOATS else (min(ny * nx, APART), plane)
     arguments = (
-        scenes.gradients(fine[0]), scenes.coefficients(fine[1]), *map(scenes.masked, fine), *fine[0].image.shape,
-        g.origin, g.step, widest, ny, nx, device.empty((max(1, warps * room),), np.float32), room,
-        refine.MODES[rules.refine], out, kept,
-    )  # fmt: skip
+        scenes.gradients(fine[0]),
+        scenes.coefficients(fine[1]),
+        *map(scenes.masked, fine),
+        *fine[0].image.shape,
+        g.origin,
+        g.step,
+        widest,
+        ny,
+        nx,
+        device.empty((max(1, warps * room),), np.float32),
+        room,
+        refine.MODES[rules.refine],
+        out,
+        kept,
+    )
 
     def each_chip(kernel: str, margin: int) -> None:
         device.launch(kernel, (warps, 1, 1), WARP, (*arguments, margin), shared=4 * (plane - room))

@@ -82,9 +82,7 @@ def hidden(n: int) -> Kind:
     return Kind.of(*(Kind(np.array(turned), np.ones((2, 8))) for _ in range(n // 8)))
 
 
-VOLUME = Kind.of(
-    scalars(3), tensor(), vector(), beside(SHIFTS), scalars(1), *(vector() for _ in BOXES), vector()
-)  # fmt: skip
+VOLUME = Kind.of(scalars(3), tensor(), vector(), beside(SHIFTS), scalars(1), *(vector() for _ in BOXES), vector())
 """What `_flow_volume.volume` gives."""
 ANSWER = Kind.of(vector(), swapped())
 """What the network answers: what the field lacks (y, x) [px], and the logarithm of its error (y, x)."""

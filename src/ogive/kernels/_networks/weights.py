@@ -110,9 +110,11 @@ def _loaded(path: Path, sha256: str, backend: str) -> Network:
     checksum = hashlib.sha256(content).hexdigest()
     if checksum != sha256:
         raise OgiveError(
-            str(path), rule=f"must have the checksum of its card, sha256 {sha256[:12]}...", value=f"{checksum[:12]}...",
+            str(path),
+            rule=f"must have the checksum of its card, sha256 {sha256[:12]}...",
+            value=f"{checksum[:12]}...",
             fix="install ogive anew, or train the network again",
-        )  # fmt: skip
+        )
     return read(content)
 
 

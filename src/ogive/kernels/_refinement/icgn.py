@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import (  # fmt: skip
+from ...core._jit.simd import (
     LEAN,
     WIDTH,
     filled,

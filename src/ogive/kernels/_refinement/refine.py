@@ -81,10 +81,19 @@ def reach(chip: int, step: int) -> int:
 
 
 def refine(
-    first: Scene, second: Scene, dy: NDArray[Any], dx: NDArray[Any], accepted: NDArray[np.bool_],
-    chip: int | NDArray[np.integer[Any]], *, centre: float, step: int, mode: Mode = "translation", edge: int = 0,
+    first: Scene,
+    second: Scene,
+    dy: NDArray[Any],
+    dx: NDArray[Any],
+    accepted: NDArray[np.bool_],
+    chip: int | NDArray[np.integer[Any]],
+    *,
+    centre: float,
+    step: int,
+    mode: Mode = "translation",
+    edge: int = 0,
     only: NDArray[np.bool_] | None = None,
-) -> dict[str, NDArray[Any]]:  # fmt: skip
+) -> dict[str, NDArray[Any]]:
     """Displacements refined on the images, with strain and errors.
 
     Parameters
@@ -190,9 +199,12 @@ def _looks_sheared(dy: NDArray[Any], dx: NDArray[Any], width: int, step: int) ->
 
 
 def _left(
-    cells: gradient.Cells, surface: NDArray[np.float64], lever: NDArray[np.float64], variance: NDArray[np.float64],
+    cells: gradient.Cells,
+    surface: NDArray[np.float64],
+    lever: NDArray[np.float64],
+    variance: NDArray[np.float64],
     width: int,
-) -> NDArray[np.float64]:  # fmt: skip
+) -> NDArray[np.float64]:
     """What the field around each chip adds to the variances of its dy and dx [px²].
 
     The error of its strain, by the lever of its texture. Of a chip that is not corrected for curvature all of its

@@ -59,9 +59,11 @@ def _lagged_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any)
 @njit(**LEAN)
 def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
     return (
-        fused(y, other[0], sums[0]), fused(y, other[1], sums[1]),
-        fused(x, other[0], sums[2]), fused(x, other[1], sums[3]),
-    )  # fmt: skip
+        fused(y, other[0], sums[0]),
+        fused(y, other[1], sums[1]),
+        fused(x, other[0], sums[2]),
+        fused(x, other[1], sums[3]),
+    )
 
 
 @njit(**LEAN)
@@ -163,9 +165,12 @@ def _keep(sums: Any, k: Any, column: Any, width: Any, spare: Any) -> Any:
 @njit(**CHIP)
 def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
     return (
-        sums[0] + own * load(work, q - 2), sums[1] + own * load(work, q - 1), sums[2] + own * load(work, q),
-        sums[3] + own * load(work, q + 1), sums[4] + own * load(work, q + 2),
-    )  # fmt: skip
+        sums[0] + own * load(work, q - 2),
+        sums[1] + own * load(work, q - 1),
+        sums[2] + own * load(work, q),
+        sums[3] + own * load(work, q + 1),
+        sums[4] + own * load(work, q + 2),
+    )
 
 
 @njit(**LEAN)

@@ -92,9 +92,12 @@ def windows_of(source: TileSource, size: int, stride: int, step: int, min_ice: f
 
 
 def pairs_of(
-    sources: Sequence[TileSource], windows: Sequence[list[tuple[int, int]]], size: int, ratios: Sequence[float],
+    sources: Sequence[TileSource],
+    windows: Sequence[list[tuple[int, int]]],
+    size: int,
+    ratios: Sequence[float],
     seed: int,
-) -> tuple[list[dict[str, Any]], int]:  # fmt: skip
+) -> tuple[list[dict[str, Any]], int]:
     """All pairs that are exported, each with its split, and how many are left out because they would join two."""
     areas = _areas(sources, windows, size)
     pairs, years, tiles = [], [], Counter[tuple[Year, Year]]()
@@ -104,11 +107,20 @@ def pairs_of(
         dates, days = [velocity[name].values.astype("M8[us]") for name in _DATES], grid.pair_days(velocity).values
         first, second = (velocity[name].values for name in IDS)
         for k in range(velocity.sizes["mid_date"]):
-            pairs.append({
-                "source": number, "layer": k, "glacier": source.glacier, "image_id1": str(first[k]),
-                "image_id2": str(second[k]), "date1": str(dates[0][k]), "date2": str(dates[1][k]),
-                "days": float(days[k]), "crs": crs, "transform": transform,
-            })  # fmt: skip
+            pairs.append(
+                {
+                    "source": number,
+                    "layer": k,
+                    "glacier": source.glacier,
+                    "image_id1": str(first[k]),
+                    "image_id2": str(second[k]),
+                    "date1": str(dates[0][k]),
+                    "date2": str(dates[1][k]),
+                    "days": float(days[k]),
+                    "crs": crs,
+                    "transform": transform,
+                }
+            )
             year1, year2 = ((areas[number], int(str(date[k])[:4])) for date in dates)
             years.append((year1, year2))
             tiles[year1, year2] += len(windows[number])
@@ -158,10 +170,18 @@ def tiles_of(
     for (k, pair), displacement, sigma in zip(pairs, *labels, strict=True):
         both = [used.index(position[pair[name]]) for name in IDS]
         valid = np.isfinite(displacement).all(0)
-        yield k, {
-            "image": images[both], "mask": masks[both], "ice": ice, "displacement": displacement, "sigma": sigma,
-            "ice_share": np.float32(ice.mean()), "label_share": np.float32(valid.mean()),
-        }  # fmt: skip
+        yield (
+            k,
+            {
+                "image": images[both],
+                "mask": masks[both],
+                "ice": ice,
+                "displacement": displacement,
+                "sigma": sigma,
+                "ice_share": np.float32(ice.mean()),
+                "label_share": np.float32(valid.mean()),
+            },
+        )
 
 
 def _labels(

@@ -22,18 +22,28 @@ class Split:
     def __init__(self, root: zarr.Group, name: str, count: int, size: int, cells: int) -> None:
         group = root.create_group(name)
         shapes: Mapping[str, tuple[tuple[int, ...], Any, Any]] = {
-            "image": ((2, size, size), np.float32, np.nan), "mask": ((2, size, size), np.uint8, 0),
-            "ice": ((size, size), np.bool_, False), "displacement": ((2, cells, cells), np.float32, np.nan),
-            "sigma": ((2, cells, cells), np.float32, np.nan), "pair": ((), np.int32, 0), "corner": ((2,), np.int32, 0),
-            "ice_share": ((), np.float32, 0), "label_share": ((), np.float32, 0),
-        }  # fmt: skip
+            "image": ((2, size, size), np.float32, np.nan),
+            "mask": ((2, size, size), np.uint8, 0),
+            "ice": ((size, size), np.bool_, False),
+            "displacement": ((2, cells, cells), np.float32, np.nan),
+            "sigma": ((2, cells, cells), np.float32, np.nan),
+            "pair": ((), np.int32, 0),
+            "corner": ((2,), np.int32, 0),
+            "ice_share": ((), np.float32, 0),
+            "label_share": ((), np.float32, 0),
+        }
         self.arrays = {
             key: group.create_array(
-                key, shape=(count, *shape), dtype=dtype, fill_value=fill, chunks=(1 if shape else SHARD, *shape),
-                shards=(SHARD, *shape) if shape else None, compressors=ZstdCodec(level=3, checksum=True),
+                key,
+                shape=(count, *shape),
+                dtype=dtype,
+                fill_value=fill,
+                chunks=(1 if shape else SHARD, *shape),
+                shards=(SHARD, *shape) if shape else None,
+                compressors=ZstdCodec(level=3, checksum=True),
             )
             for key, (shape, dtype, fill) in shapes.items()
-        }  # fmt: skip
+        }
         self.held: list[Mapping[str, Any]] = []
         self.done = 0
 

@@ -47,9 +47,13 @@ def background(path: str, grid: xr.Dataset) -> xr.DataArray:
             box = GeoBox.from_bbox(area, resolution=min(size, min(area.span_x, area.span_y) / 2), tight=True)
             image = np.full(box.shape.yx, np.nan, np.float32)
             reproject(
-                rasterio.band(raster, 1), image, dst_transform=box.affine, dst_crs=crs, dst_nodata=np.nan,
+                rasterio.band(raster, 1),
+                image,
+                dst_transform=box.affine,
+                dst_crs=crs,
+                dst_nodata=np.nan,
                 resampling=Resampling.cubic,
-            )  # fmt: skip
+            )
     except (RasterioIOError, CRSError) as error:
         raise ParameterError("background", rule=rule, value=f"{path}: {error}", fix=fix) from None
     return xr.DataArray(image, grids.georeference(box), ("y", "x"))

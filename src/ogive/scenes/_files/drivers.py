@@ -9,9 +9,7 @@ from ...core._inputs.urls import is_url, lies_in
 from ...errors import ItemError
 from .product_names import parsed
 
-_DRIVERS = {
-    ".jp2": "JP2OpenJPEG", ".j2k": "JP2OpenJPEG", ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT",
-}  # fmt: skip
+_DRIVERS = {".jp2": "JP2OpenJPEG", ".j2k": "JP2OpenJPEG", ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT"}
 """Suffixes of images that are no GeoTIFF. Whatever else GDAL knows could name other files and addresses."""
 
 
@@ -51,9 +49,11 @@ def assert_virtual(path: str) -> None:
         beside = source.get("relativeToVRT") == "1" or Path(name).is_absolute()
         if not beside or not lies_in(str(home / name), home) or not (place := (home / name).resolve()).is_file():
             raise ItemError(
-                what, rule="must name images in its own folder", value=name,
+                what,
+                rule="must name images in its own folder",
+                value=name,
                 fix="put it beside them, or gdal_translate it to a GeoTIFF",
-            )  # fmt: skip
+            )
         if driver_of(place.name) == "VRT":
             raise ItemError(what, rule="must name images", value=name, fix="gdal_translate it to a GeoTIFF")
         with rasterio.open(place, driver=driver_of(place.name)):

@@ -262,10 +262,12 @@ def _tiles(images: list[Image], left_out: dict[str, str]) -> list[Image]:
         elif twin.pixel == image.pixel or not image.recording.place:
             left_out[str(image.file)] = str(
                 ItemError(
-                    f"file {image.file}", rule="shows the same moment and place as another", value=str(twin.file),
+                    f"file {image.file}",
+                    rule="shows the same moment and place as another",
+                    value=str(twin.file),
                     fix="keep one of them; if their times differ, say them with dates=",
                 )
-            )  # fmt: skip
+            )
     return [ordered[k] for k in sorted(kept)]
 
 
@@ -335,12 +337,13 @@ def item(
     grid = _assets.together(
         [
             GeoBox(
-                tuple(fields["proj:shape"]), rasterio.Affine(*fields["proj:transform"]),
+                tuple(fields["proj:shape"]),
+                rasterio.Affine(*fields["proj:transform"]),
                 fields["proj:code"] or fields["proj:wkt2"],
             )
             for fields in (first, *(assets[part].extra_fields for part in first.get(_assets.PARTS, ())))
         ]
-    )  # fmt: skip
+    )
     footprint = lonlat(gpd.GeoSeries([grid.extent.geom], crs=str(grid.crs))).iloc[0]
     properties |= {key: first[key] for key in ("proj:code", "proj:wkt2") if key in first}
     return pystac.Item(

@@ -22,9 +22,15 @@ from .raw_geometry import assert_on_a_map
 _CORNER = 8
 """Side of the squares that are looked at in the corners [px]."""
 _WORDS = {
-    "nir": r"near.?infra|\bnir", "rededge": r"red.?edge", "coastal": "coastal", "red": r"\bred\b|^r$",
-    "green": r"\bgreen\b(?! i$)|^g$", "blue": r"\bblue\b|^b$", "pan": r"\bpan|^gr[ae]y", "yellow": r"\byellow\b",
-}  # fmt: skip
+    "nir": r"near.?infra|\bnir",
+    "rededge": r"red.?edge",
+    "coastal": "coastal",
+    "red": r"\bred\b|^r$",
+    "green": r"\bgreen\b(?! i$)|^g$",
+    "blue": r"\bblue\b|^b$",
+    "pan": r"\bpan|^gr[ae]y",
+    "yellow": r"\byellow\b",
+}
 """Common name -> how people and programs call the band; the first that fits counts."""
 _COLOURS = {ColorInterp.red: "red", ColorInterp.green: "green", ColorInterp.blue: "blue"}
 
@@ -123,11 +129,19 @@ def header_of(path: Path, member: str = "", *, satellite: bool = False, mask: bo
                 alpha = file.count > 1 and file.colorinterp[-1] == ColorInterp.alpha and not common_name(names[-1])
                 count = file.count - alpha
                 return Header(
-                    path, member, file.shape, None if file.transform.is_identity else file.transform, crs,
-                    tuple(names[:count]), file.dtypes[0], _blank(file, satellite), tags,
+                    path,
+                    member,
+                    file.shape,
+                    None if file.transform.is_identity else file.transform,
+                    crs,
+                    tuple(names[:count]),
+                    file.dtypes[0],
+                    _blank(file, satellite),
+                    tags,
                     _is_filled(file) if satellite else None,
-                    tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]), alpha,
-                )  # fmt: skip
+                    tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]),
+                    alpha,
+                )
     except (RasterioError, OSError) as error:
         raise ItemError(
             f"file {path}", rule="must be an image, and whole", value=error, fix="copy the file again"

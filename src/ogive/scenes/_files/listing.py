@@ -18,10 +18,12 @@ _MTL = ("_MTL.TXT", "_MTL.XML", "_MTL.JSON")
 """How the names of Landsat's metadata end; of several forms of one file, the first is read."""
 _CLOSED = {
     **dict.fromkeys((".zip", ".gz", ".tgz", ".bz2", ".xz", ".7z", ".rar"), "unpack it"),
-    **dict.fromkeys((".img", ".hdf", ".h5", ".nc", ".ecw", ".sid", ".bil", ".bip", ".bsq", ".ntf", ".pix", ".kmz"),
-                    "gdal_translate it to a GeoTIFF"),
+    **dict.fromkeys(
+        (".img", ".hdf", ".h5", ".nc", ".ecw", ".sid", ".bil", ".bip", ".bsq", ".ntf", ".pix", ".kmz"),
+        "gdal_translate it to a GeoTIFF",
+    ),
     **dict.fromkeys((".bmp", ".gif", ".webp", ".heic", ".dng", ".cr2", ".cr3", ".nef", ".arw"), "save it as a TIFF"),
-}  # fmt: skip
+}
 """Suffixes of what may hold images that are not read, and what to do."""
 _SMALL = re.compile(
     r"(browse|thumb\w*|quicklook|qkl|preview|(?<![a-z])icon|[-_]ql|[-_]pvi|prev_\w+)(?=[-_.]|$)", re.IGNORECASE

@@ -122,9 +122,7 @@ def _landsat(name: str, file: File) -> Recording | None:
     if kind == "LM" or platform not in sensors.sensors()["landsat"].platforms:
         raise ItemError(f"file {file}", rule="must be TM, ETM+ or OLI", value=match[0], fix="leave it out")
     collection = "landsat-c2-l2" if level.startswith("L2") else "landsat-c2-l1" if number == "02" else "landsat-c1-l1"
-    properties = {
-        "platform": platform, "constellation": "landsat", "landsat:wrs_path": path, "landsat:wrs_row": row,
-    }  # fmt: skip
+    properties = {"platform": platform, "constellation": "landsat", "landsat:wrs_path": path, "landsat:wrs_row": row}
     properties |= {"landsat:collection_number": number} if number else {}
     return Recording(collection, when.replace(tzinfo=UTC), path + row, match[0], properties)
 
@@ -140,9 +138,10 @@ def planet(file: File, documents: Mapping[str, File]) -> Recording | None:
     if beside is not None:
         said = _json(beside).get("properties", {})
         for new, old in (
-            ("view:sun_azimuth", "sun_azimuth"), ("view:sun_elevation", "sun_elevation"),
+            ("view:sun_azimuth", "sun_azimuth"),
+            ("view:sun_elevation", "sun_elevation"),
             ("eo:cloud_cover", "cloud_percent"),
-        ):  # fmt: skip
+        ):
             if isinstance(said.get(old), int | float):
                 properties[new] = float(said[old])
         if "eo:cloud_cover" not in properties and isinstance(said.get("cloud_cover"), int | float):

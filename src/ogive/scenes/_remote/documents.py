@@ -32,9 +32,11 @@ class FolderIO(DefaultStacIO):
         """The document at a path."""
         if not lies_in(href, self.folder):
             raise SearchError(
-                f"catalogue in {self.folder}", rule="must not lead out of its folder", value=without_secrets(href),
+                f"catalogue in {self.folder}",
+                rule="must not lead out of its folder",
+                value=without_secrets(href),
                 fix="name that place as the source, if you trust it",
-            )  # fmt: skip
+            )
         return text_of(local_path(href).read_bytes())
 
 
@@ -117,8 +119,10 @@ def absolute(item: pystac.Item, home: str, files: Path | None) -> pystac.Item:
         if files is None or not lies_in(href, files):
             raise ItemError(
                 f"item {item.id!r}, asset {key!r}",
-                rule="names a file of this machine, and comes from elsewhere" if files is None
+                rule="names a file of this machine, and comes from elsewhere"
+                if files is None
                 else f"names a file outside {files}",
-                value=href, fix="leave the item out" if files is None else "say files=<folder of the images>",
-            )  # fmt: skip
+                value=href,
+                fix="leave the item out" if files is None else "say files=<folder of the images>",
+            )
     return item

@@ -30,9 +30,12 @@ class HostIO(StacApiIO):
         current = options.current()
         # 429 and 5xx pass after a while; POST is repeated as well, because a search changes nothing.
         retry = Retry(
-            total=RETRIES, read=min(RETRIES, max(0, current.attempts - 1)), backoff_factor=BACKOFF,
-            status_forcelist=(429, 500, 502, 503, 504), allowed_methods=None,
-        )  # fmt: skip
+            total=RETRIES,
+            read=min(RETRIES, max(0, current.attempts - 1)),
+            backoff_factor=BACKOFF,
+            status_forcelist=(429, 500, 502, 503, 504),
+            allowed_methods=None,
+        )
         super().__init__(max_retries=retry, timeout=current.timeout)
         self.patience = current.timeout
         # Until the first word of an answer, however slowly its head comes.
@@ -60,9 +63,14 @@ class HostIO(StacApiIO):
 
         def ask() -> requests.Response:
             return self.session.request(
-                method, href, headers=headers, timeout=self.patience, stream=True,
-                params=None if inside else parameters, json=parameters if inside else None,
-            )  # fmt: skip
+                method,
+                href,
+                headers=headers,
+                timeout=self.patience,
+                stream=True,
+                params=None if inside else parameters,
+                json=parameters if inside else None,
+            )
 
         exchange = _Exchange(ask, f"source at {self.host}")
         status, text = exchange.result(self.until_begun, self.patience)
@@ -90,9 +98,11 @@ class HostIO(StacApiIO):
         address = urlsplit(href)
         if address.scheme not in ("http", "https") or address.netloc.rpartition("@")[2].lower() != self.host:
             raise SearchError(
-                f"source at {self.host}", rule="must not lead to another host or to a file",
-                value=without_secrets(href), fix="name that address as the source, if you trust it",
-            )  # fmt: skip
+                f"source at {self.host}",
+                rule="must not lead to another host or to a file",
+                value=without_secrets(href),
+                fix="name that address as the source, if you trust it",
+            )
 
 
 class _Exchange:
@@ -120,10 +130,11 @@ class _Exchange:
         if not (self._begun.wait(until_begun) and self._done.wait(patience)):
             self._stop()
             raise SearchError(
-                self._name, rule=f"must send its answer within {patience:g} s",
+                self._name,
+                rule=f"must send its answer within {patience:g} s",
                 value=f"{len(self._body):,} bytes so far",
                 fix="try again later, or wait longer: with ogive.options.using(timeout=300): ...",
-            )  # fmt: skip
+            )
         if self._error is not None:
             raise self._error
         assert self._response is not None

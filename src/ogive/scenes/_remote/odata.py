@@ -69,9 +69,14 @@ def _item(product: Mapping[str, Any]) -> pystac.Item:
     start = pd.Timestamp(product["ContentDate"]["Start"]).to_pydatetime()
     collection = f"sentinel-2-{level.lower()}"
     item = pystac.Item(
-        name, mapping(geometry), list(shapely.bounds(geometry)), start, properties, collection=collection,
+        name,
+        mapping(geometry),
+        list(shapely.bounds(geometry)),
+        start,
+        properties,
+        collection=collection,
         stac_extensions=_stac_schema.extensions(properties),
-    )  # fmt: skip
+    )
     href = "s3://" + str(product["S3Path"]).lstrip("/")
     item.add_asset("product", pystac.Asset(href, title="SAFE folder", roles=["metadata"]))
     return item

@@ -59,9 +59,10 @@ def remote(url: str, query: Query) -> list[pystac.Item]:
     if _endpoint(url) is not None and query.region is None and query.interval == (None, None):
         _chosen(url, query, set())  # a sensor that is not there is the first thing to say
         raise SearchError(
-            f"search in {shown}", rule="needs an area or dates, as this archive holds the whole world",
+            f"search in {shown}",
+            rule="needs an area or dates, as this archive holds the whole world",
             fix="say an area (aoi), and dates (datetime)",
-        )  # fmt: skip
+        )
     try:
         stac_io = HostIO(url)
     except ValueError as error:
@@ -123,9 +124,11 @@ def _pages(client: Client, conditions: Mapping[str, Any], url: str, query: Query
         names = " ".join(str(feature.get("id")) for feature in page_features)
         if names in known:
             raise SearchError(
-                shown, rule="each page must come once", value=f"page {known[names]} again as page {number}",
+                shown,
+                rule="each page must come once",
+                value=f"page {known[names]} again as page {number}",
                 fix="tell the archive, and search another one, or a smaller area that fits on one page",
-            )  # fmt: skip
+            )
         known[names] = number
         if enough is None:  # many servers say at once how many there are
             matched = page.get("numberMatched") or (page.get("context") or {}).get("matched")

@@ -43,9 +43,17 @@ _CUBE_DEFAULTS = {"cloud_mask": "on"}
 _UNUSED = "none"
 _NONE: Settings = {}
 _SPELLINGS = {
-    "meter": "m", "metre": "m", "meters": "m", "metres": "m", "yr": "year", "a": "year", "years": "year",
-    "day": "d", "days": "d", "degrees": "degree",
-}  # fmt: skip
+    "meter": "m",
+    "metre": "m",
+    "meters": "m",
+    "metres": "m",
+    "yr": "year",
+    "a": "year",
+    "years": "year",
+    "day": "d",
+    "days": "d",
+    "degrees": "degree",
+}
 _BITS = ("flag_masks", "flag_values")
 _MEANING = ("units", *_OF_VARIABLES, *_BITS, "flag_meanings")
 

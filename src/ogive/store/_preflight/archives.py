@@ -77,9 +77,11 @@ def assert_readable(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, An
     for name, error in spread(why_not, more_reads) if silent else ():
         if isinstance(error, ReadError):
             raise OutOfReachError(
-                f"archive {name}", rule="no scene of it can be read where blocks are computed; none was begun",
-                value=str(error).partition(". Fix: ")[0], fix=_KEYS if error.url.startswith("s3://") else _RIGHTS,
-            )  # fmt: skip
+                f"archive {name}",
+                rule="no scene of it can be read where blocks are computed; none was begun",
+                value=str(error).partition(". Fix: ")[0],
+                fix=_KEYS if error.url.startswith("s3://") else _RIGHTS,
+            )
 
 
 def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | None:
