@@ -94,7 +94,7 @@ def told(*arguments: Any, code: int = 0) -> Any:
 
 def script(*arguments: Any) -> "subprocess.CompletedProcess[str]":
     """The installed console script, as a shell would start it."""
-    source = str(Path(cli.__file__).parents[1])
+    source = str(Path(cli.__file__).parents[2])
     return subprocess.run(
         [str(SCRIPT), *map(str, arguments)],
         capture_output=True,
@@ -479,7 +479,7 @@ def test_units_in_brackets_stay_in_help_texts() -> None:
 
 
 def test_scenes_keep_id_and_date_in_80_columns(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cli, "console", Console(width=80))
+    monkeypatch.setattr(cli._app, "console", Console(width=80))
     text = invoke("search", world.outlines, "--source", world.catalog).stdout
     assert "…" not in text
     assert max(map(len, text.splitlines())) <= 80

@@ -1,4 +1,4 @@
-"""Programs, tasks and unfinished stores of the release before the package had folders go on with this one."""
+"""Programs, tasks and unfinished stores of earlier releases go on with this one."""
 
 import importlib
 import pickle
@@ -10,24 +10,34 @@ import zipfile
 import numpy as np
 import pytest
 import xarray as xr
-from ogive.testing.readers import FakeReader
 
-from ogive.cube import _read
+import ogive as og
+from ogive.cube._io import read
+from ogive.errors import StoreError
+from ogive.testing.fakes.readers import FakeReader
 from support import GOLDEN
 from support.runs import READER
 
-RELEASED = [line.partition(":")[::2] for line in (GOLDEN / "names.txt").read_text().splitlines()]
-"""Every module of that release, and what its public ones defined."""
+
+@pytest.mark.slow
+@pytest.mark.parametrize("schema", [2, 3])
+def test_all_modules_and_their_names_are_found(schema: int) -> None:
+    released = dict(line.split(":") for line in (GOLDEN / f"names-{schema}.txt").read_text().splitlines())
+    assert len(released) > 200
+    # Two modules that replaced parts of numba's compiler are gone. They defined nothing for programs or tasks.
+    modules = {name: importlib.import_module(name) for name in released.keys() - {"ogive._linked", "ogive._lowering"}}
+    names = [(name, part) for name in modules for part in released[name].split()]
+    assert [f"{name}.{part}" for name, part in names if not hasattr(modules[name], part)] == []
 
 
 @pytest.mark.slow
-def test_all_modules_and_their_names_are_found() -> None:
-    missing = []
-    for name, held in RELEASED:
-        module = importlib.import_module(name)
-        missing += [f"{name}.{part}" for part in held.split() if not hasattr(module, part)]
-    assert len(RELEASED) > 200
-    assert missing == []
+def test_a_moved_module_still_runs_as_a_program() -> None:
+    old, new = (
+        subprocess.run([sys.executable, "-m", name], check=True, capture_output=True).stdout
+        for name in ("ogive.limits", "ogive.core.limits")
+    )
+    assert old == new
+    assert old.count(b"\n|") > 10
 
 
 @pytest.mark.slow
@@ -55,8 +65,8 @@ assert len(files) == len(set(files))
 def test_pickled_tasks_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """A cube, its matches and their series, as a scheduler would keep them."""
     # The pixels come from here, as the scenes were files of that day.
-    monkeypatch.setattr(_read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._meaning.pixels", lambda *_: None)  # there are no files to take them from
+    monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
+    monkeypatch.setattr("ogive.cube._io.decode.pixels", lambda *_: None)  # there are no files to take them from
     with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
         kept = pickle.loads(archive.read("tasks.pickle"))
     matches = runpy.run_path(str(GOLDEN / "make.py"))["matches"]
@@ -65,3 +75,49 @@ def test_pickled_tasks_run(monkeypatch: pytest.MonkeyPatch) -> None:
         kept["velocity"]["vx"].compute(), matches()["vx"].drop_vars(["orbit_img1", "orbit_img2"]).compute()
     )
     assert np.isfinite(kept["series"]["vx"].compute()).mean() > 0.3
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory):
+    """The folder that the release of schema 3 left, and the functions that made it."""
+    folder = tmp_path_factory.mktemp("release")
+    with zipfile.ZipFile(GOLDEN / "release-3.zip") as archive:
+        archive.extractall(folder)
+    return folder, runpy.run_path(str(GOLDEN / "make.py"))
+
+
+@pytest.mark.slow
+def test_pickled_tasks_of_every_step_run(release, monkeypatch: pytest.MonkeyPatch) -> None:
+    folder, make = release
+    monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
+    monkeypatch.setattr("ogive.cube._io.decode.pixels", lambda *_: None)
+    pickled = pickle.loads((folder / "tasks.pickle").read_bytes())
+    current = make["tasks"](make["matches"]().compute().chunk({"mid_date": 20, "y": 8, "x": 8}))
+    assert pickled.keys() == current.keys()
+    for name, lazy in pickled.items():
+        result, expected = lazy.compute()["vx"].values, current[name]["vx"].values
+        assert np.isfinite(result).mean() > 0.2, name
+        # The ice moves at 285 m/yr. Errors have changed since, and with them the weights of the pairs.
+        assert np.nanmedian(abs(result - expected)) < 1, name
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["matches", "filtered", "mosaic"])
+def test_unfinished_stores_are_finished(release, step: str) -> None:
+    folder, make = release
+    path = folder / f"{step}.zarr"
+    assert 0 < og.status(path)["done"] < og.status(path)["blocks"]
+    steps = {"matches": make["matches"](), **make["later_steps"](og.open_velocity(folder / "velocity.zarr"))}
+    og.write(steps[step], path, progress=False)
+    assert og.status(path)["done"] == og.status(path)["blocks"]
+    assert og.verify(path).empty
+    assert np.isfinite(og.open_velocity(path)["vx"]).mean() > 0.2
+
+
+@pytest.mark.slow
+def test_an_unfinished_series_opens_but_is_not_mixed_with_other_errors(release) -> None:
+    folder, make = release
+    path, series = folder / "series.zarr", make["later_steps"](og.open_velocity(folder / "velocity.zarr"))["series"]
+    with pytest.raises(StoreError, match=r"vx_smoothing_error.*overwrite=True"):
+        og.write(series, path, progress=False)
+    assert np.isfinite(xr.open_zarr(path)["vx"]).any()

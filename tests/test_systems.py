@@ -250,7 +250,8 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
     for name in names.split():
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
-from ogive import _code_cache, cli, write
+from ogive import cli, write
+from ogive.core._jit import disk_cache as _code_cache
 from ogive.testing.fakes.stores import lazy_velocity
 _code_cache._Place(lazy_velocity, "stamp")
 write(lazy_velocity(), "v.zarr", progress=False)

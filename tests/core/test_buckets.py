@@ -199,7 +199,7 @@ def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
 
 RUN = """
 import sys, time
-from ogive import _lock
+from ogive.core._storage import lock as _lock
 from ogive.testing.fakes.stores import lazy_velocity
 import ogive as og
 _lock.BEAT = 0.2

@@ -139,7 +139,7 @@ SCRIPT = """
 import sys, threading
 import numpy as np
 import ogive as og
-from ogive import _snapshots
+from ogive.store import _snapshots
 from ogive.testing.fakes.stores import lazy_velocity
 
 sys.turns = threading.Semaphore(int(sys.argv[2]))  # a global of ours would travel with the function
@@ -210,13 +210,13 @@ def damage(path: Path, block: str, name: str) -> None:
 
 
 def test_a_saved_block_that_was_damaged_is_computed_again_and_no_other(tmp_path, monkeypatch) -> None:
-    path, run_block = tmp_path / "v.icechunk", store._running.run_block
+    path, run_block = tmp_path / "v.icechunk", store._runner.run_block
 
     def full(key, *task, **how):
         row = run_block(key, *task, **how)
         return row if key != "1.1.1" else {"block": key, "status": "unwritable", "error": "disk full"}
 
-    monkeypatch.setattr(store._running, "run_block", full)
+    monkeypatch.setattr(store._runner, "run_block", full)
     with pytest.raises(StoreError, match="disk full"):
         write(path, workers=1)
     monkeypatch.undo()
@@ -246,13 +246,13 @@ def test_damage_on_main_is_found_and_repaired_by_a_new_snapshot(tmp_path) -> Non
 
 
 def test_blocks_that_fail_leave_main_alone_and_the_others_saved(tmp_path, monkeypatch) -> None:
-    path, run_block = tmp_path / "v.icechunk", store._running.run_block
+    path, run_block = tmp_path / "v.icechunk", store._runner.run_block
 
     def broken(*which):
         def block(key, blob, span, **how):
             return run_block(key, b"no graph" if not which or key in which else blob, span, **how)
 
-        monkeypatch.setattr(store._running, "run_block", block)
+        monkeypatch.setattr(store._runner, "run_block", block)
 
     broken()
     with pytest.raises(StoreError, match=r"8 of 8 blocks failed .*nothing was written"):
@@ -282,7 +282,7 @@ def test_a_second_writer_is_refused(tmp_path) -> None:
 
 @pytest.mark.slow
 def test_the_slower_of_two_writers_fails_whole(tmp_path, monkeypatch) -> None:
-    path, run_block = tmp_path / "v.icechunk", store._running.run_block
+    path, run_block = tmp_path / "v.icechunk", store._runner.run_block
     write(path)
     ours = lazy_velocity().assign_attrs(provenance='{"search": 3}')
 
@@ -293,7 +293,7 @@ def test_the_slower_of_two_writers_fails_whole(tmp_path, monkeypatch) -> None:
             write(repository(path), another(), overwrite=True)
         return run_block(key, *task, **how)
 
-    monkeypatch.setattr(store._running, "run_block", overtaken)
+    monkeypatch.setattr(store._runner, "run_block", overtaken)
     with pytest.raises(StoreError, match="main has moved"):
         write(repository(path), ours, overwrite=True, workers=1)
     assert history(path) == [WHOLE[0], *WHOLE]

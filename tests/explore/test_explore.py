@@ -446,7 +446,7 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
         app = started(tmp_path / "app")
         app.running.threads.value = "1"
         seen: list[dict[str, Any]] = []
-        real = store._running.run_block
+        real = store._runner.run_block
 
         def slow(*arguments: Any, **options: Any) -> Any:
             if not seen:
@@ -454,7 +454,7 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
             seen.append(arguments[2])
             return real(*arguments, **options)
 
-        monkeypatch.setattr(store._running, "run_block", slow)
+        monkeypatch.setattr(store._runner, "run_block", slow)
         app.running.start_button.click()
         app.finish()
         assert "is stopped" in app.running.notice.text

@@ -134,13 +134,13 @@ def test_a_second_call_matches_nothing_again(
 ) -> None:
     before = files(result.report.parent)
     computed: list[str] = []
-    real = store._running.run_block
+    real = store._runner.run_block
 
     def counted(key: str, *rest: Any, **how: Any) -> dict[str, Any]:
         computed.append(key)
         return real(key, *rest, **how)
 
-    monkeypatch.setattr(store._running, "run_block", counted)
+    monkeypatch.setattr(store._runner, "run_block", counted)
     monkeypatch.setattr(summary, "write", lambda output, *told: output / "report.html")  # seen to above, and slow
     folder = result.report.parents[1]
     again = demo(folder, spec=SPEC, progress=False)

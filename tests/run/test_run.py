@@ -439,7 +439,7 @@ def test_nothing_remains_when_no_block_could_be_written(
         return prepared
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(run, "prepare", then_removed)
+        patch.setattr(run._run, "prepare", then_removed)
         with pytest.raises(StoreError, match="nothing was written"):
             run.run(config, progress=False)
     assert not (tmp_path / "result").exists()
@@ -519,7 +519,7 @@ def test_the_progress_bar_ends_where_the_run_does(monkeypatch) -> None:
     """In a notebook the last picture stays, and nobody else draws it."""
     drawn = []
     monkeypatch.setattr("rich.progress.Progress.refresh", lambda bar: drawn.append(bar.tasks[0].completed))
-    with store._running._bar("velocity.zarr", 2, 0, True) as advance:
+    with store._runner._bar("velocity.zarr", 2, 0, True) as advance:
         advance()
         advance()
     assert drawn[-1] == 2

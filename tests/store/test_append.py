@@ -345,7 +345,7 @@ import dask
 import numpy as np
 import xarray as xr
 import ogive as og
-from ogive import _storage
+from ogive.core._storage import objects as _storage
 from ogive.testing.fakes.stores import contents, velocity_of_pairs
 
 old, folder, OLD, ALL = {old!r}, {folder!r}, {first}, {last}

@@ -56,7 +56,7 @@ def counted_run() -> Iterator[None]:
         stack.enter_context(mock.patch.dict(_read.READERS, {"odc": _Reader}))
         stack.enter_context(mock.patch.object(blocks, "_TILE_PIXELS", 128))
         stack.enter_context(mock.patch.object(blocks, "BATCH", 8))
-        stack.enter_context(mock.patch.object(sys.modules["ogive.invert"], "_block", _counted))
+        stack.enter_context(mock.patch.object(sys.modules["ogive.invert._invert"], "_block", _counted))
         stack.enter_context(mock.patch.object(summary, "write", plain_report))
         yield
 

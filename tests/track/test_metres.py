@@ -123,7 +123,7 @@ def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
     scenes = ["2021-07-01", "2021-07-06", "2021-07-11"]
     with counted_run():
         config = run.load(run_file(tmp_path, scenes, invert=None))
-        with mock.patch.object(run, "lengths_of", return_value="map"):  # as before metres on the ground were there
+        with mock.patch.object(run._run, "lengths_of", return_value="map"):  # as before metres on the ground were there
             run.run(config, progress=False)
         matches = tmp_path / "result" / run.MATCHES
         before = {path: path.stat().st_mtime_ns for path in matches.rglob("*")}

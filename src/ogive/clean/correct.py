@@ -27,7 +27,10 @@ from ._ground.calibration import scale as scale
 from ._ground.doubt import Ground, warn_of_drift, warn_of_ground
 from ._ground.find import find_stable_ground as find_stable_ground
 from ._ground.rigid import largest_offsets
+from ._ground.statistics import CLIP as CLIP
 from ._ground.statistics import COLUMNS, tabulate
+from ._ground.statistics import PAIRS_AT_ONCE as PAIRS_AT_ONCE
+from ._ground.statistics import ROUNDS as ROUNDS
 from ._ground.statistics import stable_statistics as stable_statistics
 from ._registration import (
     COMPONENTS,

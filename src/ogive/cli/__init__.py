@@ -23,10 +23,15 @@ from ._app import (
     update,
     verify,
 )
-from ._shell import console
-from ._training import finetune, train
+from ._shell import Json, RunFile, StorePath, console
+from ._training import Device, Minutes, finetune, train
 
 __all__ = [
+    "Device",
+    "Json",
+    "Minutes",
+    "RunFile",
+    "StorePath",
     "app",
     "catalog",
     "console",

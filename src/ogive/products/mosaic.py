@@ -125,7 +125,7 @@ def vector_errors(velocity: xr.Dataset, name: str) -> xr.DataArray:
 
 
 def _mosaic(
-    vx: Any, vy: Any, first: Any, last: Any, *more: Any, method: str, baselines: Baselines | None
+    vx: Any, vy: Any, first: Any, last: Any, *more: Any, method: str, baselines: Baselines | None = None
 ) -> tuple[NDArray[Any], ...]:
     """All maps (y, x) of vectors (y, x, pairs), some cells at a time. `more`: flags with `baselines`, then errors."""
     errors = more if baselines is None else more[1:]
