@@ -1,4 +1,4 @@
-"""Units of speed as people write them → meter/year of 365 days, the unit of every velocity in ogive."""
+"""Spellings of units: compare two units, and convert speeds to meter/year with a year of 365 days."""
 
 import re
 from collections.abc import Mapping
@@ -7,34 +7,23 @@ from typing import Any
 from ...errors import StoreError
 from .. import grid
 
-METRES = {
-    "mm": 1e-3,
-    "cm": 1e-2,
-    "m": 1.0,
-    "km": 1e3,
-    "ft": 0.3048,
-    "millimeter": 1e-3,
-    "centimeter": 1e-2,
-    "meter": 1.0,
-    "kilometer": 1e3,
-    "foot": 0.3048,
-    "feet": 0.3048,
+_SPELLINGS = {
+    "mm": ("millimeter",),
+    "cm": ("centimeter",),
+    "m": ("meter",),
+    "km": ("kilometer",),
+    "ft": ("foot", "feet"),
+    "s": ("sec", "second"),
+    "h": ("hr", "hour"),
+    "d": ("day",),
+    "yr": ("a", "y", "year", "annum"),
+    "deg": ("degree",),
 }
-DAYS = {
-    **dict.fromkeys(("s", "sec", "second"), 1 / 86400),
-    **dict.fromkeys(("h", "hr", "hour"), 1 / 24),
-    **dict.fromkeys(("d", "day"), 1.0),
-    **dict.fromkeys(("a", "y", "yr", "year", "annum"), grid.YEAR_DAYS),
-}
-_SPEED = re.compile(r"([a-z]+)(?:/([a-z]+)|[ .*]+([a-z]+)-1)")
-"""A length over a time, or a length times a time to the power of -1."""
-_ANGLE = re.compile(
-    r"(?:decimal )?(?:°|º|deg\.?|degrees?|d{2,3}(?:\.d+)?°?)?[ _]*(n(?:orth)?|e(?:ast)?|s(?:outh)?|w(?:est)?)?"
-    r"(?: ?\(?wgs[ -]?84\)?)?"
-)
-"""Degrees, with the side to which they count."""
-_WRITTEN = (
-    ("metre", "meter"),
+"""The symbol of each unit, and its other names. Plurals and "metre" need no entry."""
+_SYMBOLS = {name: symbol for symbol, names in _SPELLINGS.items() for name in (symbol, *names)}
+_LENGTH_M = {"mm": 1e-3, "cm": 1e-2, "m": 1.0, "km": 1e3, "ft": 0.3048}
+_DURATION_DAYS = {"s": 1 / 86400, "h": 1 / 24, "d": 1.0, "yr": grid.YEAR_DAYS}
+_NOTATIONS = (
     ("⁻¹", "-1"),
     ("−", "-"),
     ("·", " "),
@@ -44,10 +33,35 @@ _WRITTEN = (
     ("}", ""),
     (" per ", "/"),
 )
+"""Notations of powers, products and quotients, each with its plain form."""
+_FACTOR = re.compile(r"(/?)\s*([^\W\d_]+|%)(-?\d+)?")
+"""One factor of a compound unit: a slash if it divides, a name, an exponent."""
+_SPEED = re.compile(r"([a-z]+)(?:/([a-z]+)|[ .*]+([a-z]+)-1)")
+"""A length over a time, or a length times a time to the power of -1."""
+_ANGLE = re.compile(
+    r"(?:decimal )?(?:°|º|deg\.?|degrees?|d{2,3}(?:\.d+)?°?)?[ _]*(n(?:orth)?|e(?:ast)?|s(?:outh)?|w(?:est)?)?"
+    r"(?: ?\(?wgs[ -]?84\)?)?"
+)
+"""Degrees, with the compass direction in which they are positive."""
+
+
+def same_unit(first: object, second: object) -> bool:
+    """Return whether two `units` attributes are spellings of one unit.
+
+    Case matters, as in "Mm" and "mm". A name that is not in the table of spellings equals only itself.
+
+    Examples
+    --------
+    >>> [same_unit("meter/year", unit) for unit in ("m/y", "m a-1", "metres per year", "m·yr⁻¹", "m/day", "km/yr", "m")]
+    [True, True, True, True, False, False, False]
+    >>> same_unit("Gt/yr", "Gt year^-1"), same_unit("m2", "m"), same_unit("ms", "m"), same_unit("day of year", "days")
+    (True, False, False, True)
+    """
+    return _exponents(str(first)) == _exponents(str(second))
 
 
 def per_year(unit: str) -> float | None:
-    """How many meter/year one of this unit is; None where it is no unit of speed.
+    """Return the factor from a unit of speed to meter/year; None for any other unit.
 
     Examples
     --------
@@ -56,25 +70,23 @@ def per_year(unit: str) -> float | None:
     >>> round(per_year("cm/day"), 6), per_year("m"), per_year("pixel/day")
     (3.65, None, None)
     """
-    text = unit.strip().strip("[]()").lower()
-    for written, plain in _WRITTEN:
-        text = text.replace(written, plain)
+    text = _normalize_notation(unit.strip().strip("[]()").lower())
     match = _SPEED.fullmatch(re.sub(r"\s*/\s*", "/", text))
     if match is None:
         return None
-    metres, days = _value_of(match[1], METRES), _value_of(match[2] or match[3], DAYS)
+    metres, days = _LENGTH_M.get(_symbol(match[1])), _DURATION_DAYS.get(_symbol(match[2] or match[3]))
     return None if metres is None or days is None else metres * grid.YEAR_DAYS / days
 
 
-def factor_to(wanted: str, unit: str) -> float | None:
-    """By what numbers in a unit are multiplied to be in the wanted one; None where it is of another kind.
+def factor_to(target: str, unit: str) -> float | None:
+    """Return the factor from a unit to a target unit; None if they measure different quantities.
 
     Parameters
     ----------
-    wanted : str
+    target : str
         "m", "m/yr" or "degree".
     unit : str
-        As people write it.
+        The unit in any common spelling.
 
     Examples
     --------
@@ -82,37 +94,32 @@ def factor_to(wanted: str, unit: str) -> float | None:
     (1000.0, 365.0, -1.0, None)
     """
     text = " ".join(unit.strip().strip("[](){}").lower().split())
-    if wanted == "degree":
+    if target == "degree":
         match = _ANGLE.fullmatch(text)
         return None if match is None or not text else -1.0 if (match[1] or "")[:1] in ("w", "s") else 1.0
-    if wanted == "m":
-        return _value_of(text.replace("metre", "meter"), METRES)
+    if target == "m":
+        return _LENGTH_M.get(_symbol(text))
     return per_year(text)
 
 
-def _value_of(word: str, table: Mapping[str, float]) -> float | None:
-    """The value of a word or of its singular; "ms" is no plural."""
-    return table.get(word, table.get(word.removesuffix("s")) if len(word) > 2 else None)
-
-
 def factor_of(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, default: str = "") -> float:
-    """By what the numbers of a variable are multiplied to be meter/year.
+    """Return the factor that converts a velocity variable to meter/year.
 
     Parameters
     ----------
     attrs : mapping
-        Of the variable; TICOI writes `unit` where others write `units`.
+        The variable's attributes.
     what : str
         The variable and its file, for the error.
     given : str, optional
-        What the caller says; it goes before what the file says.
+        The unit that the user specified; it overrides the attributes.
     default : str
-        The unit of the product where the variable has none.
+        The unit of the product, for a variable that declares none.
 
     Raises
     ------
     StoreError
-        No unit, or one that is no unit of speed.
+        There is no unit, or it is not a unit of speed.
 
     Examples
     --------
@@ -120,11 +127,11 @@ def factor_of(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, 
     365.0
     """
     unit = given or unit_of(attrs, default)
-    return _assert_known(per_year(unit), unit, what, "m/day", "m/yr")
+    return _require_factor(per_year(unit), unit, what, "m/day", "m/yr")
 
 
 def metres_in(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, default: str = "") -> float:
-    """The same for a displacement: by what it is multiplied to be metres.
+    """Return the factor that converts a displacement variable to metres; the arguments are those of `factor_of`.
 
     Examples
     --------
@@ -132,15 +139,39 @@ def metres_in(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, 
     0.01
     """
     unit = given or unit_of(attrs, default)
-    return _assert_known(_value_of(unit.lower().replace("metre", "meter"), METRES), unit, what, "m")
+    return _require_factor(_LENGTH_M.get(_symbol(unit.lower())), unit, what, "m")
 
 
 def unit_of(attrs: Mapping[Any, Any], default: str = "") -> str:
-    """What a variable says of its unit."""
+    """Return the unit that a variable declares; TICOI writes `unit` where others write `units`."""
     return str(attrs.get("unit", attrs.get("units", ""))).strip() or default
 
 
-def _assert_known(factor: float | None, unit: str, what: str, *examples: str) -> float:
+def _symbol(name: str) -> str:
+    """Return the symbol for the name of a unit, or the name itself if it is unknown; "ms" is not a plural."""
+    name = name.replace("metre", "meter")
+    singular = name.removesuffix("s") if len(name) > 2 else name
+    return _SYMBOLS.get(singular, name)
+
+
+def _normalize_notation(unit: str) -> str:
+    for notation, plain in _NOTATIONS:
+        unit = unit.replace(notation, plain)
+    return unit
+
+
+def _exponents(unit: str) -> dict[str, int]:
+    """Split a compound unit into its symbols, each with its exponent."""
+    # Stores of earlier versions use this unit for the phase of a season.
+    unit = "day" if unit == "day of year" else unit
+    exponents: dict[str, int] = {}
+    for slash, name, exponent in _FACTOR.findall(_normalize_notation(unit)):
+        symbol = _symbol(name)
+        exponents[symbol] = exponents.get(symbol, 0) + (-1 if slash else 1) * int(exponent or 1)
+    return exponents
+
+
+def _require_factor(factor: float | None, unit: str, what: str, *examples: str) -> float:
     if factor is None:
         rule = f"has an unknown unit, not of the kind of {examples[0]}" if unit else "has no unit"
         choices = " or ".join(f"units={example!r}" for example in examples)
