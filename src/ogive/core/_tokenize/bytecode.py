@@ -20,6 +20,7 @@ LIBRARIES = sys.stdlib_module_names | {
     "dask",
     "distributed",
     "geopandas",
+    "geoutils",
     "icechunk",
     "numba",
     "numcodecs",
@@ -39,6 +40,7 @@ LIBRARIES = sys.stdlib_module_names | {
     "toolz",
     "torch",
     "xarray",
+    "xdem",
     "zarr",
 }
 """Packages whose functions are known by name."""
