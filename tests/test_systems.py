@@ -251,9 +251,9 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
 from ogive import cli, write
-from ogive.core._jit import disk_cache as _code_cache
+from ogive.core._jit import disk_cache
 from ogive.testing.fakes.stores import lazy_velocity
-_code_cache._Place(lazy_velocity, "stamp")
+disk_cache._CacheImpl(lazy_velocity, "stamp")
 write(lazy_velocity(), "v.zarr", progress=False)
 sys.argv[1:] = ["init", "\\u0141\\xf3d\\u017a.yaml"]
 cli.main()

@@ -15,15 +15,15 @@ import pytest
 from numba.core.errors import NumbaWarning
 
 from ogive.core._jit import cache, disk_cache
-from ogive.core._jit.cache import PACKAGE, _source, made_of, source_stamp
+from ogive.core._jit.cache import PACKAGE, _scan_imports, hash_dependencies, source_stamp
 from ogive.invert import METHODS, invert
 from ogive.invert._robust_fit import irls
 from ogive.run.precompile import signatures
 from ogive.testing.velocity_cubes import velocity_cube
 
 CALLER = """
-from ._compiled import njit
-from .invert._median import median
+from .core._jit.cache import njit
+from .invert._numerics.median import median
 
 @njit(cache=True)
 def twice(values, count):
@@ -41,16 +41,16 @@ def copied(tmp_path: Path) -> Path:
     """The package elsewhere, with one more compiled function, that calls one of another file."""
     package = tmp_path / "site" / "ogive"
     shutil.copytree(PACKAGE, package, ignore=shutil.ignore_patterns("__pycache__"))
-    (package / "__init__.py").write_text("from . import _compiled\n")  # all else takes ten seconds a process
+    (package / "__init__.py").write_text("")  # all else takes ten seconds a process
     (package / "invert" / "__init__.py").write_text("")
     (package / "_caller.py").write_text(CALLER + "    return 2 * median(values, count)\n")
     return package
 
 
-def printed(package: Path, program: str, **environment: str) -> subprocess.CompletedProcess[str]:
+def printed(package: Path, program: str, timeout: int = 300, **environment: str) -> subprocess.CompletedProcess[str]:
     here = {k: v for k, v in os.environ.items() if k != "NUMBA_CACHE_DIR"}
     here |= {"PYTHONPATH": str(package.parent), "PYTHONDONTWRITEBYTECODE": "1"} | environment
-    return subprocess.run([sys.executable, "-c", program], env=here, capture_output=True, text=True, timeout=300)
+    return subprocess.run([sys.executable, "-c", program], env=here, capture_output=True, text=True, timeout=timeout)
 
 
 @pytest.mark.slow
@@ -59,12 +59,40 @@ def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Pa
     first, second = (printed(copied, PROGRAM, **kept).stdout.split() for _ in range(2))
     assert (first, second) == (["4.0", "0"], ["4.0", "1"])  # the second process compiles nothing
     before = set((tmp_path / "kept").rglob("*twice*.nbc"))
-    called = copied / "invert" / "_median.py"
+    called = copied / "invert" / "_numerics" / "median.py"
     called.write_text(called.read_text().replace("return pivot", "return pivot + 100"))
     assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "0"]
     # Under a name of its own, so that no index ever leads to the old code; which does not pile up.
     after = set((tmp_path / "kept").rglob("*twice*.nbc"))
     assert (len(before), len(after), before & after) == (1, 1, set())
+
+
+MATCHES = """
+import hashlib
+import numpy as np
+from scipy import ndimage
+from ogive.kernels import NCC
+
+rng = np.random.default_rng(1)
+for kernel in (NCC(), NCC(refine="affine")):
+    side = 24 * kernel.step + 2 * kernel.halo()
+    first = ndimage.gaussian_filter(rng.standard_normal((side, side)), 1.2).astype("f4")
+    second = (ndimage.shift(first, (1.3, -2.4), mode="wrap") + 0.05 * rng.standard_normal(first.shape)).astype("f4")
+    valid = np.ones(first.shape, bool)
+    valid[side // 3 : side // 2, side // 3 : side // 2] = False
+    result = kernel.match(kernel.prepare(first, valid), kernel.prepare(second, valid))
+    assert np.isfinite(result["dx"]).mean() > 0.8
+    print({name: hashlib.sha256(values.tobytes()).hexdigest() for name, values in result.items()})
+"""
+
+
+@pytest.mark.slow
+def test_fresh_and_cached_code_give_the_same_bits(copied: Path) -> None:
+    """Where the compiler may fuse products and sums, it can do so differently in each copy of a function."""
+    fresh, cached = (printed(copied, MATCHES, timeout=900) for _ in range(2))
+    assert fresh.stdout.count("'dx'") == 2, fresh.stderr
+    assert list(copied.rglob("icgn.*.nbc"))
+    assert cached.stdout == fresh.stdout
 
 
 OTHER_NUMBA = """
@@ -88,11 +116,9 @@ CHANGES = {
 @pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
 def test_with_other_private_classes_in_numba_no_code_is_stale(tmp_path: Path, change: str, is_cached: bool) -> None:
     package = tmp_path / "site" / "ogive"
-    package.mkdir(parents=True)
-    for name in ("core/_jit/cache.py", "core/_jit/disk_cache.py"):
-        shutil.copy(PACKAGE / name, package)
+    shutil.copytree(PACKAGE / "core/_jit", package / "core/_jit", ignore=shutil.ignore_patterns("__pycache__"))
     (package / "__init__.py").write_text("")
-    caller = "from ._compiled import njit\nfrom ._factor import FACTOR\n\n@njit(cache=True)\ndef twice():\n"
+    caller = "from .core._jit.cache import njit\nfrom ._factor import FACTOR\n@njit(cache=True)\ndef twice():\n"
     (package / "_caller.py").write_text(caller + "    return 2 * FACTOR\n")
     answers = []
     for factor in (2, 2, 3) if is_cached else (2,):
@@ -113,12 +139,12 @@ def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
 def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its file, those of the functions that it calls, its options and constants, and nothing else that they import."""
     fit = irls.fit.py_func
-    made = made_of(fit)
+    made = hash_dependencies(fit)
 
     def changed(place: object, name: str, value: object) -> bool:
         with monkeypatch.context() as patch:
             patch.setattr(place, name, value)
-            return made_of(fit) != made
+            return hash_dependencies(fit) != made
 
     assert not changed(irls, "np", irls.np)
     assert changed(irls, "ASTRAY", irls.ASTRAY * 2)
@@ -133,7 +159,7 @@ def test_code_that_cannot_be_kept_is_named() -> None:
     """As numba does with functions that hold addresses."""
     compiled = SimpleNamespace(lifted=[SimpleNamespace(can_cache=False)], fndesc=SimpleNamespace(qualname="fit"))
     with pytest.warns(NumbaWarning, match='Cannot cache compiled function "fit"'):
-        assert not disk_cache._Place(irls.fit.py_func, "stamp").check_cachable(compiled)
+        assert not disk_cache._CacheImpl(irls.fit.py_func, "stamp").check_cachable(compiled)
 
 
 @pytest.mark.slow
@@ -193,7 +219,7 @@ def test_the_stamp_knows_every_import_within_the_package() -> None:
             place = path.parents[node.level - 1].joinpath(*(node.module or "").split("."))
             modules = {place / f"{name.name}.py" for name in node.names}
             expected |= {module for module in modules if module.is_file()} or {place.with_suffix(".py")}
-        missed[path] = {file for file in expected if file.is_file()} - _source(path)[1]
+        missed[path] = {file for file in expected if file.is_file()} - _scan_imports(path)[1]
     assert len(missed) > 100
     assert not {path: files for path, files in missed.items() if files}
 
@@ -238,7 +264,7 @@ def test_whole_numbers_for_others_compile_nothing_anew(method: str) -> None:
 RUN = """
 from pathlib import Path
 from ogive import run
-from ogive.precompile import precompile, signatures
+from ogive.run.precompile import precompile, signatures
 from support.runs import counted_run, run_file
 precompile()
 known = signatures()

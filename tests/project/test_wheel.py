@@ -42,7 +42,7 @@ QUICK = {
 """Tests that ask much of other packages and little of the machine, for `make versions`: file -> which."""
 
 KERNELS = {"quick": "og.kernels.OrientationCorrelation(chip=16, step=8)", "long": "og.NCC(chip=16, search=4, step=8)"}
-"""To compile the default kernel takes half a minute."""
+"""To compile the default kernel takes most of a minute."""
 
 SMOKE = """
 import sys

@@ -1,9 +1,10 @@
 """The cache of a compiled function on disk, valid as long as a checksum that the caller gives is the same.
 
-Code that an image brings beside the sources is used though nobody can write there (`python -m ogive.precompile`).
+Code that a container image ships next to the sources is used even if that folder is read-only
+(`python -m ogive.precompile`).
 
 numba has no public way to do either, so this file, and no other, builds on its private cache classes. Importing it
-fails if they have changed, and `_compiled` then does without it.
+fails if they have changed, and `cache` then does without it.
 """
 
 # mypy: disable-error-code="no-untyped-call"
@@ -55,8 +56,8 @@ def _check_numba() -> None:
 _check_numba()
 
 
-class _Place(caching.CompileResultCacheImpl):
-    """Names of the files of a function, and the folder they lie in."""
+class _CacheImpl(caching.CompileResultCacheImpl):
+    """File names and folder of one function's cache."""
 
     def __init__(self, function: Any, stamp: str) -> None:
         path = Path(function.__code__.co_filename).resolve()
@@ -75,19 +76,19 @@ class _Locator(caching._CacheLocator):
         below = self.get_suitable_cache_subpath(str(path))
         users = Path(AppDirs(appname="numba", appauthor=False).user_cache_dir, below)
         chosen = [Path(config.CACHE_DIR, below)] if config.CACHE_DIR else []  # type: ignore[attr-defined]
-        places = [*chosen, self.shipped, users]
-        self._folder = next((place for place in places if _writable(place)), places[0])
+        candidates = [*chosen, self.shipped, users]
+        self._folder = next((folder for folder in candidates if _writable(folder)), candidates[0])
 
     def get_cache_path(self) -> str:
-        """Where new code goes."""
+        """Return the folder for new code."""
         return str(self._folder)
 
     def get_source_stamp(self) -> str:
-        """What must be the same for code from disk to be taken."""
+        """Return the checksum that cached code must match."""
         return self._stamp
 
     def get_disambiguator(self) -> str:
-        """What tells functions of one name apart."""
+        """Return the line number, which distinguishes functions of one name."""
         return str(self._line)
 
 
@@ -95,14 +96,14 @@ class _Files(caching.IndexDataCacheFile):
     """An index, and a file for each signature; an index of other sources counts as empty."""
 
     def load(self, key: Any) -> Any:
-        """The code of a signature, or None."""
+        """Return the code for a signature, or None."""
         try:
             return super().load(key)
-        except Exception:  # torn when a disk was full or a machine went down, which pickle says in many ways
+        except Exception:  # truncated by a full disk or a crash; pickle raises many kinds of error
             return None
 
     def save(self, key: Any, data: Any) -> None:
-        """The index comes last and no name is used twice, so it never leads to code of other sources or signatures."""
+        """Write the code under a new name, then the index, so that the index never points to stale code."""
         try:
             names = self._load_index()
         except Exception:
@@ -124,7 +125,7 @@ class CodeCache(caching.FunctionCache):
     ----------
     function : function
     stamp : callable
-        Gives the checksum of all that the function is made of; called when code is first looked for.
+        Returns the checksum of the function's dependencies; called at the first lookup.
     """
 
     _warned = False
@@ -133,21 +134,22 @@ class CodeCache(caching.FunctionCache):
         self._function, self._stamp, self._is_open = function, stamp, False
 
     def __getattr__(self, name: str) -> Any:
-        """Look for the files when the first is needed: a process defines 250 functions and calls a few."""
+        """Open the cache at its first use: a process defines 250 functions and calls a few."""
         if name.startswith("__") or vars(self).get("_is_open", True):
             raise AttributeError(name)
         self._is_open, stamp = True, self._stamp()
-        self._impl_class = partial(_Place, stamp=stamp)  # type: ignore[assignment]
+        self._impl_class = partial(_CacheImpl, stamp=stamp)  # type: ignore[assignment]
         super().__init__(self._function)
         del self._cache_file  # numba's own, which must not serve if the next lines fail
-        place = self._impl.locator
+        locator = self._impl.locator
         self._cache_file, self._shipped = (
-            _Files(folder, self._impl.filename_base, stamp) for folder in (place.get_cache_path(), str(place.shipped))
+            _Files(folder, self._impl.filename_base, stamp)
+            for folder in (locator.get_cache_path(), str(locator.shipped))
         )
         return getattr(self, name)
 
     def _load_overload(self, signature: Any, target: Any) -> Any:
-        """What came with the package first: an image has it beside the sources, where its users cannot write."""
+        """Load code, preferring that shipped next to the sources, as in a read-only container image."""
         try:
             if not self._enabled:
                 return None
@@ -159,7 +161,7 @@ class CodeCache(caching.FunctionCache):
             return None
 
     def save_overload(self, signature: Any, data: Any) -> None:
-        """Keep it for other processes; where that cannot be done, this one goes on all the same."""
+        """Cache code for other processes; on failure, warn and continue."""
         try:
             super().save_overload(signature, data)
         except OSError as error:
