@@ -30,6 +30,7 @@ _SEPARATORS = (",", ";", "\t", "|", r"\s+")
 _SEP_LINE = re.compile(r'\s*"?sep=(.)"?[;,\t ]*\n', re.IGNORECASE)
 """The first line with which Excel is told the separator."""
 _OLD_EXCEL = b"\xd0\xcf\x11\xe0"
+_OPEN_QUOTE_FIX = "look for a quote without its end"
 
 
 class Sheet(NamedTuple):
@@ -62,18 +63,7 @@ def read_sheet(path: str | Path, known: Known, kind: type[OgiveError]) -> Sheet:
     """
     path = expand_home(path)
     what = without_secrets(str(path))
-    try:
-        if is_url(path):
-            folder, _, name = str(path).rpartition("/")
-            data = place_of(folder).get(name)
-        else:
-            limits.TABLE_BYTES.check(Path(path).stat().st_size, what)
-            data = Path(path).read_bytes()
-    except FileNotFoundError as error:
-        raise kind(what, rule="does not exist", fix="choose another path") from error
-    except OSError as error:
-        raise kind(what, rule=f"cannot be read: {error}") from error
-    limits.TABLE_BYTES.check(len(data), what)
+    data = _read_bytes(path, what, kind)
     with understood(what, kind):
         try:
             if data.startswith(b"PK\x03\x04"):
@@ -86,8 +76,55 @@ def read_sheet(path: str | Path, known: Known, kind: type[OgiveError]) -> Sheet:
         except zipfile.BadZipFile as error:
             raise kind(what, rule="cannot be read as a workbook", value=error, fix="save it again") from error
         except csv.Error as error:
-            fix = "look for a quote without its end"
-            raise kind(what, rule="cannot be read as a table", value=error, fix=fix) from error
+            raise kind(what, rule="cannot be read as a table", value=error, fix=_OPEN_QUOTE_FIX) from error
+
+
+def read_rows(path: str | Path, error_class: type[OgiveError]) -> list[list[str]]:
+    """Read a text table that may lack headings, for callers that recognise columns by their content.
+
+    The separator is the one that occurs in the most lines; without any, blanks separate the cells.
+
+    Returns
+    -------
+    list of list of str
+        The rows that are not empty, padded to one width, with stripped cells.
+
+    Raises
+    ------
+    OgiveError
+        The file cannot be read, or is larger than `ogive.limits` allows.
+    """
+    path = expand_home(path)
+    what = f"table {without_secrets(str(path))}"
+    lines = decoded(_read_bytes(path, what, error_class), what, error_class).splitlines()
+    n_lines = {separator: sum(separator in line for line in lines) for separator in ";\t,|"}
+    separator = max(n_lines, key=n_lines.__getitem__)
+    split = (
+        csv.reader(lines, delimiter=separator, skipinitialspace=True) if n_lines[separator] else map(str.split, lines)
+    )
+    try:
+        rows = [row for cells in split if any(row := [cell.strip() for cell in cells])]
+    except csv.Error as error:
+        raise error_class(what, rule="cannot be read as a table", value=error, fix=_OPEN_QUOTE_FIX) from error
+    width = max(map(len, rows), default=0)
+    return [row + [""] * (width - len(row)) for row in rows]
+
+
+def _read_bytes(path: str | Path, what: str, kind: type[OgiveError]) -> bytes:
+    """Read a local or remote file within the size limit of tables."""
+    try:
+        if is_url(path):
+            folder, _, name = str(path).rpartition("/")
+            data = place_of(folder).get(name)
+        else:
+            limits.TABLE_BYTES.check(Path(path).stat().st_size, what)
+            data = Path(path).read_bytes()
+    except FileNotFoundError as error:
+        raise kind(what, rule="does not exist", fix="choose another path") from error
+    except OSError as error:
+        raise kind(what, rule=f"cannot be read: {error}") from error
+    limits.TABLE_BYTES.check(len(data), what)
+    return data
 
 
 def _text(text: str, path: str, known: Known, kind: type[OgiveError]) -> Sheet:
