@@ -218,7 +218,21 @@ HOW: list[tuple[Any, Callable[[Look, Any], Iterable[bytes]]]] = [
     (np.random.Generator, lambda look, value: (look(value.bit_generator),)),
     (np.random.RandomState, lambda look, value: (look(value.get_state()),)),
 ]
-"""How to look at things; anything else is an object. What knows more kinds puts them in front."""
+"""Types and the functions that split their values into parts; the first match wins, the default is `_object`."""
+
+
+def register_tokenizer(value_type: type, split: Callable[[Look, Any], Iterable[bytes]]) -> None:
+    """Define how values of a type and of its subclasses are hashed; the latest registration wins.
+
+    Parameters
+    ----------
+    value_type : type
+    split : callable
+        Takes the tokenizer and a value, and returns the tokens of the parts that identify the value. The name of the
+        value's class is hashed with them.
+    """
+    HOW.insert(0, (value_type, split))
+    _how.cache_clear()
 
 
 @cache
