@@ -19,10 +19,10 @@ import scale_paper
 from report import Limit, Row, Table
 from speed import Setting
 
+from ogive.cube import _regions
 from ogive.cube._io.cache_policy import Kept
 from ogive.cube._io.tile_cache import Pieces
 from ogive.store.explain import MOST_KEPT
-from ogive.track import _regions
 from ogive.track.blocks import Blocks
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
@@ -151,9 +151,9 @@ def years(given: scale_paper.Assumptions) -> Table:
     rows = []
     for name, most in (("5-100 d", 2.0), ("5-400 d", 4.0)):
         pairs, layout = scale_paper.planned(given, scale_paper.SPANS[name])
-        wanted = _regions.kept_scenes(list(pairs[:, None]), layout)
-        side = _regions.side_of(layout, wanted, int(1e9 * MOST_KEPT))
-        kept = Kept(_regions.kept_bytes(layout, wanted, side), side)
+        wanted = _regions.count_cached_scenes(list(pairs[:, None]), layout)
+        side = _regions.region_side(layout, wanted, int(1e9 * MOST_KEPT))
+        kept = Kept(_regions.cache_bytes(layout, wanted, side), side)
         regions = _kinds_of_regions(given, layout, side)
         fetched = sum(n * _fetched_in_region(given, pairs, layout, kept, region) for region, n in regions.items())
         scenes = np.unique(pairs).size

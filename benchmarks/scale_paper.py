@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from report import Row, Table
 
 import ogive as og
-from ogive.track import _regions
+from ogive.cube import _regions
 from ogive.track.blocks import BATCH, Blocks
 
 SPANS = {"5-100 d": (5.0, 100.0), "5-400 d": (5.0, 400.0), "all pairs": (5.0, 4000.0)}
@@ -114,8 +114,8 @@ def tile(given: Assumptions, days: tuple[float, float]) -> Job:
     """One tile, all pairs of a span of days."""
     pairs, layout = planned(given, days)
     kept, cells = np.unique(pairs), layout.cells[0]
-    scenes = _regions.kept_scenes(list(pairs[:, None]), layout)
-    side = max(1, _regions.side_of(layout, scenes, int(1e9 * given.keeps)))
+    scenes = _regions.count_cached_scenes(list(pairs[:, None]), layout)
+    side = max(1, _regions.region_side(layout, scenes, int(1e9 * given.keeps)))
     image, mask = (touched(given, layout, side, part) for part in (1, 2))
     # Of each file that a region reads: three requests for its header, and one for each row of tiles.
     gets = sum(3 * len(tiles) ** 2 + len(tiles) * sum(map(math.ceil, tiles)) for tiles in (image, mask))

@@ -64,6 +64,7 @@ _FORMER_NAMES = {
     "cube._io.rasters": "cube._own",
     "cube._io.read": "_read cube._read",
     "cube._io.tile_cache": "cube._pixels",
+    "cube._regions": "track._regions",
     "cube._subset": "cube._some_scenes",
     "cube._unreadable": "_lost cube._lost",
     "cube.cover": "cover",

@@ -20,8 +20,8 @@ from ..core._storage._ledger import Books, Plan, accepted, key_of
 from ..core._storage.objects import Storage, UnwritableError
 from ..cube._io.cache_policy import Kept, of_run
 from ..cube._io.prefetch import end
+from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
-from ..track._regions import rows_of
 from ._gpu import assert_card, needs
 from ._overrun import RangeCheck
 from ._preflight.archives import assert_readable
@@ -156,7 +156,7 @@ class Runner:
             try:
                 if todo and self._is_here and self._kept is not None:
                     # To ask whether the archive answers takes as many round trips as to get the first pixels.
-                    first = todo[rows_of(todo, self._side, 1)[0][0]]
+                    first = todo[order_by_region(todo, self._side, 1)[0][0]]
                     with of_run(self._run, replace(self._kept, is_awaited=True)):
                         read_first_pair(grid.ds, dict(zip(grid.dims, first, strict=True)))
                 if todo:
@@ -169,7 +169,7 @@ class Runner:
 
     def _tasks(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]], plan: Plan) -> Iterator[Task] | Rows:
         """In the order of the ledger, or where blocks share pixels, region by region."""
-        rows = rows_of(todo, self._side, self._processes) if self._side else [list(todo)]
+        rows = order_by_region(todo, self._side, self._processes) if self._side else [list(todo)]
         of_block = grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans())
 
         def arguments(key: str) -> tuple[Any, ...]:

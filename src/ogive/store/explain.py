@@ -16,12 +16,11 @@ from dask.system import CPU_COUNT
 
 from ..cluster import assert_room, least_memory
 from ..core._inputs.arguments import accepts_text
-from ..cube import SceneStack
+from ..cube import SceneStack, _regions
 from ..cube._io.rasters import OwnReader
 from ..cube._io.read import OdcReader
 from ..cube._unreadable import innermost
 from ..errors import ParameterError
-from ..track import _regions
 from ..track import blocks as block_layer
 from ._range import search_range
 from ._tasks import alone
@@ -225,13 +224,13 @@ def _in_regions(cost: Explanation, job: dict[str, Any]) -> Explanation:
     ahead = AHEAD if source.is_remote() else 0.0
     if (cost.scenes or 0) <= MANY_SCENES:
         spare = min(spare, max(USUAL_WORKER - BASE - ahead - cost.block_gigabytes, MOST_KEPT / 2))
-    scenes = _regions.kept_scenes(groups, layout)
-    side = _regions.side_of(layout, scenes, int(1e9 * min(MOST_KEPT, max(spare, 0.0))))
+    scenes = _regions.count_cached_scenes(groups, layout)
+    side = _regions.region_side(layout, scenes, int(1e9 * min(MOST_KEPT, max(spare, 0.0))))
     if side == 0:
         return cost
     pixels = _regions.pixels_read(layout, side)
     cells = layout.cells[0] * layout.cells[1] * layout.step**2
-    kept = _regions.kept_bytes(layout, scenes, side) / 1e9
+    kept = _regions.cache_bytes(layout, scenes, side) / 1e9
     return replace(
         cost,
         region=side,

@@ -11,7 +11,7 @@ tiling, give the same bits (tests/track/test_blocks.py).
 """
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import wraps
@@ -24,17 +24,20 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._inputs.urls import is_url
 from ..core._runtime.allocator import memory_reused
-from ..core._runtime.unreadable import note
-from ..cube import SceneStack, quality
-from ..cube._io import cache_policy
-from ..cube._unreadable import assert_reached, innermost
-from ..errors import ParameterError, ReadError
+from ..core.blocks import get_output
+from ..core.blocks import pick as pick
+from ..cube import quality
+from ..cube._overlap import overlapped
+from ..cube._window_reader import Blocks as Blocks
+from ..cube._window_reader import Windows as Windows
+from ..cube._window_reader import begin_reading as begin_reading
+from ..cube._window_reader import read_bytes as read_bytes
+from ..cube._window_reader import read_window
+from ..errors import ParameterError
 from ..kernels import NCC, Kernel, Multiband, Multipass
 from ..kernels.ncc import Prepared
 from ._matching import Measured, leave_to_earlier, match
-from ._overlap import overlapped
 
 OUTPUTS: dict[str, Any] = {
     "dy": np.float32,
@@ -88,70 +91,6 @@ class Prior:
         """Displacements of one pair for the cells from (y, x) on, with the margin [px]."""
         rows, columns = (slice(k, k + n + 2 * self.margin) for k, n in zip((y, x), shape, strict=True))
         return np.asarray(self.rate[:, rows, columns] * self.factors[pair], np.float32)
-
-
-@dataclass(frozen=True)
-class Blocks:
-    """How an output of (pairs, ny, nx) cells is cut.
-
-    Parameters
-    ----------
-    cells : (int, int)
-        Output cells ny, nx.
-    pairs : int
-    tile : int
-        Cells along a block's side.
-    batch : int
-        Pairs in a block.
-    step, halo : int
-        Of the kernel [px].
-    offset : int
-        Pairs that the first batch lacks: a store holds them already.
-    bands : int
-        Of the images.
-    """
-
-    cells: tuple[int, int]
-    pairs: int
-    tile: int
-    batch: int
-    step: int
-    halo: int
-    offset: int = 0
-    bands: int = 1
-
-    @property
-    def chunks(self) -> tuple[tuple[int, ...], ...]:
-        """Chunk sizes along (mid_date, y, x)."""
-        first = min(self.pairs, self.batch - self.offset)
-        pairs, *tiles = (
-            tuple(min(n, total - k) for k in range(0, total, n))
-            for total, n in ((self.pairs - first, self.batch), *((cells, self.tile) for cells in self.cells))
-        )
-        return (first, *pairs), *tiles
-
-    @property
-    def count(self) -> int:
-        """Number of blocks."""
-        return int(np.prod([len(c) for c in self.chunks]))
-
-    def rows(self, b: int) -> slice:
-        """The pairs of batch b."""
-        start = b * self.batch - self.offset
-        return slice(max(0, start), min(self.pairs, start + self.batch))
-
-    def window(self, axis: int, k: int) -> tuple[int, int]:
-        """First and last pixel (exclusive) of tile k, halo included; may leave the image."""
-        first = k * self.tile
-        last = min(self.cells[axis], first + self.tile)
-        return first * self.step - self.halo, last * self.step + self.halo
-
-    def beyond(self, axis: int, k: int, side: int) -> tuple[int, int]:
-        """Pixels that the region of tile k has before and after its window; regions are `side` tiles long."""
-        first = k // side * side
-        last = min(first + side, len(self.chunks[axis + 1])) - 1
-        own = self.window(axis, k)
-        return own[0] - self.window(axis, first)[0], self.window(axis, last)[1] - own[1]
 
 
 def on_gpu(kernel: Kernel | None) -> bool:
@@ -292,53 +231,6 @@ def outputs(kernel: Kernel) -> dict[str, Any]:
     return OUTPUTS | dict.fromkeys(kernel.extras, np.float32)
 
 
-def pick(base: da.Array, name: str, dtype: Any) -> da.Array:
-    """One array out of blocks that hold dictionaries of arrays."""
-    meta = np.empty((0,) * base.ndim, dtype)
-    picked: da.Array = da.map_blocks(_get, base, name, dtype=dtype, meta=meta)
-    return picked
-
-
-def _get(block: dict[str, NDArray[Any]], name: str) -> NDArray[Any]:
-    return block[name]
-
-
-class Windows:
-    """Windows of a lazily indexed (or in-memory) cube, filled with "no data" beyond its edges."""
-
-    def __init__(self, image: xr.Variable, mask: xr.Variable) -> None:
-        self.image, self.mask = image, mask
-
-    def __call__(
-        self, scene: int, y: tuple[int, int], x: tuple[int, int]
-    ) -> tuple[NDArray[np.float32], NDArray[np.uint8]]:
-        (y0, y1), (x0, x1) = y, x
-        height, width = self.image.shape[-2:]
-        inside = np.s_[max(0, y0) : min(height, y1), max(0, x0) : min(width, x1)]
-        beyond = [(inside[0].start - y0, y1 - inside[0].stop), (inside[1].start - x0, x1 - inside[1].stop)]
-        image = np.asarray(self.image[(scene, ..., *inside)].values, np.float32)
-        mask = np.asarray(self.mask[(scene, *inside)].values, np.uint8)
-        # A kernel may write into its window: of a cube in memory it gets a copy.
-        if np.any(beyond) or not isinstance(innermost(self.image), SceneStack):
-            image = np.pad(image, [(0, 0)] * (image.ndim - 2) + beyond, constant_values=np.nan)
-            mask = np.pad(mask, beyond, constant_values=quality.NO_DATA)
-        return np.ascontiguousarray(image), np.ascontiguousarray(mask)
-
-    def is_remote(self) -> bool:
-        """Whether any scene lies on the network."""
-        stack = innermost(self.image)
-        return isinstance(stack, SceneStack) and any(is_url(scene.bands[0].asset.href) for scene in stack.scenes)
-
-    def ahead(self, scenes: Iterable[int], y: tuple[int, int], x: tuple[int, int]) -> None:
-        """Have the region round a window read by other threads, scene after scene, where that saves waiting."""
-        (y0, y1), (x0, x1) = y, x
-        height, width = self.image.shape[-2:]
-        inside = np.s_[max(0, y0) : min(height, y1), max(0, x0) : min(width, x1)]
-        for scene in scenes:
-            for variable in (self.image, self.mask):
-                _ = variable[(scene, ..., *inside)].values
-
-
 def _reusing_memory(block: Callable[..., dict[str, NDArray[Any]]]) -> Callable[..., dict[str, NDArray[Any]]]:
     """For NCC alone: the arrays of phase correlation fit badly into kept memory, and outgrow what `memory` says."""
 
@@ -369,9 +261,6 @@ def _block(
     """All pairs of one block: the body of the task."""
     first_pair = blocks.rows(int(b[0])).start
     ys, xs = blocks.window(0, int(y[0])), blocks.window(1, int(x[0]))
-    margins = _margins(blocks, int(y[0]), int(x[0]))
-    # Without other batches, only the neighbours want any of these pixels: those under the halos of both.
-    shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
     last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
     shape = (len(rows), *((hi - lo - 2 * blocks.halo) // blocks.step for lo, hi in (ys, xs)))
     out = {name: np.empty(shape, dtype) for name, dtype in outputs(kernel).items()}
@@ -384,8 +273,7 @@ def _block(
         for scene in map(int, row.flat):
             if scene not in prepared:
                 if source is not None:
-                    with cache_policy.around(margins, shared=shared):
-                        window = _readable(source, scene, ys, xs, unreadable)
+                    window = read_window(source, scene, blocks, int(y[0]), int(x[0]), unreadable)
                 else:
                     assert image is not None
                     assert mask is not None
@@ -417,35 +305,8 @@ def _prepare(kernel: Kernel, image: NDArray[np.float32], mask: NDArray[np.uint8]
     return kernel.prepare(image, quality.usable(mask))
 
 
-def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
-    """Have other threads fetch what the region of tile (y, x) wants of scenes on the network."""
-    if isinstance(source, Windows) and cache_policy.kept()[1].most and source.is_remote():
-        ys, xs, ((up, down), (left, right)) = blocks.window(0, y), blocks.window(1, x), _margins(blocks, y, x)
-        # A region is known by its corner. Windows end with the image, so the margins must, too.
-        with cache_policy.around(((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)), ahead=True):
-            source.ahead(scenes, ys, xs)
-
-
-def _margins(blocks: Blocks, y: int, x: int) -> cache_policy.Margins:
-    side = cache_policy.kept()[1].side
-    return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
-
-
 _UNREADABLE = {"chip": np.uint16(0), "flag": np.uint16(flags.UNREADABLE)}
 """What a pair of an unreadable scene gets; all else is NaN."""
-
-
-def _readable(source: Callable[..., Any], scene: int, ys: Any, xs: Any, unreadable: str) -> Any:
-    """Pixels and mask bits of a scene; None, and a note, where they can never be read."""
-    try:
-        return source(scene, ys, xs)
-    except ReadError as error:
-        if unreadable == "fail" or not error.permanent:
-            raise
-        if isinstance(source, Windows):
-            assert_reached(source.image, error)
-        note(error)
-        return None
 
 
 def _leaves_image(blocks: Blocks, ys: tuple[int, int], xs: tuple[int, int], reach: int) -> NDArray[np.bool_]:
@@ -490,10 +351,6 @@ def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) 
     return math.ceil(most)
 
 
-def read_bytes(bands: int) -> int:
-    """Bytes of a pixel as it was read: float32 of each band, uint8 of the mask."""
-    return 4 * bands + 1
-
-
 _LABELLED = 3.0
 """The answers of a block, the variables of a velocity, and one of them compressed, per answers."""
+_get = get_output
