@@ -233,11 +233,11 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
         run.kill()
     assert storage_of(url + ".lock").objects() == ["writer.json"]
     other = json.loads(storage_of(url + ".lock").get("writer.json")) | {"host": "elsewhere"}
-    # A machine that cannot be asked is given time for a sign of life.
+    # A holder on another machine gets time to send a heartbeat.
     storage_of(url + ".lock").put("writer.json", json.dumps(other).encode())
     start = time.monotonic()
     write(url, overwrite=True)
-    assert time.monotonic() - start >= lock.BEAT * lock.PATIENCE
+    assert time.monotonic() - start >= lock.BEAT * lock.TIMEOUT_HEARTBEATS
     assert storage_of(url + ".lock").objects() == []
     assert og.verify(url).empty
 
@@ -249,7 +249,7 @@ def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
     ledger = storage_of(url + ".ledger")
 
     def blocks():
-        return {key: ledger.tagged(key)[1] for key in ledger.objects() if key[0].isdigit()}
+        return {key: ledger.get_with_tag(key)[1] for key in ledger.objects() if key[0].isdigit()}
 
     run = started(url, 0.1)
     while len(blocks()) < 2:

@@ -18,14 +18,14 @@ def held(folder: Folder) -> dict[str, bytes]:
 def test_objects_are_whole_where_the_system_takes_a_part_at_a_time(tmp_path, monkeypatch) -> None:
     folder, write = Folder(tmp_path / "new"), os.write
     monkeypatch.setattr(os, "write", lambda descriptor, data: write(descriptor, data[:100]))
-    folder.put_together(OBJECTS)
+    folder.put_batch(OBJECTS)
     assert held(folder) == OBJECTS
 
 
 def test_no_object_has_its_name_before_all_are_on_the_disk(tmp_path, monkeypatch) -> None:
     folder, named = Folder(tmp_path), []
     monkeypatch.setattr(objects, "_wait_for_disk", lambda _: named.append(held(folder).keys() & OBJECTS.keys()))
-    folder.put_together(OBJECTS)
+    folder.put_batch(OBJECTS)
     assert named == [set()] * len(OBJECTS)
 
 
@@ -42,7 +42,7 @@ def test_a_full_disk_leaves_the_old_objects_and_no_open_file(tmp_path, monkeypat
 
     with monkeypatch.context() as patch, pytest.raises(UnwritableError, match=r"vy/c/0/0.*No space left"):
         patch.setattr(owner, step, full_at_the_second)
-        folder.put_together(OBJECTS)
+        folder.put_batch(OBJECTS)
     for descriptor in descriptors:
         with pytest.raises(OSError, match=r"Bad file descriptor|(?i:invalid handle|handle is invalid)"):
             os.fstat(descriptor)

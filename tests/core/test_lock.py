@@ -57,7 +57,7 @@ def test_no_store_is_replaced_while_another_machine_puts_a_block(ledger: Folder)
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows removes no open file")
 @pytest.mark.usefixtures("shared_disk")
 def test_a_lock_that_went_with_its_ledger_is_taken_anew(ledger: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
-    opened, gone = _lock._opened, []
+    opened, gone = _lock._open_lock_file, []
 
     def replaced(path: Path) -> int | None:
         number = opened(path)
@@ -67,7 +67,7 @@ def test_a_lock_that_went_with_its_ledger_is_taken_anew(ledger: Folder, monkeypa
             ledger.path.mkdir()
         return number
 
-    monkeypatch.setattr(_lock, "_opened", replaced)
+    monkeypatch.setattr(_lock, "_open_lock_file", replaced)
     with block_lock(ledger), pytest.raises(StoreError, match="still writing"), block_lock(ledger, alone=True):
         pass
     assert gone

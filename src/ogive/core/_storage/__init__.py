@@ -1,4 +1,4 @@
-"""A store by its path, address or repository: where it lies, how far it is, what its ledger says."""
+"""Storage below the stores: folders, buckets and Icechunk repositories, with their locks and ledgers."""
 
 from .location import ledger, opened, status, storage_of
 

@@ -1,13 +1,13 @@
-"""The books of a store: what it is to hold, which blocks are done, and the checksum of every object written.
+"""The ledger of a store: its plan, the blocks that are done, and the checksum of every object written.
 
-    <store>.ledger/plan.json       dimensions, blocks, fingerprint, metadata, checksum of every object that is no block
-    <store>.ledger/template.zip    these objects themselves, to mend them without computing anything
+    <store>.ledger/plan.json       dimensions, blocks, fingerprint, metadata, checksums of all objects outside blocks
+    <store>.ledger/template.zip    these objects themselves, to repair them without computing anything
     <store>.ledger/<block>.json    one row per block: status, checksum of each object, seconds, memory; or why it failed
     <store>.ledger/computation.txt what the blocks are computed from: checksums of functions and values
     <store>.ledger/next.*          the same three of a store that is being extended, until it is
 
-A row is written after all objects of its block, so it says "done" only where everything lies on the disk. Plan and rows
-carry a checksum of themselves: a row that cannot be trusted counts as not there.
+A row is written after all objects of its block, so "done" means that the whole block is on the disk. The plan and the
+rows carry their own checksums; a row that fails its check is treated as missing.
 """
 
 import hashlib
@@ -33,26 +33,26 @@ ROOT = "zarr.json"
 
 
 class Files(NamedTuple):
-    """Names in the ledger, for one state of a store."""
+    """The names of the ledger files that describe one state of a store."""
 
     plan: str
     note: str
-    """What the blocks are computed from; no `.json`, which would be a row."""
+    """The record of what the blocks are computed from. It must not end in `.json`, which marks a row."""
     template: str
 
 
 PRESENT, NEXT = Files("plan.json", "computation.txt", "template.zip"), Files("next.json", "next.txt", "next.zip")
-"""A store as it is, and what it is being extended to."""
+"""The files of a store's current state, and of the state to which it is being extended."""
 PLAN, NOTE, TEMPLATE = PRESENT
-_ROW = {"done": {"span", "job", "objects"}, "failed": {"span", "job", "error"}, "growing": {"span", "job", "kept"}}
-"""What a row holds, by its status."""
-_MARKS = {"schema_version", "kind"}
+_ROW_KEYS = {"done": {"span", "job", "objects"}, "failed": {"span", "job", "error"}, "growing": {"span", "job", "kept"}}
+"""The keys that a row must have, by its status."""
+_REQUIRED_ATTRIBUTES = {"schema_version", "kind"}
 """Global attributes that every ogive store has, and no other."""
-_OLDEST = 2
-"""The first schema of a release; all since then are read."""
+_OLDEST_SCHEMA = 2
+"""The schema of the first release; it and all later ones can be read."""
 STATUS = "status"
 WRITING, COMPLETE = "being written", "complete"
-"""What the global attribute `status` says; `complete` is put there last of all."""
+"""The values of the global attribute `status`; setting `complete` is the last step of a write."""
 
 
 class Blocks:
@@ -76,7 +76,7 @@ class Blocks:
         return prod(map(len, self.chunks))
 
     def spans(self) -> dict[str, dict[str, list[int]]]:
-        """Where every block lies along each dimension, by its key: start and stop.
+        """Return the start and stop of every block along each dimension, by the block's key.
 
         Examples
         --------
@@ -92,12 +92,12 @@ class Blocks:
 
 @dataclass(frozen=True)
 class Plan(Blocks):
-    """What a store is to hold.
+    """The planned contents of a store.
 
     Parameters
     ----------
     fingerprint : str
-        Of the job, from `store.fingerprint`.
+        The job's fingerprint, from `store.fingerprint`.
     dims : tuple of str
     chunks : tuple of tuples of int
         Sizes of the blocks along `dims`.
@@ -112,7 +112,7 @@ class Plan(Blocks):
     template : str
         Checksum of the ledger's template; "" in the copy of the plan there.
     drafting : bool
-        The store is being made or taken away: whatever lies there is ours and worth nothing.
+        The store is being created or deleted: any objects at its path were written by ogive and can be discarded.
     """
 
     fingerprint: str
@@ -127,7 +127,7 @@ class Plan(Blocks):
 
 
 def key_of(index: tuple[int, ...]) -> str:
-    """The name of a block in the ledger.
+    """Return the name of a block in the ledger.
 
     Examples
     --------
@@ -138,17 +138,17 @@ def key_of(index: tuple[int, ...]) -> str:
 
 
 def digest(data: bytes) -> str:
-    """The checksum of an object."""
+    """Return the checksum of an object."""
     return hashlib.sha256(data).hexdigest()
 
 
 def digests(objects: Mapping[str, bytes]) -> dict[str, str]:
-    """The checksum of each object by its key."""
+    """Return the checksum of each object by its key."""
     return {key: digest(data) for key, data in objects.items()}
 
 
-def packed(files: Mapping[str, bytes], compression: int = zipfile.ZIP_STORED) -> bytes:
-    """Files as one zip file, without the time of day: the same files give the same bytes."""
+def pack_zip(files: Mapping[str, bytes], compression: int = zipfile.ZIP_STORED) -> bytes:
+    """Pack files into a zip archive without timestamps, so that the same files give the same bytes."""
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as archive:
         for key, data in sorted(files.items()):
@@ -156,25 +156,25 @@ def packed(files: Mapping[str, bytes], compression: int = zipfile.ZIP_STORED) ->
     return buffer.getvalue()
 
 
-def unpacked(data: bytes) -> dict[str, bytes]:
-    """The files in a zip file."""
+def unpack_zip(data: bytes) -> dict[str, bytes]:
+    """Return the files in a zip archive."""
     with zipfile.ZipFile(io.BytesIO(data)) as archive:
         return {key: archive.read(key) for key in archive.namelist()}
 
 
 def seal(content: dict[str, Any]) -> bytes:
-    """JSON with a checksum of itself."""
+    """Serialize to JSON that carries its own checksum."""
     text = json.dumps(content, sort_keys=True)
     return json.dumps({**content, "sha256": digest(text.encode())}, sort_keys=True).encode()
 
 
 def unseal(data: bytes) -> dict[str, Any]:
-    """The content of sealed JSON.
+    """Parse sealed JSON and verify its checksum.
 
     Raises
     ------
     ValueError
-        It is not what was written.
+        The data differ from what was written.
 
     Examples
     --------
@@ -198,19 +198,19 @@ class Books:
         self.place = target.beside(".ledger")
 
     def plan(self, files: Files = PRESENT) -> Plan | None:
-        """The plan, or the `NEXT` one; None where there is none.
+        """Read the plan, or the `NEXT` one; None if there is none.
 
         Raises
         ------
         StoreError
-            It is damaged.
+            The plan is damaged.
         """
         try:
             data = self.place.get(files.plan)
         except FileNotFoundError:
             return None
         try:
-            return _plan(data, self.target.name)
+            return _parse_plan(data, self.target.name)
         except stumbles() as error:
             raise StoreError(
                 f"{self.place.name}/{files.plan}",
@@ -221,35 +221,35 @@ class Books:
 
     def put_plan(self, plan: Plan, files: Files = PRESENT) -> None:
         """Write the plan."""
-        self.place.put(files.plan, _sealed(plan))
+        self.place.put(files.plan, _serialize_plan(plan))
 
     def put_template(self, plan: Plan, objects: dict[str, bytes], files: Files = PRESENT) -> Plan:
-        """Keep the objects that are not part of a block, and a copy of the plan; the plan that knows of them."""
-        data = packed({**objects, PLAN: _sealed(replace(plan, template=""))})
+        """Store the objects outside blocks with a copy of the plan; return the plan with the template's checksum."""
+        data = pack_zip({**objects, PLAN: _serialize_plan(replace(plan, template=""))})
         self.place.put(files.template, data)
         return replace(plan, template=digest(data))
 
     def template(self, files: Files = PRESENT) -> tuple[Plan, dict[str, bytes]]:
-        """The plan of `put_template`, and the objects that are not part of a block; ValueError: they are damaged."""
+        """Read the plan and the objects that `put_template` stored; raise ValueError if they are damaged."""
         data = self.place.get(files.template)
         try:
-            objects = unpacked(data)
-            plan = _plan(objects.pop(PLAN), self.target.name)
+            objects = unpack_zip(data)
+            plan = _parse_plan(objects.pop(PLAN), self.target.name)
         except StoreError:
             raise
-        except Exception as error:  # an archive with a wrong bit fails in as many ways as there are bits
+        except Exception as error:  # a corrupt archive can raise almost any exception
             raise ValueError(str(error)) from None
         if plan.objects != digests(objects):
             raise ValueError("objects and plan do not belong together")
         return replace(plan, template=digest(data)), objects
 
     def root(self) -> bytes:
-        """The root object of the finished store.
+        """Read the root object of the finished store.
 
         Raises
         ------
         StoreError
-            The template is damaged or lost.
+            The template is damaged or missing.
         """
         try:
             return self.template()[1][ROOT]
@@ -263,24 +263,24 @@ class Books:
         self.place.put(f"{row['block']}.json", seal(row))
 
     def drop_row(self, block: str) -> None:
-        """Forget a block."""
+        """Delete the row of a block."""
         self.place.delete(f"{block}.json")
 
     def row(self, block: str) -> dict[str, Any] | None:
-        """The row of a block, if there is one that can be trusted."""
-        return self._row(f"{block}.json")
+        """Read the row of a block; None if it is missing or invalid."""
+        return self._read_row(f"{block}.json")
 
     def rows(self) -> list[dict[str, Any]]:
-        """All rows that can be trusted, in block order."""
+        """Read all valid rows, in block order."""
         names = [k for k in self.place.objects() if k.endswith(".json") and k not in (PLAN, NEXT.plan) and "/" not in k]
-        rows = [row for row in for_all(self._row, names, self.place) if row is not None]
+        rows = [row for row in for_all(self._read_row, names, self.place) if row is not None]
         return sorted(rows, key=lambda row: [int(k) for k in row["block"].split(".")])
 
-    def _row(self, name: str) -> dict[str, Any] | None:
+    def _read_row(self, name: str) -> dict[str, Any] | None:
         try:
             row = unseal(self.place.get(name))
-            numbers = all(k.isdigit() for k in row["block"].split("."))
-            if f"{row['block']}.json" == name and numbers and row.keys() >= _ROW[row["status"]]:
+            is_block_key = all(k.isdigit() for k in row["block"].split("."))
+            if f"{row['block']}.json" == name and is_block_key and row.keys() >= _ROW_KEYS[row["status"]]:
                 return row
         except FileNotFoundError:
             return None
@@ -290,18 +290,18 @@ class Books:
         return None
 
     def done(self, plan: Plan, rows: list[dict[str, Any]] | None = None) -> set[str]:
-        """Blocks that are done in the extent of the plan, by rows that were read already or are read now."""
+        """Return the blocks that are done in their full planned extent; the rows are read unless they are passed."""
         spans = plan.spans()
         return {row["block"] for row in (self.rows() if rows is None else rows) if is_done(row, plan, spans)}
 
 
 def is_done(row: dict[str, Any], plan: Plan, spans: dict[str, dict[str, list[int]]]) -> bool:
-    """Whether a row says that a block of this plan is done, in its whole extent."""
+    """Return whether a row marks a block of this plan as done in its full extent."""
     return (row["status"], row["job"], row["span"]) == ("done", plan.job, spans.get(row["block"]))
 
 
 def accepted(row: dict[str, Any]) -> dict[str, list[str]]:
-    """The objects of a block and what their checksums may be: of two states while the block is extended.
+    """Return the valid checksums of each object of a block: two while the block is being extended, else one.
 
     Examples
     --------
@@ -312,49 +312,49 @@ def accepted(row: dict[str, Any]) -> dict[str, list[str]]:
 
 
 def schema_of(plan: Plan) -> int:
-    """The schema in whose layout a store was begun."""
+    """Return the schema version with which a store was created."""
     return int(plan.metadata["attributes"]["schema_version"])
 
 
-def _sealed(plan: Plan) -> bytes:
+def _serialize_plan(plan: Plan) -> bytes:
     return seal({**vars(plan), "schema_version": schema_of(plan)})
 
 
-_unsealed_plan = lru_cache(2)(unseal)
-"""Every block reads the plan twice, to see that it is still that of its job."""
+_unseal_cached = lru_cache(2)(unseal)
+"""Every block reads the plan twice, to check that it still belongs to the block's job."""
 
 
-def _plan(data: bytes, name: str) -> Plan:
-    content = dict(_unsealed_plan(data))
+def _parse_plan(data: bytes, name: str) -> Plan:
+    content = dict(_unseal_cached(data))
     _check_schema(name, content.pop("schema_version"))
     content |= {"dims": tuple(content["dims"]), "chunks": tuple(map(tuple, content["chunks"]))}
     return Plan(**content)
 
 
-def counts(books: Books, plan: Plan) -> dict[str, int]:
-    """The blocks of a plan, or of the next one, and how many rows say what."""
-    following = books.plan(NEXT)
-    latest = following or plan
-    rows = books.rows()
+def counts(ledger: Books, plan: Plan) -> dict[str, int]:
+    """Count the blocks of a plan, or of the next plan if there is one, and the rows by their status."""
+    next_plan = ledger.plan(NEXT)
+    latest = next_plan or plan
+    rows = ledger.rows()
     failed = sum(row["status"] == "failed" for row in rows)
-    count = {"blocks": latest.count, "done": len(books.done(latest, rows)), "failed": failed}
-    if lost_scenes := {note["scene"] for row in rows for note in row.get("unreadable", ())}:
-        count["unreadable"] = len(lost_scenes)
-    if following is not None:
-        count["new"] = sum(following.chunks[0]) - sum(plan.chunks[0])
-    return count
+    totals = {"blocks": latest.count, "done": len(ledger.done(latest, rows)), "failed": failed}
+    if unreadable_scenes := {record["scene"] for row in rows for record in row.get("unreadable", ())}:
+        totals["unreadable"] = len(unreadable_scenes)
+    if next_plan is not None:
+        totals["new"] = sum(next_plan.chunks[0]) - sum(plan.chunks[0])
+    return totals
 
 
 def attributes_of(target: Storage) -> dict[str, Any]:
-    """Global attributes of an ogive store, after checking that it is one, and of our schema.
+    """Return the global attributes of an ogive store, after checking that it is one and has a supported schema.
 
     Raises
     ------
     StoreError
-        Nothing there, something else, or a store of another schema.
+        The path is empty, holds something else, or holds a store of an unsupported schema.
     """
-    attrs = _attributes(target)
-    if not attrs.keys() >= _MARKS:
+    attrs = _read_attributes(target)
+    if not attrs.keys() >= _REQUIRED_ATTRIBUTES:
         raise StoreError(
             target.name,
             rule="is not an ogive store" if target.exists() else "does not exist",
@@ -365,23 +365,23 @@ def attributes_of(target: Storage) -> dict[str, Any]:
 
 
 def _check_schema(name: str, version: Any) -> None:
-    if not isinstance(version, int) or not _OLDEST <= version <= SCHEMA_VERSION:
+    if not isinstance(version, int) or not _OLDEST_SCHEMA <= version <= SCHEMA_VERSION:
         newer = isinstance(version, int) and version > SCHEMA_VERSION
         raise StoreError(
             name,
-            rule=f"was written by {'a newer' if newer else 'an unreleased'} ogive (this one knows the schemas "
-            f"{_OLDEST} to {SCHEMA_VERSION})",
+            rule=f"was written by {'a newer' if newer else 'an unreleased'} ogive (this one supports the schemas "
+            f"{_OLDEST_SCHEMA} to {SCHEMA_VERSION})",
             value=version,
-            fix="update ogive" if newer else "write it anew",
+            fix="update ogive" if newer else "write it again",
         )
 
 
 def is_store(target: Storage) -> bool:
-    """Whether an ogive store lies there, of any schema."""
-    return _attributes(target).keys() >= _MARKS
+    """Return whether the storage holds an ogive store of any schema."""
+    return _read_attributes(target).keys() >= _REQUIRED_ATTRIBUTES
 
 
-def _attributes(target: Storage) -> dict[str, Any]:
+def _read_attributes(target: Storage) -> dict[str, Any]:
     try:
         return dict(json.loads(target.get(ROOT))["attributes"])
     except stumbles(FileNotFoundError):

@@ -1,7 +1,7 @@
-"""Where results are kept in S3 or Azure, and with which keys: variables for them alone, else a profile of AWS's tools.
+"""Endpoints and credentials for results in S3 or Azure: from variables for results alone, else from an AWS profile.
 
-The general variables of AWS and Azure hold for scenes and results alike. Where the two lie in different object stores,
-those that begin with `OGIVE_STORE_` hold for results.
+The general variables of AWS and Azure apply to scenes and results alike. If the two are in different object stores,
+the variables that begin with `OGIVE_STORE_` apply to results.
 """
 
 import configparser
@@ -17,11 +17,11 @@ import obstore
 
 from ...errors import StoreError
 
-OWN = "OGIVE_STORE_"
-_KEYS = {"access_key_id": "ACCESS_KEY_ID", "secret_access_key": "SECRET_ACCESS_KEY", "token": "SESSION_TOKEN"}
-_BEFORE = ("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_SKIP_SIGNATURE")
-"""What the tools of AWS, and obstore, go by before they would look into a profile."""
-_SIGNING = (
+_STORE_PREFIX = "OGIVE_STORE_"
+_KEY_VARIABLES = {"access_key_id": "ACCESS_KEY_ID", "secret_access_key": "SECRET_ACCESS_KEY", "token": "SESSION_TOKEN"}
+_PROFILE_OVERRIDES = ("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_SKIP_SIGNATURE")
+"""Variables that take precedence over a profile, in AWS's tools and in obstore."""
+_SIGNING_VARIABLES = (
     "AWS_ACCESS_KEY_ID",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
@@ -31,68 +31,68 @@ _SIGNING = (
 _S3_HOST = re.compile(r"([^.]+\.s3|([^.]+\.)?s3\.[^.]+)\.amazonaws\.com")
 """The hosts of S3 in which obstore finds a bucket; it refuses the older forms."""
 _PUBLIC_BUCKETS = ("its-live-data",)
-"""Never signed for: keys that were set for another bucket or region would only get in the way."""
-_LIFE = timedelta(minutes=10)
-"""How long keys are used before they are looked up again: a long run outlives some."""
-_EVERYWHERE, _SET = "must be there on every worker, too", "set it where workers start"
-LOGIN = {
+"""Buckets whose requests are never signed: keys for another bucket or region would only make them fail."""
+_KEY_LIFETIME = timedelta(minutes=10)
+"""Keys are looked up again after this time, because some expire during a long run."""
+_MISSING_KEY_RULE, _MISSING_KEY_FIX = "must be there on every worker, too", "set it where workers start"
+LOGIN_FIXES = {
     "azure": "check the address, AZURE_STORAGE_ACCOUNT_NAME, and AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN"
     "; for a public container set AZURE_SKIP_SIGNATURE=true",
     "http": "check the address; http(s):// only reads public stores, so name a bucket by s3://, gs:// or az://",
 }
-"""What to do where a service, by its name in obstore, does not let us in."""
+"""The fix to suggest when a service denies access, by obstore's name of the service."""
 
 
 @dataclass(frozen=True)
 class Keys:
-    """Hands keys to obstore whenever it asks; none is kept, so none travels to a worker.
+    """Credential provider for S3. It looks keys up on request and stores none, so none is sent to a worker.
 
     Parameters
     ----------
     profile : str
-        Of the file that `aws configure` writes; "" = the variables for results.
+        A profile in the file that `aws configure` writes; "" selects the `OGIVE_STORE_` variables.
     """
 
     profile: str = ""
 
     def __call__(self) -> dict[str, Any]:
-        """Keys, and until when they are used.
+        """Return the keys and their expiry time.
 
         Raises
         ------
         StoreError
-            This process has none: a worker, for instance, whose home is another one.
+            This process has no keys, as on a worker with another home directory.
         """
-        keys = _in_profile(self.profile) if self.profile else _in_environment(OWN)
+        keys = _keys_from_profile(self.profile) if self.profile else _keys_from_environment(_STORE_PREFIX)
         if self.profile and not keys:  # a worker may have them in its environment
-            keys = _in_environment("AWS_")
+            keys = _keys_from_environment("AWS_")
         if not keys.get("access_key_id"):
-            what = f"profile {self.profile}" if self.profile else f"{OWN}ACCESS_KEY_ID"
-            raise StoreError(what, rule=_EVERYWHERE, fix=_SET)
-        return {**keys, "expires_at": datetime.now(UTC) + _LIFE}
+            what = f"profile {self.profile}" if self.profile else f"{_STORE_PREFIX}ACCESS_KEY_ID"
+            raise StoreError(what, rule=_MISSING_KEY_RULE, fix=_MISSING_KEY_FIX)
+        return {**keys, "expires_at": datetime.now(UTC) + _KEY_LIFETIME}
 
 
 @dataclass(frozen=True)
 class AccountKeys:
-    """The same for an account of Azure: its key, or a signature that somebody was given for a part of it."""
+    """Credential provider for Azure: the account key, or a shared access signature for a part of the account."""
 
     def __call__(self) -> dict[str, Any]:
-        """The one that is set, and until when it is used.
+        """Return the credential that is set, and its expiry time.
 
         Raises
         ------
         StoreError
-            This process has none.
+            This process has neither.
         """
-        names = {"access_key": f"{OWN}ACCOUNT_KEY", "sas_token": f"{OWN}SAS_TOKEN"}
-        for kind, name in names.items():
+        names = {"access_key": f"{_STORE_PREFIX}ACCOUNT_KEY", "sas_token": f"{_STORE_PREFIX}SAS_TOKEN"}
+        for credential_type, name in names.items():
             if secret := os.environ.get(name):
-                return {kind: secret, "expires_at": datetime.now(UTC) + _LIFE}
-        raise StoreError(" or ".join(names.values()), rule=_EVERYWHERE, fix=_SET)
+                return {credential_type: secret, "expires_at": datetime.now(UTC) + _KEY_LIFETIME}
+        raise StoreError(" or ".join(names.values()), rule=_MISSING_KEY_RULE, fix=_MISSING_KEY_FIX)
 
 
 def service_of(url: str) -> str:
-    """Return obstore's name of the service behind an address; "http" for what is read as from a web server.
+    """Return obstore's name of the service behind an address; "http" for a plain web server.
 
     obstore takes every `https://` address of Amazon for a private bucket. Here it is one only if there are keys.
 
@@ -109,53 +109,57 @@ def service_of(url: str) -> str:
     if skip := os.environ.get("AWS_SKIP_SIGNATURE"):
         signs = skip.lower() in ("false", "0", "no", "n", "off")
     else:
-        signs = any(os.environ.get(name) for name in _SIGNING)
+        signs = any(os.environ.get(name) for name in _SIGNING_VARIABLES)
     has_bucket = _S3_HOST.fullmatch(host) is not None
     return "s3" if signs and has_bucket and bucket not in _PUBLIC_BUCKETS else "http"
 
 
 def settings_for(url: str, service: str) -> dict[str, Any]:
-    """What obstore needs to know beside the general variables of a service, by its name in obstore."""
+    """Return the settings that obstore needs in addition to a service's general environment variables."""
     if url.startswith("s3://"):
-        return settings()
+        return s3_settings()
     if url.startswith("http://"):  # the published cubes of ITS_LIVE have such addresses
         return {"client_options": {"allow_http": True}}
     return _azure_settings(url) if service == "azure" else {}
 
 
 def _azure_settings(url: str) -> dict[str, Any]:
-    how: dict[str, Any] = {}
-    account = os.environ.get(f"{OWN}ACCOUNT_NAME") or os.environ.get("AZURE_STORAGE_ACCOUNT_NAME")
-    # obstore refuses a name beside that of the address, and cannot print a store whose name it took from a variable.
+    settings: dict[str, Any] = {}
+    account = os.environ.get(f"{_STORE_PREFIX}ACCOUNT_NAME") or os.environ.get("AZURE_STORAGE_ACCOUNT_NAME")
+    # obstore refuses a name if the URL has one too, and cannot print a store whose name it took from a variable.
     if account and "." not in urlsplit(url).netloc:
-        how["account_name"] = account
-    if any(f"{OWN}{name}" in os.environ for name in ("ACCOUNT_KEY", "SAS_TOKEN")):
-        how["credential_provider"] = AccountKeys()
-    return how
+        settings["account_name"] = account
+    if any(f"{_STORE_PREFIX}{name}" in os.environ for name in ("ACCOUNT_KEY", "SAS_TOKEN")):
+        settings["credential_provider"] = AccountKeys()
+    return settings
 
 
-def settings() -> dict[str, Any]:
-    """What obstore needs to know of S3 beside the general variables of AWS."""
-    how: dict[str, Any] = {}
-    if endpoint := os.environ.get(f"{OWN}ENDPOINT_URL"):
-        plain = endpoint.startswith("http://")
-        how |= {"endpoint": endpoint, "virtual_hosted_style_request": False, "client_options": {"allow_http": plain}}
-    if region := os.environ.get(f"{OWN}REGION"):
-        how["region"] = region
-    if f"{OWN}ACCESS_KEY_ID" in os.environ:
-        return {**how, "credential_provider": Keys()}
+def s3_settings() -> dict[str, Any]:
+    """Return the S3 settings that obstore needs in addition to the general variables of AWS."""
+    settings: dict[str, Any] = {}
+    if endpoint := os.environ.get(f"{_STORE_PREFIX}ENDPOINT_URL"):
+        is_http = endpoint.startswith("http://")
+        settings |= {
+            "endpoint": endpoint,
+            "virtual_hosted_style_request": False,
+            "client_options": {"allow_http": is_http},
+        }
+    if region := os.environ.get(f"{_STORE_PREFIX}REGION"):
+        settings["region"] = region
+    if f"{_STORE_PREFIX}ACCESS_KEY_ID" in os.environ:
+        return {**settings, "credential_provider": Keys()}
     profile = os.environ.get("AWS_PROFILE", "default")
-    if not any(name in os.environ for name in _BEFORE) and _in_profile(profile).get("access_key_id"):
-        how["credential_provider"] = Keys(profile)
-    return how
+    if not any(name in os.environ for name in _PROFILE_OVERRIDES) and _keys_from_profile(profile).get("access_key_id"):
+        settings["credential_provider"] = Keys(profile)
+    return settings
 
 
-def _in_environment(start: str) -> dict[str, str | None]:
-    return {key: os.environ.get(start + name) for key, name in _KEYS.items()}
+def _keys_from_environment(prefix: str) -> dict[str, str | None]:
+    return {key: os.environ.get(prefix + name) for key, name in _KEY_VARIABLES.items()}
 
 
-def _in_profile(name: str) -> dict[str, str | None]:
-    """The keys of a profile, None where it has none: as of one that asks for a login."""
+def _keys_from_profile(name: str) -> dict[str, str | None]:
+    """Read the keys of a profile; they are None if it has none, as in a profile that requires a login."""
     path = Path(os.environ.get("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials").expanduser()
     profiles = configparser.ConfigParser(interpolation=None)
     try:
@@ -163,4 +167,4 @@ def _in_profile(name: str) -> dict[str, str | None]:
         section = profiles[name]
     except (KeyError, OSError, UnicodeError, configparser.Error):
         return {}
-    return {key: section.get("aws_" + variable.lower()) for key, variable in _KEYS.items()}
+    return {key: section.get("aws_" + variable.lower()) for key, variable in _KEY_VARIABLES.items()}

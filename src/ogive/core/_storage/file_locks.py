@@ -9,7 +9,7 @@ if sys.platform == "win32":
 
     _FAIL_IMMEDIATELY, _EXCLUSIVE, _LOCK_VIOLATION = 1, 2, 33
     _LOCKED_BYTE = 2**30
-    """Others cannot read a locked byte, so it lies far behind the text that names the holder."""
+    """Others cannot read a locked byte, so it is far beyond the text that names the holder."""
 
     class _Overlapped(ctypes.Structure):
         _fields_ = (
@@ -31,7 +31,7 @@ def lock_now(descriptor: int, *, shared: bool = False) -> None:
     Raises
     ------
     BlockingIOError
-        Somebody else holds the lock.
+        Another process holds the lock.
     OSError
         The file system has no locks.
     """

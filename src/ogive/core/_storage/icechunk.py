@@ -1,10 +1,10 @@
-"""Stores with a history: the same objects inside an Icechunk repository, where main moves only to what is whole.
+"""Stores with a history: the same objects in an Icechunk repository, whose main branch gets only complete results.
 
     main                   one snapshot per finished `write`; readers pin the one that they open
-    ogive-<fingerprint>    what an unfinished run has finished so far; the next run takes it from there
+    ogive-<fingerprint>    the blocks that an unfinished run has completed; the next run resumes from there
 
-Every snapshot carries its ledger, the files of `<store>.ledger` as one object, so data and checksums can never come
-apart. `_snapshots.py` writes them.
+Every snapshot carries its ledger, the files of `<store>.ledger` as one object, so data and checksums always match.
+`store/_snapshots.py` writes the snapshots.
 """
 
 import json
@@ -24,19 +24,19 @@ from zarr.core.sync import sync
 
 from ...errors import StoreError
 from .._runtime.extras import assert_installed
-from . import credentials as _store_keys
-from ._ledger import ROOT, packed, unpacked
+from . import credentials
+from ._ledger import ROOT, pack_zip, unpack_zip
 from .lock import only_writer
-from .objects import Bucket, Folder, Storage, UnwritableError, _first_line, place_of
+from .objects import Bucket, Folder, Storage, UnwritableError, _first_line, folder_or_bucket
 
 log = logging.getLogger("ogive")
 
-MAIN, _WORK = "main", "ogive-"
-_LEDGER = "ledger/files/c/0"
+MAIN, _WORK_BRANCH_PREFIX = "main", "ogive-"
+_LEDGER_KEY = "ledger/files/c/0"
 
 
-class Papers:
-    """The ledger of a snapshot, with the verbs of a `Storage`: files that last from the next snapshot on."""
+class SnapshotLedger:
+    """The ledger files of a snapshot, with the methods of a `Storage`. Changes persist with the next snapshot."""
 
     def __init__(self, name: str, files: dict[str, bytes]) -> None:
         self.name, self.files = name, files
@@ -57,26 +57,30 @@ class Papers:
         return sorted(self.files)
 
 
+Papers = SnapshotLedger
+"""The name in tasks that an earlier release has pickled."""
+
+
 class Snapshot(Storage):
-    """Storage in a session of a repository: what a snapshot holds, or what a coming one will."""
+    """Storage in a session of a repository: an existing snapshot, or one that is being written."""
 
     def __init__(self, name: str, session: Any, versions: Any = None) -> None:
         self.name, self.session, self.versions = name, session, versions
 
     @cached_property
-    def papers(self) -> Papers:
-        """The ledger."""
+    def papers(self) -> SnapshotLedger:
+        """The ledger files."""
         files = {}
         try:
-            # Icechunk knows no chunks of an array that is not there, and says so.
+            # Icechunk raises an error for a chunk of an array that does not exist.
             if self.has("ledger/files/zarr.json"):
-                files = unpacked(self.get(_LEDGER))
+                files = unpack_zip(self.get(_LEDGER_KEY))
         except (OSError, zipfile.BadZipFile) as error:
-            raise StoreError(f"{self.name}/{_LEDGER}", rule="is damaged", value=error) from None
-        return Papers(f"{self.name}.ledger", files)
+            raise StoreError(f"{self.name}/{_LEDGER_KEY}", rule="is damaged", value=error) from None
+        return SnapshotLedger(f"{self.name}.ledger", files)
 
     def beside(self, suffix: str) -> Any:
-        """The ledger: nothing else lies beside a snapshot."""
+        """Return the ledger, the only sidecar of a snapshot."""
         return self.papers
 
     def exists(self) -> bool:
@@ -91,13 +95,13 @@ class Snapshot(Storage):
         raise FileNotFoundError(f"{self.name}/{key}")
 
     def has(self, key: str) -> bool:
-        """Whether there is an object."""
+        """Return whether an object exists."""
         with suppress(FileNotFoundError):
             return bool(self.get(key))
         return False
 
     def put(self, key: str, data: bytes) -> None:
-        """Write an object; it is seen once a snapshot holds it."""
+        """Write an object; readers see it once a snapshot holds it."""
         with writing(f"{self.name}/{key}"):
             sync(self.session.store.set(key, default_buffer_prototype().buffer.from_bytes(data)))
 
@@ -106,15 +110,15 @@ class Snapshot(Storage):
             sync(self.session.store.delete(key))
 
     def objects(self) -> list[str]:
-        """All objects but the ledger, sorted."""
+        """List the keys of all objects but the ledger, sorted."""
 
-        async def listed() -> list[str]:
+        async def list_keys() -> list[str]:
             return [key async for key in self.session.store.list()]
 
         if self.session is None:
             return []
         with errors(self.name):
-            return sorted(key for key in sync(listed()) if not key.startswith("ledger/"))
+            return sorted(key for key in sync(list_keys()) if not key.startswith("ledger/"))
 
     def clear(self) -> None:
         with writing(self.name):
@@ -124,8 +128,8 @@ class Snapshot(Storage):
         return self.session.store
 
     def put_ledger(self) -> None:
-        """Put the ledger in, as the only chunk of an array of bytes."""
-        data = packed(self.papers.files, zipfile.ZIP_DEFLATED)
+        """Write the ledger as the only chunk of an array of bytes."""
+        data = pack_zip(self.papers.files, zipfile.ZIP_DEFLATED)
         size = {"chunk_shape": [len(data)]}
         group = {"zarr_format": 3, "node_type": "group", "attributes": {}}
         array = {
@@ -141,79 +145,90 @@ class Snapshot(Storage):
         }
         self.put("ledger/zarr.json", json.dumps(group).encode())
         self.put("ledger/files/zarr.json", json.dumps(array).encode())
-        self.put(_LEDGER, data)
+        self.put(_LEDGER_KEY, data)
 
 
 class Versions:
-    """A repository: its snapshots, and where the lock of its writer lies."""
+    """A repository: its snapshots, and the location of its writer's lock."""
 
-    def __init__(self, name: str, repository: Any, storage: Any = None, place: Folder | Bucket | None = None) -> None:
-        self.name, self.repository, self.storage, self.place = name, repository, storage, place
+    def __init__(
+        self, name: str, repository: Any, storage: Any = None, location: Folder | Bucket | None = None
+    ) -> None:
+        self.name, self.repository, self.storage = name, repository, storage
+        self.place = location
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickle, in which an earlier release may have called the location "place"."""
+        vars(self).update(state)
+        if "place" in state:
+            self.place = vars(self).pop("place")
 
     def only_writer(self) -> Any:
-        """Hold the lock; a repository that came open has none, there the second commit is refused."""
+        """Hold the writer's lock. A repository that was passed open has none; its second commit is refused instead."""
         return only_writer(self.place) if self.place is not None else nullcontext(lambda: None)
 
     def create(self) -> bool:
-        """Make the repository if there is none; whether there was none."""
+        """Create the repository unless it exists; return whether it was created."""
         if self.repository is not None:
             return False
         if self.place is not None and self.place.exists():
             raise StoreError(self.name, rule="is no Icechunk repository", fix="choose another path")
-        icechunk = imported()
+        icechunk = import_icechunk()
         # Repositories of format 1 are read and written by Icechunk 1 and 2.
-        how = {} if icechunk.__version__.startswith("1.") else {"spec_version": 1}
+        format_options = {} if icechunk.__version__.startswith("1.") else {"spec_version": 1}
         with writing(self.name):
-            self.repository = icechunk.Repository.create(self.storage, **how)
+            self.repository = icechunk.Repository.create(self.storage, **format_options)
         return True
 
     def remove(self) -> None:
-        """Take away a repository that was made in vain."""
+        """Delete a repository that was created but not used."""
         if self.place is not None:
             self.place.clear()
             self.repository = None
 
-    def at(self, which: str | datetime) -> Snapshot:
-        """The snapshot of a branch, tag, id or moment of main; what comes later does not change it."""
+    def at(self, reference: str | datetime) -> Snapshot:
+        """Return the snapshot of a branch, tag or id, or of main at a time. Later commits do not change it."""
         if self.repository is None:
             return Snapshot(self.name, None, self)
-        with errors(self.name, rule=f"has no snapshot {which}"):
-            if isinstance(which, datetime):
-                session = self.repository.readonly_session(MAIN, as_of=which)
-            elif which in self.repository.list_branches():
-                session = self.repository.readonly_session(which)
-            elif which in self.repository.list_tags():
-                session = self.repository.readonly_session(tag=which)
+        with errors(self.name, rule=f"has no snapshot {reference}"):
+            if isinstance(reference, datetime):
+                session = self.repository.readonly_session(MAIN, as_of=reference)
+            elif reference in self.repository.list_branches():
+                session = self.repository.readonly_session(reference)
+            elif reference in self.repository.list_tags():
+                session = self.repository.readonly_session(tag=reference)
             else:
-                session = self.repository.readonly_session(snapshot_id=which)
+                session = self.repository.readonly_session(snapshot_id=reference)
         return Snapshot(self.name, session, self)
 
     def current(self) -> Snapshot:
-        """What main holds; as long as that is nothing, what the latest unfinished run has saved."""
+        """Return the snapshot of main or, as long as main is empty, that of the latest unfinished run."""
         main = self.at(MAIN)
         heads = {} if main.exists() else self._unfinished_heads()
         return self.at(max(heads, key=lambda branch: heads[branch].written_at)) if heads else main
 
     def saved(self) -> list[str]:
-        """The names of jobs that have saved something apart from main."""
-        notes = [head.metadata for head in self._unfinished_heads().values()]
-        return [str(metadata["fingerprint"]) for metadata in notes if "fingerprint" in metadata]
+        """Return the fingerprints of the jobs that have saved blocks outside main."""
+        head_metadata = [head.metadata for head in self._unfinished_heads().values()]
+        return [str(metadata["fingerprint"]) for metadata in head_metadata if "fingerprint" in metadata]
 
     def _unfinished_heads(self) -> dict[str, Any]:
-        """The latest snapshot of each branch on which an unfinished run is saved."""
+        """Return the latest snapshot of each branch that holds an unfinished run."""
         if self.repository is None:
             return {}
         with errors(self.name):
-            branches = sorted(branch for branch in self.repository.list_branches() if branch.startswith(_WORK))
+            branches = sorted(
+                branch for branch in self.repository.list_branches() if branch.startswith(_WORK_BRANCH_PREFIX)
+            )
             return {branch: next(self.repository.ancestry(branch=branch)) for branch in branches}
 
     def forget(self, fingerprint: str) -> None:
-        """Take away what a run of this job has saved."""
+        """Delete the branch that a run of this job has saved."""
         with writing(self.name):
             self.repository.delete_branch(branch_of(fingerprint))
 
     def unfinished(self, fingerprint: str) -> Snapshot | None:
-        """What a run of this job has saved, if it is not on main yet; a branch left after that is taken away."""
+        """Return what a run of this job has saved, unless it is on main already; then delete the leftover branch."""
         branch = branch_of(fingerprint)
         if self.repository is None or branch not in self.repository.list_branches():
             return None
@@ -227,60 +242,63 @@ class Versions:
 
 
 def branch_of(fingerprint: str) -> str:
-    """The branch where an unfinished run of a job is saved."""
-    return _WORK + fingerprint[:16]
+    """Return the name of the branch that holds an unfinished run of a job."""
+    return _WORK_BRANCH_PREFIX + fingerprint[:16]
 
 
 def snapshot_of(path: Any) -> Snapshot:
-    """What a repository holds now, by its path, URL or `icechunk.Repository`; one that does not exist holds nothing."""
+    """Return the current snapshot for a path, URL or `icechunk.Repository`; an empty one if there is no repository."""
     if isinstance(path, Snapshot):
         return path
-    icechunk = imported()
+    icechunk = import_icechunk()
     if isinstance(path, icechunk.Repository):
         return Versions("Icechunk repository", path).current()
     if not isinstance(path, str | Path):
         raise StoreError("path", rule="must be a path, a URL or an icechunk.Repository", value=type(path).__name__)
-    place = place_of(str(path).rstrip("/"))
-    with errors(place.name):
-        storage = _storage(place)
-        is_repository = place.exists() and icechunk.Repository.exists(storage)
+    location = folder_or_bucket(str(path).rstrip("/"))
+    with errors(location.name):
+        storage = _icechunk_storage(location)
+        is_repository = location.exists() and icechunk.Repository.exists(storage)
         repository = icechunk.Repository.open(storage) if is_repository else None
-    return Versions(place.name, repository, storage, place).current()
+    return Versions(location.name, repository, storage, location).current()
 
 
-def _storage(place: Folder | Bucket) -> Any:
-    icechunk = imported()
-    if isinstance(place, Folder):
+def _icechunk_storage(location: Folder | Bucket) -> Any:
+    icechunk = import_icechunk()
+    if isinstance(location, Folder):
         if "ICECHUNK_LOG" not in os.environ:
-            # It warns on standard output of commits at the same time; our lock does not let them happen.
+            # It warns on standard output of concurrent commits; the writer's lock prevents them.
             icechunk.set_logs_filter("icechunk=error")
-        return icechunk.local_filesystem_storage(str(place.path))
-    address, environment = urlsplit(place.url), os.environ.get
+        return icechunk.local_filesystem_storage(str(location.path))
+    address, environment = urlsplit(location.url), os.environ.get
     if address.scheme != "s3":
         raise StoreError(
-            place.name,
+            location.name,
             rule="only s3:// and paths are opened by name",
             fix="open the icechunk.Repository yourself and pass it as path",
         )
-    own = _store_keys.settings()
-    endpoint = own.get("endpoint") or environment("AWS_ENDPOINT_URL_S3") or environment("AWS_ENDPOINT_URL")
+    settings = credentials.s3_settings()
+    endpoint = settings.get("endpoint") or environment("AWS_ENDPOINT_URL_S3") or environment("AWS_ENDPOINT_URL")
     keys: dict[str, Any] = {"from_env": True}
-    if "credential_provider" in own:
-        ours = own["credential_provider"]()
-        keys = {name: ours[name] for name in ("access_key_id", "secret_access_key")} | {"session_token": ours["token"]}
+    if "credential_provider" in settings:
+        provided = settings["credential_provider"]()
+        keys = {name: provided[name] for name in ("access_key_id", "secret_access_key")} | {
+            "session_token": provided["token"]
+        }
     return icechunk.s3_storage(
         bucket=address.netloc,
         prefix=address.path.strip("/"),
         endpoint_url=endpoint,
         **keys,
-        region=own.get("region") or environment("AWS_REGION") or environment("AWS_DEFAULT_REGION"),
+        region=settings.get("region") or environment("AWS_REGION") or environment("AWS_DEFAULT_REGION"),
         force_path_style=endpoint is not None,
-        allow_http="http://" in str(own.get("endpoint")) or environment("AWS_ALLOW_HTTP", "").lower() in ("true", "1"),
+        allow_http="http://" in str(settings.get("endpoint"))
+        or environment("AWS_ALLOW_HTTP", "").lower() in ("true", "1"),
     )
 
 
-def imported() -> Any:
-    """The package, or what to do to get it."""
+def import_icechunk() -> Any:
+    """Import Icechunk, or raise an error that explains how to install it."""
     assert_installed("a repository", "icechunk", extra="icechunk", error=StoreError)
     import icechunk
 
@@ -288,7 +306,7 @@ def imported() -> Any:
 
 
 def overtaken(name: str) -> StoreError:
-    """The error of a run whose main has moved."""
+    """Return the error for a run during which another run has committed to main."""
     return StoreError(
         name,
         rule="main has moved: another run has committed since this one started, nothing of this one is on main",
@@ -297,16 +315,16 @@ def overtaken(name: str) -> StoreError:
 
 
 @contextmanager
-def errors(name: str, kind: type[StoreError] = StoreError, rule: str = "cannot be read") -> Iterator[None]:
-    """Errors of Icechunk, in ours."""
-    icechunk = imported()
+def errors(name: str, error_class: type[StoreError] = StoreError, rule: str = "cannot be read") -> Iterator[None]:
+    """Convert Icechunk's errors to a StoreError."""
+    icechunk = import_icechunk()
     try:
         yield
     except icechunk.ConflictError:
         raise overtaken(name) from None
     except icechunk.IcechunkError as error:
-        raise kind(name, rule=rule, value=_first_line(error)) from None
+        raise error_class(name, rule=rule, value=_first_line(error)) from None
 
 
-writing = partial(errors, kind=UnwritableError, rule="cannot be written")
-"""The same while something is written."""
+writing = partial(errors, error_class=UnwritableError, rule="cannot be written")
+"""Convert Icechunk's errors to an UnwritableError."""

@@ -1,4 +1,4 @@
-"""A store by its path, address or repository: where it lies, how far it is, what its ledger says."""
+"""Find a store by its path, URL or repository, and read its progress from the ledger."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -7,14 +7,14 @@ from ...errors import StoreError
 from .._inputs.untrusted import understood
 from ._ledger import Books, Plan, attributes_of, counts
 from .icechunk import snapshot_of
-from .objects import Bucket, Folder, Storage, place_of
+from .objects import Bucket, Folder, Storage, folder_or_bucket
 
 if TYPE_CHECKING:
     import icechunk
 
 
 def storage_of(path: Any) -> Storage:
-    """The storage behind a path or URL, or behind an Icechunk repository: an open one, or a name with its suffix.
+    """Return the storage at a path or URL, or of an Icechunk repository (open, or a name ending in `.icechunk`).
 
     Examples
     --------
@@ -25,15 +25,17 @@ def storage_of(path: Any) -> Storage:
         return path
     if not isinstance(path, str | Path) or str(path).rstrip("/").endswith(".icechunk"):
         return snapshot_of(path)
-    return place_of(path)
+    return folder_or_bucket(path)
 
 
 def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
-    """How far a store is: `blocks`, `done`, `failed`; while it is extended, of the extended store, and `new` pairs.
+    """Count the `blocks` of a store, and how many are `done` and `failed`.
 
-    `unreadable`, where there are any, counts scenes that can never be read and whose pairs are flagged.
+    While a store is being extended, the counts are those of the extended store, and `new` counts the added pairs.
 
-    Of a repository: what main holds; before anything is on main, what an unfinished run has saved.
+    `unreadable`, if present, counts the permanently unreadable scenes, whose pairs are flagged.
+
+    For a repository, the counts are those of main, or of an unfinished run as long as main is empty.
 
     Raises
     ------
@@ -45,12 +47,12 @@ def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
 
 
 def ledger(path: "str | Path | icechunk.Repository") -> list[dict[str, Any]]:
-    """All ledger rows of a store, in block order; a row that cannot be read counts as not there."""
+    """Return all ledger rows of a store in block order, skipping those that cannot be read."""
     return Books(storage_of(path)).rows()
 
 
 def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Books, Plan]:
-    """The books and the plan of an existing store.
+    """Return the ledger and the plan of an existing store.
 
     Raises
     ------
@@ -59,10 +61,13 @@ def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Books, P
     """
     target = storage_of(path)
     attributes_of(target)
-    books = Books(target)
-    plan = books.plan()
+    store_ledger = Books(target)
+    plan = store_ledger.plan()
     if plan is None:
         raise StoreError(
-            target.name, rule="its ledger is missing", value=books.place.name, fix="copy it together with the store"
+            target.name,
+            rule="its ledger is missing",
+            value=store_ledger.place.name,
+            fix="copy it together with the store",
         )
-    return books, plan
+    return store_ledger, plan

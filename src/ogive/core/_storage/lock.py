@@ -1,8 +1,8 @@
-"""One writer per store: a second run is refused, and a dead one never stands in the way.
+"""One writer per store: a second run is refused, and a dead run never blocks a new one.
 
-In a folder the lock is that of the operating system on `<store>.lock`, which dies with its process. In a bucket it is
-an object that its holder rewrites every few seconds, under the condition that nobody else has: a run that finds it
-unchanged for longer takes it over. Only the holder's own clock measures that, so a wrong clock does no harm.
+In a folder, the lock is the operating system's lock on `<store>.lock`, which ends with its process. In a bucket it is a
+lease: an object that its holder rewrites every few seconds with a conditional write. A run that sees no such heartbeat
+for some time takes the lease over. Each run measures that time on its own clock, so a wrong clock does no harm.
 """
 
 import itertools
@@ -26,12 +26,12 @@ from .objects import Bucket, Folder, Storage, Tag, UnwritableError
 log = logging.getLogger("ogive")
 
 BEAT = 5.0
-"""Seconds between two signs of life of a writer in a bucket."""
-PATIENCE = 4
-"""Beats without a sign after which a writer counts as dead."""
-_KEY = "writer.json"
+"""Interval between two heartbeats of a writer in a bucket [s]."""
+TIMEOUT_HEARTBEATS = 4
+"""Number of missed heartbeats after which a writer counts as dead."""
+_LEASE_KEY = "writer.json"
 BLOCKS = "blocks.lock"
-"""The file of the ledger that is locked while blocks are put: network file systems lock files, never folders."""
+"""The ledger file that is locked while blocks are written: network file systems lock files, never folders."""
 
 
 @contextmanager
@@ -41,12 +41,12 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
     Yields
     ------
     callable
-        To be called now and then; raises if the lock was lost.
+        A check to call regularly; it raises if the lock was lost.
 
     Raises
     ------
     StoreError
-        Somebody else is writing.
+        Another run is writing.
     """
     if isinstance(target, Folder):
         with _locked_file(target.beside(".lock").path):
@@ -56,11 +56,11 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
         if target.service == "http":
             raise UnwritableError(
                 target.name,
-                rule="lies on a web server, which is for reading",
+                rule="is on a web server, which is read-only",
                 fix="write to a folder, or to s3://, gs:// or az://",
             )
-        with _beating(target.beside(".lock")) as still_ours:
-            yield still_ours
+        with _lease(target.beside(".lock")) as assert_held:
+            yield assert_held
 
 
 def _me() -> dict[str, Any]:
@@ -71,10 +71,10 @@ def _me() -> dict[str, Any]:
     }
 
 
-def _refused(name: str, holder: bytes) -> StoreError:
+def _busy_error(name: str, holder: bytes) -> StoreError:
     try:
-        who = json.loads(holder)
-        value = f"process {who['pid']} on {who['host']} since {who['since']}"
+        record = json.loads(holder)
+        value = f"process {record['pid']} on {record['host']} since {record['since']}"
     except (ValueError, KeyError, TypeError):
         value = None
     return StoreError(
@@ -88,189 +88,193 @@ def _locked_file(path: Path) -> Iterator[None]:
         fix = command("mkdir", *([] if _files.WINDOWS else ["-p"]), path.parent)
         raise StoreError(str(path).removesuffix(".lock"), rule="its folder must exist", fix=fix)
     try:
-        while not _lock(number := _files.retry_while_open(os.open, path, os.O_RDWR | os.O_CREAT, 0o644), path):
-            # The holder before us has just taken the file away; ours has no name any more.
-            os.close(number)
+        while not _try_lock(descriptor := _files.retry_while_open(os.open, path, os.O_RDWR | os.O_CREAT, 0o644), path):
+            # The previous holder has just deleted the file that was opened here.
+            os.close(descriptor)
     except OSError as error:
         raise UnwritableError(
             str(path).removesuffix(".lock"), rule="cannot be written", value=error.strerror, fix="get write access"
         ) from error
     try:
-        with suppress(OSError):  # no room even for our name: the lock holds without it
-            os.ftruncate(number, 0)
-            os.write(number, json.dumps(_me()).encode())
+        with suppress(OSError):  # the disk is full: the lock holds without the holder's name
+            os.ftruncate(descriptor, 0)
+            os.write(descriptor, json.dumps(_me()).encode())
         yield
     finally:
-        # Windows removes no open file: neither ours, nor that of a writer who comes between these steps.
+        # Windows removes no open file: neither this one, nor that of a writer that starts between these steps.
         if _files.WINDOWS:
-            os.close(number)
-        with suppress(OSError):  # read-only by now: a file that nobody holds locks nobody out
+            os.close(descriptor)
+        with suppress(OSError):  # read-only by now: a leftover file that is not locked blocks no writer
             path.unlink(missing_ok=True)
         if not _files.WINDOWS:
-            os.close(number)
+            os.close(descriptor)
 
 
-def _lock(number: int, path: Path) -> bool:
-    """Lock an open file; False if it is not the file of that name any more."""
+def _try_lock(descriptor: int, path: Path) -> bool:
+    """Lock an open file; return False if the path no longer names this file."""
     try:
-        lock_now(number)
+        lock_now(descriptor)
     except BlockingIOError:
-        holder = os.read(number, 4096)
-        os.close(number)
-        raise _refused(str(path), holder) from None
+        holder = os.read(descriptor, 4096)
+        os.close(descriptor)
+        raise _busy_error(str(path), holder) from None
     except (OSError, ImportError) as error:
         log.warning("%s: there are no locks here (%s); do not write to one store twice at once", path, error)
         return True
-    return _is_there(number, path)
+    return _is_linked(descriptor, path)
 
 
 @contextmanager
 def block_lock(ledger: Storage, *, alone: bool = False) -> Iterator[None]:
-    """Held while the objects of one block are put; many blocks hold it side by side.
+    """Hold a shared lock while the objects of one block are written; many blocks can hold it at once.
 
-    It ties the look at the plan to the writing after it: no task of a run before ours can write into a store that
-    replaced its own. In a bucket nothing can, so there the plan is looked at again before the row.
+    The lock makes checking the plan and writing one step, so a task of an earlier run cannot write into a store that
+    has replaced its own. Buckets have no such lock; there the plan is checked again before the row is written.
 
     Parameters
     ----------
     alone : bool
-        Wait until no block is being put, and keep it so.
+        Wait until no block is being written, and keep all blocks from writing.
 
     Raises
     ------
     StoreError
-        A task of another run does not come to its end.
+        A task of another run does not finish in time.
     """
-    number = _held(ledger.path / BLOCKS, alone) if isinstance(ledger, Folder) else None
+    descriptor = _acquire_block_lock(ledger.path / BLOCKS, alone) if isinstance(ledger, Folder) else None
     try:
         yield
     finally:
-        if number is not None:
-            os.close(number)
+        if descriptor is not None:
+            os.close(descriptor)
 
 
-def _held(path: Path, alone: bool) -> int | None:
-    """The open file that holds the lock; None where there is no ledger, or no lock to be had."""
-    end = time.monotonic() + BEAT * PATIENCE
-    while (number := _opened(path)) is not None:
+def _acquire_block_lock(path: Path, alone: bool) -> int | None:
+    """Return the descriptor that holds the lock; None if there is no ledger or the lock file cannot be opened."""
+    deadline = time.monotonic() + BEAT * TIMEOUT_HEARTBEATS
+    while (descriptor := _open_lock_file(path)) is not None:
         try:
-            lock_now(number, shared=not alone)
-            if _is_there(number, path):
-                return number
-            os.close(number)  # it went with the ledger of a store that was replaced
+            lock_now(descriptor, shared=not alone)
+            if _is_linked(descriptor, path):
+                return descriptor
+            os.close(descriptor)  # the file was deleted with the ledger of a replaced store
         except BlockingIOError:
-            os.close(number)
-            if time.monotonic() > end:
+            os.close(descriptor)
+            if time.monotonic() > deadline:
                 raise StoreError(
                     str(path.parent).removesuffix(".ledger"),
                     rule="tasks of another run are still writing to it",
                     fix="stop the cluster of that run",
                 ) from None
             time.sleep(0.01)
-        except (OSError, ImportError):  # the file system has no locks; `only_writer` has said so
-            return number
+        except (OSError, ImportError):  # the file system has no locks; `only_writer` has logged that
+            return descriptor
     return None
 
 
-def _opened(path: Path) -> int | None:
-    """A file open for writing, without which a network file system locks nothing; for reading if it is another user's.
+def _open_lock_file(path: Path) -> int | None:
+    """Open the lock file for writing, which locks on network file systems need; for reading if it is another user's.
 
-    Stores of earlier releases have none yet.
+    The file is created if necessary: stores of earlier releases have none.
     """
-    for how in (os.O_RDWR | os.O_CREAT, os.O_RDONLY):
+    for mode in (os.O_RDWR | os.O_CREAT, os.O_RDONLY):
         with suppress(OSError):
-            return os.open(path, how, 0o666)
+            return os.open(path, mode, 0o666)
     return None
 
 
-def _is_there(number: int, path: Path) -> bool:
-    """Whether an open file still has its name."""
+def _is_linked(descriptor: int, path: Path) -> bool:
+    """Return whether a path still names an open file."""
     try:
-        return os.fstat(number).st_ino == path.stat().st_ino
+        return os.fstat(descriptor).st_ino == path.stat().st_ino
     except FileNotFoundError:
         return False
 
 
 @contextmanager
-def _beating(place: Bucket) -> Iterator[Callable[[], None]]:
-    # A sign of life that comes after three minutes is none.
-    place = Bucket(place.url, give_up=max(BEAT, 5.0))
-    me = _me() | {"run": uuid.uuid4().hex}
-    first_tag = _acquire(place, me)
+def _lease(bucket: Bucket) -> Iterator[Callable[[], None]]:
+    # A heartbeat that is retried for obstore's default of three minutes would come too late.
+    bucket = Bucket(bucket.url, give_up=max(BEAT, 5.0))
+    holder = _me() | {"run": uuid.uuid4().hex}
+    first_tag = _acquire_lease(bucket, holder)
     stop, lost = threading.Event(), threading.Event()
 
-    def beat(tag: Tag | None) -> None:
-        alive = time.monotonic()
+    def send_heartbeats(tag: Tag | None) -> None:
+        last_heartbeat = time.monotonic()
         for count in itertools.count(1):
             if stop.wait(BEAT):
                 return
             try:
-                tag = place.swap(_KEY, _entry(me, count), tag) or _ours(place, me)
+                tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, count), tag) or _recover_tag(bucket, holder)
             except StoreError as error:
                 log.warning("%s", error)
-                if time.monotonic() - alive > BEAT * (PATIENCE - 1):
+                if time.monotonic() - last_heartbeat > BEAT * (TIMEOUT_HEARTBEATS - 1):
                     break
                 continue
             if tag is None:
                 break
-            alive = time.monotonic()
+            last_heartbeat = time.monotonic()
         lost.set()
 
-    def still_ours() -> None:
+    def assert_held() -> None:
         if lost.is_set():
             raise StoreError(
-                place.name.removesuffix(".lock"),
-                rule="another run has taken over; this one gave no sign of life",
+                bucket.name.removesuffix(".lock"),
+                rule="another run has taken over; this one missed its heartbeats",
                 fix="let the other one finish",
             )
 
-    thread = threading.Thread(target=beat, args=(first_tag,), daemon=True)
+    thread = threading.Thread(target=send_heartbeats, args=(first_tag,), daemon=True)
     thread.start()
     try:
-        yield still_ours
+        yield assert_held
     finally:
         stop.set()
         thread.join()
         if not lost.is_set():
-            place.delete(_KEY)
+            bucket.delete(_LEASE_KEY)
 
 
-def _acquire(place: Bucket, me: dict[str, Any]) -> Tag:
-    tag = place.swap(_KEY, _entry(me, 0), None)
+def _acquire_lease(bucket: Bucket, holder: dict[str, Any]) -> Tag:
+    tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), None)
     if tag is not None:
         return tag
     try:
-        holder, seen = place.tagged(_KEY)
+        previous, previous_tag = bucket.get_with_tag(_LEASE_KEY)
     except FileNotFoundError:
-        return _acquire(place, me)
-    if not _dead(holder):
-        log.warning("%s: another run was here; waiting %.0f s for a sign of life", place.name, BEAT * PATIENCE)
-        time.sleep(BEAT * PATIENCE)
-    tag = place.swap(_KEY, _entry(me, 0), seen)
+        return _acquire_lease(bucket, holder)
+    if not _dead(previous):
+        log.warning(
+            log.warning(
+                "%s: locked by another run; waiting %.0f s for a heartbeat", bucket.name, BEAT * TIMEOUT_HEARTBEATS
+            )
+        )
+        time.sleep(BEAT * TIMEOUT_HEARTBEATS)
+    tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), previous_tag)
     if tag is None:
-        raise _refused(place.name, holder)
+        raise _busy_error(bucket.name, previous)
     return tag
 
 
-def _ours(place: Bucket, me: dict[str, Any]) -> Tag | None:
-    """The tag of the entry if it is ours after all: the answer to our last beat was lost."""
+def _recover_tag(bucket: Bucket, holder: dict[str, Any]) -> Tag | None:
+    """Return the lease's tag if this run still holds it: then only the response to its last heartbeat was lost."""
     try:
-        holder, tag = place.tagged(_KEY)
-        return tag if json.loads(holder)["run"] == me["run"] else None
+        entry, tag = bucket.get_with_tag(_LEASE_KEY)
+        return tag if json.loads(entry)["run"] == holder["run"] else None
     except (FileNotFoundError, ValueError, KeyError, TypeError):
         return None
 
 
-def _entry(me: dict[str, Any], count: int) -> bytes:
-    return json.dumps(me | {"beat": count}).encode()
+def _lease_entry(holder: dict[str, Any], count: int) -> bytes:
+    return json.dumps(holder | {"beat": count}).encode()
 
 
 def _dead(holder: bytes) -> bool:
-    """Whether the holder was a process of this machine that is gone."""
+    """Return whether the holder was a process on this machine that has ended."""
     import psutil  # comes with distributed; os.kill(pid, 0) would send Ctrl-C on Windows
 
     try:
-        who = json.loads(holder)
-        return who["host"] == socket.gethostname() and not psutil.pid_exists(int(who["pid"]))
+        record = json.loads(holder)
+        return record["host"] == socket.gethostname() and not psutil.pid_exists(int(record["pid"]))
     except (ValueError, KeyError, TypeError, OSError, OverflowError):
         return False

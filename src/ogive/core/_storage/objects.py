@@ -1,8 +1,8 @@
-"""Where a store and its ledger lie: a folder, or a prefix in a bucket.
+"""The storage of a store and its ledger: a folder, or a prefix in a bucket.
 
-A few verbs on objects are all that the ledger store needs; an object is there whole or not at all. Buckets are reached
-through obstore (`s3://`, `gs://`, `az://`, and `http(s)://` for reading), which takes endpoint and credentials from the
-environment, as every other program does: they never pass through ogive.
+A store needs only a few operations on objects, and every write is atomic. Buckets are accessed through obstore
+(`s3://`, `gs://`, `az://`, and `http(s)://` for reading), which takes endpoint and credentials from the environment, as
+every other program does: they never pass through ogive.
 """
 
 import errno
@@ -27,20 +27,20 @@ from .. import _files
 from .._files import CLOSE_IT, expand_home, retry_while_open
 from .._inputs.urls import is_url as is_url
 from .._inputs.urls import local_path, scheme_of
-from . import credentials as _store_keys
+from . import credentials
 
-_OPEN_FILES = 14
-"""Files that a thread writes together: those of a block. macOS allows a process 256."""
-_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
+_MAX_OPEN_FILES = 14
+"""Files that a thread writes in one batch, as many as a block has. macOS allows a process 256 open files."""
+_NEW_FILE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
 CONNECTIONS = 16
 """Objects that are read from or written to a bucket at the same time."""
 Tag = dict[str, str]
-"""What tells the versions of an object apart: the ETag for S3 and Azure, the generation for Google."""
-_ROOM, _RIGHTS = "make room or get write access", "check address and access rights"
+"""The identifier of an object's version: the ETag for S3 and Azure, the generation for Google."""
+_WRITE_FIX, _READ_FIX = "make room or get write access", "check address and access rights"
 
 
 class UnwritableError(StoreError):
-    """Nothing can be written where the store lies; no block can be, so the run stops at once."""
+    """The storage cannot be written. Every block would fail, so the run stops at once."""
 
 
 class Storage(Protocol):
@@ -50,28 +50,28 @@ class Storage(Protocol):
     """Path or URL, as users write it."""
 
     def beside(self, suffix: str) -> "Storage":
-        """The storage whose name is longer by a suffix."""
+        """Return the storage whose name is this one's plus a suffix."""
 
     def exists(self) -> bool:
-        """Whether anything lies there, an empty folder included."""
+        """Return whether anything exists at this path, even an empty folder."""
 
     def get(self, key: str) -> bytes:
-        """The bytes of an object; FileNotFoundError where there is none."""
+        """Read an object; raise FileNotFoundError if it does not exist."""
 
     def put(self, key: str, data: bytes) -> None:
-        """Write an object, or replace it. StoreError where that cannot be done."""
+        """Write or replace an object; raise StoreError if that fails."""
 
     def delete(self, key: str) -> None:
-        """Take an object away; one that is not there is no error."""
+        """Delete an object; a missing object is not an error."""
 
     def objects(self) -> list[str]:
-        """All objects, sorted."""
+        """List the keys of all objects, sorted."""
 
     def clear(self) -> None:
-        """Take everything away, the folder included."""
+        """Delete all objects, and the folder itself."""
 
     def zarr(self) -> Any:
-        """A store to read with zarr."""
+        """Return a Zarr store for reading."""
 
 
 class Folder(Storage):
@@ -94,54 +94,54 @@ class Folder(Storage):
         except FileNotFoundError:
             raise
         except OSError as error:
-            raise _unreadable(str(self.path / key), error) from error
+            raise _read_error(str(self.path / key), error) from error
 
     def put(self, key: str, data: bytes) -> None:
-        self.put_together({key: data})
+        self.put_batch({key: data})
 
-    def put_together(self, objects: Mapping[str, bytes]) -> None:
-        """Write under other names, wait until all is on the disk, rename. One wait mostly serves all files."""
-        # Texts and descriptors: for the small objects of a block, paths and files would take as long as the system.
-        ending, path, drafts = f".{uuid.uuid4().hex}.partial", self.name, dict[str, int]()
+    def put_batch(self, objects: Mapping[str, bytes]) -> None:
+        """Write to temporary names, sync them to the disk, then rename. The first sync mostly covers all files."""
+        # Strings and descriptors: for a block's small files, Path and file objects cost as much as the system calls.
+        suffix, path, drafts = f".{uuid.uuid4().hex}.partial", self.name, dict[str, int]()
         try:
             try:
                 for key, data in objects.items():
                     path = f"{self.name}/{key}"
-                    drafts[path] = _created(path + ending)
-                    left = memoryview(data)
-                    while left:
-                        left = left[os.write(drafts[path], left) :]
+                    drafts[path] = _create_file(path + suffix)
+                    remaining = memoryview(data)
+                    while remaining:
+                        remaining = remaining[os.write(drafts[path], remaining) :]
                 for descriptor in drafts.values():
-                    _begin_saving(descriptor)
+                    _start_writeback(descriptor)
                 for path in drafts:
                     _wait_for_disk(drafts[path])
             finally:
                 _close(drafts.values())
             for path in drafts:
-                retry_while_open(os.replace, path + ending, path)
+                retry_while_open(os.replace, path + suffix, path)
         except BaseException as error:
             for draft in drafts:
                 with suppress(OSError):
-                    Path(draft + ending).unlink()
+                    Path(draft + suffix).unlink()
             if isinstance(error, OSError):
-                raise _unwritable(path, error) from error
+                raise _write_error(path, error) from error
             raise
 
     def delete(self, key: str) -> None:
-        with _writing(self.path / key):
+        with _wrap_write_errors(self.path / key):
             retry_while_open((self.path / key).unlink, True)
 
     def rename(self, target: "Folder") -> None:
-        """Give the folder another name, which must be free."""
-        with _writing(self.path):
+        """Rename the folder; the new name must be free."""
+        with _wrap_write_errors(self.path):
             retry_while_open(self.path.rename, target.path)
 
     def objects(self) -> list[str]:
         return sorted(p.relative_to(self.path).as_posix() for p in self.path.rglob("*") if not p.is_dir())
 
     def clear(self) -> None:
-        # Again where a task of another run adds or renames a file meanwhile: it learns of its end at the next block.
-        with _writing(self.path):
+        # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
+        with _wrap_write_errors(self.path):
             for _ in range(100):
                 try:
                     retry_while_open(shutil.rmtree, self.path)
@@ -167,7 +167,7 @@ class Bucket(Storage):
     ----------
     url : str
     give_up : float, optional
-        How long a request is tried again [s]; default is obstore's three minutes.
+        Time for which a request is retried [s]; the default is obstore's three minutes.
     """
 
     def __init__(self, url: str, give_up: float | None = None) -> None:
@@ -175,17 +175,17 @@ class Bucket(Storage):
         self.name = self.url.split("?")[0]
         self.service = ""
         try:
-            self.service = _store_keys.service_of(self.url)
-            how = _store_keys.settings_for(self.url, self.service)
+            self.service = credentials.service_of(self.url)
+            settings = credentials.settings_for(self.url, self.service)
             if give_up is not None:
-                how["retry_config"] = {"retry_timeout": timedelta(seconds=give_up)}
-            self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **how)
+                settings["retry_config"] = {"retry_timeout": timedelta(seconds=give_up)}
+            self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **settings)
         except Exception as error:
             raise StoreError(
                 self.name,
                 rule="must be the address of a bucket",
                 value=_first_line(error),
-                fix=_store_keys.LOGIN.get(self.service, "begin it with s3://, gs:// or az://"),
+                fix=credentials.LOGIN_FIXES.get(self.service, "begin it with s3://, gs:// or az://"),
             ) from None
 
     def beside(self, suffix: str) -> "Bucket":
@@ -198,42 +198,42 @@ class Bucket(Storage):
                 self.get("zarr.json")
                 return True
             return False
-        with self._reading():
+        with self._wrap_read_errors():
             return any(len(chunk) for chunk in obstore.list(self.store, chunk_size=1))
 
     def get(self, key: str) -> bytes:
-        return self.tagged(key)[0]
+        return self.get_with_tag(key)[0]
 
     def put(self, key: str, data: bytes) -> None:
-        with self._writing(key):
+        with self._wrap_write_errors(key):
             obstore.put(self.store, key, data)
 
     def swap(self, key: str, data: bytes, tag: Tag | None) -> Tag | None:
-        """Write an object only if it is as it was read: `tag` as of `tagged` or `swap`, None where nothing lies.
+        """Write an object only if its version is still `tag`, or, with None, only if it does not exist.
 
         Returns
         -------
         Tag or None
-            The new tag; None where somebody else was faster.
+            The new tag; None if another writer was faster.
         """
         mode: Any = "create" if tag is None else tag
-        faster = (AlreadyExistsError, PreconditionError, *([] if tag is None else [FileNotFoundError]))
-        with self._writing(key), suppress(*faster):
-            return _tag(obstore.put(self.store, key, data, mode=mode))
+        conflicts = (AlreadyExistsError, PreconditionError, *([] if tag is None else [FileNotFoundError]))
+        with self._wrap_write_errors(key), suppress(*conflicts):
+            return _tag_from(obstore.put(self.store, key, data, mode=mode))
         return None
 
-    def tagged(self, key: str) -> tuple[bytes, Tag]:
-        """An object and the tag of this version of it; FileNotFoundError where there is none."""
-        with self._reading(key):
-            answer = obstore.get(self.store, key)
-            return bytes(answer.bytes()), _tag(answer.meta)
+    def get_with_tag(self, key: str) -> tuple[bytes, Tag]:
+        """Read an object and the tag of its version; raise FileNotFoundError if it does not exist."""
+        with self._wrap_read_errors(key):
+            response = obstore.get(self.store, key)
+            return bytes(response.bytes()), _tag_from(response.meta)
 
     def delete(self, key: str) -> None:
-        with self._writing(key), suppress(FileNotFoundError):
+        with self._wrap_write_errors(key), suppress(FileNotFoundError):
             obstore.delete(self.store, key)
 
     def objects(self) -> list[str]:
-        with self._reading():
+        with self._wrap_read_errors():
             return sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk)
 
     def clear(self) -> None:
@@ -245,41 +245,41 @@ class Bucket(Storage):
         return ObjectStore(self.store, read_only=True)
 
     @contextmanager
-    def _writing(self, key: str) -> Iterator[None]:
-        """Errors of obstore, in ours."""
+    def _wrap_write_errors(self, key: str) -> Iterator[None]:
+        """Convert obstore's errors to an UnwritableError."""
         try:
             yield
         except Exception as error:
-            fix = _store_keys.LOGIN.get(self.service, _ROOM)
-            if isinstance(error, FileNotFoundError):  # what is written need not be there, but its bucket
+            fix = credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
+            if isinstance(error, FileNotFoundError):  # in a write, only the bucket can be missing
                 fix = "make the bucket, or check its name"
-            raise _unwritable(f"{self.name}/{key}", error, fix) from None
+            raise _write_error(f"{self.name}/{key}", error, fix) from None
 
     @contextmanager
-    def _reading(self, key: str = "") -> Iterator[None]:
-        """The same; an object that is not there is a FileNotFoundError."""
+    def _wrap_read_errors(self, key: str = "") -> Iterator[None]:
+        """Convert obstore's errors to a StoreError, or to FileNotFoundError for a missing object."""
         name = f"{self.name}/{key}" if key else self.name
         try:
             yield
         except Exception as error:
             if key and isinstance(error, FileNotFoundError):
                 raise FileNotFoundError(name) from None
-            raise _unreadable(name, error, _store_keys.LOGIN.get(self.service, _RIGHTS)) from None
+            raise _read_error(name, error, credentials.LOGIN_FIXES.get(self.service, _READ_FIX)) from None
 
 
-def place_of(path: str | Path) -> Folder | Bucket:
-    """The storage at a path or address."""
+def folder_or_bucket(path: str | Path) -> Folder | Bucket:
+    """Return the storage at a path or URL."""
     if isinstance(path, str) and scheme_of(path) == "file" and is_url(path):
         path = local_path(path)
     return Bucket(str(path)) if is_url(path) else Folder(Path(expand_home(path)).absolute())
 
 
-def for_all(do: Callable[[str], Any], keys: Iterable[str], storage: Storage) -> list[Any]:
-    """Call for many objects, in order where they lie in a folder, some at a time where each takes a round trip."""
+def for_all(function: Callable[[str], Any], keys: Iterable[str], storage: Storage) -> list[Any]:
+    """Call a function for each key: one by one in a folder, concurrently where each call takes a round trip."""
     if isinstance(storage, Folder):
-        return [do(key) for key in keys]
+        return [function(key) for key in keys]
     with ThreadPoolExecutor(CONNECTIONS) as pool:
-        return list(pool.map(do, keys))
+        return list(pool.map(function, keys))
 
 
 def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
@@ -288,8 +288,8 @@ def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
         for_all(lambda key: storage.put(key, objects[key]), objects, storage)
         return
     entries = list(objects.items())
-    for first in range(0, len(entries), _OPEN_FILES):
-        storage.put_together(dict(entries[first : first + _OPEN_FILES]))
+    for first in range(0, len(entries), _MAX_OPEN_FILES):
+        storage.put_batch(dict(entries[first : first + _MAX_OPEN_FILES]))
 
 
 def _read_file(path: Path) -> bytes:
@@ -301,59 +301,59 @@ def _read_file(path: Path) -> bytes:
         raise
 
 
-def _created(path: str) -> int:
-    """The descriptor of a new file, whose folder is made if it is missing."""
+def _create_file(path: str) -> int:
+    """Create a file, and its folder if that is missing; return the descriptor."""
     try:
-        return os.open(path, _NEW_FILE, 0o666)
+        return os.open(path, _NEW_FILE_FLAGS, 0o666)
     except FileNotFoundError:
         os.makedirs(path.rpartition("/")[0], exist_ok=True)  # noqa: PTH103
-        return os.open(path, _NEW_FILE, 0o666)
+        return os.open(path, _NEW_FILE_FLAGS, 0o666)
 
 
-def _begin_saving(descriptor: int) -> None:
-    """Have Linux write a file to the disk now, so that all files of a block are on their way before the first wait."""
+def _start_writeback(descriptor: int) -> None:
+    """Make Linux start writing a file to the disk, so that all files of a block are under way before the first sync."""
     if sys.platform == "linux":
         with suppress(OSError):  # a mere hint
             os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def _wait_for_disk(descriptor: int) -> None:
-    """Until the bytes of a file are safe, and its length; its times do not matter."""
+    """Wait until the bytes and the length of a file are on the disk; its timestamps do not matter."""
     getattr(os, "fdatasync", os.fsync)(descriptor)
 
 
 def _close(descriptors: Iterable[int]) -> None:
-    """Errors are passed over: the wait for the disk has told them, or another is on its way."""
+    """Close files and ignore errors: the sync has reported them already, or another error is being raised."""
     for descriptor in descriptors:
         with suppress(OSError):
             os.close(descriptor)
 
 
-def _tag(about: Any) -> Tag:
-    return {name: str(about[name]) for name in ("e_tag", "version") if about.get(name)}
+def _tag_from(metadata: Any) -> Tag:
+    return {name: str(metadata[name]) for name in ("e_tag", "version") if metadata.get(name)}
 
 
 @contextmanager
-def _writing(path: Path | str) -> Iterator[None]:
-    """Errors of the file system, in ours."""
+def _wrap_write_errors(path: Path | str) -> Iterator[None]:
+    """Convert errors of the file system to an UnwritableError."""
     try:
         yield
     except OSError as error:
-        raise _unwritable(str(path), error) from error
+        raise _write_error(str(path), error) from error
 
 
-def _unwritable(name: str, error: Exception, fix: str = _ROOM) -> UnwritableError:
-    if _files.WINDOWS and isinstance(error, PermissionError) and fix == _ROOM:
+def _write_error(name: str, error: Exception, fix: str = _WRITE_FIX) -> UnwritableError:
+    if _files.WINDOWS and isinstance(error, PermissionError) and fix == _WRITE_FIX:
         fix = f"{CLOSE_IT} or get write access"
     again = "then run the same line again; what is written stays valid"
     return UnwritableError(name, rule="cannot be written", value=_first_line(error), fix=f"{fix}, {again}")
 
 
-def _unreadable(name: str, error: Exception, fix: str = _RIGHTS) -> StoreError:
+def _read_error(name: str, error: Exception, fix: str = _READ_FIX) -> StoreError:
     return StoreError(name, rule="cannot be read", value=_first_line(error), fix=fix)
 
 
 def _first_line(error: Exception) -> str:
-    """What happened, without the queries of addresses and without what a library prints to debug itself."""
+    """Return the first line of an error, without credentials and queries in URLs or a library's debug output."""
     text = getattr(error, "strerror", None) or (str(error).strip() or type(error).__name__).splitlines()[0]
     return re.sub(r"\?[^\s'\"]*", "", re.sub(r"//[^/@\s]*@", "//", text))

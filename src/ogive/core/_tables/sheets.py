@@ -20,7 +20,7 @@ from .._files import expand_home
 from .._inputs.text import decoded
 from .._inputs.untrusted import understood, without_secrets
 from .._runtime.extras import assert_installed
-from .._storage.objects import is_url, place_of
+from .._storage.objects import is_url, folder_or_bucket
 
 Known = Callable[[str], bool]
 """Whether a cell is a heading that somebody asks for."""
@@ -115,7 +115,7 @@ def _read_bytes(path: str | Path, what: str, kind: type[OgiveError]) -> bytes:
     try:
         if is_url(path):
             folder, _, name = str(path).rpartition("/")
-            data = place_of(folder).get(name)
+            data = folder_or_bucket(folder).get(name)
         else:
             limits.TABLE_BYTES.check(Path(path).stat().st_size, what)
             data = Path(path).read_bytes()
