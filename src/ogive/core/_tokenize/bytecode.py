@@ -1,7 +1,7 @@
-"""What a function does, as a checksum: its byte code, defaults, closure, and the functions and values that it names.
+"""Tokens of a function: its byte code, defaults and closure, and the functions and values that it refers to.
 
-Functions of this package and of the libraries below it are known by their names: a release that mends one must not make
-another computation of every unfinished run. All others are somebody's own, and change from one try to the next.
+Functions of ogive and of the libraries below it are identified by name, so that a release which fixes one does not turn
+every unfinished run into another computation. All other functions are the user's, and may change between two attempts.
 """
 
 import dis
@@ -43,17 +43,19 @@ LIBRARIES = sys.stdlib_module_names | {
     "xdem",
     "zarr",
 }
-"""Packages whose functions are known by name."""
-_FILLS = frozenset({"add", "append", "appendleft", "clear", "extend", "insert", "pop", "popleft", "remove", "update"})
-"""Methods that change what they belong to."""
-_ATTRIBUTES = ("LOAD_ATTR", "LOAD_METHOD")
-_GLOBALS = ("LOAD_GLOBAL", "LOAD_NAME")
-_LOADS = (*_GLOBALS, "LOAD_DEREF")
-"""Steps of byte code that name an attribute, a global value, any value."""
+"""Packages whose functions are identified by name."""
+_MUTATING_METHODS = frozenset(
+    {"add", "append", "appendleft", "clear", "extend", "insert", "pop", "popleft", "remove", "update"}
+)
+"""Methods that modify their object."""
+_ATTRIBUTE_LOADS = ("LOAD_ATTR", "LOAD_METHOD")
+_GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME")
+_VARIABLE_LOADS = (*_GLOBAL_LOADS, "LOAD_DEREF")
+"""Instructions that load an attribute, a global variable, and a global or closure variable."""
 
 
-def is_library(thing: Any) -> bool:
-    """Whether a function or class is known by its name.
+def is_library(value: Any) -> bool:
+    """Return whether a function or class belongs to one of the `LIBRARIES`, and so is identified by name.
 
     Examples
     --------
@@ -61,110 +63,114 @@ def is_library(thing: Any) -> bool:
     >>> is_library(len), is_library(np.add), is_library(type("Mine", (), {"__module__": "mine"}))
     (True, True, False)
     """
-    module = getattr(thing, "__module__", None) or getattr(type(thing), "__module__", "")
+    module = getattr(value, "__module__", None) or getattr(type(value), "__module__", "")
     return str(module).partition(".")[0] in LIBRARIES
 
 
-def parts(function: FunctionType, checksum: Callable[[Any], bytes]) -> Iterator[bytes]:
-    """What a function is made of.
+def function_tokens(function: FunctionType, tokenize: Callable[[Any], bytes]) -> Iterator[bytes]:
+    """Yield the tokens that identify a function.
 
     Parameters
     ----------
     function : function
-    checksum : callable
-        Of any value that the function has or names.
+    tokenize : callable
+        Returns the token of a value that the function holds or refers to.
 
     Examples
     --------
     >>> def scaled(factor):
     ...     return lambda x: x * factor
-    >>> def told(function):
-    ...     return b"|".join(parts(function, lambda value: repr(value).encode()))
-    >>> told(scaled(2)) == told(scaled(2)), told(scaled(2)) == told(scaled(3))
+    >>> def token(function):
+    ...     return b"|".join(function_tokens(function, lambda value: repr(value).encode()))
+    >>> token(scaled(2)) == token(scaled(2)), token(scaled(2)) == token(scaled(3))
     (True, False)
     """
     code = function.__code__
-    yield from _code(code, skipped=function.__doc__)
-    yield checksum(function.__defaults__)
-    yield checksum(function.__kwdefaults__)
-    # What a function fills itself, a list of calls or a cache, is no part of what it does.
-    filled = set(_filled(code))
+    yield from _code_tokens(code, skipped=function.__doc__)
+    yield tokenize(function.__defaults__)
+    yield tokenize(function.__kwdefaults__)
+    # Values that the function modifies, such as a list of calls or a cache, do not define what it computes.
+    mutated = set(_mutated_names(code))
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        if name not in filled:
+        if name not in mutated:
             yield name.encode()
             try:
-                yield checksum(cell.cell_contents)
+                yield tokenize(cell.cell_contents)
             except ValueError:  # not set yet
                 continue
-    steps = [step for inner in _all(code) for step in dis.get_instructions(inner)]
-    attributes = {step.argval for step in steps if step.opname in _ATTRIBUTES}
-    for name in sorted({step.argval for step in steps if step.opname in _GLOBALS} - filled):
+    instructions = [instruction for inner in _walk_code(code) for instruction in dis.get_instructions(inner)]
+    attributes = {instruction.argval for instruction in instructions if instruction.opname in _ATTRIBUTE_LOADS}
+    for name in sorted(
+        {instruction.argval for instruction in instructions if instruction.opname in _GLOBAL_LOADS} - mutated
+    ):
         if name in function.__globals__:
             yield name.encode()
-            yield from _named(function.__globals__[name], attributes, checksum)
+            yield from _global_tokens(function.__globals__[name], attributes, tokenize)
 
 
-def _named(value: Any, attributes: Iterable[str], checksum: Callable[[Any], bytes]) -> Iterator[bytes]:
-    """A global value; of somebody's own module, what is used of it."""
+def _global_tokens(value: Any, attributes: Iterable[str], tokenize: Callable[[Any], bytes]) -> Iterator[bytes]:
+    """Yield the token of a global value; for a module of the user's, the tokens of the attributes that are used."""
     if isinstance(value, ModuleType) and value.__name__.partition(".")[0] not in LIBRARIES:
-        yield from (checksum(vars(value)[name]) for name in sorted(attributes) if name in vars(value))
+        yield from (tokenize(vars(value)[name]) for name in sorted(attributes) if name in vars(value))
     else:
-        yield checksum(value)
+        yield tokenize(value)
 
 
-def _code(code: CodeType, skipped: str | None = None) -> Iterator[bytes]:
-    """Byte code and constants, without what tells where it is written: file, lines and docstring."""
+def _code_tokens(code: CodeType, skipped: str | None = None) -> Iterator[bytes]:
+    """Yield byte code and constants, without file name, line numbers and docstring."""
     yield code.co_code
     yield repr((code.co_names, code.co_varnames, code.co_freevars, code.co_flags)).encode()
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _code(constant)
+            yield from _code_tokens(constant)
         elif isinstance(constant, frozenset):
             yield repr(sorted(map(repr, constant))).encode()
         elif constant is not skipped or skipped is None:
             yield repr(constant).encode()
 
 
-def _all(code: CodeType) -> Iterator[CodeType]:
-    """A function's code and that of all functions in it."""
+def _walk_code(code: CodeType) -> Iterator[CodeType]:
+    """Yield a function's code and that of all functions nested in it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _all(constant)
+            yield from _walk_code(constant)
 
 
-def _filled(code: CodeType) -> Iterator[str]:
-    """Names whose values the code changes: `seen.append(...)`, `cache[key] = ...`, `nonlocal count; count += 1`."""
-    for inner in _all(code):
-        steps = [i for i in dis.get_instructions(inner) if i.opname not in ("CACHE", "PUSH_NULL", "COPY_FREE_VARS")]
-        for k, step in enumerate(steps):
-            if step.opname in ("STORE_GLOBAL", "STORE_DEREF"):
-                yield step.argval
-            before = steps[max(0, k - 2) : k]
-            if step.opname in _ATTRIBUTES and step.argval in _FILLS:
-                yield from (i.argval for i in before[-1:] if i.opname in _LOADS)
-            elif step.opname == "STORE_SUBSCR":
-                yield from (i.argval for i in before[:1] if i.opname in _LOADS)
+def _mutated_names(code: CodeType) -> Iterator[str]:
+    """Yield the names whose values the code modifies: `seen.append(...)`, `cache[key] = ...`, `count += 1`."""
+    for inner in _walk_code(code):
+        instructions = [
+            i for i in dis.get_instructions(inner) if i.opname not in ("CACHE", "PUSH_NULL", "COPY_FREE_VARS")
+        ]
+        for k, instruction in enumerate(instructions):
+            if instruction.opname in ("STORE_GLOBAL", "STORE_DEREF"):
+                yield instruction.argval
+            before = instructions[max(0, k - 2) : k]
+            if instruction.opname in _ATTRIBUTE_LOADS and instruction.argval in _MUTATING_METHODS:
+                yield from (i.argval for i in before[-1:] if i.opname in _VARIABLE_LOADS)
+            elif instruction.opname == "STORE_SUBSCR":
+                yield from (i.argval for i in before[:1] if i.opname in _VARIABLE_LOADS)
 
 
 def state(value: Any) -> dict[str, Any]:
-    """What an object holds, without what it has worked out and kept for itself."""
+    """Return the attributes of an object, without its cached properties."""
     attributes = dict(getattr(value, "__dict__", {}))
-    for kind in type(value).__mro__:
-        slots = vars(kind).get("__slots__", ())
+    for cls in type(value).__mro__:
+        slots = vars(cls).get("__slots__", ())
         names = (slots,) if isinstance(slots, str) else slots
         attributes |= {name: getattr(value, name) for name in names if hasattr(value, name) and name != "__weakref__"}
     cached = [name for name in attributes if isinstance(getattr(type(value), name, None), cached_property)]
     return {name: part for name, part in attributes.items() if name not in cached}
 
 
-def members(kind: type) -> dict[str, Any]:
-    """What somebody's own class says of its objects: functions and constants."""
-    own: dict[str, Any] = {}
-    for cls in reversed(kind.__mro__):
+def class_members(user_class: type) -> dict[str, Any]:
+    """Return the functions and constants that a user's class defines or inherits from other classes of the user's."""
+    members: dict[str, Any] = {}
+    for cls in reversed(user_class.__mro__):
         if not is_library(cls):
             for name, member in vars(cls).items():
                 inner = getattr(member, "__func__", getattr(member, "fget", getattr(member, "func", member)))
                 if isinstance(inner, FunctionType) or not (name.startswith("__") or hasattr(member, "__get__")):
-                    own[name] = inner
-    return own
+                    members[name] = inner
+    return members

@@ -1,6 +1,6 @@
-"""Checksums of values, functions and objects that are the same in every run of a script.
+"""Tokens (checksums) of values, functions and objects that are equal in every run of a script.
 
-What pickling gives, or the names of dask, changes with places in memory and with the order of imports.
+Pickles and Dask's own tokens cannot serve: they change with memory addresses and with the order of imports.
 """
 
 import datetime as dt
@@ -8,7 +8,7 @@ import hashlib
 import re
 import sys
 import zlib
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, partial
@@ -23,9 +23,12 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .._jit.cache import PACKAGE
-from .bytecode import is_library, members, parts, state
+from .bytecode import class_members, function_tokens, is_library, state
 
-_WRITTEN = (
+Rule = Callable[["Look", Any], Iterable[bytes]]
+"""A function that splits a value into the tokens of its parts."""
+
+_REPR_TYPES = (
     type(None),
     bool,
     int,
@@ -46,11 +49,11 @@ _WRITTEN = (
     dt.tzinfo,
     GeoBox,
 )
-"""Values that are what they look like in print."""
-_HOLD_NOTHING = frozenset({"_thread", "itertools", "logging", "threading"})
-"""Modules whose objects are no values: locks, counters, loggers."""
+"""Types whose `repr` identifies their values."""
+_STATELESS_MODULES = frozenset({"_abc", "_thread", "itertools", "logging", "threading"})
+"""Modules whose objects do not affect a result: locks, counters, loggers, caches of abstract classes."""
 _LARGE = 2**30
-"""Bytes in memory that are looked at in full, a third of a second; of more, every thousandth value."""
+"""Bytes of arrays that are hashed in full, in a third of a second; beyond them, every thousandth value is hashed."""
 _CHUNK_BYTES = 2**20
 """Larger arrays are hashed by a CRC of each part of this size, which is several times faster than SHA-256."""
 VERSION = 2
@@ -58,7 +61,7 @@ VERSION = 2
 
 
 def code_of(function: Any) -> dict[str, str]:
-    """A checksum of what somebody's own function does, by the version of Python that has compiled it.
+    """Return the checksum of a user's function, keyed by the version of Python that compiled it.
 
     Examples
     --------
@@ -66,88 +69,108 @@ def code_of(function: Any) -> dict[str, str]:
     >>> code_of(one) == code_of(two)
     False
     """
-    name, look = f"python {sys.version_info[0]}.{sys.version_info[1]} code", Look(version=1)
-    checksums = {name: look(function).hex()[:16]}
-    if look.saw_large:
+    name, tokenizer = f"python {sys.version_info[0]}.{sys.version_info[1]} code", Look(version=1)
+    checksums = {name: tokenizer(function).hex()[:16]}
+    if tokenizer.saw_large:
         checksums[f"{name} and arrays"] = Look()(function).hex()[:16]
     return checksums
 
 
 class Look:
-    """Checksums of whatever a graph holds."""
+    """Computes the tokens of the values in a Dask graph, and records what it meets on the way.
 
-    def __init__(self, version: int = VERSION) -> None:
+    Parameters
+    ----------
+    version : int
+        The version of the hash, see `VERSION`.
+    rules : sequence of (type, callable)
+        Rules for further types and their subclasses; they take precedence over the built-in ones. The callable takes
+        the tokenizer and a value, and returns the tokens of the parts that identify the value.
+
+    Examples
+    --------
+    >>> by_length = Look(rules=[(list, lambda tokenizer, value: [tokenizer(len(value))])])
+    >>> by_length([1, 2]) == by_length([3, 4]), Look()([1, 2]) == Look()([3, 4])
+    (True, False)
+    """
+
+    def __init__(self, version: int = VERSION, rules: Sequence[tuple[Any, Rule]] = ()) -> None:
         self.version = version
+        self._rule_for = cache(partial(_find_rule, (*rules, *HOW)))
         self.saw_large = False
-        """Whether an array was hashed on which the versions differ."""
+        """True once an array was hashed for which the versions differ."""
         self.names: dict[Any, bytes] = {}
-        """Steps by the name that dask gives them."""
+        """The tokens of layers, by their names in Dask's graph."""
         self.files: set[Path] = set()
+        """Source files of the ogive functions and classes that were hashed by name."""
         self.writings: set[str] = set()
+        """Identifiers of the writes that produced the stores which the graph reads."""
         self.unseen: set[str] = set()
-        self.known: dict[int, tuple[Any, bytes]] = {}
-        """Checksums by identity; the things are held, or others would take their place in memory."""
-        self.above: list[int] = []
-        self.left = _LARGE
+        """Descriptions of the values that could not be hashed in full."""
+        self._cache: dict[int, tuple[Any, bytes]] = {}
+        """Tokens by `id`, each with its value: a value that was freed would pass its `id` on to another."""
+        self._ancestors: list[int] = []
+        """The `id` of each value that contains the current one, outermost first."""
+        self._bytes_left = _LARGE
 
     def __call__(self, value: Any) -> bytes:
-        """The checksum of a value, or the value where that is short."""
-        kind = type(value)
-        if kind is str:
+        """Return the token of a value: its checksum, or its text if it is a string or a scalar."""
+        value_type = type(value)
+        if value_type is str:
             return self.names.get(value) or f"str {value}".encode()
-        how = _how(kind)  # type: ignore[arg-type]
-        if how is None:
-            return f"{kind.__name__} {value!r}".encode()
-        if id(value) in self.known:
-            return self.known[id(value)][1]
-        if id(value) in self.above:  # it holds itself
-            return f"above {len(self.above) - self.above.index(id(value))}".encode()
-        self.above.append(id(value))
-        checksum = joined(kind.__name__, how(self, value))
-        self.above.pop()
-        if kind is not tuple:
-            self.known[id(value)] = value, checksum
+        rule = self._rule_for(value_type)  # type: ignore[arg-type]
+        if rule is None:
+            return f"{value_type.__name__} {value!r}".encode()
+        if id(value) in self._cache:
+            return self._cache[id(value)][1]
+        if id(value) in self._ancestors:  # a reference cycle
+            return f"above {len(self._ancestors) - self._ancestors.index(id(value))}".encode()
+        self._ancestors.append(id(value))
+        checksum = joined(value_type.__name__, rule(self, value))
+        self._ancestors.pop()
+        if value_type is not tuple:
+            self._cache[id(value)] = value, checksum
         return checksum
 
-    def _name(self, thing: Any) -> list[bytes]:
-        """A library's function or class; of this package, its file is noted too."""
-        module = str(getattr(thing, "__module__", None) or "")
+    def _name(self, value: Any) -> list[bytes]:
+        """Identify a library's function or class by name; for one of ogive, also record its source file."""
+        module = str(getattr(value, "__module__", None) or "")
         file = getattr(sys.modules.get(module), "__file__", None)
         if module.partition(".")[0] == "ogive" and file is not None and Path(file).is_relative_to(PACKAGE):
             self.files.add(Path(file))
-        return [f"{module}.{getattr(thing, '__qualname__', getattr(thing, '__name__', ''))}".encode()]
+        return [f"{module}.{getattr(value, '__qualname__', getattr(value, '__name__', ''))}".encode()]
 
     def _function(self, value: FunctionType) -> Iterable[bytes]:
-        return self._name(value) if is_library(value) else parts(value, self)
+        return self._name(value) if is_library(value) else function_tokens(value, self)
 
     def _class(self, value: type) -> Iterable[bytes]:
-        return self._name(value) if is_library(value) else self._items(members(value))
+        return self._name(value) if is_library(value) else self._items(class_members(value))
 
     def _builtin(self, value: Any) -> Iterable[bytes]:
         owner = getattr(value, "__self__", None)
         return self._name(value) if isinstance(owner, ModuleType | None) else [*self._name(value), self(owner)]
 
-    def _each(self, value: Iterable[Any]) -> Iterable[bytes]:
+    def _sequence(self, value: Iterable[Any]) -> Iterable[bytes]:
         return map(self, value)
 
-    def _any_order(self, value: Iterable[Any]) -> Iterable[bytes]:
+    def _set(self, value: Iterable[Any]) -> Iterable[bytes]:
         return sorted(map(self, value))
 
     def _items(self, value: Mapping[Any, Any]) -> Iterable[bytes]:
         return sorted(joined("item", (self(key), self(item))) for key, item in value.items())
 
     def _array(self, value: NDArray[Any]) -> Iterable[bytes]:
-        about = f"{value.dtype} {value.shape}".encode()
+        header = f"{value.dtype} {value.shape}".encode()
         if value.dtype.kind in "OT":
-            return [about, *map(self, value.ravel().tolist())]
-        self.left -= value.nbytes
-        if self.left < 0:
+            return [header, *map(self, value.ravel().tolist())]
+        self._bytes_left -= value.nbytes
+        if self._bytes_left < 0:
             self.unseen.add("999 of 1000 values of what is in memory beyond 1 GB")
             value = value.reshape(-1)[::1000]
         data = np.ascontiguousarray(value).reshape(-1).view(np.uint8)
         is_large = data.size > _CHUNK_BYTES
         self.saw_large |= is_large
-        return [about, _hash_large(data) if is_large and self.version > 1 else _hash_version_1(data)]
+        return [header, _hash_large(data) if is_large and self.version > 1 else _hash_version_1(data)]
 
     def _table(self, value: Any) -> Iterable[bytes]:
         columns = [value.to_numpy()] if value.ndim == 1 else [value[name].to_numpy() for name in value.columns]
@@ -155,42 +178,43 @@ class Look:
         return map(self, [*index, *getattr(value, "columns", ()), *columns])
 
     def _variable(self, value: xr.Variable) -> Iterable[bytes]:
-        # Asked for by its name, data that are read lazily would be read.
+        # Accessing `.data` would load lazily read data.
         return [self(value.dims), self(state(value)["_data"])]
 
-    def _labelled(self, value: xr.DataArray | xr.Dataset) -> Iterable[bytes]:
-        whole = value if isinstance(value, xr.Dataset) else value.to_dataset(name="values")
-        return self._items(dict(whole.variables))
+    def _dataset(self, value: xr.DataArray | xr.Dataset) -> Iterable[bytes]:
+        dataset = value if isinstance(value, xr.Dataset) else value.to_dataset(name="values")
+        return self._items(dict(dataset.variables))
 
     def _object(self, value: Any) -> Iterable[bytes]:
-        """All that it holds, if that can be told; else its class, and a note."""
-        kind = type(value)
-        package = str(kind.__module__).partition(".")[0]
+        """Tokenize the state of an object if that is possible; else only its class, which is recorded as unhashed."""
+        value_type = type(value)
+        package = str(value_type.__module__).partition(".")[0]
         if hasattr(value, "py_func"):  # a function that numba has compiled
             return [self(value.py_func)]
-        if package != "dask" and callable(value) and is_library(kind):
+        if package != "dask" and callable(value) and is_library(value_type):
             curried = [self(getattr(value, name)) for name in ("func", "args", "keywords") if hasattr(value, name)]
             if curried or hasattr(value, "__name__"):
                 return curried or self._name(value)
         if package == "dask":
-            # A task has its own key, a reference that of another one.
+            # The key of a task is its arbitrary name; the key of a reference identifies another task.
             contents = {
                 name: item for name, item in state(value).items() if not name.startswith("_") and name != "name"
             }
             contents = {name: item for name, item in contents.items() if name != "key" or len(contents) == 1}
         elif package == "xarray":
-            return [*self._name(kind), *self._lazy(value)]
+            return [*self._name(value_type), *self._lazy(value)]
         elif is_dataclass(value):
             contents = {f.name: getattr(value, f.name, None) for f in fields(value)}
-        elif package == "ogive" or not is_library(kind):
+        elif package == "ogive" or not is_library(value_type):
             contents = state(value)
         else:
-            self.unseen |= set() if package in _HOLD_NOTHING else {f"{kind.__module__}.{kind.__qualname__}"}
-            return self._name(kind)
-        return [self(kind), *self._items(contents)]
+            if package not in _STATELESS_MODULES:
+                self.unseen.add(f"{value_type.__module__}.{value_type.__qualname__}")
+            return self._name(value_type)
+        return [self(value_type), *self._items(contents)]
 
     def _lazy(self, value: Any) -> Iterable[bytes]:
-        """xarray's layers above a file, and the file."""
+        """Tokenize xarray's lazy wrappers around a file, and the file."""
         inner = [getattr(value, name) for name in ("array", "key", "func", "tuple") if hasattr(value, name)]
         if inner:
             return map(self, inner)
@@ -200,78 +224,63 @@ class Look:
         return [str(file).encode(), str(name).encode()]
 
 
-HOW: list[tuple[Any, Callable[[Look, Any], Iterable[bytes]]]] = [
+HOW: list[tuple[Any, Rule]] = [
     (FunctionType, Look._function),
     (type, Look._class),
-    (MethodType, lambda look, value: (look(value.__func__), look(value.__self__))),
-    (partial, lambda look, value: (look(value.func), look(value.args), look(value.keywords))),
+    (MethodType, lambda tokenizer, value: (tokenizer(value.__func__), tokenizer(value.__self__))),
+    (partial, lambda tokenizer, value: (tokenizer(value.func), tokenizer(value.args), tokenizer(value.keywords))),
     ((BuiltinFunctionType, np.ufunc, ModuleType), Look._builtin),
     (np.ndarray, Look._array),
-    ((list, tuple), Look._each),
-    ((set, frozenset), Look._any_order),
+    ((list, tuple), Look._sequence),
+    ((set, frozenset), Look._set),
     (dict, Look._items),
     ((pd.Index, pd.Series, pd.DataFrame), Look._table),
     (xr.Variable, Look._variable),
-    ((xr.DataArray, xr.Dataset), Look._labelled),
-    (np.random.SeedSequence, lambda look, value: (look(value.entropy), look(value.spawn_key))),
-    (np.random.BitGenerator, lambda look, value: (look(value.state),)),
-    (np.random.Generator, lambda look, value: (look(value.bit_generator),)),
-    (np.random.RandomState, lambda look, value: (look(value.get_state()),)),
+    ((xr.DataArray, xr.Dataset), Look._dataset),
+    (np.random.SeedSequence, lambda tokenizer, value: (tokenizer(value.entropy), tokenizer(value.spawn_key))),
+    (np.random.BitGenerator, lambda tokenizer, value: (tokenizer(value.state),)),
+    (np.random.Generator, lambda tokenizer, value: (tokenizer(value.bit_generator),)),
+    (np.random.RandomState, lambda tokenizer, value: (tokenizer(value.get_state()),)),
 ]
-"""Types and the functions that split their values into parts; the first match wins, the default is `_object`."""
+"""The built-in rules by type; the first match wins, and the default is `_object`."""
 
 
-def register_tokenizer(value_type: type, split: Callable[[Look, Any], Iterable[bytes]]) -> None:
-    """Define how values of a type and of its subclasses are hashed; the latest registration wins.
-
-    Parameters
-    ----------
-    value_type : type
-    split : callable
-        Takes the tokenizer and a value, and returns the tokens of the parts that identify the value. The name of the
-        value's class is hashed with them.
-    """
-    HOW.insert(0, (value_type, split))
-    _how.cache_clear()
-
-
-@cache
-def _how(kind: type) -> Callable[[Look, Any], Iterable[bytes]] | None:
-    """How to look at things of a class; None where they are what they look like in print."""
-    if issubclass(kind, _WRITTEN):
+def _find_rule(rules: Sequence[tuple[Any, Rule]], value_type: type) -> Rule | None:
+    """Return the first rule that matches a type; None if `repr` identifies its values."""
+    if issubclass(value_type, _REPR_TYPES):
         return None
-    return next((how for kinds, how in HOW if issubclass(kind, kinds)), Look._object)
+    return next((rule for types, rule in rules if issubclass(value_type, types)), Look._object)
 
 
 def _file_of(value: Any) -> tuple[str | None, Any]:
-    """The file behind an array of xarray, with size and date where it lies here, and the name of the array in it."""
+    """Return the file behind a lazy array of xarray (with size and date if it is local), and the array's name in it."""
     source = getattr(value, "datastore", getattr(value, "manager", None))
     if source is not None:  # netCDF, or an image
-        opened = getattr(source, "_manager", source)
-        names: Collection[Any] = [getattr(source, "_filename", None), *getattr(opened, "_args", ())]
+        manager = getattr(source, "_manager", source)
+        names: Collection[Any] = [getattr(source, "_filename", None), *getattr(manager, "_args", ())]
         name = next((str(name) for name in names if isinstance(name, str | Path)), None)
-        return name and _dated(Path(name)), getattr(value, "variable_name", None)
+        return name and _file_signature(Path(name)), getattr(value, "variable_name", None)
     if not hasattr(value, "get_array"):
         return None, None
     array = value.get_array()  # Zarr
     root = getattr(array.store, "root", None)
     if root is None:
         return (None if "memory" in str(array.store) else str(array.store)), array.path
-    places = [Path(root, array.path, name) for name in ("zarr.json", ".zarray")]
-    return next((_dated(place) for place in places if place.exists()), None), array.path
+    metadata_files = [Path(root, array.path, name) for name in ("zarr.json", ".zarray")]
+    return next((_file_signature(file) for file in metadata_files if file.exists()), None), array.path
 
 
-def _dated(file: Path) -> str:
+def _file_signature(file: Path) -> str:
     if not file.exists():
         return str(file).split("?")[0]
-    about = file.stat()
-    return f"{file.name} {about.st_size} {about.st_mtime_ns}"
+    stat = file.stat()
+    return f"{file.name} {stat.st_size} {stat.st_mtime_ns}"
 
 
 def _hash_large(data: NDArray[np.uint8]) -> bytes:
     """Hash every byte of a large array."""
-    parts = (data[start : start + _CHUNK_BYTES] for start in range(0, data.size, _CHUNK_BYTES))
-    return joined("parts", (zlib.crc32(part.data).to_bytes(4, "little") for part in parts))
+    chunks = (data[start : start + _CHUNK_BYTES] for start in range(0, data.size, _CHUNK_BYTES))
+    return joined("parts", (zlib.crc32(chunk.data).to_bytes(4, "little") for chunk in chunks))
 
 
 def _hash_version_1(data: NDArray[np.uint8]) -> bytes:
@@ -284,9 +293,9 @@ def _hash_version_1(data: NDArray[np.uint8]) -> bytes:
     return digest.digest()
 
 
-def joined(kind: str, texts: Iterable[bytes]) -> bytes:
-    """One checksum of several; where one ends and the next begins counts, too."""
-    digest = hashlib.sha256(kind.encode())
-    for text in texts:
-        digest.update(len(text).to_bytes(8, "little") + text)
+def joined(label: str, parts: Iterable[bytes]) -> bytes:
+    """Hash a label and several parts. Lengths are hashed too, so moving a boundary between parts changes the hash."""
+    digest = hashlib.sha256(label.encode())
+    for part in parts:
+        digest.update(len(part).to_bytes(8, "little") + part)
     return digest.digest()
