@@ -20,8 +20,8 @@ from report import Limit, Row, Table
 from speed import Setting
 
 from ogive.cube import _regions
-from ogive.cube._io.cache_policy import Kept
-from ogive.cube._io.tile_cache import Pieces
+from ogive.cube._io.cache_policy import TileCachePolicy
+from ogive.cube._io.tile_cache import TileCache
 from ogive.store.explain import MOST_KEPT
 from ogive.track.blocks import Blocks
 
@@ -96,12 +96,12 @@ class _NoPixels:
         return _NoPixels(tuple(len(range(n)[side]) for n, side in zip(self.shape, window, strict=True)), self.itemsize)
 
 
-@mock.patch("ogive.cube._io.tile_cache._apart", lambda piece: piece)
+@mock.patch("ogive.cube._io.tile_cache._copy_to_pages", lambda piece: piece)
 def _fetched_in_region(
-    given: scale_paper.Assumptions, pairs: Any, layout: Blocks, kept: Kept, region: Sequence[range]
+    given: scale_paper.Assumptions, pairs: Any, layout: Blocks, kept: TileCachePolicy, region: Sequence[range]
 ) -> float:
     """Bytes that the blocks of one region fetch of images and masks, from the first pair to the last."""
-    pieces, unit, fetched = Pieces(), (given.internal, given.internal), Counter[int]()
+    pieces, unit, fetched = TileCache(), (given.internal, given.internal), Counter[int]()
     begun: set[tuple[int, int]] = set()
 
     def reader(parts: int) -> Any:
@@ -122,14 +122,20 @@ def _fetched_in_region(
         files = list(product(dict.fromkeys(pairs[layout.rows(batch)].ravel().tolist()), (1, 2)))
         for scene, parts in files:
             if (scene, parts) not in begun:
-                pieces.fill((scene, parts), in_file(*corners, parts), unit, kept.most, reader(parts))
+                pieces.fill((scene, parts), in_file(*corners, parts), unit, kept.max_bytes, reader(parts))
         begun.update(files)
         for place, parts in product(product(*region), (1, 2)):
-            margins: Any = [[-(-n // parts) for n in layout.beyond(axis, k, kept.side)] for axis, k in enumerate(place)]
-            (rows, columns), around = in_file(place, place, parts), Kept(kept.most, kept.side, margins)
+            margins: Any = [
+                [-(-n // parts) for n in layout.beyond(axis, k, kept.region_side_blocks)]
+                for axis, k in enumerate(place)
+            ]
+            (rows, columns), around = (
+                in_file(place, place, parts),
+                TileCachePolicy(kept.max_bytes, kept.region_side_blocks, margins),
+            )
             for file in files[parts - 1 :: 2]:
-                pieces.under(file, rows, columns, unit, around, reader(parts))
-    pieces.forget()
+                pieces.tiles_under(file, rows, columns, unit, around, reader(parts))
+    pieces.clear()
     return fetched[1] * given.image_bytes + fetched[2] * given.mask_bytes
 
 
@@ -153,13 +159,13 @@ def years(given: scale_paper.Assumptions) -> Table:
         pairs, layout = scale_paper.planned(given, scale_paper.SPANS[name])
         wanted = _regions.count_cached_scenes(list(pairs[:, None]), layout)
         side = _regions.region_side(layout, wanted, int(1e9 * MOST_KEPT))
-        kept = Kept(_regions.cache_bytes(layout, wanted, side), side)
+        kept = TileCachePolicy(_regions.cache_bytes(layout, wanted, side), side)
         regions = _kinds_of_regions(given, layout, side)
         fetched = sum(n * _fetched_in_region(given, pairs, layout, kept, region) for region, n in regions.items())
         scenes = np.unique(pairs).size
         files = scenes * given.size**2 * (given.image_bytes + given.mask_bytes / 4)
         figures = {"scenes": scenes, "pairs": len(pairs), "region px": side * layout.tile * layout.step}
-        figures |= {"kept GB": kept.most / 1e9, FETCHED: fetched / files}
+        figures |= {"kept GB": kept.max_bytes / 1e9, FETCHED: fetched / files}
         rows.append(Row(f"pairs of {name}", figures, [Limit(FETCHED, high=most)]))
     about = (
         f"{given.years} years of {given.size} x {given.size} px, one process. A count without files or matching: the "

@@ -66,7 +66,7 @@ def test_pickled_tasks_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """A cube, its matches and their series, as a scheduler would keep them."""
     # The pixels come from here, as the scenes were files of that day.
     monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._io.decode.pixels", lambda *_: None)  # there are no files to take them from
+    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)  # there are no files to take them from
     with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
         kept = pickle.loads(archive.read("tasks.pickle"))
     matches = runpy.run_path(str(GOLDEN / "make.py"))["matches"]
@@ -90,7 +90,7 @@ def release(tmp_path_factory: pytest.TempPathFactory):
 def test_pickled_tasks_of_every_step_run(release, monkeypatch: pytest.MonkeyPatch) -> None:
     folder, make = release
     monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._io.decode.pixels", lambda *_: None)
+    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)
     pickled = pickle.loads((folder / "tasks.pickle").read_bytes())
     current = make["tasks"](make["matches"]().compute().chunk({"mid_date": 20, "y": 8, "x": 8}))
     assert pickled.keys() == current.keys()

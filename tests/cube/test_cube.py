@@ -20,7 +20,7 @@ from ogive import cube as cubes
 from ogive import grid as grids
 from ogive import options
 from ogive.cube import quality
-from ogive.cube._io.read import relation
+from ogive.cube._io.assets import relation
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError
 from ogive.testing.fakes.readers import FakeReader
 from support.servers import range_server

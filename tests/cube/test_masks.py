@@ -145,7 +145,7 @@ def test_of_a_region_only_what_is_near_is_read(tmp_path):
         region.to_crs(crs).to_file(tmp_path / name)
         assert len(_clip.outlines_near(tmp_path / name, name, BOX, 100.0, None)) < 20
         xr.testing.assert_identical(masks.outlines(tmp_path / name, BOX, buffer=40.0), expected)
-    assert len(_clip.near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
+    assert len(_clip.select_near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
 
 
 def test_there_may_be_no_water(tmp_path):
@@ -168,8 +168,8 @@ def test_elevations_are_read_where_the_grid_is(monkeypatch):
     whole = dem.odc.reproject(BOX, resampling="bilinear", dst_nodata=np.nan).values
     rows, columns = _clip._window(dem, BOX)
     assert (rows.stop - rows.start) * (columns.stop - columns.start) < dem.size / 20
-    for piece in (_clip._PIECE, 100):
-        monkeypatch.setattr(_clip, "_PIECE", piece)
+    for piece in (_clip._MAX_STRIP_PIXELS, 100):
+        monkeypatch.setattr(_clip, "_MAX_STRIP_PIXELS", piece)
         np.testing.assert_allclose(_clip.elevations(dem, BOX), whole, atol=1e-2)
     monkeypatch.setattr(limits, "ELEVATIONS", replace(limits.ELEVATIONS, most=100))
     with pytest.raises(MaskError, match="at most 100 pixels"):

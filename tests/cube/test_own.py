@@ -49,10 +49,10 @@ def grid(size: float, pixels: int, left: float = 600000, top: float = 5200000) -
 )
 def test_every_window_is_the_slice_of_the_whole(whole, tmp_path):
     file = photograph(tmp_path / "a.tif", grid(1, 150))
-    values = file.pixels(whole, "cubic")
+    values = file.read_window(whole, "cubic")
     assert np.isfinite(values).mean() > 0.8
     part = np.s_[7:23, 4:29]
-    np.testing.assert_allclose(file.pixels(whole[part], "cubic"), values[part], atol=2e-3)
+    np.testing.assert_allclose(file.read_window(whole[part], "cubic"), values[part], atol=2e-3)
 
 
 @pytest.mark.slow

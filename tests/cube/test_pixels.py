@@ -13,9 +13,10 @@ from odc.geo.geobox import GeoBox
 
 from ogive import options
 from ogive.cube._io import cache_policy, tile_cache
-from ogive.cube._io.cache_policy import Kept
-from ogive.cube._io.prefetch import read_ahead
-from ogive.cube._io.read import Asset, OdcReader, _item, read
+from ogive.cube._io.cache_policy import TileCachePolicy
+from ogive.cube._io.loaders import _minimal_item
+from ogive.cube._io.prefetch import prefetch_assets
+from ogive.cube._io.read import Asset, OdcReader, read
 from ogive.errors import ReadError
 from support.servers import range_server, remote_range_server
 
@@ -74,17 +75,17 @@ def windows(grid: GeoBox) -> list[GeoBox]:
 def test_pixels_are_those_of_the_loader(asset: Asset, parts: int) -> None:
     how = {"dtype": "float32", "nodata": float("nan"), "groupby": "id", "resampling": "nearest", "fail_on_error": True}
     expected = [
-        (window, odc.stac.load([_item(asset)], bands=["data"], geobox=window, **how)["data"].values[0])
+        (window, odc.stac.load([_minimal_item(asset)], bands=["data"], geobox=window, **how)["data"].values[0])
         for window in windows(GRID.zoom_out(1 / parts))
     ]
     for most in (0, 2**20, 2**28):
-        with cache_policy.of_run(f"same {most} {parts}", Kept(most, margins=WHOLE)):
+        with cache_policy.run_scope(f"same {most} {parts}", TileCachePolicy(most, margins=WHOLE)):
             for window, loaded in expected:
                 np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), loaded)
 
 
 def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
-    with cache_policy.of_run("once", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(4) as pool:
+    with cache_policy.run_scope("once", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(4) as pool:
         for read in [pool.submit(copy_context().run, OdcReader().read, asset, w, "cubic") for w in windows(GRID)]:
             read.result()
     assert sum(decoded) == 700 * 900
@@ -93,17 +94,19 @@ def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
 @pytest.mark.parametrize("parts", [1, 2])
 def test_what_no_neighbour_wants_is_not_kept(asset: Asset, decoded: list[int], parts: int, monkeypatch) -> None:
     """Two blocks side by side, with a halo of 20 px."""
-    pieces, grid = tile_cache.Pieces(), GRID.zoom_out(1 / parts)
-    monkeypatch.setattr(tile_cache, "PIECES", pieces)
+    pieces, grid = tile_cache.TileCache(), GRID.zoom_out(1 / parts)
+    monkeypatch.setattr(tile_cache, "TILE_CACHE", pieces)
     blocks = {(0, 300): grid[:, : 600 * parts], (560, 0): grid[:, 560 * parts :]}
     expected = [OdcReader().read(asset, window, "nearest") for window in blocks.values()]
     decoded.clear()
-    with cache_policy.of_run("spent", Kept(2**28)):
+    with cache_policy.run_scope("spent", TileCachePolicy(2**28)):
         for (beside, window), pixels in zip(blocks.items(), expected, strict=True):
-            with cache_policy.around(((0, 0), (parts * beside[0], parts * beside[1])), shared=40 * parts):
+            with cache_policy.region_scope(
+                ((0, 0), (parts * beside[0], parts * beside[1])), shared_border_px=40 * parts
+            ):
                 np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), pixels)
     assert sum(decoded) == 700 * 900
-    assert sum(piece.nbytes for piece in pieces._pieces.values()) == pieces._size == 2 * (700 * 900 - 512 * 512)
+    assert sum(piece.nbytes for piece in pieces._tiles.values()) == pieces._size_bytes == 2 * (700 * 900 - 512 * 512)
 
 
 def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
@@ -113,27 +116,27 @@ def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
         asked.append((rows.start, rows.stop, columns.start, columns.stop))
         return np.zeros((rows.stop - rows.start, columns.stop - columns.start), np.uint8)
 
-    tile_cache.Pieces().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
+    tile_cache.TileCache().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
     assert asked == [(0, 1024, 0, 1024), (0, 512, 1024, 2048), (512, 1024, 1024, 2048), (1024, 1536, 0, 2048)]
 
 
 def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
-    pieces = tile_cache.Pieces()
-    monkeypatch.setattr(tile_cache, "PIECES", pieces)
-    with cache_policy.of_run("little", Kept(500_000, margins=WHOLE)):
+    pieces = tile_cache.TileCache()
+    monkeypatch.setattr(tile_cache, "TILE_CACHE", pieces)
+    with cache_policy.run_scope("little", TileCachePolicy(500_000, margins=WHOLE)):
         for window in 2 * windows(GRID):
             OdcReader().read(asset, window, "cubic")
-            assert sum(piece.nbytes for piece in pieces._pieces.values()) == pieces._size <= 500_000
+            assert sum(piece.nbytes for piece in pieces._tiles.values()) == pieces._size_bytes <= 500_000
     assert sum(decoded) > 700 * 900
-    monkeypatch.setattr(tile_cache, "_IDLE", 0.0)
+    monkeypatch.setattr(tile_cache, "_IDLE_TIMEOUT_S", 0.0)
     pieces._sweep()
-    assert not pieces._pieces
+    assert not pieces._tiles
 
 
 def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
     seen = []
     for run in ("first", "second"):
-        with cache_policy.of_run(run, Kept(2**28)):
+        with cache_policy.run_scope(run, TileCachePolicy(2**28)):
             seen.append(OdcReader().read(asset, GRID[:300, :300], "cubic"))
         with rasterio.open(asset.href, "r+") as file:
             file.write(np.full(GRID.shape, 77, np.uint16), 1)
@@ -150,21 +153,21 @@ def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pyte
         return usual(self, rows, columns)
 
     monkeypatch.setattr(tile_cache._Source, "read", read)
-    with cache_policy.of_run("torn", Kept(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
+    with cache_policy.run_scope("torn", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
         reads = [pool.submit(copy_context().run, OdcReader().read, asset, GRID[:300, :300], "cubic") for _ in range(3)]
         errors = [read.exception(timeout=60) for read in reads]
     assert sorted(map(repr, errors)) == ["None", "None", "OSError('lost')"]
 
 
-def test_scenes_of_an_archive_are_read_ahead(asset: Asset, tmp_path: Path) -> None:
+def test_remote_scenes_are_prefetched(asset: Asset, tmp_path: Path) -> None:
     """What the region wants is fetched once, in few requests, by the time that its blocks ask for it."""
     with remote_range_server(tmp_path) as server:
         remote = Asset("a", f"{server.url}/a.tif", GRID)
-        with cache_policy.of_run("ahead", Kept(2**28)):
+        with cache_policy.run_scope("ahead", TileCachePolicy(2**28)):
             first = GRID[:300, :300]
-            with cache_policy.around(((0, 400), (0, 600))):
+            with cache_policy.region_scope(((0, 400), (0, 600))):
                 for _ in range(2):
-                    read_ahead([remote], first, "cubic", None)
+                    prefetch_assets([remote], first, "cubic", None)
                 for window in (first, GRID[200:700, 500:]):
                     np.testing.assert_array_equal(
                         read(OdcReader(), remote, window, "cubic"), OdcReader().read(asset, window, "cubic")
@@ -173,8 +176,12 @@ def test_scenes_of_an_archive_are_read_ahead(asset: Asset, tmp_path: Path) -> No
 
 
 def test_what_cannot_be_read_ahead_is_said_by_who_wants_it(tmp_path: Path) -> None:
-    with range_server(tmp_path) as server, cache_policy.of_run("gone", Kept(2**28)), options.using(attempts=1):
+    with (
+        range_server(tmp_path) as server,
+        cache_policy.run_scope("gone", TileCachePolicy(2**28)),
+        options.using(attempts=1),
+    ):
         lost = Asset("a", f"{server.url}/a.tif", GRID)
-        read_ahead([lost], GRID, "cubic", None)
+        prefetch_assets([lost], GRID, "cubic", None)
         with pytest.raises(ReadError, match="404"):
             read(OdcReader(), lost, GRID, "cubic")

@@ -26,7 +26,10 @@ from rasterio.enums import Resampling
 
 from ogive import catalog, options
 from ogive.cube._io import read as _read
-from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read, relation
+from ogive.cube._io.assets import relation
+from ogive.cube._io.environment import read_environment
+from ogive.cube._io.loaders import _minimal_item
+from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
 from ogive.errors import GridError, ParameterError, ReadError
 from ogive.scenes._remote import signing
 from ogive.scenes._remote.signing import S3Signer, TokenSigner
@@ -234,7 +237,7 @@ def test_almost_equal_grids_are_refused_with_figures(grid) -> None:
 def test_the_zone_that_relation_refuses_is_the_one_that_odc_pastes(scenes, window, pasted) -> None:
     """The limits of odc-stac, on which `relation` rests. If this fails after an update, `relation` must follow."""
     loaded = odc.stac.load(
-        [_read._item(scenes["sentinel"])],
+        [_minimal_item(scenes["sentinel"])],
         bands=["data"],
         geobox=window,
         dtype="float32",
@@ -399,7 +402,7 @@ def test_a_short_answer_never_becomes_no_data(tmp_path, reader, monkeypatch) -> 
             asked[:] = [0, k]
             for attempt in (1, 0, 0):  # anew, then by what GDAL remembers of short answers
                 # An error is right as well; `read` would then try again.
-                with contextlib.suppress(OSError, RuntimeError), _read.signed_for(asset, None, attempt):
+                with contextlib.suppress(OSError, RuntimeError), read_environment(asset, None, attempt):
                     values = reader.read(asset, window, "cubic")
                     np.testing.assert_array_equal(values, noise[700:740, 650:690])
         assert server.faults["short"] >= 6

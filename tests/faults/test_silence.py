@@ -9,8 +9,7 @@ import numpy as np
 import pytest
 
 from ogive import options
-from ogive.cube._io import cache_policy
-from ogive.cube._io import read as _read
+from ogive.cube._io import cache_policy, environment
 from ogive.cube._io.read import Asset, OdcReader, read
 from ogive.errors import ReadError
 from support.chaos.archive import GRID, scenes
@@ -32,7 +31,7 @@ def pixels(href: str, window: Any = WINDOW) -> Any:
 
 def test_a_file_that_was_just_read_is_asked_for_pixels_alone(scene: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
-    with range_server(scene.parent) as server, options.using(attempts=1), cache_policy.of_run("a"):
+    with range_server(scene.parent) as server, options.using(attempts=1), cache_policy.run_scope("a"):
         for fault, window in (("", WINDOW), ("", WINDOW), ("", RIGHT), ("404", BELOW), ("", BELOW)):
             before = len(server.requests)
             monkeypatch.setattr(Faults, "draw", lambda self, what, fault=fault: fault)
@@ -56,12 +55,12 @@ def test_a_file_that_has_changed_is_read_anew_by_the_next_run(tmp_path: Path) ->
     path = Path(item.assets["nir"].href)
     with range_server(tmp_path) as server:
         url = f"{server.url}/{path.name}"
-        with cache_policy.of_run("a"):
+        with cache_policy.run_scope("a"):
             before = [pixels(url), pixels(url)]
         (other,) = scenes(tmp_path, 1, level=7000)
         assert other.assets["nir"].href == str(path)
         after = [pixels(url)]
-        with cache_policy.of_run("b"):
+        with cache_policy.run_scope("b"):
             after += [pixels(url), pixels(url)]
     assert all(np.mean(found) < 5000 for found in before)
     assert all(np.mean(found) > 6000 for found in after)
@@ -78,7 +77,7 @@ def test_only_the_last_attempts_bear_a_long_silence(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """One lost answer holds nobody up, and an archive that needs its time gets it."""
-    monkeypatch.setattr(_read, "HASTE", 1)
+    monkeypatch.setattr(environment, "SHORT_TIMEOUT_S", 1)
     expected = pixels(str(scene))
     # What has begun may last longer than the longest silence.
     patience = {"attempts": attempts, "timeout": 3 if begun else 60, "backoff": 0.01}

@@ -69,7 +69,7 @@ def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items,
 @pytest.mark.slow
 def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, monkeypatch) -> None:
     missing, fetched, cache = {item.id for item in items}, threading.Event(), get_gdal_config("GDAL_CACHEMAX")
-    fill, prepare, caches = prefetch.fill, og.NCC.prepare, []
+    fill, prepare, caches = prefetch.fill_cache, og.NCC.prepare, []
 
     def noted(href, *arguments):
         fill(href, *arguments)
@@ -82,13 +82,13 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
         assert fetched.wait(60)
         return prepare(*arguments)
 
-    monkeypatch.setattr(prefetch, "fill", noted)
+    monkeypatch.setattr(prefetch, "fill_cache", noted)
     monkeypatch.setattr(og.NCC, "prepare", compiling)
     with remote_range_server(folder) as server:
         remote = served(items, folder, server)
         cube = og.open_cube(remote)
         og.write(og.track(cube, og.make_pairs(cube), KERNEL), tmp_path / "v.zarr", workers=1, progress=False)
-    assert set(caches) == {min(cache, prefetch._SmallCache.MOST)}
+    assert set(caches) == {min(cache, prefetch._SmallCache.MAX_BYTES)}
     assert get_gdal_config("GDAL_CACHEMAX") == cache
 
 

@@ -8,6 +8,7 @@ A window of the cube is one read per scene. Nothing is a Dask array: `blocks.map
 its tasks, so a halo is simply a larger read window. `cube.chunk(...)` turns it into a Dask cube where that is wanted.
 """
 
-from ._open import Band, Scene, SceneStack, open_cube, usable_share
+from ._open import open_cube, usable_share
+from ._stack import Band, Scene, SceneStack
 
 __all__ = ["Band", "Scene", "SceneStack", "open_cube", "usable_share"]

@@ -32,8 +32,8 @@ def band_name(item: pystac.Item, band: Bands) -> str:
     ItemError
         The scene has no such band.
     """
-    wanted = band.get(sensors.sensor_of(item).name) if isinstance(band, Mapping) else band
-    names = [wanted] if wanted is None or isinstance(wanted, str) else wanted
+    selected = band.get(sensors.sensor_of(item).name) if isinstance(band, Mapping) else band
+    names = [selected] if selected is None or isinstance(selected, str) else selected
     return "+".join(_common_name(item, sensors.band_asset(item, name)) for name in names)
 
 

@@ -1,7 +1,7 @@
-"""Scenes that cannot be read: are they lost, or is the whole archive out of reach?
+"""Distinguishing one unreadable scene from an unreachable archive.
 
-A lost scene flags its pairs, and the run goes on. Where no scene at all can be read, a disk is not mounted, an address
-is wrong or a right is missing: then the block fails, and nothing is called done that was never looked at.
+An unreadable scene flags its pairs, and the run continues. If no scene at all can be read, a disk is not mounted, an
+address is wrong or a permission is missing: then the block fails, so that it is not recorded as done.
 """
 
 import re
@@ -13,24 +13,25 @@ import xarray as xr
 from ..core._inputs.urls import is_url
 from ..core._tokenize.bytecode import state
 from ..errors import ReadError
-from ._io.read import Asset, is_missing, read
-from ._open import Scene, SceneStack
+from ._io.assets import Asset
+from ._io.read import is_missing, read
+from ._stack import Scene, SceneStack
 
-_ABSENT = re.compile(r"HTTP response code: 4\d\d|key does not exist|Access ?Denied")
-_TRIED = 8
-"""Other scenes that are asked for, of all years of a cube, before its archive counts as out of reach."""
-_reached: set[tuple[str, str]] = set()
-"""The first and the last scene of cubes of which this process could read one."""
+_ABSENT_PATTERN = re.compile(r"HTTP response code: 4\d\d|key does not exist|Access ?Denied")
+_PROBE_SCENES = 8
+"""Other scenes, from all years of a cube, that are probed before its archive counts as unreachable."""
+_reachable_cubes: set[tuple[str, str]] = set()
+"""Cubes of which this process has read a scene, by the addresses of their first and last scenes."""
 
 
 def assert_reached(images: Any, error: ReadError) -> None:
-    """Refuse to call a scene lost where no scene of its cube can be read.
+    """Raise if no scene of a cube can be read, so that an outage is not taken for one missing scene.
 
     Parameters
     ----------
-    images : xr.Variable, or what Dask holds of one
+    images : xr.Variable, or its array in a Dask graph
     error : ReadError
-        Of the scene.
+        The error of the unreadable scene.
 
     Raises
     ------
@@ -39,22 +40,22 @@ def assert_reached(images: Any, error: ReadError) -> None:
     if not is_url(error.url):
         files = scene_files(images) if is_missing(str(error), error.url) else []
         if files and not any(Path(file).exists() for file in files):
-            raise _out_of_reach(
+            raise _unreachable_error(
                 error,
                 "is not there, nor is any other scene of the cube",
                 "mount the disk; for a cluster, put scenes into a folder that all workers share, or into a bucket",
             )
         return
     stack = innermost(images)
-    if isinstance(stack, SceneStack) and not _one_is_there(stack, error.scene):
-        raise _out_of_reach(
+    if isinstance(stack, SceneStack) and not _any_other_is_readable(stack, error.scene):
+        raise _unreachable_error(
             error,
             "cannot be read, nor can other scenes of the cube",
             "check the address of the archive and your right to read it, then run the same line again",
         )
 
 
-def _out_of_reach(error: ReadError, rule: str, fix: str) -> ReadError:
+def _unreachable_error(error: ReadError, rule: str, fix: str) -> ReadError:
     return ReadError(
         f"scene {error.scene}",
         rule=rule,
@@ -66,31 +67,31 @@ def _out_of_reach(error: ReadError, rule: str, fix: str) -> ReadError:
     )
 
 
-def _one_is_there(stack: SceneStack, lost: str) -> bool:
+def _any_other_is_readable(stack: SceneStack, unreadable_scene: str) -> bool:
     assets = [scene.bands[0].asset for scene in stack.scenes]
-    ends = assets[0].url, assets[-1].url
-    if ends not in _reached:
-        others = [scene for scene, asset in zip(stack.scenes, assets, strict=True) if asset.scene != lost]
-        sample = others[:: max(1, -(-len(others) // _TRIED))]
+    cube_key = assets[0].url, assets[-1].url
+    if cube_key not in _reachable_cubes:
+        others = [scene for scene, asset in zip(stack.scenes, assets, strict=True) if asset.scene != unreadable_scene]
+        sample = others[:: max(1, -(-len(others) // _PROBE_SCENES))]
         if not any(can_be_read(stack, scene, scene.bands[0].asset) for scene in sample):
             return False
-        _reached.add(ends)
+        _reachable_cubes.add(cube_key)
     return True
 
 
 def was_absent(error: str, url: str) -> bool:
-    """Whether a file was not there, or not given to us; one that is damaged was.
+    """Check whether an error means that a file was missing or forbidden, as opposed to damaged.
 
     Examples
     --------
     >>> was_absent("HTTP response code: 404", "https://x/a.tif"), was_absent("TIFFReadEncodedTile() failed", "s3://x/a")
     (True, False)
     """
-    return is_missing(error, url) or (is_url(url) and _ABSENT.search(error) is not None)
+    return is_missing(error, url) or (is_url(url) and _ABSENT_PATTERN.search(error) is not None)
 
 
 def can_be_read(stack: SceneStack, scene: Scene, asset: Asset, *, whole: bool = True) -> bool:
-    """Whether a pixel of a file comes; a ReadError that may pass is raised. `whole` as in `read`."""
+    """Try to read one pixel of a file; a transient ReadError is raised. `whole` as in `read`."""
     try:
         read(stack.reader, asset, asset.geobox[:1, :1], "nearest", scene.sign, whole=whole)
     except ReadError as error:
@@ -101,11 +102,11 @@ def can_be_read(stack: SceneStack, scene: Scene, asset: Asset, *, whole: bool = 
 
 
 def scene_files(images: Any) -> list[str]:
-    """The files on disks that a cube is read from; none where it is not read window by window.
+    """List the local files of a cube; none unless it is backed by a `SceneStack`.
 
     Parameters
     ----------
-    images : xr.Variable, or what Dask holds of one
+    images : xr.Variable, or its array in a Dask graph
     """
     stack = innermost(images)
     if not isinstance(stack, SceneStack):
@@ -115,8 +116,8 @@ def scene_files(images: Any) -> list[str]:
 
 
 def innermost(value: Any) -> Any:
-    """What xarray's layers of lazy reading are laid around."""
-    # Asked for by its name, data that are read lazily would be read.
+    """Return the array inside xarray's lazy indexing wrappers."""
+    # `.data` would read the pixels.
     value = state(value)["_data"] if isinstance(value, xr.Variable) else value
     while not isinstance(value, SceneStack) and hasattr(value, "array"):
         value = value.array

@@ -1,7 +1,7 @@
-"""What each scene shows of the glacier, from one small read: cloud, snow and usable shares over the ice; thumbnails.
+"""Previews of scenes from one small read each: the fractions of cloud, snow and usable pixels on the ice; thumbnails.
 
-The cloud cover that a provider states is that of the whole scene, of ten thousand square kilometres. Whether the
-glacier lies under it is seen here, in the quality band through its overviews.
+A provider states the cloud cover of the full scene, ten thousand square kilometres. The overviews of the quality band
+show whether the cloud is over the glacier.
 """
 
 import math
@@ -25,11 +25,12 @@ from ..scenes._remote.signing import Sign
 from ..scenes.aoi import projected, resolve_aoi
 from . import masks, quality
 from ._clip import outlines_near
-from ._io.read import Reader, for_a_look
+from ._io.assets import Reader
+from ._io.loaders import with_overviews
 from ._open import open_cube
 
-_MERCATOR = 85.0
-"""Latitude at which maps of the web end [degrees]."""
+_MAX_LATITUDE_DEG = 85.0
+"""Web maps end at this latitude."""
 
 
 def scene_cover(
@@ -40,7 +41,7 @@ def scene_cover(
     loader: str | Reader = "odc",
     sign: Sign | str | None = None,
 ) -> pd.DataFrame:
-    """Shares of the glacier that each scene shows, shows cloudy, and shows snowy; one small read for each scene.
+    """Measure the fractions of the glacier that are visible, cloudy and snowy, with one small read per scene.
 
     Parameters
     ----------
@@ -55,18 +56,18 @@ def scene_cover(
     Returns
     -------
     pandas.DataFrame
-        One row for each scene by date, index = its id. Shares of the ice, 0 ... 1: `valid` (the scene has pixels
+        One row for each scene by date, index = its id. Fractions of the ice, 0 ... 1: `valid` (the scene has pixels
         there), `cloud` (cloud or cirrus), `shadow`, `snow` (what the product calls snow or ice), `usable` (may take
-        part in matching). NaN where the scene has no quality band, or cannot be read for good, with a warning.
+        part in matching). NaN where the scene has no quality band, or, with a warning, is permanently unreadable.
 
     Raises
     ------
     SearchError
-        No items, or the area cannot be understood.
+        No items, or the area is invalid.
     MaskError
         The outlines hold no polygon.
     ReadError
-        A scene cannot be read now.
+        A scene is temporarily unreadable.
     """
     rows = dict(each_cover(items, ice, pixels=pixels, loader=loader, sign=sign))
     return pd.DataFrame.from_dict(rows, orient="index", columns=list(SHARES)).rename_axis("id")
@@ -80,7 +81,7 @@ def each_cover(
     loader: str | Reader = "odc",
     sign: Sign | str | None = None,
 ) -> Iterator[tuple[str, dict[str, float]]]:
-    """The rows of `scene_cover` one after the other, as they are read."""
+    """Yield the rows of `scene_cover` as they are read."""
     ordered = list(items)
     if not ordered:
         raise SearchError("items", rule="must hold at least one scene", value=0, fix="widen the search")
@@ -92,17 +93,17 @@ def each_cover(
             continue
         # At least twice the native pixel: grids that almost coincide with a scene's are refused.
         native = sensors.scene_geobox(item, str(sensors.mask_asset(item)))
-        grid = _grid(area, native.crs, pixels, 2 * abs(native.resolution.x), tight=False)
+        grid = _coarse_grid(area, native.crs, pixels, 2 * abs(native.resolution.x), tight=False)
         # Cells count by their centres, except where the ice is hardly wider than one.
         on_ice = masks.outlines(area, grid, all_touched=min(grid.shape) < 8).values
-        yield item.id, _shares(item, grid, on_ice, loader, sign)
+        yield item.id, _read_fractions(item, grid, on_ice, loader, sign)
 
 
-def _shares(
+def _read_fractions(
     item: pystac.Item, grid: GeoBox, on_ice: Any, loader: str | Reader, sign: Sign | str | None
 ) -> dict[str, float]:
     try:
-        scene = open_cube([item], grid=grid, loader=for_a_look(loader), sign=sign)
+        scene = open_cube([item], grid=grid, loader=with_overviews(loader), sign=sign)
         bits = scene["mask"].isel(time=0).values[on_ice]
     except ReadError as error:
         if not error.permanent:
@@ -113,7 +114,7 @@ def _shares(
 
 
 def ice_within(outlines: Any, aoi: Any) -> BaseGeometry:
-    """The part of the ice that lies in an area; the area itself where there are no outlines, or none of them in it.
+    """Clip the ice to an area; return the area itself if there are no outlines, or none in it.
 
     Parameters
     ----------
@@ -141,12 +142,12 @@ def ice_within(outlines: Any, aoi: Any) -> BaseGeometry:
 
 
 def shares(bits: Any) -> dict[str, float]:
-    """Shares of mask bits, as in `scene_cover`.
+    """Compute the fractions of `scene_cover` from mask bits.
 
     Parameters
     ----------
     bits : uint8 array, any shape
-        Of `ogive.quality`.
+        The bits of `ogive.quality`.
 
     Examples
     --------
@@ -156,7 +157,7 @@ def shares(bits: Any) -> dict[str, float]:
     """
     return {
         "valid": float(((bits & quality.NO_DATA) == 0).mean()),
-        **{name: float(((bits & wanted) != 0).mean()) for name, wanted in _BITS.items()},
+        **{name: float(((bits & selected) != 0).mean()) for name, selected in _BITS.items()},
         "usable": float(quality.usable(bits).mean()),
     }
 
@@ -165,8 +166,8 @@ _BITS = {"cloud": quality.CLOUD | quality.CIRRUS, "shadow": quality.SHADOW, "sno
 SHARES = ("valid", *_BITS, "usable")
 
 
-def _grid(area: BaseGeometry, crs: Any, pixels: int, finest: float = 0.0, *, tight: bool) -> GeoBox:
-    """A coarse grid over the area, with so many pixels along its longer side at most."""
+def _coarse_grid(area: BaseGeometry, crs: Any, pixels: int, finest: float = 0.0, *, tight: bool) -> GeoBox:
+    """Build a coarse grid over an area, with at most `pixels` along its longer side."""
     left, bottom, right, top = projected(area, crs).bounds
     resolution = max(max(right - left, top - bottom) / pixels, finest)
     return GeoBox.from_bbox(BoundingBox(left, bottom, right, top, crs), resolution=resolution, tight=tight)
@@ -181,7 +182,7 @@ def thumbnails(
     loader: str | Reader = "odc",
     sign: Sign | str | None = None,
 ) -> xr.Dataset:
-    """Small pictures of scenes in the projection of web maps (EPSG:3857): a lazy cube, one read for each scene.
+    """Open small previews of scenes in Web Mercator (EPSG:3857): a lazy cube, one read for each scene.
 
     Parameters
     ----------
@@ -197,7 +198,7 @@ def thumbnails(
         The area reaches beyond 85 degrees, where web maps end.
     """
     area = resolve_aoi(aoi)
-    if max(abs(area.bounds[1]), abs(area.bounds[3])) > _MERCATOR:
-        raise ParameterError("aoi", rule=f"must lie within {_MERCATOR:.0f} degrees of latitude for a web map")
-    grid = _grid(area, "EPSG:3857", pixels, tight=True)
-    return open_cube(items, band, grid=grid, loader=for_a_look(loader), resampling="nearest", sign=sign)
+    if max(abs(area.bounds[1]), abs(area.bounds[3])) > _MAX_LATITUDE_DEG:
+        raise ParameterError("aoi", rule=f"must lie within {_MAX_LATITUDE_DEG:.0f} degrees of latitude for a web map")
+    grid = _coarse_grid(area, "EPSG:3857", pixels, tight=True)
+    return open_cube(items, band, grid=grid, loader=with_overviews(loader), resampling="nearest", sign=sign)

@@ -1,4 +1,4 @@
-"""Masks on a grid from outlines: where the ice is, and where the ground stands still.
+"""Masks on a grid from outlines: glacier ice and stable ground.
 
 Vector data are reprojected to the grid and rasterised by cell centres, so a mask belongs to exactly one grid and
 `correct.stable_ground` can insist on it.
@@ -28,7 +28,7 @@ from ..core._datasets import standard_input
 from ..core._files import expand_home
 from ..errors import MaskError, ParameterError
 from ..scenes.aoi import resolve_aoi
-from ._clip import elevations, near, outlines_near
+from ._clip import elevations, outlines_near, select_near
 
 log = logging.getLogger("ogive")
 
@@ -88,37 +88,39 @@ def outlines(
     """
     geobox = grids.geobox_of(grid)
     name = str(source) if isinstance(source, str | PathLike) else f"outlines ({type(source).__name__})"
-    burnt, count = _burnt(source, name, geobox, crs, buffer, all_touched)
+    inside, count = _rasterize(source, name, geobox, crs, buffer, all_touched)
     if isinstance(source, gpd.GeoDataFrame | gpd.GeoSeries) and source.empty:
         raise MaskError(name, rule="holds no polygon", value=0, fix="use another file")
-    if not burnt.any():
+    if not inside.any():
         fix = "check the coordinate system and the area"
         raise MaskError(name, rule="no polygon covers a cell of the grid", value=f"{count} polygons near it", fix=fix)
-    return _mask(burnt, geobox, "inside the outlines")
+    return _georeferenced(inside, geobox, "inside the outlines")
 
 
-def _burnt(
+def _rasterize(
     source: Any, name: str, geobox: GeoBox, crs: Any, buffer: float = 0.0, all_touched: bool = False
 ) -> tuple[NDArray[np.bool_], int]:
-    """The cells inside polygons, and how many polygons there are near the grid."""
+    """Return the cells inside polygons, and the number of polygons near the grid."""
     target = pyproj.CRS.from_user_input(str(geobox.crs))
     if buffer and not target.is_projected:
         raise ParameterError("buffer", rule="needs a grid in metres", value=target.name, fix="use a projected grid")
-    grown = ground.on_map(buffer, geobox) if buffer else 0.0
-    margin = max(grown, 0.0) + 2 * max(abs(geobox.resolution.x), abs(geobox.resolution.y))
-    shapes = near(_read(source, name, crs, geobox, margin), geobox, margin).to_crs(target)
+    buffer_on_map = ground.on_map(buffer, geobox) if buffer else 0.0
+    margin = max(buffer_on_map, 0.0) + 2 * max(abs(geobox.resolution.x), abs(geobox.resolution.y))
+    shapes = select_near(_read_geometries(source, name, crs, geobox, margin), geobox, margin).to_crs(target)
     polygons = _polygons(shapes, name)
     if buffer:
-        polygons = [shape for shape in shapely.buffer(shapely.make_valid(polygons), grown) if not shape.is_empty]
-    burnt = np.zeros(tuple(geobox.shape), np.uint8)
+        polygons = [
+            shape for shape in shapely.buffer(shapely.make_valid(polygons), buffer_on_map) if not shape.is_empty
+        ]
+    inside = np.zeros(tuple(geobox.shape), np.uint8)
     if len(polygons):
-        rasterio.features.rasterize(polygons, out=burnt, transform=geobox.affine, all_touched=all_touched)
-    return burnt.astype(bool), len(polygons)
+        rasterio.features.rasterize(polygons, out=inside, transform=geobox.affine, all_touched=all_touched)
+    return inside.astype(bool), len(polygons)
 
 
 @standard_input(directions="unused")
 def ice(source: Any, grid: xr.Dataset | xr.DataArray | GeoBox, *, crs: Any = None, buffer: float = 0.0) -> xr.DataArray:
-    """Glacier ice: `outlines` under the name of what it is.
+    """Rasterise glacier outlines: `outlines`, with the result named "ice".
 
     Examples
     --------
@@ -145,7 +147,7 @@ def stable(
     dem: Any = None,
     max_slope: float = 30.0,
 ) -> xr.DataArray:
-    """Ground that does not move: rock, or everything off the ice, less water and steep slopes.
+    """Mask the stable ground: rock, or everything off the ice, without water and steep slopes.
 
     Parameters
     ----------
@@ -162,7 +164,7 @@ def stable(
     dem : optional
         Elevations as in `slope`. Ground steeper than `max_slope`, or without an elevation, is then not stable.
     max_slope : float
-        Steepest slope that holds still [degrees]. 30: near the angle at which scree rests and shadows fall.
+        Steepest slope that counts as stable [degrees]. 30: near the angle at which scree rests and shadows fall.
 
     Returns
     -------
@@ -191,33 +193,33 @@ def stable(
     if buffer is None:
         chip = REFERENCE_CHIP * image_pixel(grid) / REFERENCE_PIXEL
         buffer = max(chip / 2, min(chip, REFERENCE_CHIP))
-    still = np.ones(tuple(geobox.shape), bool)
+    is_stable = np.ones(tuple(geobox.shape), bool)
     if rock is not None:
-        still &= outlines(rock, geobox, crs=crs).values
+        is_stable &= outlines(rock, geobox, crs=crs).values
     if ice is not None:
-        still &= ~outlines(ice, geobox, crs=crs, buffer=buffer).values
+        is_stable &= ~outlines(ice, geobox, crs=crs, buffer=buffer).values
     if water is not None:
         # Files of lakes cover a region: none may lie on the grid.
         name = str(water) if isinstance(water, str | PathLike) else "water"
-        under_water, _ = _burnt(water, name, geobox, crs, buffer / 2)
+        under_water, _ = _rasterize(water, name, geobox, crs, buffer / 2)
         if not under_water.any():
             log.info("%s: no water on the grid", name)
-        still &= ~under_water
+        is_stable &= ~under_water
     if dem is not None:
-        # Where nothing is known, nothing is stable: no elevation compares as false.
-        still &= slope(dem, geobox).values <= max_slope
-    if not still.any():
+        # Ground without an elevation is not stable: NaN compares as false.
+        is_stable &= slope(dem, geobox).values <= max_slope
+    if not is_stable.any():
         rule = "the masks cover everything: no stable ground is left"
         raise MaskError("stable", rule=rule, value=f"buffer {buffer:g} m", fix="use a larger area or a smaller buffer")
-    mask = _mask(still, geobox, "stable ground")
+    mask = _georeferenced(is_stable, geobox, "stable ground")
     mask.name = "stable"
     return mask
 
 
 def image_pixel(grid: xr.Dataset | xr.DataArray | GeoBox) -> float:
-    """Side of a pixel of the images behind a cube, a velocity or a series [m on the ground].
+    """Return the pixel size of the images behind a cube, a velocity or a series [m on the ground].
 
-    For products of others and bare grids, which do not record it: 10 m, or the size of a cell if that is smaller.
+    For third-party products and bare grids, which do not record it: 10 m, or the size of a cell if that is smaller.
 
     Examples
     --------
@@ -238,7 +240,7 @@ def image_pixel(grid: xr.Dataset | xr.DataArray | GeoBox) -> float:
 
 @standard_input(directions="unused")
 def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
-    """Slope of the ground [degrees] on a grid.
+    """Compute the slope of the ground [degrees] on a grid.
 
     Parameters
     ----------
@@ -282,13 +284,13 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
     # A metre of height over a unit of the map; the same matrix that makes steps shorter makes slopes steeper.
     rise = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), right, up)
     steepness = np.degrees(np.arctan(np.hypot(*rise))).astype(np.float32)
-    out = _mask(steepness, geobox, "slope of the ground")
+    out = _georeferenced(steepness, geobox, "slope of the ground")
     out.attrs["units"] = "degree"
     return out
 
 
-def _read(source: Any, name: str, crs: Any, geobox: GeoBox, margin: float) -> gpd.GeoSeries:
-    """The geometries of a source, with their coordinate system; of large files those near a grid."""
+def _read_geometries(source: Any, name: str, crs: Any, geobox: GeoBox, margin: float) -> gpd.GeoSeries:
+    """Read the geometries of a source, with their coordinate system; from large files only those near a grid."""
     source = expand_home(source)
     if isinstance(source, gpd.GeoDataFrame | gpd.GeoSeries):
         shapes = source.geometry
@@ -304,7 +306,7 @@ def _read(source: Any, name: str, crs: Any, geobox: GeoBox, margin: float) -> gp
 
 
 def _polygons(shapes: gpd.GeoSeries, name: str) -> Sequence[Any]:
-    """Polygons and closed lines; anything else is refused rather than rasterised as a line."""
+    """Extract polygons and closed lines; anything else is refused rather than rasterised as a line."""
     parts = [g for g in shapes.explode(index_parts=False) if g is not None and not g.is_empty]
     polygons = [shapely.Polygon(g) if g.geom_type in ("LineString", "LinearRing") and g.is_closed else g for g in parts]
     wrong = sorted({g.geom_type for g in polygons if g.geom_type != "Polygon"})
@@ -313,6 +315,6 @@ def _polygons(shapes: gpd.GeoSeries, name: str) -> Sequence[Any]:
     return polygons
 
 
-def _mask(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:
+def _georeferenced(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:
     attrs = {"long_name": long_name, "grid_mapping": "mapping"}
     return xr.DataArray(values, grids.georeference(geobox), ("y", "x"), attrs=attrs)

@@ -36,7 +36,7 @@ _QA_PIXEL = {0: NO_DATA, 1: CLOUD, 2: CIRRUS, 3: CLOUD, 4: SHADOW, 5: SNOW, 7: W
 
 
 def decode_scl(scl: NDArray[Any]) -> NDArray[np.uint8]:
-    """Sentinel-2 scene classification to mask bits.
+    """Convert Sentinel-2's scene classification to mask bits.
 
     Examples
     --------
@@ -47,7 +47,7 @@ def decode_scl(scl: NDArray[Any]) -> NDArray[np.uint8]:
 
 
 def decode_qa_pixel(qa: NDArray[Any]) -> NDArray[np.uint8]:
-    """Landsat Collection 2 QA_PIXEL to mask bits (USGS LSDS-1619).
+    """Convert Landsat Collection 2 QA_PIXEL to mask bits (USGS LSDS-1619).
 
     Examples
     --------
@@ -56,8 +56,8 @@ def decode_qa_pixel(qa: NDArray[Any]) -> NDArray[np.uint8]:
     """
     qa = np.asarray(qa).astype(np.uint16)
     out = np.zeros(qa.shape, np.uint8)
-    for bit, meaning in _QA_PIXEL.items():
-        out[(qa >> bit) & 1 == 1] |= meaning
+    for bit, mask_bit in _QA_PIXEL.items():
+        out[(qa >> bit) & 1 == 1] |= mask_bit
     return out
 
 
@@ -66,7 +66,7 @@ _UDM2 = {0: 0, 1: SNOW, 2: SHADOW, 3: 0, 4: CLOUD, 5: CLOUD, 7: NO_DATA}
 
 
 def decode_udm2(bands: NDArray[Any]) -> NDArray[np.uint8]:
-    """Planet's usable-data mask, its bands as bits, to mask bits.
+    """Convert Planet's usable-data mask, with its bands packed as bits, to mask bits.
 
     Examples
     --------
@@ -75,8 +75,8 @@ def decode_udm2(bands: NDArray[Any]) -> NDArray[np.uint8]:
     """
     bands = np.asarray(bands).astype(np.uint16)
     out = np.zeros(bands.shape, np.uint8)
-    for bit, meaning in _UDM2.items():
-        out[(bands >> bit) & 1 == 1] |= meaning
+    for bit, mask_bit in _UDM2.items():
+        out[(bands >> bit) & 1 == 1] |= mask_bit
     return out
 
 
@@ -100,7 +100,7 @@ def decode(name: str, values: NDArray[Any]) -> NDArray[np.uint8]:
 
 
 def finite(image: NDArray[np.floating]) -> NDArray[np.bool_]:
-    """Pixels (h, w) that no band of an image (h, w) or (bands, h, w) lacks.
+    """Mark the pixels (h, w) that are finite in every band of an image (h, w) or (bands, h, w).
 
     Examples
     --------
@@ -111,12 +111,12 @@ def finite(image: NDArray[np.floating]) -> NDArray[np.bool_]:
 
 
 def usable(mask: NDArray[np.uint8]) -> NDArray[np.bool_]:
-    """True where a pixel may take part in matching."""
+    """Mark the pixels that may take part in matching."""
     return np.asarray((mask & UNUSABLE) == 0, bool)
 
 
 def attributes() -> dict[str, Any]:
-    """CF attributes of the cube's `mask`."""
+    """Return the CF attributes of the cube's `mask`."""
     return {
         "long_name": "quality mask, 0 = clear",
         "flag_masks": np.array(list(MEANINGS), np.uint8),

@@ -1,6 +1,6 @@
-"""Radar scenes as decibels: the slices of a pass are resampled and joined in linear power, then comes the logarithm.
+"""Radar scenes as decibels: the slices of a pass are resampled and merged in linear power, before the logarithm.
 
-A file's own grid counts, not its item's: Planetary Computer has moved files and left their items as they were.
+The grid in the file counts, not that in its item: Planetary Computer has shifted files without updating their items.
 """
 
 from collections.abc import Callable
@@ -19,12 +19,13 @@ from ...errors import ItemError
 from ...scenes import _assets, _passes, sensors
 from ...scenes._files import gcov
 from ...scenes._remote.signing import Sign
-from .rasters import OwnFile, Tile, _opened, pixels_in
-from .read import Reader, read
-from .tile_cache import pixels
+from .assets import Reader
+from .rasters import OwnFile, Tile, open_raster, pixel_ratio
+from .read import read
+from .tile_cache import read_aligned
 
-BORDER = 5
-"""Pixels beside an area without data that are left out, too: the edge of a swath is noisy, and does not move."""
+_SWATH_BORDER_PX = 5
+"""Areas without data are grown by this width: the edge of a swath is noisy, and does not move."""
 ATTRIBUTES = {"long_name": "radar backscatter", "units": "dB"}
 _TO_POWER: dict[str, Callable[[Any], Any]] = {
     "power": lambda values: values,
@@ -40,13 +41,13 @@ class RadarFile(OwnFile):
     Parameters
     ----------
     scale : {"power", "amplitude", "decibels"}
-        What the file holds.
+        The quantity that the file stores.
     term : str
         The dataset of a GCOV file: `HHHH`.
     shadow : OwnFile, optional
         Not 0 in layover and shadow.
     slices : tuple of RadarFile
-        Of a whole pass: its files, of which `href` is the first; the grid is that of all.
+        The files of a complete pass; `href` is then the first, and the grid covers all.
     """
 
     scale: str = "power"
@@ -56,60 +57,62 @@ class RadarFile(OwnFile):
 
     @property
     def url(self) -> str:
-        """The address, and what is read there."""
+        """The address, and the dataset that is read there."""
         return super().url + (f" ({self.term})" if self.term else "")
 
     @property
     def is_plain(self) -> bool:
-        """Whether it is the first band of a GeoTIFF, whose pixels a run keeps and reads ahead."""
+        """True for the first band of a GeoTIFF, which a run can cache and prefetch."""
         return not self.term and self.bands == (1,)
 
-    def pixels(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        """The window, of the file at `href`."""
+    def read_window(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
+        """Read a window of the file at `href`."""
         if self.term:
             with gcov.opened(self.href) as file:
                 layer = gcov.dataset(file, f"{gcov.GRIDS}/{self.term}")
-                return self._on_window(layer, gcov.grid_of(file), window, resampling)
+                return self._read_on_window(layer, gcov.grid_of(file), window, resampling)
         if self.is_plain:
-            stored = pixels(self.href, self.name or self.href, self.geobox.crs, window, resampling, self._power)
+            stored = read_aligned(
+                self.href, self.name or self.href, self.geobox.crs, window, resampling, self._to_power
+            )
             if stored is not None:
                 return stored
-        with _opened(self.href) as source:
+        with open_raster(self.href) as source:
             grid = GeoBox(source.shape, source.transform, source.crs or self.geobox.crs)
-            return self._on_window(source, grid, window, resampling)
+            return self._read_on_window(source, grid, window, resampling)
 
-    def _resampled(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        power = super()._resampled(source, grid, window, resampling)
+    def _resample(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
+        power = super()._resample(source, grid, window, resampling)
         if resampling in ("cubic", "lanczos"):
-            # Beside a bright point these swing below zero, where there is no logarithm.
-            power = np.maximum(power, super()._resampled(source, grid, window, "bilinear") / 2)
+            # Next to a bright point these kernels overshoot below zero, where there is no logarithm.
+            power = np.maximum(power, super()._resample(source, grid, window, "bilinear") / 2)
         return power
 
-    def _values(self, source: Any, place: Window, shape: tuple[int, int] | None = None) -> NDArray[np.float32]:
+    def _read_values(self, source: Any, area: Window, shape: tuple[int, int] | None = None) -> NDArray[np.float32]:
         if not self.term:
-            return self._power(super()._values(source, place, shape))
-        stride = place.height // shape[0] if shape else 1
-        part = tuple(slice(side.start + stride // 2, side.stop, stride) for side in place.toslices())
+            return self._to_power(super()._read_values(source, area, shape))
+        stride = area.height // shape[0] if shape else 1
+        part = tuple(slice(side.start + stride // 2, side.stop, stride) for side in area.toslices())
         values = np.asarray(source[part], np.float32)
         if "mask" in source.parent:
             values[np.isin(gcov.dataset(source.file, f"{gcov.GRIDS}/mask")[part], gcov.INVALID)] = np.nan
-        return self._power(values)
+        return self._to_power(values)
 
-    def _power(self, values: NDArray[np.float32]) -> NDArray[np.float32]:
+    def _to_power(self, values: NDArray[np.float32]) -> NDArray[np.float32]:
         power = _TO_POWER[self.scale](values)
         return np.where(power > 0, power, np.float32(np.nan))
 
 
-def pass_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
-    """One polarisation of all slices of an item; parameters as in `asset_of`."""
-    slices = tuple(_slice(item, name, address) for name in _passes.slices_of(item, key))
+def radar_asset(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
+    """Describe one polarisation of all slices of an item; parameters as in `asset_of`."""
+    slices = tuple(_slice_asset(item, name, address) for name in _passes.slices_of(item, key))
     crs: Any = slices[0].geobox.crs
     grid = _assets.together([part.geobox if part.geobox.crs == crs else part.geobox.to_crs(crs) for part in slices])
-    # Stores know a scene by the names of its tiles.
+    # Stores identify a scene by the names of its tiles.
     return replace(slices[0], geobox=grid, slices=slices, tiles=tuple(Tile(part.href, part.geobox) for part in slices))
 
 
-def _slice(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
+def _slice_asset(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarFile:
     href, fields, what = address(key), item.assets[key].extra_fields, f"item {item.id!r}, asset {key!r}"
     polarisation, plus, number = key.partition("+")
     is_gcov = href.partition("?")[0].endswith(".h5")
@@ -129,24 +132,24 @@ def _slice(item: pystac.Item, key: str, address: Callable[[str], str]) -> RadarF
     )
 
 
-def decibels(
+def read_decibels(
     reader: Reader, scene: RadarFile, window: GeoBox, resampling: str, sign: Sign | None
 ) -> NDArray[np.float32]:
-    """A window of a pass [dB], NaN where there is no data; of slices that overlap, the first that has some."""
-    border = round(BORDER / pixels_in(scene.geobox, window))
+    """Read a window of a pass [dB], NaN where there is no data; where slices overlap, the first with data wins."""
+    border = round(_SWATH_BORDER_PX / pixel_ratio(scene.geobox, window))
     pad = border + 2
     wider = window.pad(pad)
     power = np.full(tuple(wider.shape), np.nan, np.float32)
-    hidden = np.zeros(power.shape, np.bool_)
+    masked = np.zeros(power.shape, np.bool_)
     for part in scene.slices:
         values = read(reader, part, wider, resampling, sign)
         new = np.isnan(power) & (values > 0)
         np.copyto(power, values, where=new)
         if part.shadow is not None:
-            hidden |= new & (read(reader, part.shadow, wider, "nearest", sign) > 0)
+            masked |= new & (read(reader, part.shadow, wider, "nearest", sign) > 0)
     if (missing := np.isnan(power)).any():
         # Single zeros, which the removal of thermal noise leaves on dark ground, are no border.
-        hidden |= ndimage.maximum_filter(ndimage.minimum_filter(missing, 3), 2 * border + 3)
-    power[hidden] = np.nan
-    # In float64, so that the last bit does not depend on where a pixel lies in its window.
+        masked |= ndimage.maximum_filter(ndimage.minimum_filter(missing, 3), 2 * border + 3)
+    power[masked] = np.nan
+    # In float64, so that the last bit does not depend on a pixel's position in its window.
     return np.asarray(10 * np.log10(power[pad:-pad, pad:-pad], dtype=np.float64), np.float32)

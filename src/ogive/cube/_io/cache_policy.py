@@ -1,7 +1,8 @@
-"""Files of which GDAL may use what it remembers: their size, their header, and the pixels of small ones.
+"""The scope and the limits of caching: GDAL's cache of remote files, and ogive's cache of decoded tiles.
 
-Between two runs a file may have changed, and its old pixels would come without a word. So only what the same run has
-read before counts, and outside of runs nothing does.
+GDAL caches the size and header of a remote file, and the pixels of a small one. A file may change between two runs, and
+stale pixels would be returned silently. So a cache is trusted only for files that the same run has read before, and
+never outside a run.
 """
 
 import time
@@ -9,88 +10,133 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
+from typing import Any
 
 from ...core._inputs.urls import is_url
 
 Margins = tuple[tuple[int, int], tuple[int, int]]
 """Pixels before and after a window, along y and x."""
+NO_MARGINS: Margins = ((0, 0), (0, 0))
+_OLD_FIELDS = {"most": "max_bytes", "side": "region_side_blocks", "shared": "shared_border_px"}
+"""The field names in pickled tasks of earlier releases, and today's."""
 
 
 @dataclass(frozen=True)
-class Kept:
-    """What a process keeps of decoded pixels for the next blocks of a run.
+class TileCachePolicy:
+    """Limits of the per-process cache of decoded tiles, which serves the next blocks of a run.
 
     Parameters
     ----------
-    most : int
-        Bytes.
-    side : int
-        Blocks along a side of a region, whose blocks follow each other.
+    max_bytes : int
+        0 turns the cache off.
+    region_side_blocks : int
+        Side of a region, a square of blocks that are computed one after another.
     margins : pairs of int
-        How far the region reaches beyond the window that is read.
-    ahead : bool
-        Nothing is wanted now: what the region wants is to be read by other threads.
+        Extent of the region beyond the window that is being read [px].
     is_awaited : bool
-        Nothing can be matched before the window is there, so it comes ahead of its region, for a further request.
-    shared : int, optional
-        Only a rim of so many pixels is wanted again of the window that is read. Default: all of it.
+        Matching cannot start without this window, so it is fetched before the rest of its region, at the cost of one
+        more request.
+    shared_border_px : int, optional
+        Only a border of this width of the window will be read again. Default: all of the window.
     """
 
-    most: int = 0
-    side: int = 1
-    margins: Margins = ((0, 0), (0, 0))
-    ahead: bool = False
+    max_bytes: int = 0
+    region_side_blocks: int = 1
+    margins: Margins = NO_MARGINS
     is_awaited: bool = False
-    shared: int | None = None
+    shared_border_px: int | None = None
+    ahead: bool = False  # TRANSITION
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickle, also one with the field names of earlier releases."""
+        renamed = {_OLD_FIELDS.get(name, name): value for name, value in state.items()}
+        vars(self).update({name: value for name, value in renamed.items() if name in self.__dataclass_fields__})
+
+    @property  # TRANSITION
+    def most(self) -> int:
+        """Old name."""
+        return self.max_bytes
+
+    @property  # TRANSITION
+    def side(self) -> int:
+        """Old name."""
+        return self.region_side_blocks
 
 
-NOTHING = Kept()
-_LIFE = 300.0
-"""How long a run believes that a file stays what it is [s]."""
+Kept = TileCachePolicy
+"""The name of the class in pickled tasks of earlier releases."""
+
+_NO_CACHE = TileCachePolicy()
+_FRESH_FOR_S = 300.0
+"""A run assumes for this long that a file has not changed."""
 _run: ContextVar[str] = ContextVar("ogive_run", default="")
-_kept: ContextVar[Kept] = ContextVar("ogive_run_kept", default=NOTHING)
-_known: dict[str, tuple[str, float]] = {}
-"""Address -> the run that has read it, and when that ends to count."""
+_policy: ContextVar[TileCachePolicy] = ContextVar("ogive_tile_cache_policy", default=_NO_CACHE)
+_fresh: dict[str, tuple[str, float]] = {}
+"""Address -> the run that has read it, and the time at which that expires."""
 
 
 @contextmanager
-def of_run(name: str, kept: Kept | None = None) -> Iterator[None]:
-    """Remember files while blocks of a run are computed; its name is new for each."""
-    tokens = _run.set(name), _kept.set(kept or NOTHING)
+def run_scope(name: str, policy: TileCachePolicy | None = None) -> Iterator[None]:
+    """Allow caching while blocks of a run are computed; every run has a new name."""
+    run_token, policy_token = _run.set(name), _policy.set(policy or _NO_CACHE)
     try:
         yield
     finally:
-        _run.reset(tokens[0])
-        _kept.reset(tokens[1])
+        _run.reset(run_token)
+        _policy.reset(policy_token)
 
 
-def kept() -> tuple[str, Kept]:
-    """The run, and what it keeps of pixels."""
-    return _run.get(), _kept.get()
+@contextmanager
+def region_scope(margins: Margins, *, shared_border_px: int | None = None) -> Iterator[None]:
+    """Declare, while a window is read, how far its region extends: the other blocks of the region come next."""
+    token = _policy.set(replace(_policy.get(), margins=margins, shared_border_px=shared_border_px))
+    try:
+        yield
+    finally:
+        _policy.reset(token)
+
+
+def current_run() -> str:
+    """Return the name of the run; "" outside runs."""
+    return _run.get()
+
+
+def current_policy() -> TileCachePolicy:
+    """Return the limits of the tile cache; outside runs it is off."""
+    return _policy.get()
+
+
+def is_fresh(address: str) -> bool:
+    """Check whether this run has recently read a file."""
+    run, expiry = _fresh.get(address, ("", 0.0))
+    return run != "" and run == _run.get() and time.monotonic() < expiry
+
+
+def mark_fresh(address: str) -> None:
+    """Record that this run has just read a file from its server."""
+    if is_url(address):
+        _fresh[address] = _run.get(), time.monotonic() + _FRESH_FOR_S
+
+
+def mark_stale(address: str) -> None:
+    """Make the next read of a file bypass GDAL's cache."""
+    _fresh.pop(address, None)
+
+
+# TRANSITION
+of_run = run_scope
+
+
+def kept() -> tuple[str, TileCachePolicy]:
+    """Old name."""
+    return _run.get(), _policy.get()
 
 
 @contextmanager
 def around(margins: Margins, *, ahead: bool = False, shared: int | None = None) -> Iterator[None]:
-    """While a window is read: how far the region reaches beyond it, whose other blocks come next."""
-    token = _kept.set(replace(_kept.get(), margins=margins, ahead=ahead, shared=shared))
+    """Old name."""
+    token = _policy.set(replace(_policy.get(), margins=margins, ahead=ahead, shared_border_px=shared))
     try:
         yield
     finally:
-        _kept.reset(token)
-
-
-def is_known(address: str) -> bool:
-    """Whether this run has just read a file."""
-    run, end = _known.get(address, ("", 0.0))
-    return run != "" and run == _run.get() and time.monotonic() < end
-
-
-def learn(address: str) -> None:
-    """Note that a file was read anew."""
-    if is_url(address):
-        _known[address] = _run.get(), time.monotonic() + _LIFE
-
-
-def forget(address: str) -> None:
-    """Ask anew for everything the next time."""
-    _known.pop(address, None)
+        _policy.reset(token)

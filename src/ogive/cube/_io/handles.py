@@ -1,7 +1,7 @@
-"""Files on the network are closed while nobody reads any.
+"""Deferred closing of remote files, which avoids a deadlock in GDAL.
 
-GDAL closes a file under the lock of the interpreter, and waits there for a lock of its own. A thread that has that one,
-and wants to tell Python of a failed request, would wait for the first, and both for ever.
+GDAL closes a file while it holds the GIL, and waits there for an internal lock. A thread that holds this lock and has
+to report a failed request to Python waits for the GIL, so that neither would ever go on.
 """
 
 import threading
@@ -9,43 +9,43 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-_MOST = 32
-"""Files that wait to be closed; then the next reads wait for those that go on."""
+_MAX_PENDING_FILES = 32
+"""With so many files waiting to be closed, new reads wait until the running ones have finished."""
 
 
-class Closing:
-    """Who reads, and what is to be closed."""
+class DeferredCloser:
+    """Closes files only at moments when no thread is reading."""
 
     def __init__(self) -> None:
-        self._turn = threading.Condition()
+        self._condition = threading.Condition()
         self._readers = 0
-        self._files: list[Any] = []
+        self._pending: list[Any] = []
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """While GDAL opens a file or reads from it."""
-        with self._turn:
-            self._turn.wait_for(lambda: len(self._files) < _MOST)
+        """Defer all closing while GDAL opens a file or reads from it."""
+        with self._condition:
+            self._condition.wait_for(lambda: len(self._pending) < _MAX_PENDING_FILES)
             self._readers += 1
         try:
             yield
         finally:
-            with self._turn:
+            with self._condition:
                 self._readers -= 1
-                self._close()
+                self._close_if_idle()
 
     def close(self, file: Any) -> None:
-        """Close a file now, or when the last reader has ended."""
-        with self._turn:
-            self._files.append(file)
-            self._close()
+        """Close a file now, or when the last reader has finished."""
+        with self._condition:
+            self._pending.append(file)
+            self._close_if_idle()
 
-    def _close(self) -> None:
+    def _close_if_idle(self) -> None:
         if self._readers == 0:
-            while self._files:
-                self._files.pop().close()
-            self._turn.notify_all()
+            while self._pending:
+                self._pending.pop().close()
+            self._condition.notify_all()
 
 
-CLOSING = Closing()
-"""Of this process."""
+CLOSER = DeferredCloser()
+"""The one instance of this process."""

@@ -1,8 +1,8 @@
-"""Scenes of an archive are read before blocks ask for them, so that a network's waiting costs no processor time.
+"""Prefetching of remote scenes into the tile cache, so that network latency overlaps with computation.
 
-A block knows all its scenes when it begins. What its region wants of each is fetched by threads of their own, in the
-order in which it is needed, while the first pairs are matched; the next blocks of the region find it there. Whatever
-goes wrong here is said by the read that follows, which tries again.
+A block knows all its scenes when it starts. Background threads fetch the block's region of each scene, in the order of
+use, while the first pairs are matched; the next blocks of the region find it cached. Errors are ignored here: the read
+that follows retries, and reports them.
 """
 
 import os
@@ -19,85 +19,92 @@ from rasterio.env import get_gdal_config, set_gdal_config
 
 from ...core._inputs.urls import is_url
 from . import cache_policy
+from .assets import Asset
 from .backscatter import RadarFile
-from .read import FAILURES, Asset, signed_for
-from .tile_cache import PIECES, fill
+from .environment import read_environment
+from .read import READ_ERRORS
+from .tile_cache import TILE_CACHE, fill_cache
 
-CONNECTIONS = 8
-"""Files that a process reads ahead at once; archives with a limit of their own keep to it."""
+_MAX_THREADS = 8
+"""Files that a process prefetches at once; the rate limit of an archive applies in addition."""
 
 
-def read_ahead(assets: Iterable[Asset], window: GeoBox, resampling: str, sign: Any) -> None:
-    """Begin to read what the region round a window wants of files on the network.
+def prefetch_assets(assets: Iterable[Asset], window: GeoBox, resampling: str, sign: Any) -> None:
+    """Start background reads of the region around a window, for the remote files among some assets.
 
     Parameters
     ----------
     assets : iterable of Asset
     window, resampling, sign
-        As in `_read.read`.
+        As in `read.read`.
     """
-    run, kept = cache_policy.kept()
-    for asset in (part for whole in assets for part in (whole.slices if isinstance(whole, RadarFile) else [whole])):
-        # An image of one's own is read otherwise; a file on a disk comes as soon as it is asked for.
+    run, policy = cache_policy.current_run(), cache_policy.current_policy()
+    for asset in (part for scene in assets for part in (scene.slices if isinstance(scene, RadarFile) else [scene])):
+        # An `OwnFile` bypasses the tile cache, and a local file has no latency to hide.
         if (
-            kept.most
+            policy.max_bytes
             and (type(asset) is Asset or (isinstance(asset, RadarFile) and asset.is_plain))
             and is_url(asset.href)
-            and PIECES.announce((run, asset.href), kept, window)
+            and TILE_CACHE.announce((run, asset.href), policy, window)
         ):
-            _readers(os.getpid()).submit(copy_context().run, _fill, (run, asset.href), asset, window, resampling, sign)
+            _thread_pool(os.getpid()).submit(
+                copy_context().run, _prefetch_file, (run, asset.href), asset, window, resampling, sign
+            )
 
 
 @cache
-def _readers(_process: int) -> ThreadPoolExecutor:
-    """The threads of a process; a copy of it (fork) has none."""
-    return ThreadPoolExecutor(CONNECTIONS, "ogive-ahead")
+def _thread_pool(_process: int) -> ThreadPoolExecutor:
+    """Return the thread pool of a process; a forked process needs a new one."""
+    return ThreadPoolExecutor(_MAX_THREADS, "ogive-prefetch")
 
 
 def end(run: str) -> None:
-    """Read nothing more for a run that has ended in this process, and give its memory back."""
-    _ended.add(run)
-    PIECES.forget()
+    """Cancel the prefetching of a run that has ended in this process, and free its cache."""
+    _ended_runs.add(run)
+    TILE_CACHE.clear()
 
 
-_ended: set[str] = set()
-"""Runs: what waits to be read for them would keep an interrupted program from ending."""
+_ended_runs: set[str] = set()
+"""Finished runs; their queued reads are skipped, or they would keep an interrupted program from exiting."""
 
 
 class _SmallCache:
-    """While any thread reads ahead, GDAL keeps few decoded tiles: they are kept as pieces, and would be there twice."""
+    """Shrinks GDAL's block cache while any thread prefetches: decoded tiles would otherwise be cached twice."""
 
-    MOST = 64 * 2**20
-    """Bytes; left to itself GDAL takes a twentieth of the machine's memory."""
+    MAX_BYTES = 64 * 2**20
+    """By default GDAL takes a twentieth of the machine's memory."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._readers = self._usual = 0
+        self._readers = self._previous_bytes = 0
 
     def __enter__(self) -> None:
         with self._lock:
             if self._readers == 0:
-                self._usual = get_gdal_config("GDAL_CACHEMAX")
-                set_gdal_config("GDAL_CACHEMAX", min(self._usual, self.MOST))
+                self._previous_bytes = get_gdal_config("GDAL_CACHEMAX")
+                set_gdal_config("GDAL_CACHEMAX", min(self._previous_bytes, self.MAX_BYTES))
             self._readers += 1
 
     def __exit__(self, *_: object) -> None:
         with self._lock:
             self._readers -= 1
             if self._readers == 0:
-                set_gdal_config("GDAL_CACHEMAX", self._usual)
+                set_gdal_config("GDAL_CACHEMAX", self._previous_bytes)
 
 
 _SMALL_CACHE = _SmallCache()
 
 
-def _fill(file: Any, asset: Asset, window: GeoBox, resampling: str, sign: Any) -> None:
+def _prefetch_file(file_key: Any, asset: Asset, window: GeoBox, resampling: str, sign: Any) -> None:
     try:
-        if file[0] in _ended:
+        if file_key[0] in _ended_runs:
             return
-        with suppress(*FAILURES), signed_for(asset, sign, 0 if cache_policy.is_known(asset.href) else 1) as signed:
+        with (
+            suppress(*READ_ERRORS),
+            read_environment(asset, sign, 0 if cache_policy.is_fresh(asset.href) else 1) as signed,
+        ):
             with _SMALL_CACHE:
-                fill(signed.href, signed.name, asset.geobox.crs, window, resampling)
-            cache_policy.learn(asset.href)
+                fill_cache(signed.href, signed.name, asset.geobox.crs, window, resampling)
+            cache_policy.mark_fresh(asset.href)
     finally:
-        PIECES.begin(file)
+        TILE_CACHE.mark_started(file_key)

@@ -1,0 +1,133 @@
+"""Choosing the one grid of a cube, and checking it against the scenes."""
+
+import logging
+import math
+from collections import Counter
+from collections.abc import Sequence
+from statistics import median_high
+from typing import Any
+
+import numpy as np
+import pyproj
+from affine import Affine
+from odc.geo.geobox import GeoBox
+
+from ..core import ground
+from ..errors import GridError, ParameterError
+from ..scenes import sensors
+from ._clip import bounds_of
+from ._io.rasters import OwnFile
+from ._stack import Scene
+
+log = logging.getLogger("ogive")
+
+_NATIVE_PIXEL_TOLERANCE = 0.02
+"""A requested pixel size within this fraction of a native one means that one: the scale of Web Mercator changes by so
+much within a scene of 100 km."""
+
+
+def choose_grid(
+    scenes: Sequence[Scene], aoi: Any, buffer: float, resolution: float | None, *, union: bool = False
+) -> GeoBox:
+    """Choose a grid on the pixels of a reference scene; without an AOI it covers their intersection, or `union`."""
+    # 1. One coordinate system.
+    images = _grids_in_one_crs(scenes)
+    # 2. The size of a pixel; the first scene that has it is the reference.
+    sizes = [abs(image.resolution.x) for image in images]
+    # User-supplied images may differ tenfold: take the median, as finer pixels would add nothing to the others.
+    is_user_supplied = any(isinstance(band.asset, OwnFile) for s in scenes for band in s.bands)
+    pixel = resolution or (median_high(sizes) if is_user_supplied else min(sizes))
+    if not (pixel > 0 and math.isfinite(pixel)):
+        raise ParameterError("resolution", rule="must be positive [m]", value=pixel)
+    if not (buffer >= 0 and math.isfinite(buffer)):
+        raise ParameterError("buffer", rule="must be 0 or more [m]", value=buffer)
+    if resolution:
+        pixel = _pixel_in_map_units(resolution, images)
+    reference = next((image for image in images if math.isclose(abs(image.resolution.x), pixel)), images[0])
+    # 3. The area: the union or intersection of the scenes, or the AOI clipped to their union.
+    boxes = np.array([tuple(image.boundingbox) for image in images])
+    if aoi is None and union:
+        (left, bottom), (right, top) = boxes[:, :2].min(0), boxes[:, 2:].max(0)
+    elif aoi is None:
+        left, bottom = boxes[:, :2].max(0)
+        right, top = boxes[:, 2:].min(0)
+        if left >= right or bottom >= top:
+            raise GridError("scenes", rule="must share an area when no AOI is given", fix="pass aoi=")
+    else:
+        margin = ground.on_map(buffer, reference) if buffer else 0.0
+        left, bottom, right, top = bounds_of(aoi, reference.crs, margin)
+        (west, south), (east, north) = boxes[:, :2].min(0), boxes[:, 2:].max(0)
+        # An AOI outside all scenes is refused by check_overlap.
+        if left < east and right > west and bottom < north and top > south:
+            left, bottom, right, top = max(left, west), max(bottom, south), min(right, east), min(top, north)
+    # 4. Snap outwards to the reference's pixels; the tolerance leaves an edge on a pixel boundary where it is.
+    a = reference.affine
+    x0, x1 = math.floor((left - a.c) / pixel + 1e-6), math.ceil((right - a.c) / pixel - 1e-6)
+    y0, y1 = math.floor((a.f - top) / pixel + 1e-6), math.ceil((a.f - bottom) / pixel - 1e-6)
+    if max(y1 - y0, x1 - x0) > sensors.LARGEST:
+        raise GridError(
+            "grid",
+            rule=f"must have at most {sensors.LARGEST} pixels a side",
+            value=(y1 - y0, x1 - x0),
+            fix="choose a smaller area or a larger resolution",
+        )
+    transform = Affine(pixel, 0, a.c + x0 * pixel, 0, -pixel, a.f - y0 * pixel)
+    return GeoBox((max(1, y1 - y0), max(1, x1 - x0)), transform, reference.crs)
+
+
+def _grids_in_one_crs(scenes: Sequence[Scene]) -> list[GeoBox]:
+    """Return the grids of all images in one coordinate system.
+
+    Archives deliver the same ground in several UTM zones, which are mixed only on request. User-supplied images go to
+    the coordinate system of the other scenes, or to their UTM zone if that is in degrees.
+    """
+    assets = [band.asset for scene in scenes for band in scene.bands]
+    products = [asset for asset in assets if not isinstance(asset, OwnFile)]
+    systems = Counter(str(asset.geobox.crs) for asset in products or assets)
+    if products and len(systems) > 1:
+        raise GridError(
+            "scenes",
+            rule="must share one coordinate system",
+            value=", ".join(f"{crs}: {n} scenes" for crs, n in sorted(systems.items())),
+            fix="search one tile or path-row, or pass grid= to resample all of them to one grid",
+        )
+    common = next(asset.geobox for asset in assets if str(asset.geobox.crs) == systems.most_common(1)[0][0])
+    crs: Any = common.crs
+    if crs.geographic and not products:
+        crs = common.to_crs("utm").crs
+    others = {str(asset.geobox.crs) for asset in assets} - {str(crs)}
+    if others:
+        log.info("images in %d other coordinate systems are resampled to %s", len(others), pyproj.CRS(str(crs)).name)
+    return [_reproject_grid(asset.geobox, crs) for asset in assets]
+
+
+def _reproject_grid(image: GeoBox, crs: Any) -> GeoBox:
+    """Return an image's grid in another coordinate system, with about the same pixel size, rounded."""
+    if image.crs == crs:
+        return image
+    reprojected = image.to_crs(crs)
+    size = float(f"{abs(reprojected.resolution.x):.2g}")
+    return GeoBox.from_bbox(reprojected.boundingbox, resolution=size)
+
+
+def _pixel_in_map_units(resolution: float, images: list[GeoBox]) -> float:
+    """Convert a requested pixel size [m] to units of the map, and snap it to a native one that is close."""
+    if not ground.is_map(images[0]):
+        return resolution
+    pixel = ground.on_map(resolution, images[0])
+    native = min((abs(image.resolution.x) for image in images), key=lambda size: abs(size - pixel))
+    return native if pixel != resolution and abs(native / pixel - 1) < _NATIVE_PIXEL_TOLERANCE else pixel
+
+
+def check_overlap(grid: GeoBox, scenes: Sequence[Scene]) -> None:
+    """Refuse a grid that no scene touches, which would silently give a cube of NaN."""
+    extent = grid.extent
+    touching = [s for s in scenes if extent.intersects(s.bands[0].asset.geobox.extent.to_crs(str(grid.crs)))]
+    if not touching:
+        box = [round(v) for v in scenes[0].bands[0].asset.geobox.boundingbox]
+        raise GridError(
+            "AOI",
+            rule="must lie inside at least one scene",
+            value=[round(v) for v in grid.boundingbox],
+            fix=f"the first scene covers {box} in {grid.crs}",
+        )

@@ -1,0 +1,61 @@
+"""Downloading a complete file, the last resort when windows of it cannot be read."""
+
+import os
+import shutil
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+from ...core import options
+from ...core._inputs.urls import is_url
+from ...scenes._remote.endpoints import buckets
+from ...scenes._remote.signing import AWS
+
+
+def download(href: str, path: Path, settings: Mapping[str, str]) -> None:
+    """Copy a file from a disk, the web or S3 to `path`, and check that it is complete."""
+    if not is_url(href):
+        shutil.copyfile(href, path)
+        return
+    if href.startswith("s3://"):
+        from obstore.exceptions import BaseError
+
+        try:
+            stream, length = _open_s3(href, settings)
+            with path.open("wb") as file:
+                for part in stream:
+                    file.write(part)
+        except BaseError as error:
+            raise ConnectionError(type(error).__name__) from error
+    else:
+        with urlopen(href, timeout=options.current().timeout) as response, path.open("wb") as file:
+            shutil.copyfileobj(response, file)
+            length = int(response.headers["Content-Length"] or -1)
+    if path.stat().st_size != length:
+        raise ConnectionError(f"{path.stat().st_size} of {length} bytes arrived")
+
+
+def _open_s3(href: str, settings: Mapping[str, str]) -> tuple[Iterable[Any], int]:
+    """Open an object with obstore under GDAL's settings; return its stream and its size [bytes]."""
+    from obstore.store import S3Store
+
+    bucket, _, key = href.removeprefix("s3://").partition("/")
+    store: dict[str, Any] = {"retry_config": {"max_retries": 0}}
+    if settings.get("AWS_S3_ENDPOINT") == AWS:
+        # GDAL follows an object store to the region of a bucket, obstore does not.
+        region = buckets().get(bucket) or os.environ.get("AWS_REGION", "us-east-1")
+        store |= {"region": region, "endpoint": f"https://s3.{region}.amazonaws.com"}
+    elif "AWS_S3_ENDPOINT" in settings:
+        is_plain_http = settings["AWS_HTTPS"] == "NO"
+        store |= {
+            "endpoint": f"{'http' if is_plain_http else 'https'}://{settings['AWS_S3_ENDPOINT']}",
+            "virtual_hosted_style_request": settings["AWS_VIRTUAL_HOSTING"] != "FALSE",
+            "client_options": {"allow_http": is_plain_http},
+        }
+    if os.environ.get("AWS_NO_SIGN_REQUEST", "NO").upper() in ("YES", "TRUE", "1"):
+        store["skip_signature"] = True
+    if "AWS_REQUEST_PAYER" in settings or "AWS_REQUEST_PAYER" in os.environ:
+        store["request_payer"] = True
+    response = S3Store(bucket, **store).get(key)
+    return response.stream(), int(response.meta["size"])

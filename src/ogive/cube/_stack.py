@@ -1,0 +1,155 @@
+"""`SceneStack`: the lazy array behind the variables of a cube, which reads a window when it is indexed."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NamedTuple
+
+import numpy as np
+import xarray as xr
+from affine import Affine
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+from xarray.backends.common import BackendArray
+from xarray.core import indexing
+
+from ..core._affine import joined
+from ..core._tokenize.bytecode import state
+from ..scenes._remote.signing import Sign
+from . import quality
+from ._io import cache_policy
+from ._io.assets import Asset, Reader
+from ._io.decode import apply_scale, read_decoded
+from ._io.prefetch import prefetch_assets
+from ._io.rasters import OwnFile
+
+Key = tuple[int | slice | NDArray[np.int64], ...]
+"""An outer index with one entry for each axis; an integer drops its axis."""
+
+
+@dataclass(frozen=True)
+class Band:
+    """The file of a band, and its scaling: value = scale * DN + offset. In satellite products DN 0 is no data."""
+
+    asset: Asset
+    scale: float
+    offset: float
+
+
+@dataclass(frozen=True)
+class Scene:
+    """The files that are read of one scene, the name of its mask's decoder, and the signer of its addresses."""
+
+    bands: tuple[Band, ...]
+    mask: Asset | None
+    decoder: str
+    sign: Sign | None
+
+
+class _Selection(NamedTuple):
+    """The positions that a key selects along each axis of a stack, and the shape of the result."""
+
+    times: NDArray[np.int64]
+    bands: NDArray[np.int64]
+    rows: NDArray[np.int64]
+    columns: NDArray[np.int64]
+    shape: tuple[int, ...]
+
+
+class SceneStack(BackendArray):
+    """A (time, y, x) or (time, band, y, x) array that reads exactly the window that is indexed.
+
+    Parameters
+    ----------
+    scenes : tuple of Scene
+    geobox : GeoBox
+        The cube's grid.
+    kind : {"image", "mask"}
+        float32 values with NaN, or uint8 mask bits, which have no bands.
+    """
+
+    def __init__(self, scenes: tuple[Scene, ...], geobox: GeoBox, kind: str, reader: Reader, resampling: str) -> None:
+        self.scenes, self.geobox, self.kind = scenes, geobox, kind
+        self.reader, self.resampling = reader, resampling
+        bands = len(scenes[0].bands) if kind == "image" else 1
+        self.shape = (len(scenes), *((bands,) if bands > 1 else ()), *geobox.shape)
+        self.dtype = np.dtype(np.float32 if kind == "image" else np.uint8)
+
+    def __getitem__(self, key: indexing.ExplicitIndexer) -> Any:
+        """Read the pixels that xarray's indexer selects."""
+        return indexing.explicit_indexing_adapter(key, self.shape, indexing.IndexingSupport.OUTER, self._read)
+
+    def prefetch(self, key: Key) -> None:
+        """Start background reads of the region around the pixels that a key selects."""
+        selection = self._select(key)
+        if 0 in selection.shape:
+            return
+        window = self._bounding_window(selection)
+        for scene in (self.scenes[time] for time in selection.times):
+            if self.kind == "image":
+                assets = [scene.bands[band].asset for band in selection.bands]
+                prefetch_assets(assets, window, self.resampling, scene.sign)
+            elif scene.mask is not None:
+                prefetch_assets([scene.mask], window, "nearest", scene.sign)
+
+    def _select(self, key: Key) -> _Selection:
+        axes = [np.arange(n)[k] for k, n in zip(key, self.shape, strict=True)]
+        times, *band_axis, rows, columns = (np.atleast_1d(axis) for axis in axes)
+        shape = tuple(n for axis in axes for n in axis.shape)
+        return _Selection(times, band_axis[0] if band_axis else np.array([0]), rows, columns, shape)
+
+    def _bounding_window(self, selection: _Selection) -> GeoBox:
+        y, x = int(selection.rows.min()), int(selection.columns.min())
+        corner = joined(self.geobox.affine, Affine.translation(x, y))  # several times faster than slicing the grid
+        shape = int(selection.rows.max()) + 1 - y, int(selection.columns.max()) + 1 - x
+        return GeoBox(shape, corner, self.geobox.crs)
+
+    def _read(self, key: Key) -> NDArray[Any]:
+        times, bands, rows, columns, shape = selection = self._select(key)
+        if 0 in shape:
+            return np.empty(shape, self.dtype)
+        window = self._bounding_window(selection)
+        if cache_policy.current_policy().ahead:  # TRANSITION
+            self.prefetch(key)
+            return np.broadcast_to(self.dtype.type(0), shape)
+        # The usual request is a full window of one scene, where a copy would take as long as the read.
+        is_full = window.shape == (rows.size, columns.size)
+        if is_full and times.size == bands.size == 1:
+            return self._read_window(self.scenes[times[0]], bands[0], window).reshape(shape)
+        out = np.empty((times.size, bands.size, rows.size, columns.size), self.dtype)
+        for k, time in enumerate(times):
+            for m, band in enumerate(bands):
+                values = self._read_window(self.scenes[time], band, window)
+                out[k, m] = values if is_full else values[np.ix_(rows - rows.min(), columns - columns.min())]
+        return out.reshape(shape)
+
+    def _read_window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
+        if self.kind == "mask":
+            if scene.mask is None:
+                return np.zeros(window.shape, np.uint8)
+            to_bits = partial(quality.decode, scene.decoder)
+            return read_decoded(to_bits, self.reader, scene.mask, window, "nearest", scene.sign)
+        band = scene.bands[band_index]
+        # 0 is no data in every optical product, also in files without a nodata tag.
+        is_product = not isinstance(band.asset, OwnFile)
+        scale = partial(apply_scale, scale=band.scale, offset=band.offset, blank_zeros=is_product)
+        return read_decoded(scale, self.reader, band.asset, window, self.resampling, scene.sign)
+
+
+def prefetch(window: xr.Variable, margins: cache_policy.Margins = cache_policy.NO_MARGINS) -> None:
+    """Start background reads of a lazy window of a cube and of the region around it, and return at once.
+
+    Nothing happens for arrays in memory, for local files, or while the tile cache is off.
+
+    Parameters
+    ----------
+    window : xr.Variable
+        A cube's variable, indexed but not read: `image[scene, ..., rows, columns]`.
+    margins : pairs of int
+        Extent of the region beyond the window [px].
+    """
+    lazy = state(window)["_data"]  # `.data` would read the pixels
+    while hasattr(lazy, "array"):
+        if isinstance(lazy, indexing.LazilyIndexedArray) and isinstance(lazy.array, SceneStack):
+            with cache_policy.region_scope(margins):
+                lazy.array.prefetch(lazy.key.tuple)
+        lazy = lazy.array
