@@ -2,6 +2,7 @@
 
 import pickle
 import shlex
+import threading
 from typing import Any
 
 import numpy as np
@@ -96,3 +97,26 @@ def test_an_error_comes_back_from_a_worker_unchanged() -> None:
     sent = ReadError("scene " + "a" * 180, scene="a", permanent=True, rule="must be readable " * 10, value=[1] * 9)
     back = pickle.loads(pickle.dumps(sent))
     assert (type(back), str(back), back.scene, back.permanent) == (ReadError, str(sent), "a", True)
+
+
+def test_the_parts_of_a_message_survive_pickling() -> None:
+    """A value that cannot be pickled itself travels as the text that the message shows."""
+    sent = ReadError("scene a", rule="must be readable", value=threading.Lock(), fix="wait. Fix: retry")
+    error = pickle.loads(pickle.dumps(sent))
+    assert (error.what, error.rule, error.fix) == ("scene a", "must be readable", "wait. Fix: retry")
+    assert error.value.startswith("<unlocked _thread.lock")
+    assert error.problem == f"scene a: must be readable (found {error.value})"
+
+
+def test_a_reworded_error_keeps_its_other_parts() -> None:
+    error = ParameterError("crs", rule="must be known", value=0, fix="pass crs=")
+    error.reword(what="areas.crs")
+    assert str(error) == "areas.crs: must be known (found 0). Fix: pass crs="
+    error.reword(fix="")
+    assert str(pickle.loads(pickle.dumps(error))) == error.problem == "areas.crs: must be known (found 0)"
+
+
+def test_an_error_pickled_without_its_parts_has_them_all() -> None:
+    error = pickle.loads(b"cogive.errors\n_again\n(cogive.errors\nGridError\nVgrid: is rotated\ntR.")
+    assert str(error) == error.what == error.problem == "grid: is rotated"
+    assert (error.rule, error.value, error.fix) == ("", None, "")

@@ -1,10 +1,9 @@
 """The exception tree.
 
 Every error that ogive raises on purpose names four things: *what* is concerned (a file, a parameter, a scene), the
-*rule* it breaks, the *value* found, and the *fix*. They all derive from `OgiveError`, so a caller that wants to
-catch "anything ogive complains about" has one name for it.
+*rule* it breaks, the *value* found, and the *fix*. They all derive from `OgiveError`, so one `except` catches them all.
 
-A message quotes what was given only in part: whoever pastes an outline must not get it back. The fix stays whole,
+Messages shorten long input: a user who pastes an outline must not get all of it back. The fix is never shortened,
 because its commands are copied into a shell.
 """
 
@@ -18,24 +17,28 @@ from itertools import islice
 from typing import Any
 
 QUOTED, ENTRIES = 200, 5
-"""The most characters of a thing or a value that a message quotes, and the most entries of a list."""
-_RULE, _OWN = 600, 2000
-"""The most characters of a rule, which may list what can be chosen, and of a message of ours inside another one."""
-_FIX = ". Fix: "
+"""Maximum characters of a quoted name or value, and maximum entries of a quoted list."""
+_MAX_RULE_CHARS = 600
+"""A rule may list all choices, so it gets more room than a value."""
+_MAX_NESTED_CHARS = 2000
+"""Maximum length of an ogive message that is quoted inside another one."""
+_FIX_SEPARATOR = ". Fix: "
 _SEE_CAUSE = " See previous exception for details."
-"""How rasterio ends a message whose reason only a traceback shows."""
+"""Suffix of rasterio messages whose reason is only in the chained exception."""
 _FOLDERS = re.compile(r"""(?<!/)(?:[/\\][^/\\'":\n]*[^/\\'":\s]){2,}(?=[/\\])""")
-_short = reprlib.Repr()
-_short.maxstring = _short.maxother = _short.maxlong = QUOTED
-_short.maxlist = _short.maxtuple = _short.maxset = _short.maxfrozenset = _short.maxdict = ENTRIES
+_short_repr = reprlib.Repr()
+_short_repr.maxstring = _short_repr.maxother = _short_repr.maxlong = QUOTED
+_short_repr.maxlist = _short_repr.maxtuple = _short_repr.maxset = _short_repr.maxfrozenset = _short_repr.maxdict = (
+    ENTRIES
+)
 
 
 class Quoted(str):
-    """Words of which each part has been cut already, a path and what a library says of it: they stay as they are."""
+    """Text that `quoted` leaves unchanged, because its parts (a path, a library's message) are already shortened."""
 
 
 def quoted(value: Any) -> str:
-    """What was given, or what a library says of it, as a message quotes it.
+    """Shorten a value, or a library's exception, for use in a message.
 
     Examples
     --------
@@ -47,22 +50,22 @@ def quoted(value: Any) -> str:
     if isinstance(value, Quoted):
         return value
     if isinstance(value, Exception) and not isinstance(value, OgiveError):
-        behind = value.__cause__ if str(value).endswith(_SEE_CAUSE) else None
-        return diagnosis(f"{value} {behind}" if behind else str(value))
+        cause = value.__cause__ if str(value).endswith(_SEE_CAUSE) else None
+        return diagnosis(f"{value} {cause}" if cause else str(value))
     if isinstance(value, list | tuple | set | frozenset | Mapping) and len(value) > ENTRIES:
-        first = [_short.repr(entry) for entry in islice(value, ENTRIES)]
+        first = [_short_repr.repr(entry) for entry in islice(value, ENTRIES)]
         if isinstance(value, Mapping):
-            first = [f"{key}: {_short.repr(value[entry])}" for key, entry in zip(first, value, strict=False)]
+            first = [f"{key}: {_short_repr.repr(value[entry])}" for key, entry in zip(first, value, strict=False)]
         left, right = "[]" if isinstance(value, list) else "()" if isinstance(value, tuple) else "{}"
         more = f" and {len(value) - ENTRIES:,} more"
-        return _cut(f"{left}{', '.join(first)}{right}", QUOTED - len(more)) + more
-    text = _short.repr(value) if isinstance(value, list | tuple | set | frozenset | dict) else str(value)
-    # A message of ours has been cut already, and its end is the fix.
-    return _cut(text, _OWN if _FIX in text[:_OWN] else QUOTED)
+        return _shorten(f"{left}{', '.join(first)}{right}", QUOTED - len(more)) + more
+    text = _short_repr.repr(value) if isinstance(value, list | tuple | set | frozenset | dict) else str(value)
+    # An ogive message is already shortened, and must not lose the fix at its end.
+    return _shorten(text, _MAX_NESTED_CHARS if _FIX_SEPARATOR in text[:_MAX_NESTED_CHARS] else QUOTED)
 
 
 def diagnosis(text: str) -> str:
-    """What a library says, quoted. Where that is too long, folders go first: they would crowd out the reason.
+    """Shorten a library's message. Folders are dropped first, because they would crowd out the reason.
 
     Examples
     --------
@@ -70,26 +73,26 @@ def diagnosis(text: str) -> str:
     "'/.../ice.gpkg' is no database"
     """
     text = text.replace(_SEE_CAUSE, "")
-    if len(text) > QUOTED and _FIX not in text:
-        text = _FOLDERS.sub("/...", _cut(text, _OWN))
+    if len(text) > QUOTED and _FIX_SEPARATOR not in text:
+        text = _FOLDERS.sub("/...", _shorten(text, _MAX_NESTED_CHARS))
     return quoted(text)
 
 
 def listed(names: Any) -> str:
-    """The first names of many, as a sentence says them.
+    """Join the first few names with commas, and count the rest.
 
     Examples
     --------
     >>> listed("abc"), listed("abcdefgh")
     ('a, b, c', 'a, b, c, d, e and 3 more')
     """
-    every = list(map(str, names))
-    more = f" and {len(every) - ENTRIES:,} more" if len(every) > ENTRIES else ""
-    return ", ".join(_cut(name, QUOTED) for name in every[:ENTRIES]) + more
+    texts = list(map(str, names))
+    more = f" and {len(texts) - ENTRIES:,} more" if len(texts) > ENTRIES else ""
+    return ", ".join(_shorten(name, QUOTED) for name in texts[:ENTRIES]) + more
 
 
 def command(*words: Any, windows: bool = os.name == "nt") -> str:
-    """A command that can be copied into this system's shell: cmd.exe on Windows, a POSIX shell elsewhere.
+    """Quote a command for this system's shell: cmd.exe on Windows, a POSIX shell elsewhere.
 
     Examples
     --------
@@ -102,7 +105,7 @@ def command(*words: Any, windows: bool = os.name == "nt") -> str:
 
 
 def _quote_for_cmd(word: str) -> str:
-    """Double quotes, which `subprocess.list2cmdline` omits around `&`, `^` and `|`. No quotes protect `%NAME%`."""
+    """Add double quotes, which `subprocess.list2cmdline` omits around `&`, `^` and `|`. None protect `%NAME%`."""
     if re.fullmatch(r"[\w+:./\\-]+", word):
         return word
     # Backslashes are doubled before a quote only. A quote is doubled too, so that cmd.exe stays inside the word.
@@ -110,23 +113,27 @@ def _quote_for_cmd(word: str) -> str:
     return f'"{inside}"'
 
 
-def _cut(text: str, most: int) -> str:
-    """A text without its middle, if it is longer than this: a path is told by its end, a document by its beginning."""
-    if len(text) <= most:
+def _shorten(text: str, max_chars: int) -> str:
+    """Drop the middle of a long text: a path is recognised by its end, a document by its beginning."""
+    if len(text) <= max_chars:
         return text
-    end = most // 3
-    return f"{text[: most - end - 5]} ... {text[-end:]}"
+    tail = max_chars // 3
+    return f"{text[: max_chars - tail - 5]} ... {text[-tail:]}"
 
 
-def _again(kind: "type[OgiveError]", message: str) -> "OgiveError":
-    """An error with this message as it is."""
-    error = kind.__new__(kind)
+def _restore_error(error_class: "type[OgiveError]", message: str) -> "OgiveError":
+    """Unpickle an error with its message unchanged. Pickles that lack the parts get the message as `what`."""
+    error = error_class.__new__(error_class)
     error.args = (message,)
+    error.what, error.rule, error.value, error.fix = message, "", None, ""
     return error
 
 
+_again = _restore_error  # the name in pickles of earlier releases
+
+
 MEMORY = "a smaller area, fewer scenes or fewer workers; what is finished stays, and the same call goes on"
-"""What helps when memory is full."""
+"""The fix for running out of memory."""
 
 
 class OgiveError(Exception):
@@ -141,27 +148,49 @@ class OgiveError(Exception):
     value : Any, optional
         The value found, quoted by `quoted`; left out of the message when None.
     fix : str, optional
-        What to do about it; never cut.
+        What to do about it; never shortened.
+
+    Attributes
+    ----------
+    what, rule, fix : str
+    value : str or None
+        The four parts, as the text that the message shows. They survive pickling.
 
     Examples
     --------
     >>> print(OgiveError("search_range", rule="must be at least 1 px", value=0, fix="use 16"))
     search_range: must be at least 1 px (found 0). Fix: use 16
+    >>> error = OgiveError("chip", rule="must be even", value=33, fix="use 32")
+    >>> error.value, error.problem, error.fix
+    ('33', 'chip: must be even (found 33)', 'use 32')
     """
 
     def __init__(self, what: str, *, rule: str = "", value: Any = None, fix: str = "") -> None:
-        message = _cut(what, QUOTED)
-        if rule:
-            message += f": {_cut(rule, _RULE)}"
-        if value is not None:
-            message += f" (found {quoted(value)})"
-        if fix:
-            message += f"{_FIX}{fix}"
-        super().__init__(message)
+        self.what = _shorten(what, QUOTED)
+        self.rule = _shorten(rule, _MAX_RULE_CHARS)
+        self.value = None if value is None else quoted(value)
+        self.fix = fix
+        super().__init__(self._format_message())
+
+    @property
+    def problem(self) -> str:
+        """The message without its fix."""
+        rule = f": {self.rule}" if self.rule else ""
+        value = "" if self.value is None else f" (found {self.value})"
+        return f"{self.what}{rule}{value}"
+
+    def reword(self, *, what: str | None = None, fix: str | None = None) -> None:
+        """Replace parts of the message, for a caller whose user knows the thing or the fix by another name."""
+        self.what = self.what if what is None else what
+        self.fix = self.fix if fix is None else fix
+        self.args = (self._format_message(),)
+
+    def _format_message(self) -> str:
+        return f"{self.problem}{_FIX_SEPARATOR}{self.fix}" if self.fix else self.problem
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Unchanged from a Dask worker: the message is not cut again."""
-        return _again, (type(self), str(self)), self.__dict__
+        """Pickle the finished message and its parts, so that an error from a Dask worker is not shortened twice."""
+        return _restore_error, (type(self), str(self)), self.__dict__
 
 
 class ParameterError(OgiveError, ValueError):
@@ -187,9 +216,9 @@ class ReadError(OgiveError, OSError):
     ----------
     what : str
     scene, url, window : str
-        The scene, its address without a signature, the window in words.
+        The scene, its URL without a signature, and a description of the window.
     permanent : bool
-        Whether trying again later can help: not where the file is missing or damaged.
+        True if a retry cannot help, because the file is missing or damaged.
     rule, value, fix
         As in `OgiveError`.
 
@@ -219,11 +248,11 @@ class StoreError(OgiveError):
 
 
 class WriteError(StoreError, OSError):
-    """A file cannot be written: no folder, no permission, no room. What was at its path stays."""
+    """A file cannot be written: no folder, no permission, no space. An existing file is unchanged."""
 
 
 class CancelledError(OgiveError):
-    """The user stopped a run; every block that was finished stays."""
+    """The user stopped a run; finished blocks remain in the store."""
 
 
 class ClusterError(OgiveError):
@@ -231,12 +260,12 @@ class ClusterError(OgiveError):
 
 
 class FullMemoryError(OgiveError, MemoryError):
-    """What was asked for needs more memory than there is."""
+    """A computation needs more memory than is available."""
 
 
 @contextmanager
 def enough_memory(what: str) -> Iterator[None]:
-    """Say what helps where memory is full; decorates functions that compute at once.
+    """Turn a `MemoryError` into a `FullMemoryError` with a fix; a decorator for functions that compute eagerly.
 
     Examples
     --------

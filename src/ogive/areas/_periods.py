@@ -62,7 +62,7 @@ def period(when: Any, name: str = "period") -> tuple[np.datetime64, np.datetime6
     try:
         dates = read_spans(split_period(when) if isinstance(when, str) else when, name)
     except ParameterError as error:
-        reason = str(error).removeprefix(f"{name}: ").partition(". Fix: ")[0]
+        reason = error.problem.removeprefix(f"{name}: ")
         raise ParameterError(name, rule=f"must be a period; {reason}", fix=_FORMS) from error
     whole = len(dates) == 1 and (dates[0].end - dates[0].start > DAY or isinstance(when, pd.Period))
     if len(dates) != 2 and not whole:

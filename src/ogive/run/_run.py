@@ -244,7 +244,7 @@ def run(
             put(matches, MATCHES)
         except StoreError as error:
             # A run never replaces its matches, so the advice of `write` does not apply.
-            error.args = (re.sub(r"choose another path, or pass overwrite=True[^,.]*", _OTHER_OUTPUT, str(error)),)
+            error.reword(fix=re.sub(r"choose another path, or pass overwrite=True[^,.]*", _OTHER_OUTPUT, error.fix))
             raise
         finally:
             if not (begun or is_store(storage_of(output / MATCHES))):

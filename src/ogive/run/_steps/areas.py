@@ -178,7 +178,8 @@ def _read_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFra
     try:
         places = areas.read_places(part.sources()[kind], geobox, names=part.column(kind), crs=part.crs)
     except (MaskError, ParameterError) as error:
-        error.args = (f"{name}: {error}".replace("crs=, for example crs=", "areas.crs, for example "),)
+        fix = error.fix.replace("crs=, for example crs=", "areas.crs, for example ")
+        error.reword(what=f"{name}: {error.what}", fix=fix)
         raise
     shapes, lines = places.geometry.to_numpy(), kind in _LINES
     wrong = shapely.get_dimensions(shapes) == (2 if lines else 1)

@@ -24,7 +24,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | N
     try:
         series = invert(velocity, **dict(config.invert))
     except ParameterError as error:
-        if not (default_windows and "no window fits" in str(error)):
+        if not (default_windows and error.rule.startswith("no window fits")):
             raise
         series = None
     # A run that has a series of its one pair keeps it.
