@@ -59,7 +59,7 @@ def compile_something():
 
 def test_a_long_step_says_how_far_it_is_and_that_it_compiles(monkeypatch):
     lines, threads = Queue(), set(threading.enumerate())
-    monkeypatch.setattr(progress, "PAUSE", 0.01)
+    monkeypatch.setattr(progress, "INTERVAL_S", 0.01)
     monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=SimpleNamespace(write=lines.put)))
     with progress.announcing("hidden", show=False):
         assert lines.empty()

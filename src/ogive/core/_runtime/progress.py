@@ -1,5 +1,10 @@
-"""What a command is doing, said on standard error: each step as it begins, and again while it lasts."""
+"""Progress as lines of text, at a limited rate.
 
+A long loop anywhere logs its counts through `Progress`. A command also shows its steps on standard error: each one when
+it begins, and again while it lasts.
+"""
+
+import logging
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -10,81 +15,119 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-PAUSE = 5.0
-"""Time without a line after which a step is named again [s]."""
-_SLOWING = 0.2
-"""Or this share of the time that the step has taken, if that is longer: a run of hours does not fill the screen."""
+log = logging.getLogger("ogive")
+
+INTERVAL_S = 5.0
+"""Shortest time between two lines about the same work."""
+_MIN_FRACTION_OF_STEP = 0.2
+"""The interval grows to this fraction of the step's duration, so that a run of hours does not fill the screen."""
 
 
-class _Announcer:
-    """The current step, how far it is, and the lines about it."""
+class Progress:
+    """Reporter that logs a line at most once in `INTERVAL_S`; work that ends sooner logs nothing.
+
+    Parameters
+    ----------
+    template : str
+        The line, with a %-placeholder for each argument of `update`.
+
+    Examples
+    --------
+    >>> progress = Progress("%d of %d scenes")
+    >>> progress.update(1, 100)
+    """
+
+    def __init__(self, template: str) -> None:
+        self._template = template
+        self._last_line_time = time.monotonic()
+
+    def update(self, *values: object) -> None:
+        """Report these values if a line is due."""
+        if time.monotonic() - self._last_line_time >= self._interval_s():
+            self._last_line_time = time.monotonic()
+            self._write(self._template, *values)
+
+    def _interval_s(self) -> float:
+        return INTERVAL_S
+
+    def _write(self, template: str, *values: object) -> None:
+        log.info(template, *values)
+
+
+class _StepProgress(Progress):
+    """Reporter of a command's current step, on standard error."""
 
     def __init__(self) -> None:
-        self.start = self.step_start = self.last_line = time.monotonic()
-        self.step = self.count = ""
+        super().__init__("  still %s%s%s")
+        self._start_time = self._step_start_time = self._last_line_time
+        self._step = self.count = ""
         self.compiling = False
-        self.ended = Event()
+        self.finished = Event()
 
-    def say(self, text: str) -> None:
-        self.last_line, self.compiling = time.monotonic(), False
-        sys.stderr.write(f"{self.last_line - self.start:4.0f} s  {text}\n")
+    def begin(self, description: str) -> None:
+        self._step, self.count = description, ""
+        self._step_start_time = self._last_line_time = time.monotonic()
+        self._write("%s", description)
 
-    def repeat(self) -> None:
-        while not self.ended.wait(PAUSE / 10):
-            now = time.monotonic()
-            if now - self.last_line >= max(PAUSE, _SLOWING * (now - self.step_start)):
-                reason = " (compiling, first run only)" if self.compiling else ""
-                self.say(f"  still {self.step}{self.count}{reason}")
+    def repeat_until_finished(self) -> None:
+        while not self.finished.wait(INTERVAL_S / 10):
+            self.update(self._step, self.count, " (compiling, first run only)" if self.compiling else "")
+
+    def _interval_s(self) -> float:
+        return max(INTERVAL_S, _MIN_FRACTION_OF_STEP * (time.monotonic() - self._step_start_time))
+
+    def _write(self, template: str, *values: object) -> None:
+        self.compiling = False
+        sys.stderr.write(f"{self._last_line_time - self._start_time:4.0f} s  {template % values}\n")
 
 
-_announcer: ContextVar[_Announcer | None] = ContextVar("ogive_announcer", default=None)
+_step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progress", default=None)
 
 
 @contextmanager
-def announcing(first: str, show: bool = True) -> Iterator[None]:
-    """Show the steps of this context, beginning with `first`; an enclosing one keeps its clock."""
-    if not show or _announcer.get() is not None:
-        step(first)
+def announcing(first_step: str, show: bool = True) -> Iterator[None]:
+    """Show the steps of this context, beginning with `first_step`. Nested contexts use the outermost clock."""
+    if not show or _step_progress.get() is not None:
+        step(first_step)
         yield
         return
-    announcer = _Announcer()
-    token = _announcer.set(announcer)
-    step(first)
-    repeating = Thread(target=announcer.repeat, daemon=True)
-    repeating.start()
+    progress = _StepProgress()
+    token = _step_progress.set(progress)
+    step(first_step)
+    repeater = Thread(target=progress.repeat_until_finished, daemon=True)
+    repeater.start()
     try:
-        with on_compiling(lambda: setattr(announcer, "compiling", True)):
+        with on_compiling(lambda: setattr(progress, "compiling", True)):
             yield
     finally:
-        announcer.ended.set()
-        repeating.join()
-        _announcer.reset(token)
+        progress.finished.set()
+        repeater.join()
+        _step_progress.reset(token)
 
 
-def step(doing: str) -> None:
-    """Begin a step, such as "matching 12 pairs"; silent outside `announcing`."""
-    if (announcer := _announcer.get()) is not None:
-        announcer.step, announcer.count, announcer.step_start = doing, "", time.monotonic()
-        announcer.say(doing)
+def step(description: str) -> None:
+    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `announcing`."""
+    if (progress := _step_progress.get()) is not None:
+        progress.begin(description)
 
 
 def counted(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
-    """The parts of the current step, whose lines then say how many are done."""
-    announcer = _announcer.get()
+    """Yield the parts of the current step, and add the number of finished parts to its lines."""
+    progress = _step_progress.get()
     for number, part in enumerate(parts, done + 1):
         yield part
-        if announcer is not None:
-            announcer.count = f", {number} of {total}"
+        if progress is not None:
+            progress.count = f", {number} of {total}"
 
 
 @contextmanager
-def on_compiling(call: Callable[[], object]) -> Iterator[None]:
-    """Call this whenever numba begins or ends compiling a function; code that it finds on disk does not count."""
+def on_compiling(callback: Callable[[], object]) -> Iterator[None]:
+    """Run `callback` whenever numba begins or ends compiling a function; loading from its cache does not count."""
     from numba.core import event
 
     class Listener(event.Listener):
         def on_start(self, _: Any) -> None:
-            call()
+            callback()
 
         on_end = on_start
 
