@@ -221,7 +221,7 @@ def test_the_same_bytes_whatever_the_chunks(source, tmp_path, monkeypatch) -> No
     one, two = contents(tmp_path / "a"), contents(tmp_path / "b")
     assert len(one) > 20
     assert one == two
-    assert not list(tmp_path.glob("*.partial"))
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
     some = learn.read_tiles(tmp_path / "a", "train", [3, 0])
     every = learn.read_tiles(tmp_path / "a", "train")
     for a, b in zip(some, every, strict=True):

@@ -8,8 +8,6 @@ Every scene of a window is read once, whatever the number of pairs; no more than
 are in memory. The same input gives the same bytes.
 """
 
-import shutil
-import uuid
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,7 +20,8 @@ from numpy.typing import NDArray
 
 from ..core import provenance
 from ..core._affine import joined
-from ..errors import OgiveError, ParameterError, StoreError
+from ..core._files import replacing
+from ..errors import ParameterError
 from ._dataset.sources import IDS, TileSource, pairs_of, step_of, tiles_of, windows_of
 from ._dataset.split import SPLITS
 from ._dataset.store import Split, free, opened
@@ -122,8 +121,7 @@ def export_tiles(
     windows = [windows_of(source, size, stride, step, min_ice) for source in sources]
     pairs, dropped = pairs_of(sources, windows, size, ratios, seed)
     counts = {name: sum(len(windows[p["source"]]) for p in pairs if p["split"] == name) for name in SPLITS}
-    draft = target.with_name(f"{target.name}.{uuid.uuid4().hex}.partial")
-    try:
+    with replacing(target) as draft:
         attributes = {
             "kind": "tiles",
             "version": VERSION,
@@ -146,13 +144,6 @@ def export_tiles(
                     shards[pairs[k]["split"]].add({**tile, "pair": np.int32(k), "corner": np.array(corner, np.int32)})
         for shard in shards.values():
             shard.flush()
-        draft.rename(target)
-    except BaseException as error:
-        shutil.rmtree(draft, ignore_errors=True)
-        if isinstance(error, OSError) and not isinstance(error, OgiveError):
-            fix = "make room, or write elsewhere"
-            raise StoreError(str(target), rule="cannot be written", value=error, fix=fix) from error
-        raise
     return tile_table(target)
 
 
