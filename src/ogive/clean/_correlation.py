@@ -14,6 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.spatial import KDTree
 
+from ..core._statistics import nmad
+
 Float = NDArray[np.float64]
 
 ATTRIBUTES = ("error_correlation_chip", "error_correlation_share", "error_correlation_range")
@@ -148,7 +150,7 @@ def _standardized(z: Float) -> Float:
         if valid.sum() < FEWEST_CHIPS:
             continue
         centred = np.where(valid, row - np.median(row[valid]), np.nan)
-        scale = 1.4826 * np.median(np.abs(centred[valid]))
+        scale = nmad(row[valid])
         if scale > 0:
             rows.append(np.clip(centred / scale, -_CLIP, _CLIP))
     return np.array(rows).reshape(len(rows), z.shape[1])

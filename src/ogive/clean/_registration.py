@@ -15,6 +15,7 @@ from ..core import grid, ground
 from ..core._attrs import labelled
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube import masks
@@ -26,7 +27,6 @@ from ._ground.offsets import Network, errors_by_ice, errors_by_shifts, with_misp
 from ._ground.statistics import MISMATCH
 from ._ground.steady import Complex, Float, SteadyFit, fit_steady
 from ._smoothing import add_smoothing_error
-from ._sunlight import NMAD
 
 COMPONENTS = ("vx", "vy")
 SAMPLE = 2_500_000
@@ -302,7 +302,7 @@ def _size_on_ice(ice: _Ice, pixel: float) -> tuple[Float, Float]:
     fitted = np.flatnonzero(np.isfinite(ice.fit.offsets))
     for p in fitted if fitted.size >= 3 else ():
         away = np.abs(ice.across[p])
-        used = away <= max(APART * pixel, MISMATCH * NMAD * np.nanmedian(away))
+        used = away <= max(APART * pixel, MISMATCH * MAD_TO_SIGMA * np.nanmedian(away))
         if used.sum() >= FEWEST:
             sizes[:, p] = fit_errors(ice.across[p, used], ice.errors[p, used])
     sized = np.isfinite(sizes[0])

@@ -18,14 +18,13 @@ from ..core import grid
 from ..core._attrs import labelled, of_map
 from ..core._chunks import in_memory, uncut
 from ..core._datasets import standard_input
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import median_valid
 from ..core.provenance import record
 from ..errors import GridError, MaskError
 
 Float = NDArray[np.float64]
 
-NMAD = 1.4826
-"""Turns a median absolute deviation into the sigma of a normal distribution."""
 CELLS = 2500
 """Most cells looked at, chosen evenly: neighbours move alike, so more of them tell little more."""
 VALUES = 10_000_000
@@ -227,7 +226,7 @@ def fit_drift(vx: Float, vy: Float, climb: Float, years: Float, images: NDArray[
         if freedom < 1:
             return unknown._replace(reason=TOO_FEW)
         left, count, lever = left[enough], count[enough, None], climb[enough]
-        scatter = np.maximum(NMAD * median_valid(np.abs(left - median_valid(left)[:, None])), FLOOR)[:, None]
+        scatter = np.maximum(MAD_TO_SIGMA * median_valid(np.abs(left - median_valid(left)[:, None])), FLOOR)[:, None]
         # The vectors of a pair are wrong together: each pair is one observation of the two components.
         weight = 1 / np.maximum(np.abs(left) / (HUBER * scatter), 1) / scatter**2 / count
         weight, left = np.where(np.isfinite(left), weight, 0.0), np.nan_to_num(left)
@@ -270,7 +269,9 @@ def _variances(influence: Float, images: NDArray[np.intp]) -> Float:
 def _median_flow(vx: Float, vy: Float) -> tuple[Float, Float, Float]:
     """Median vector (2, ...) over the last axis, the scatter around it, and its standard error."""
     middle = np.stack([median_valid(vx), median_valid(vy)])
-    scatter = NMAD * np.hypot(*(median_valid(np.abs(v - m[..., None])) for v, m in zip((vx, vy), middle, strict=True)))
+    scatter = MAD_TO_SIGMA * np.hypot(
+        *(median_valid(np.abs(v - m[..., None])) for v, m in zip((vx, vy), middle, strict=True))
+    )
     return middle, scatter, 1.2533 * scatter / np.sqrt(np.maximum(np.isfinite(vx).sum(axis=-1), 1))
 
 

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from ..core import grid, ground
 from ..core._attrs import ATTRIBUTES, labelled, of_map
 from ..core._datasets import standard_input
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.vector_errors import has_bare_errors
 from ..core.provenance import record
 from ..cube import masks
@@ -48,8 +49,10 @@ from ._registration import (
 )
 from ._registration import add_registration_error as add_registration_error
 from ._smoothing import add_smoothing_error
-from ._sunlight import NMAD as NMAD
 from ._sunlight import sunlight as sunlight
+
+NMAD = MAD_TO_SIGMA
+"""The name of this constant in earlier releases."""
 
 Float = NDArray[np.float64]
 

@@ -17,6 +17,7 @@ from odc.geo.geobox import GeoBox
 
 from ..errors import GridError, MaskError
 from ._affine import joined
+from ._crs import get_transformer
 
 YEAR_DAYS = 365.0
 """Length of the year in "meter/year" [days]; one constant for the whole package, stored as `year_length_days`."""
@@ -179,7 +180,7 @@ def points_on(points: Mapping[str, tuple[float, float]], own: GeoBox, other: Geo
     """
     if own.crs == other.crs:
         return dict(points)
-    turn = pyproj.Transformer.from_crs(str(own.crs), str(other.crs), always_xy=True)
+    turn = get_transformer(str(own.crs), str(other.crs))
     return {name: tuple(map(float, turn.transform(*point))) for name, point in points.items()}  # type: ignore[misc]
 
 

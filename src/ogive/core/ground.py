@@ -24,6 +24,7 @@ from odc.geo.geobox import GeoBox
 
 from ..errors import GridError
 from ._affine import placed
+from ._crs import get_transformer
 from .grid import coordinates
 
 Float = NDArray[np.float64]
@@ -315,7 +316,7 @@ def _system(crs: str) -> tuple[pyproj.Transformer, float, pyproj.Transformer]:
     angles = f"+proj=unitconvert +xy_in={geodetic.axis_info[0].unit_conversion_factor!r} +xy_out=rad"
     to_space = f"+proj=pipeline +step {angles} +step +proj=cart +a={globe.a!r} +b={globe.b!r}"
     return (
-        pyproj.Transformer.from_crs(system, geodetic, always_xy=True),
+        get_transformer(system, geodetic),
         float(system.axis_info[0].unit_conversion_factor),
         pyproj.Transformer.from_pipeline(to_space),
     )

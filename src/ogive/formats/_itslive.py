@@ -21,6 +21,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core import grid
 from ..core._attrs import labelled
+from ..core._crs import get_transformer
 from ..errors import ParameterError
 
 MISSING = -32767
@@ -197,7 +198,7 @@ def _pairs(velocity: xr.Dataset, dates: dict[str, xr.Variable]) -> dict[str, xr.
 
 def _attributes(velocity: xr.Dataset, geobox: Any, author: str) -> dict[str, Any]:
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
-    to_degrees = pyproj.Transformer.from_crs(crs, 4326, always_xy=True)
+    to_degrees = get_transformer(crs, 4326)
     box = geobox.boundingbox
     corners = [(box.left, box.bottom), (box.right, box.bottom), (box.right, box.top), (box.left, box.top)]
     corners.append(corners[0])

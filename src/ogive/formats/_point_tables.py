@@ -4,12 +4,12 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import pyproj
 import xarray as xr
 from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..core._crs import get_transformer
 from ..core._tables.table import Table
 from ..errors import StoreError, listed
 from ._assembly import ERRORS, MAPS, assemble
@@ -40,7 +40,7 @@ def open_point(name: str, given: Given = NOTHING) -> xr.Dataset:
     if len(places) != 1:
         raise StoreError(name, rule="must hold one point", value=len(places), fix="open one file for each point")
     lon, lat, epsg = places.iloc[0]
-    x, y = pyproj.Transformer.from_crs(4326, int(epsg), always_xy=True).transform(lon, lat)
+    x, y = get_transformer(4326, int(epsg)).transform(lon, lat)
     box = GeoBox((1, 1), Affine(CELL, 0, x - CELL / 2, 0, -CELL, y + CELL / 2), f"EPSG:{int(epsg)}")
     (middle,) = table.dates("mid_date")
     codes = {c: table.labels(c).astype(str) for c in ("mission", "satellite") if c in table.names}

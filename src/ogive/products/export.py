@@ -14,19 +14,20 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import pyproj
 import rasterio
 import xarray as xr
 from zarr.storage import LocalStore
 
 from .. import flags
 from ..core import grid, provenance
+from ..core._crs import get_transformer
 from ..core._datasets import check_directions, standard_input
 from ..core._files import expand_home
 from ..core._files import replacing as replacing
 from ..core._runtime.extras import assert_installed
 from ..core._tables.table import shielded
-from ..core._velocity.median_map import locate, map_at
+from ..core._velocity.median_map import locate as locate
+from ..core._velocity.median_map import map_at
 from ..core._velocity.median_map import median_valid as median_valid
 from ..core._velocity.median_map import time_dimension as time_dimension
 from ..errors import ParameterError, StoreError
@@ -362,7 +363,7 @@ def _table(block: xr.Dataset, whole: xr.Dataset, *, everything: bool) -> pd.Data
     if everything:
         keep[:] = True
     table = pd.DataFrame({n: a[keep] for n, a in columns.items()})
-    to_degrees = pyproj.Transformer.from_crs(str(grid.geobox_of(whole).crs), 4326, always_xy=True)
+    to_degrees = get_transformer(str(grid.geobox_of(whole).crs), 4326)
     lon, lat = to_degrees.transform(table["x"].to_numpy(), table["y"].to_numpy())
     table["lon"], table["lat"] = np.round(lon, 7), np.round(lat, 7)
     if label := provenance.correction(whole).label:

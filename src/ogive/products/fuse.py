@@ -9,7 +9,6 @@ from typing import Any
 
 import dask.array as da
 import numpy as np
-import pyproj
 import scipy.sparse
 import xarray as xr
 from dask.base import tokenize
@@ -21,6 +20,7 @@ from .. import flags
 from ..core import grid, ground, provenance
 from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ..core._chunks import side_of_blocks, uncut
+from ..core._crs import get_transformer
 from ..core._datasets import projection_attribute, standard_input
 from ..core._velocity.median_map import map_at
 from ..core._velocity.vector_errors import error_parts, registration_error, total_error
@@ -325,8 +325,8 @@ def jacobian(own: GeoBox, box: GeoBox) -> NDArray[np.float32]:
     -102.0
     """
     x, y = _centres(box)
-    back = pyproj.Transformer.from_crs(str(box.crs), str(own.crs), always_xy=True)
-    forth = pyproj.Transformer.from_crs(str(own.crs), str(box.crs), always_xy=True)
+    back = get_transformer(str(box.crs), str(own.crs))
+    forth = get_transformer(str(own.crs), str(box.crs))
     u, v = back.transform(x, y)
     step = abs(own.affine.a) / 2
     before, after = ground.stretch_at(str(own.crs), u, v), ground.stretch(box)
@@ -373,7 +373,7 @@ class Weights:
 
     def __init__(self, own: GeoBox, box: GeoBox) -> None:
         self.shape, self.size = tuple(map(int, box.shape)), tuple(map(int, own.shape))
-        turn = pyproj.Transformer.from_crs(str(own.crs), str(box.crs), always_xy=True)
+        turn = get_transformer(str(own.crs), str(box.crs))
         # The centres of the smaller cells decide in which larger one they lie.
         is_finer = abs(own.affine.determinant) < 0.75 * abs(box.affine.determinant)
         small, large = (own, box) if is_finer else (box, own)

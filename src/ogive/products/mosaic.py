@@ -11,11 +11,11 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..clean.correct import NMAD
 from ..core import grid
 from ..core._attrs import RATE, labelled, of_map
 from ..core._chunks import uncut
 from ..core._datasets import standard_input
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.baselines import Baselines, baselines_of, outlasted
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import total_error
@@ -182,5 +182,5 @@ def _spread(values: NDArray[np.float64], count: NDArray[np.int64]) -> tuple[NDAr
     mean = np.nansum(values, -1) / np.maximum(count, 1)
     squares = np.nansum((values - mean[..., None]) ** 2, -1)
     std = np.where(several, np.sqrt(squares / np.maximum(count - 1, 1)), np.nan)
-    robust = NMAD * median_valid(np.abs(values - median_valid(values)[..., None]))
+    robust = MAD_TO_SIGMA * median_valid(np.abs(values - median_valid(values)[..., None]))
     return std, np.where(several, robust, np.nan)

@@ -7,6 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.stats import spearmanr
 
+from ..core._statistics import nmad
 from ..kernels import Kernel
 from .flow_pairs import FlowPair
 
@@ -64,7 +65,7 @@ def figures(kernel: Kernel, pairs: Sequence[FlowPair]) -> dict[str, float]:
     e, sigma = np.concatenate(pooled, axis=1)
     e, sigma = e[np.isfinite(sigma)], sigma[np.isfinite(sigma)]
     z = e / sigma
-    spread = 1.4826 * np.median(np.abs(z - np.median(z)))
+    spread = nmad(z)
     return {
         "valid": valid,
         "RMSE": rmse,

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import pyproj
 import pystac
 import rasterio
 from affine import Affine
@@ -22,6 +21,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy.ndimage import binary_dilation, maximum_filter
 
+from ..core._crs import get_transformer
 from ..core._runtime.progress import counted
 from ..core.grid import coordinates
 from ..scenes._stac_schema import link_to
@@ -183,7 +183,7 @@ def render(surface: Surface, plan: ScenePlan, *, noise: float, red: bool = False
     """
     glacier = surface.glacier
     (height, width), (top, left) = glacier.extent, glacier.top_left
-    to_degrees = pyproj.Transformer.from_crs(glacier.crs, "EPSG:4326", always_xy=True)
+    to_degrees = get_transformer(glacier.crs, "EPSG:4326")
     longitude, latitude = to_degrees.transform(left + width / 2, top - height / 2)
     sun = sun_position(plan.time, latitude, longitude)
     rng = np.random.default_rng([*plan.seed, 1])

@@ -7,6 +7,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.vector_errors import registration_error
 from ..errors import ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
@@ -166,7 +167,7 @@ def _find_outliers(vectors: _Vectors, usable: NDArray[np.bool_], days: Float) ->
     normal = np.stack([-np.sin(angle), np.cos(angle)])
     error = np.where(usable, np.sqrt(((normal * sigma) ** 2).sum(1)), np.nan)
     z = np.abs((normal * values).sum(1)) / error
-    outliers[:, cells] = z > OUTLIER_SIGMAS * np.maximum(1.4826 * np.nanmedian(z, 0), 1.0)
+    outliers[:, cells] = z > OUTLIER_SIGMAS * np.maximum(MAD_TO_SIGMA * np.nanmedian(z, 0), 1.0)
     return outliers
 
 

@@ -10,6 +10,7 @@ import pyproj
 from numpy.typing import NDArray
 
 from ..core import grid, ground
+from ..core._crs import get_transformer
 from ..core._dates import duration
 from ..core._inputs.arguments import accepts_text
 from ..core._tables.table import Table
@@ -162,7 +163,7 @@ def _velocities(one: pd.DataFrame, shortest: pd.Timedelta | None, crs: Any) -> p
         "v": distance / years,
     }
     if crs is not None:
-        x, y = pyproj.Transformer.from_crs("EPSG:4326", crs, always_xy=True).transform(lon, lat)
+        x, y = get_transformer("EPSG:4326", crs).transform(lon, lat)
         columns |= {"x": (x[:-1] + x[1:]) / 2, "y": (y[:-1] + y[1:]) / 2}
         scale = ground.stretch_at(str(pyproj.CRS.from_user_input(crs)), columns["x"], columns["y"])
         columns |= dict(zip(("vx", "vy"), ground.to_ground(scale, np.diff(x) / years, np.diff(y) / years), strict=True))

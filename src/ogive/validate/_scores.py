@@ -8,6 +8,7 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
+from ..core import _statistics
 from ..core._chunks import spans
 from ..core._datasets import standard_input
 from ..errors import GridError, ParameterError, enough_memory
@@ -30,7 +31,7 @@ def nmad(values: ArrayLike) -> float:
     """
     a = np.asarray(values, np.float64)
     a = a[np.isfinite(a)]
-    return 1.4826 * float(np.median(np.abs(a - np.median(a)))) if a.size else float("nan")
+    return float(_statistics.nmad(a)) if a.size else float("nan")
 
 
 @standard_input(directions="warn", velocity="layers")

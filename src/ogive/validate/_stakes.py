@@ -8,7 +8,6 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import pyproj
 import xarray as xr
 from dask.base import compute
 from numpy.typing import NDArray
@@ -17,6 +16,7 @@ from odc.geo.geobox import GeoBox
 from .. import flags
 from ..core import grid, ground
 from ..core._affine import placed
+from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._files import expand_home
 from ..core._inputs.off_map import advise, find_slip, on_map
@@ -212,7 +212,7 @@ def _positions(given: Table, crs: str, which: str) -> tuple[Float, Float]:
 
 def _projected(given: Table, columns: list[str], crs: str) -> tuple[Float, Float]:
     lon, lat = (given.numbers(c, "degree") for c in columns)
-    x, y = pyproj.Transformer.from_crs("EPSG:4326", crs, always_xy=True).transform(lon, lat)
+    x, y = get_transformer("EPSG:4326", crs).transform(lon, lat)
     return x, y
 
 

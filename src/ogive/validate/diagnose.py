@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._chunks import uncut
 from ..core._datasets import standard_input
+from ..core._statistics import nmad
 from ..errors import GridError, ParameterError
 from ..invert._pairs import days_of, pairs_of
 from ._why import why
@@ -329,10 +330,8 @@ def triangle_statistics(moved: NDArray[Any], triangles: NDArray[np.int64]) -> di
         left = left[:, np.isfinite(left).all(0)]
         out["count"][k] = left.shape[1]
         if left.shape[1]:
-            middle = np.median(left, 1)
-            spread = 1.4826 * np.median(np.abs(left - middle[:, None]), 1)
-            out["x_median"][k], out["y_median"][k] = middle
-            out["x_nmad"][k], out["y_nmad"][k] = spread
+            out["x_median"][k], out["y_median"][k] = np.median(left, 1)
+            out["x_nmad"][k], out["y_nmad"][k] = nmad(left, axis=1)
     return out
 
 

@@ -27,6 +27,7 @@ from .. import flags
 from ..core import grid, provenance
 from ..core._chunks import spans
 from ..core._datasets import check_directions, standard_input
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import GridError, MaskError, ParameterError
 from . import style
@@ -461,7 +462,7 @@ def difference_map(
     difference, geobox = subtracted(maps[0], maps[1], variable), grid.geobox_of(maps[0])
     valid = difference[np.isfinite(difference)]
     middle = float(np.median(valid)) if valid.size else np.nan
-    spread = 1.4826 * float(np.median(np.abs(valid - middle))) if valid.size else np.nan
+    spread = MAD_TO_SIGMA * float(np.median(np.abs(valid - middle))) if valid.size else np.nan
     text = f"median {middle:+.3g} {style.SPEED_UNIT}, NMAD {spread:.3g} {style.SPEED_UNIT}, n = {valid.size}"
     for which, dataset in (("first", first), ("second", second)):
         if label := provenance.correction(dataset, when).label:

@@ -21,6 +21,7 @@ from ..core import grid, ground, provenance
 from ..core._affine import placed
 from ..core._datasets import standard_input
 from ..core._inputs.off_map import advise
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._tables.dates import dates_of
 from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..errors import ParameterError
@@ -412,7 +413,7 @@ def _profile_maps(velocity: xr.Dataset, maps: xr.Dataset, when: int | None) -> d
     for component, name in (("vx", "ex"), ("vy", "ey")):
         if time is not None and when is None:
             deviation = abs(velocity[component] - maps[component].sel(y=velocity["y"]).variable)
-            out[name] = 1.4826 * map_at(velocity.assign(deviation=deviation), ["deviation"])["deviation"].values
+            out[name] = MAD_TO_SIGMA * map_at(velocity.assign(deviation=deviation), ["deviation"])["deviation"].values
         elif f"{component}_error" in velocity:
             error = velocity[f"{component}_error"]
             error = error.isel({time: when}) if time is not None and time in error.dims else error

@@ -29,6 +29,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import ground
 from ..core._affine import placed
+from ..core._crs import get_transformer
 from ..core._files import write_file
 from ..errors import ParameterError
 
@@ -214,7 +215,7 @@ def north_direction(geobox: GeoBox) -> tuple[float, float]:
     """
     x, y = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
-    to_degrees = pyproj.Transformer.from_crs(crs, crs.geodetic_crs or 4326, always_xy=True)
+    to_degrees = get_transformer(crs, crs.geodetic_crs or 4326)
     lon, lat = to_degrees.transform(x, y)
     x2, y2 = to_degrees.transform(lon, min(lat + 1e-3, 90.0), direction="INVERSE")
     norm = math.hypot(x2 - x, y2 - y)

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from scipy import sparse
 from scipy.sparse.csgraph import connected_components
 
-from .._sunlight import NMAD
+from ...core._statistics import MAD_TO_SIGMA
 from .steady import Complex, Float, SteadyFit
 
 MISPLACED = 3.0
@@ -103,7 +103,7 @@ def _variance(offsets: Complex, flow: Complex) -> Float:
     """(2,) Mean square of the components of offsets."""
     # Misplaced images do not widen the errors of the others.
     lengths = np.abs(offsets)
-    usual = offsets[lengths <= MISPLACED * NMAD * np.median(lengths)]
+    usual = offsets[lengths <= MISPLACED * MAD_TO_SIGMA * np.median(lengths)]
     variance = np.mean(_components(usual) ** 2, axis=1)
     # Across the flow, by the square of the speed, which leaves out cells that have no direction.
     flow = flow[np.isfinite(flow)]

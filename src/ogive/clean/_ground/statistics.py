@@ -9,7 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
-from .._sunlight import NMAD
+from ...core._statistics import MAD_TO_SIGMA
 from .calibration import calibrate, scale
 from .doubt import APART, check_ground
 
@@ -74,7 +74,7 @@ def stable_statistics(
                 break
             away = np.abs(vectors - np.median(vectors, 1, keepdims=True))
             # A sharp peak of equal values has MAD 0: the floor keeps its neighbours.
-            limit = CLIP * np.maximum(NMAD * np.median(away, 1, keepdims=True), floor * grid.YEAR_DAYS / dt)
+            limit = CLIP * np.maximum(MAD_TO_SIGMA * np.median(away, 1, keepdims=True), floor * grid.YEAR_DAYS / dt)
             keep = (away <= limit).all(0)
             if keep.all():
                 break
@@ -83,7 +83,7 @@ def stable_statistics(
         out[row, 6] = count
         if count:
             middle = np.median(vectors, 1)
-            scatter = NMAD * np.median(np.abs(vectors - middle[:, None]), 1)
+            scatter = MAD_TO_SIGMA * np.median(np.abs(vectors - middle[:, None]), 1)
             known = sizes[sizes > 0]
             footprint = float(np.median(known)) ** 2 if known.size else area
             independent = max(count * min(1.0, area / footprint), 1.0)
@@ -140,7 +140,7 @@ def _rows(*arrays: Float, places: tuple[Float, Float], area: float, floor: float
         # 1. Which of the vectors are ground.
         shift = complex(*row[[0, 3]]) * to_pixels
         # The error is the scatter, unless a given floor has raised it.
-        scatter = min(row[[2, 5]].max() * to_pixels, NMAD * np.median(np.abs(vectors[cells] - shift)))
+        scatter = min(row[[2, 5]].max() * to_pixels, MAD_TO_SIGMA * np.median(np.abs(vectors[cells] - shift)))
         row[9], still = check_ground(vectors[cells], shift, scatter, limits[k])
         if still is None:
             cells &= np.abs(vectors - shift) <= max(APART, MISMATCH * scatter)

@@ -8,6 +8,7 @@ from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
 
 from .._affine import placed
+from .._crs import get_transformer
 
 Float = NDArray[np.float64]
 _NEAR = 50_000
@@ -55,10 +56,10 @@ def _readings(crs: pyproj.CRS, x: Float, y: Float) -> Iterator[tuple[str, tuple[
         north = "northings seem to be negative as on Landsat maps, and the map has a southern UTM zone"
         yield f"{north}: add {_FALSE_NORTHING:,} m", (x, y + _FALSE_NORTHING)
     yield "x and y seem to be kilometres", (x * 1000, y * 1000)
-    project = pyproj.Transformer.from_crs(4326, crs, always_xy=True).transform
+    project = get_transformer(4326, crs).transform
     yield "x and y seem to be longitude and latitude in degrees", project(x, y)
     yield "x and y seem to be latitude and longitude in degrees", project(y, x)
-    lon, lat = pyproj.Transformer.from_crs(crs, 4326, always_xy=True).transform(x, y)
+    lon, lat = get_transformer(crs, 4326).transform(x, y)
     yield "longitude and latitude seem to be swapped", project(lat, lon)
     yield "the longitude seems to have the wrong sign: west is negative", project(-lon, lat)
     yield "the latitude seems to have the wrong sign: south is negative", project(lon, -lat)

@@ -5,13 +5,13 @@ from datetime import datetime
 from typing import Any
 
 import numpy as np
-import pyproj
 import pystac
 import shapely
 import shapely.geometry
 from odc.geo.geobox import GeoBox
 from pystac.utils import str_to_datetime
 
+from ...core._crs import get_transformer
 from ...scenes._stac_schema import extensions
 from ..plan import OFFSET_DATE, PATH_ROW, TILE, ScenePlan
 
@@ -57,7 +57,7 @@ def make_item(
     pystac.Item, unsigned, in the collection `sentinel-2-l2a` or `landsat-c2-l1`.
     """
     grid = next(iter(assets.values()))[1]
-    to_degrees = pyproj.Transformer.from_crs(str(grid.crs), "EPSG:4326", always_xy=True)
+    to_degrees = get_transformer(str(grid.crs), "EPSG:4326")
     box = grid.boundingbox
     corners = shapely.box(box.left, box.bottom, box.right, box.top)
     footprint = shapely.transform(corners, lambda xy: np.stack(to_degrees.transform(xy[:, 0], xy[:, 1]), axis=1))
