@@ -1,12 +1,14 @@
 """Maps and time series as matplotlib figures; the only place that imports matplotlib.
 
-Every function returns a `matplotlib.figure.Figure` of its own, without pyplot's global state, so it can be called
+Every function returns a new `matplotlib.figure.Figure`, without pyplot's global state, so it can be called
 from a Dask worker, a thread or a server; `path=` saves it (PNG, PDF or SVG, by suffix). The functions are loaded on
 first use, so `import ogive` stays light.
 """
 
-from importlib import import_module
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
+
+from ..core._runtime.lazy_imports import LazyExports
 
 if TYPE_CHECKING:
     from .animation import speed_animation
@@ -18,24 +20,40 @@ if TYPE_CHECKING:
     from .spacetime import hovmoller
     from .validation import stakes_scatter, stakes_series
 
+    explore: Callable[..., Any]  # defined in ogive.explore, a layer above this one
+
 __all__ = [
-    "block_map", "comparison_map", "difference_map", "explore", "flag_map", "hovmoller", "layer_map", "pair_network",
-    "plot_series", "speed_animation", "speed_map", "speed_profile", "stakes_scatter", "stakes_series", "tile_map",
-]  # fmt: skip
+    "block_map",
+    "comparison_map",
+    "difference_map",
+    "explore",
+    "flag_map",
+    "hovmoller",
+    "layer_map",
+    "pair_network",
+    "plot_series",
+    "speed_animation",
+    "speed_map",
+    "speed_profile",
+    "stakes_scatter",
+    "stakes_series",
+    "tile_map",
+]
 
-_HOME = {"explore": ".explore", "hovmoller": "spacetime", "layer_map": "layers", "speed_animation": "animation"}
-_HOME |= {"comparison_map": "comparison"}
-_HOME |= dict.fromkeys(("difference_map", "flag_map", "speed_map"), "maps")
-_HOME |= dict.fromkeys(("block_map", "tile_map"), "jobs")
-_HOME |= dict.fromkeys(("pair_network", "plot_series", "speed_profile"), "series")
-_HOME |= dict.fromkeys(("stakes_scatter", "stakes_series"), "validation")
+_exports = LazyExports(
+    __name__,
+    {
+        "..explore": "explore",
+        ".animation": "speed_animation",
+        ".comparison": "comparison_map",
+        ".jobs": "block_map tile_map",
+        ".layers": "layer_map",
+        ".maps": "difference_map flag_map speed_map",
+        ".series": "pair_network plot_series speed_profile",
+        ".spacetime": "hovmoller",
+        ".validation": "stakes_scatter stakes_series",
+    },
+)
 
-
-def __getattr__(name: str) -> Any:
-    if name not in _HOME:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f".{_HOME[name]}", __name__), name)
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = _exports.load, _exports.list_names
