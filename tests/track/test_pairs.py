@@ -222,7 +222,7 @@ CHOICES = {
 
 @pytest.mark.parametrize("chunk", [3, 1_000_000])
 def test_rules_together_find_what_looking_at_every_pair_finds(chunk, monkeypatch) -> None:
-    monkeypatch.setattr(_partners, "_CHUNK", chunk)
+    monkeypatch.setattr(_partners, "_BATCH_PAIRS", chunk)
     rng = np.random.default_rng(chunk)
     pairs = 0
     for _ in range(25):

@@ -1,7 +1,8 @@
-"""An archive cuts one overpass into tiles or rows, which overlap. Two overpasses measure each place once.
+"""Avoid matching a place twice: an archive cuts one overpass into tiles or rows, which overlap.
 
-So a pair needs ground that both of its scenes show, and that no other pair of the same two overpasses shows whole. What
-the remaining pairs share is matched by the first of them (`earlier_pairs`).
+Two overpasses measure each place only once. So a pair needs an area that both of its scenes cover, and that no other
+pair of the same two overpasses covers completely. Where the remaining pairs overlap, only the first is matched
+(`earlier_pairs`).
 """
 
 from collections import defaultdict
@@ -19,37 +20,37 @@ from ._partners import Positions
 
 Bools = NDArray[np.bool_]
 
-MOMENT = np.timedelta64(120, "s")
-"""No two images of satellites that are closer in time make a pair."""
-_FLOCKS = ("planetscope",)
-"""Sensors whose one platform stands for many satellites."""
+MIN_SATELLITE_BASELINE = np.timedelta64(120, "s")
+"""Satellite images that are closer in time never make a pair."""
+_CONSTELLATIONS = ("planetscope",)
+"""Sensors with one platform name for many satellites."""
 _CAMERAS = ("", "image")
-_SLIVER, _SLIVER_ACROSS = 20.0, 160.0
-"""Narrower ground is not worth a pair of one tile, and of two different tiles [m]: outlines differ from day to day."""
+_SLIVER_M, _SLIVER_ACROSS_TILES_M = 20.0, 160.0
+"""Narrower strips are not worth a pair, within one tile and across two tiles: footprints differ from day to day."""
 
 
 def is_satellite(scenes: pd.DataFrame) -> Bools:
-    """Which scenes are not of cameras or drones, whose images may be seconds apart."""
+    """Return which scenes come from satellites; the images of cameras or drones may be seconds apart."""
     return np.asarray(scenes["sensor"].isin(sensors.sensors().keys() - set(_CAMERAS)), bool)
 
 
-def overpasses(scenes: pd.DataFrame) -> Positions:
-    """A number for each scene, which the tiles of one overpass share. Passes of radars are one scene already."""
+def number_overpasses(scenes: pd.DataFrame) -> Positions:
+    """Give each scene a number that all tiles of its overpass share. A radar pass is one scene already."""
     tiled = is_satellite(scenes) & ~scenes["sensor"].isin(sensors.radars()).to_numpy()
-    # Exports do not name their satellite; the others of its sensor are then taken for the same.
+    # Exports do not name their satellite; all scenes of that sensor then count as one satellite.
     unnamed = scenes["sensor"].isin(scenes.loc[scenes["platform"] == scenes["sensor"], "sensor"])
     satellite = pd.factorize(scenes["platform"].astype(object).where(~unnamed, scenes["sensor"]))[0]
     times = scenes["datetime"].to_numpy("datetime64[ns]")
     order = np.lexsort([times, satellite, tiled])
-    longest = np.where(scenes["sensor"].isin(_FLOCKS), MOMENT, np.timedelta64(OVERPASS))[order]
-    goes_on = (np.diff(times[order]) <= longest[1:]) & (np.diff(satellite[order]) == 0) & tiled[order][:-1]
+    max_gap = np.where(scenes["sensor"].isin(_CONSTELLATIONS), MIN_SATELLITE_BASELINE, np.timedelta64(OVERPASS))[order]
+    same_overpass = (np.diff(times[order]) <= max_gap[1:]) & (np.diff(satellite[order]) == 0) & tiled[order][:-1]
     numbers = np.zeros(len(scenes), np.int64)
-    numbers[order[1:]] = np.cumsum(~goes_on)
+    numbers[order[1:]] = np.cumsum(~same_overpass)
     return numbers
 
 
 class Ground:
-    """Where the scenes of a table lie, and which of them are of one overpass.
+    """The footprints and overpasses of the scenes of a table.
 
     Parameters
     ----------
@@ -58,10 +59,10 @@ class Ground:
     """
 
     def __init__(self, scenes: pd.DataFrame) -> None:
-        self.overpass, self.satellite = overpasses(scenes), is_satellite(scenes)
+        self.overpass, self.satellite = number_overpasses(scenes), is_satellite(scenes)
         self.times = scenes["datetime"].to_numpy("datetime64[ns]")
         shapes = scenes["footprint"].to_numpy(object)
-        # Most scenes cover a whole cube: geometry is done once for each different shape.
+        # Most scenes cover a whole cube: geometry is computed once for each distinct shape.
         _, first, self.outline = np.unique(
             np.array([b"" if wkb is None else wkb for wkb in shapely.to_wkb(shapes)], object),
             return_index=True,
@@ -71,71 +72,71 @@ class Ground:
         self.tile = pd.factorize(scenes["tile"], sort=True)[0]
         self.track = pd.factorize(scenes["track"])[0]
         self.version = pd.factorize(scenes["processing_baseline"].astype(str), sort=True)[0]
-        self.names = pd.factorize(scenes["id"], sort=True)[0]
+        self.id_ranks = pd.factorize(scenes["id"], sort=True)[0]
         self.loose = scenes["loose"].to_numpy(bool)
 
     @property
     def is_tiled(self) -> bool:
-        """Whether any overpass has several scenes."""
+        """True if any overpass has several scenes."""
         return bool(np.unique(self.overpass).size < self.overpass.size)
 
     def at_once(self, i: Positions, j: Positions) -> Bools:
-        """Which pairs are of one overpass, or of satellites that fly together."""
-        together = self.satellite[i] & self.satellite[j] & (self.times[j] - self.times[i] <= MOMENT)
+        """Return which pairs come from one overpass, or from satellites that fly together."""
+        together = self.satellite[i] & self.satellite[j] & (self.times[j] - self.times[i] <= MIN_SATELLITE_BASELINE)
         return np.asarray(together | (self.overpass[i] == self.overpass[j]))
 
     def apart(self, i: Positions, j: Positions) -> Bools:
-        """Which pairs have no ground in common."""
-        numbers, shapes = self._common(i, j)
-        return np.asarray(shapely.area(shapes) == 0)[numbers]
+        """Return which pairs do not overlap."""
+        shape_index, shapes = self._intersect(i, j)
+        return np.asarray(shapely.area(shapes) == 0)[shape_index]
 
     def repeated(self, i: Positions, j: Positions, stored: Bools | None = None) -> Bools:
-        """Which pairs show only ground that a better pair of the same two overpasses shows; `stored` ones are best."""
+        """Return which pairs are covered by a better pair of the same two overpasses; `stored` pairs rank first."""
         dropped = np.zeros(i.size, bool)
         if not (self.is_tiled and i.size):
             return dropped
-        # 1. The pairs of each two overpasses, the best first: of one tile, large, of the latest processing.
-        numbers, shapes = self._common(i, j)
+        # 1. Rank the pairs of each two overpasses: within one tile, then large, then of the latest processing.
+        shape_index, shapes = self._intersect(i, j)
         group = self.overpass[i] * self.overpass.size + self.overpass[j]
         across, new = self.tile[i] != self.tile[j], np.ones(i.size, bool) if stored is None else ~stored
-        area = np.round(np.sqrt(np.nan_to_num(shapely.area(shapes))) / _SLIVER)[numbers]
+        area = np.round(np.sqrt(np.nan_to_num(shapely.area(shapes))) / _SLIVER_M)[shape_index]
         latest = -(self.version[i] + self.version[j])
         order = np.lexsort(
-            [self.names[j], self.names[i], self.tile[j], self.tile[i], latest, -area, across, new, group]
+            [self.id_ranks[j], self.id_ranks[i], self.tile[j], self.tile[i], latest, -area, across, new, group]
         )
         starts = np.searchsorted(group[order], group[order])
-        places = np.arange(i.size) - starts
-        # 2. Each that is left puts out the later ones whose ground it covers.
-        for place in range(int(places.max())):
-            later = places > place
-            best, other = order[starts[later] + place], order[later]
-            # A loose footprint proves nothing. But on one track, what two tiles share is shown by each of them.
+        ranks = np.arange(i.size) - starts
+        # 2. Each remaining pair drops the lower-ranked pairs that it covers.
+        for rank in range(int(ranks.max())):
+            later = ranks > rank
+            best, other = order[starts[later] + rank], order[later]
+            # A loose footprint proves nothing. But on one track, each of two tiles covers their overlap.
             shares_scene = (i[best] == i[other]) | (j[best] == j[other])
             one_track = self.track[i[other]] == self.track[j[other]]
             within_tile = across[other] & ~across[best] & shares_scene & one_track
-            sure = within_tile | ~(self.loose[i[best]] | self.loose[j[best]])
-            asked = sure & ~dropped[best] & ~dropped[other] & new[other]
-            best, other = best[asked], other[asked]
-            dropped[other] = _covers(shapes, numbers[best], numbers[other], across[other])
+            reliable = within_tile | ~(self.loose[i[best]] | self.loose[j[best]])
+            to_test = reliable & ~dropped[best] & ~dropped[other] & new[other]
+            best, other = best[to_test], other[to_test]
+            dropped[other] = _covers(shapes, shape_index[best], shape_index[other], across[other])
         return dropped
 
-    def _common(self, i: Positions, j: Positions) -> tuple[Positions, NDArray[Any]]:
-        """For each pair the number of its ground, and the different grounds; None where one is not known."""
+    def _intersect(self, i: Positions, j: Positions) -> tuple[Positions, NDArray[Any]]:
+        """Return the index of each pair's overlap, and the distinct overlaps; None where a footprint is unknown."""
         count = self.shapes.size
-        codes, numbers = np.unique(self.outline[i] * count + self.outline[j], return_inverse=True)
-        return numbers, shapely.intersection(self.shapes[codes // count], self.shapes[codes % count])
+        codes, shape_index = np.unique(self.outline[i] * count + self.outline[j], return_inverse=True)
+        return shape_index, shapely.intersection(self.shapes[codes // count], self.shapes[codes % count])
 
 
 def _covers(shapes: NDArray[Any], outer: Positions, inner: Positions, across: Bools) -> Bools:
-    """Whether some shapes cover others but for a sliver, by their numbers."""
-    cases, numbers = np.unique((outer * shapes.size + inner) * 2 + across, return_inverse=True)
+    """Return whether the shapes at `outer` cover those at `inner`, except for a sliver."""
+    cases, case_index = np.unique((outer * shapes.size + inner) * 2 + across, return_inverse=True)
     large, small = np.divmod(cases // 2, shapes.size)
-    widened = shapely.buffer(shapes[large], np.where(cases % 2, _SLIVER_ACROSS, _SLIVER), join_style="mitre")
-    return np.asarray(shapely.covers(widened, shapes[small]))[numbers]
+    widened = shapely.buffer(shapes[large], np.where(cases % 2, _SLIVER_ACROSS_TILES_M, _SLIVER_M), join_style="mitre")
+    return np.asarray(shapely.covers(widened, shapes[small]))[case_index]
 
 
 def earlier_pairs(scenes: pd.DataFrame, pairs: Positions, before: Iterable[tuple[int, int]] = ()) -> Positions:
-    """Each pair, followed by the earlier pairs of the same two overpasses with which it shares ground.
+    """List each pair, followed by the earlier pairs of the same two overpasses that overlap it.
 
     Parameters
     ----------
@@ -154,11 +155,11 @@ def earlier_pairs(scenes: pd.DataFrame, pairs: Positions, before: Iterable[tuple
     ground = Ground(scenes)
     if not ground.is_tiled:
         return pairs
-    numbers, shapes = ground._common(*np.array([*before, *pairs.tolist()], np.int64).T)
-    seen: dict[tuple[int, int], dict[tuple[int, int], Any]] = defaultdict(dict)
+    shape_index, shapes = ground._intersect(*np.array([*before, *pairs.tolist()], np.int64).T)
+    by_overpasses: dict[tuple[int, int], dict[tuple[int, int], Any]] = defaultdict(dict)
     rows = []
-    for (i, j), shape in zip([*before, *pairs.tolist()], shapes[numbers], strict=True):
-        others = seen[ground.overpass[i], ground.overpass[j]]
+    for (i, j), shape in zip([*before, *pairs.tolist()], shapes[shape_index], strict=True):
+        others = by_overpasses[ground.overpass[i], ground.overpass[j]]
         others.setdefault((i, j), shape)
         row = [i, j]
         for pair, other in others.items():

@@ -1,4 +1,4 @@
-"""The error of a pair before any stable ground is looked at."""
+"""The a priori error of a pair, before it is measured on stable ground."""
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
@@ -10,7 +10,7 @@ from ..errors import ParameterError
 def modelled_error(
     date_dt: ArrayLike, resolution: float, *, matching_px: float = 0.1, registration_px: float = 0.2
 ) -> NDArray[np.float32]:
-    """Error of one velocity component that a pair gets before any stable ground is looked at.
+    """Return the a priori error of one velocity component of a pair, before it is measured on stable ground.
 
     Parameters
     ----------
@@ -19,7 +19,7 @@ def modelled_error(
     resolution : float
         Pixel size of the images [m].
     matching_px : float
-        1 sigma of the sub-pixel match [px]. 0.1: what good matchers reach on ice with texture.
+        1 sigma of the sub-pixel match [px]. 0.1: good matchers reach this on ice with texture.
     registration_px : float
         1 sigma of the registration of two images [px]. 0.2: multi-temporal Sentinel-2 and Landsat without refinement.
 

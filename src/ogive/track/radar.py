@@ -1,4 +1,4 @@
-"""What radar changes in pairs: scenes must see the ground alike, spans are short, and melt spoils a pair."""
+"""Pairs of radar scenes: both need the same viewing geometry, baselines are short, and melt spoils a pair."""
 
 import logging
 from collections.abc import Iterable
@@ -22,21 +22,22 @@ log = logging.getLogger("ogive")
 SOURCE = "radar offset tracking"
 """The attribute `source` of a velocity."""
 DAYS = (5, 12)
-"""One repeat of the orbit, or half of one between two satellites: speckle seldom lasts longer."""
+"""Default baselines: one repeat of the orbit, or half of one between two satellites. Speckle seldom lasts longer."""
 STACK = "36D"
-"""Three pairs of 12 days, which halve the error of one (docs/radar.md)."""
+"""Default length of a stack: three pairs of 12 days, which halve the error of one (docs/radar.md)."""
 FILTERS = {name: {"noise": 2.0} for name in ("local_median", "vector_median", "outliers")}
-"""Of runs [m]: without lasting speckle, good vectors scatter by 0.2 px, twice as much as optical ones."""
+"""Filter defaults of radar runs [m]: without lasting speckle, good vectors scatter by 0.2 px, twice the optical
+value."""
 MAX_CHANGE = 3.0
-"""Of the median backscatter within a pair [dB]; wet snow is darker than dry snow by up to 10 dB."""
-_HALF_REPEAT = 6 * 86400
-"""After so many seconds the second satellite of Sentinel-1 flies the track of the first."""
-_LOOK = 128
-"""Pixels along the longer side of the look from which a median is taken."""
+"""Largest change of the median backscatter within a pair [dB]; wet snow is up to 10 dB darker than dry snow."""
+_HALF_REPEAT_S = 6 * 86400
+"""Time after which the second satellite of Sentinel-1 flies the track of the first."""
+_PREVIEW_SIDE_PX = 128
+"""Longer side of the preview from which the median is taken."""
 
 
 def is_radar(names: Iterable[str]) -> bool:
-    """Whether there are sensors, and all are radars.
+    """Return True if there is at least one sensor and all are radars.
 
     Examples
     --------
@@ -47,17 +48,17 @@ def is_radar(names: Iterable[str]) -> bool:
 
 
 def views(scenes: pd.DataFrame) -> "pd.Series[str]":
-    """For each row of a table of scenes, what the radar scenes of a pair must share; "" for optical scenes.
+    """Return for each scene of a table the view that two radar scenes must share to be paired; "" for optical scenes.
 
-    That is sensor, track, direction, side of the look and polarisation. Where names of files do not tell the track,
-    the time does: a radar comes back to the second.
+    A view consists of sensor, track, orbit direction, look side and polarisation. Where file names do not give the
+    track, it follows from the time, because a radar's orbit repeats to the second.
     """
     radar = scenes["sensor"].isin(sensors.radars())
     orbits = scenes.loc[radar, "relative_orbit"].astype(str)
     labels = scenes.loc[radar, "sensor"].astype(str) + " " + orbits
     times = scenes.loc[orbits.index[~orbits.str.match(r"R?\d")], "datetime"].dropna()
     if len(times):
-        phase = ((times - times.min()).dt.total_seconds().add(_passes.SECONDS) % _HALF_REPEAT).sort_values()
+        phase = ((times - times.min()).dt.total_seconds().add(_passes.SECONDS) % _HALF_REPEAT_S).sort_values()
         track = (phase.diff() > _passes.SECONDS).cumsum()
         labels[track.index] += " track " + track.astype(str)
     return labels.reindex(scenes.index, fill_value="")
@@ -67,7 +68,7 @@ def views(scenes: pd.DataFrame) -> "pd.Series[str]":
 def without_melt(
     cube: xr.Dataset, pairs: pd.DataFrame, ice: Any = None, *, crs: Any = None, max_change: float = MAX_CHANGE
 ) -> pd.DataFrame:
-    """The pairs of radar scenes between which snow has neither become wet nor frozen; reads every scene coarsely.
+    """Drop the radar pairs between whose scenes snow has become wet or frozen; reads every scene at low resolution.
 
     The edge of wet snow is the strongest feature of an image, and it moves with the weather, not with the ice.
 
@@ -91,18 +92,18 @@ def without_melt(
     if not max_change > 0:
         raise ParameterError("max_change", rule="must be positive [dB]", value=max_change, fix="use 3")
     pairs, full = located(cube, pairs), grids.geobox_of(cube)
-    stride = max(1, max(full.shape) // _LOOK)
+    stride = max(1, max(full.shape) // _PREVIEW_SIDE_PX)
     coarse = full.zoom_out(stride)
-    counts = np.ones(tuple(coarse.shape), bool) if ice is None else masks.outlines(ice, coarse, crs=crs).values
+    on_ice = np.ones(tuple(coarse.shape), bool) if ice is None else masks.outlines(ice, coarse, crs=crs).values
     scenes = pairs[["i1", "i2"]].to_numpy()
-    looks = {scene: _look(cube, int(scene), coarse, stride)[..., counts] for scene in np.unique(scenes)}
-    changes = (looks[second] - looks[first] for first, second in scenes)
+    previews = {scene: _read_preview(cube, int(scene), coarse, stride)[..., on_ice] for scene in np.unique(scenes)}
+    changes = (previews[second] - previews[first] for first, second in scenes)
     melted = np.array([np.isfinite(change).any() and abs(np.nanmedian(change)) > max_change for change in changes])
     dates = listed(f"{t1:%Y-%m-%d}/{t2:%Y-%m-%d}" for t1, t2 in zip(pairs["t1"][melted], pairs["t2"][melted]))
     if melted.all():
         raise PairError(
             "pairs",
-            rule=f"the backscatter of one at least must change by {max_change:g} dB or less",
+            rule=f"the backscatter of at least one pair must change by {max_change:g} dB or less",
             value=dates,
             fix="take dates without melt, or raise max_change (in a run file: max_backscatter_change)",
         )
@@ -111,8 +112,8 @@ def without_melt(
     return pairs[~melted].reset_index(drop=True)
 
 
-def _look(cube: xr.Dataset, position: int, coarse: GeoBox, stride: int) -> Any:
-    """A scene on a coarse grid; NaN where it is lost, which `track` reports."""
+def _read_preview(cube: xr.Dataset, position: int, coarse: GeoBox, stride: int) -> Any:
+    """Read a scene on a coarse grid; NaN if it is unreadable, which `track` reports."""
     stack = innermost(cube["image"].variable)
     if not isinstance(stack, SceneStack):
         return cube["image"][position, ..., ::stride, ::stride].values
