@@ -1,16 +1,21 @@
-"""The contract of a matching kernel, and what a kernel need not write itself."""
+"""The contract of a matching kernel, a base class with the parts that kernels share, and `Custom` for a function."""
 
-from collections.abc import Sequence
-from typing import Any, Protocol, runtime_checkable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar, Protocol, runtime_checkable
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .. import flags
+from ..core._inputs.arguments import read_fields
+from ..core._tokenize.values import code_of
+from ..cube.quality import finite
+from ..errors import ParameterError
 from ._memory import PREPARE, Footprint
 
 Displacements = dict[str, NDArray[Any]]
-"""What `match` returns, each (ny, nx): `dy`, `dx` [px; NaN where invalid], `dy_error`, `dx_error` [px, 1 sigma; NaN
+"""The outputs of `match`, each (ny, nx): `dy`, `dx` [px; NaN where invalid], `dy_error`, `dx_error` [px, 1 sigma; NaN
 where not estimated], `corr`, `snr`, `peak_ratio`, `valid_fraction`, all float32; `chip` uint16 [px; 0 = none], `flag`
 uint16; and the kernel's `extras`, float32."""
 
@@ -34,16 +39,16 @@ class Kernel(Protocol):
 
     @property
     def extras(self) -> tuple[str, ...]:
-        """What `match` returns beside `blocks.OUTPUTS`."""
+        """Names of the outputs of `match` in addition to `blocks.OUTPUTS`."""
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells, on each side."""
+        """Return the number of pixels needed beyond the output cells, on each side."""
 
     def memory(self, cells: tuple[int, int], pairs: int = 1) -> Footprint:
-        """Upper bound of the memory of a block of (ny, nx) cells, whose layers are made of so many pairs each."""
+        """Return an upper bound of the memory of a block of (ny, nx) cells, with `pairs` stacked pairs per layer."""
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Any:
-        """Everything that belongs to one scene window and is shared by all its pairs (filters, tables).
+        """Compute what all pairs of one scene window share, such as the filtered image and tables.
 
         Raises
         ------
@@ -52,25 +57,25 @@ class Kernel(Protocol):
         """
 
     def match(self, first: Any, second: Any) -> Displacements:
-        """Displacements between two prepared windows, each array of shape (ny, nx)."""
+        """Return the displacements between two prepared windows, each array of shape (ny, nx)."""
 
 
 @runtime_checkable
 class Guided(Kernel, Protocol):
-    """A kernel that can search round a prior, and match stacks of pairs.
+    """A kernel that can search around a prior, and match stacks of pairs.
 
     `match(first, second, prior)` takes displacements (2, ny + 2 margin, nx + 2 margin) [px].
     """
 
     @property
     def margin(self) -> int:
-        """Cells beyond the output that take part in its judgement."""
+        """Number of cells beyond the output that take part in its quality tests."""
 
     def match(self, first: Any, second: Any, prior: NDArray[np.float32] | None = None) -> Displacements:
-        """Displacements between two prepared windows, searched round the prior."""
+        """Return the displacements between two prepared windows, searched around the prior."""
 
     def match_stack(self, pairs: Sequence[tuple[Any, Any]]) -> Displacements:
-        """Displacements common to several pairs of like time spans."""
+        """Return the displacements common to several pairs of similar baselines."""
 
 
 @runtime_checkable
@@ -79,27 +84,31 @@ class Multiband(Kernel, Protocol):
 
     @property
     def multiband(self) -> bool:
-        """True."""
+        """Always True."""
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of a block, as in `Kernel`, for images of so many bands."""
+        """Return an upper bound of the memory of a block, as in `Kernel`, for images of `bands` bands."""
 
 
 class KernelBase:
-    """What kernels have in common: a frozen dataclass that inherits it writes `halo`, `prepare` and `match` alone.
+    """Base class of kernels: a frozen dataclass that inherits from it needs only `halo`, `prepare` and `match`.
 
-    Among its parameters are `step` and `chip` [px]. One that compares several bands says `multiband = True`.
+    Its parameters must include `step` and `chip` [px]. A kernel that compares several bands sets `multiband = True`.
     """
+
+    reuses_memory: ClassVar[bool] = False
+    """True if blocks should run with the allocator that retains freed memory. That suits arrays of recurring sizes;
+    those of phase correlation fit badly into it, and outgrow `memory`."""
 
     @property
     def extras(self) -> tuple[str, ...]:
-        """What `match` returns beside `blocks.OUTPUTS`: nothing."""
+        """Names of the outputs of `match` in addition to `blocks.OUTPUTS`: none by default."""
         return ()
 
     def memory(self: Kernel, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells: image, mask and answers.
+        """Return an upper bound of the memory of one block of (ny, nx) cells: image, mask and outputs.
 
-        What `match` has in the making only the kernel itself can tell.
+        A kernel whose `match` needs large temporary arrays must add them.
         """
         height, width = (n * self.step + 2 * self.halo() for n in cells)
         pixels = height * width
@@ -107,24 +116,98 @@ class KernelBase:
             scene=(4 * bands + 1) * pixels, prepare=PREPARE * bands * pixels, match=64 * cells[0] * cells[1]
         )
 
+    def edge_distance(self: Kernel) -> int:
+        """Return the distance from the edge of the image within which a cell without data is flagged OUTSIDE [px]."""
+        return self.halo()
+
+    def prepare_at(self: Kernel, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]) -> Any:
+        """Prepare a window whose first pixel is (y, x) = `origin` of its cube; by default the origin is ignored."""
+        return self.prepare(image, valid)
+
+    def before_last_pair(self, prepared: Any) -> None:
+        """Take note that a prepared window is about to be matched for the last time; by default do nothing."""
+
     def cells(self: Kernel, window: NDArray[Any]) -> tuple[int, int]:
-        """Rows and columns of output cells in a window (..., h, w)."""
+        """Return the number of rows and columns of output cells in a window (..., h, w)."""
         ny, nx = ((n - 2 * self.halo()) // self.step for n in window.shape[-2:])
         return ny, nx
 
     def answers(self: Kernel, dy: ArrayLike, dx: ArrayLike, **others: NDArray[Any]) -> Displacements:
-        """All that `match` returns, from displacements [px], NaN where there is none, and whatever else is known.
+        """Build all outputs of `match` from displacements [px], NaN where there is none, and any `others`.
 
-        Of the others, `chip` is the kernel's and `flag` 0 where there is a displacement, 0 and NO_DATA where there is
-        none; the rest is NaN.
+        Outputs that are not passed get defaults. Where there is a displacement, `chip` is the kernel's and `flag` is 0;
+        elsewhere they are 0 and NO_DATA. All other outputs are NaN.
         """
         matched = np.isfinite(dy) & np.isfinite(dx)
-        nothing = np.full(matched.shape, np.nan, np.float32)
+        all_nan = np.full(matched.shape, np.nan, np.float32)
         return {
-            "dy": np.where(matched, dy, nothing).astype(np.float32),
-            "dx": np.where(matched, dx, nothing).astype(np.float32),
-            **dict.fromkeys(("dy_error", "dx_error", "corr", "snr", "peak_ratio", "valid_fraction"), nothing),
+            "dy": np.where(matched, dy, all_nan).astype(np.float32),
+            "dx": np.where(matched, dx, all_nan).astype(np.float32),
+            **dict.fromkeys(("dy_error", "dx_error", "corr", "snr", "peak_ratio", "valid_fraction"), all_nan),
             "chip": np.where(matched, np.max(self.chip), 0).astype(np.uint16),
             "flag": np.where(matched, 0, flags.NO_DATA).astype(np.uint16),
             **others,
         }
+
+
+@dataclass(frozen=True)
+class Custom(KernelBase):
+    """A user's own matching function behind the kernel contract.
+
+    Parameters
+    ----------
+    function : callable
+        `function(image1, image2, valid1, valid2)` with windows of shape (h, w); images of a cube of several bands are
+        (bands, h, w), with one mask for all bands. Returns `(dy, dx)` or
+        `(dy, dx, corr)`, each (ny, nx) with `ny = (h - 2 margin) // step`, NaN where there is no match.
+    step, chip, margin : int
+        Grid step, width of the area behind one vector, and halo [px].
+
+    Examples
+    --------
+    >>> kernel = Custom(lambda a, b, va, vb: (np.zeros((4, 4)), np.zeros((4, 4))), step=8, chip=8, margin=0)
+    >>> window = kernel.prepare(np.ones((32, 32), "f4"), np.ones((32, 32), bool))
+    >>> kernel.match(window, window)["dy"].shape
+    (4, 4)
+    """
+
+    function: Callable[..., Any]
+    step: int = 8
+    chip: int = 32
+    margin: int = 32
+    multiband = True
+    """The function itself decides how to combine the bands."""
+
+    def __post_init__(self) -> None:
+        read_fields(self)
+        for name, minimum in (("step", 1), ("chip", 1), ("margin", 0)):
+            if getattr(self, name) < minimum:
+                raise ParameterError(name, rule=f"must be at least {minimum} px", value=getattr(self, name))
+
+    @property
+    def origin(self) -> dict[str, str]:
+        """A checksum of the function's code, because its name does not change when it is edited."""
+        return code_of(self.function)
+
+    def halo(self) -> int:
+        """Return the number of pixels needed beyond the output cells."""
+        return self.margin
+
+    def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Any:
+        """Return the window and its mask; the window is NaN where it is masked, or missing in any band."""
+        valid = valid & finite(image)
+        return np.where(valid, image, np.float32(np.nan)), valid
+
+    def match(self, first: Any, second: Any) -> Displacements:
+        """Call the function and check its result."""
+        shape = self.cells(first[1])
+        result = [np.asarray(r, np.float32) for r in self.function(first[0], second[0], first[1], second[1])]
+        if len(result) not in (2, 3) or any(r.shape != shape for r in result):
+            raise ParameterError(
+                "kernel function",
+                rule=f"must return (dy, dx) or (dy, dx, corr), each of shape {shape}",
+                value=[r.shape for r in result],
+                fix="check step and margin",
+            )
+        dy, dx, *corr = result
+        return self.answers(dy, dx, **({"corr": corr[0]} if corr else {}))

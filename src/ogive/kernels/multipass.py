@@ -1,4 +1,4 @@
-"""Multi-pass cross-correlation: a search that sizes itself, for those who do not know the speed."""
+"""Multi-pass cross-correlation, which finds its own search range: the speed need not be known in advance."""
 
 import math
 from dataclasses import dataclass
@@ -23,9 +23,12 @@ from .ncc import NCC
 
 COARSE_CELL = guide.FACTORS[-1] * guide.STEP
 """Side of the largest cells of the first pass [px]; they are counted from the cube's first pixel."""
-_PASSES, _CUT, _TILES = 360, 24, 20e6
-"""Bytes of a match: for a cell, what all passes know of it; for a pixel that is cut out, both images with their tables
-or gradients; and the sums of the cells that are searched together."""
+_BYTES_PER_CELL = 360
+"""Memory of the results of all passes for one cell."""
+_BYTES_PER_CROPPED_PIXEL = 24
+"""Memory of both images with their tables or gradients, for one pixel that a pass crops."""
+_SEARCH_SUMS_BYTES = 20e6
+"""Memory of the sums of the cells that are searched together."""
 
 
 @dataclass(frozen=True)
@@ -40,33 +43,35 @@ class Multipass(KernelBase):
     step : int
         Grid step between vectors [px]; the output cell.
     max_speed : float
-        The first pass searches as far as ice of this speed moves between the images [meter/year]. 20 000 is more than
-        the fastest outlet glaciers do.
+        The first pass searches as far as ice of this speed moves between the images [meter/year]. 20 000 exceeds the
+        speed of the fastest outlet glaciers.
     max_shift : int
-        But no farther than this, in each direction [px]. Blocks are read with so many pixels more on each side.
+        Upper limit of that search, in each direction [px]. Blocks are read with this many extra pixels on each side.
     enhance : str
         Pre-filter, a name in `ogive.enhance.FILTERS`.
     backend : {"auto", "numba", "cupy", "reference"}
-        Where whole pixels are searched; "auto" takes the GPU where one works. The other steps run on the CPU.
+        Device and code for the search of integer offsets; "auto" takes the GPU where one works. The other steps run on
+        the CPU.
 
     Raises
     ------
     ParameterError
-        A value out of range, or chip and step of different parity.
+        A value is out of range, or chip and step differ in parity.
 
     Notes
     -----
     Each pair is searched on images of half and a quarter the size first. Chips are then matched around that guide, and
-    kept where they hang together in patches. Beside gaps, in shear and in curved flow, image 2 is moved back by what is
-    known and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each other.
+    kept where they form coherent patches. Next to gaps, in shear and in curved flow, image 2 is warped back by the
+    current estimate and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each
+    other.
 
     Examples
     --------
     >>> kernel = Multipass()
     >>> image = np.pad(np.random.default_rng(0).random((200, 200), np.float32) + 1, kernel.halo())
     >>> moved = np.roll(image, (4, -60), (0, 1))
-    >>> answer = kernel.match(kernel.prepare(image, image > 0), kernel.prepare(moved, moved > 0))
-    >>> round(float(np.nanmedian(answer["dy"]))), round(float(np.nanmedian(answer["dx"])))
+    >>> result = kernel.match(kernel.prepare(image, image > 0), kernel.prepare(moved, moved > 0))
+    >>> round(float(np.nanmedian(result["dy"]))), round(float(np.nanmedian(result["dx"])))
     (4, -60)
     """
 
@@ -76,6 +81,8 @@ class Multipass(KernelBase):
     max_shift: int = 192
     enhance: str = "high_pass"
     backend: str = "auto"
+
+    reuses_memory = True
 
     def __post_init__(self) -> None:
         read_fields(self)
@@ -99,7 +106,7 @@ class Multipass(KernelBase):
         return self.chip if isinstance(self.chip, tuple) else (self.chip,)
 
     def search_range(self, days: float, pixel_size: float) -> int:
-        """Largest displacement that is searched between images so many days apart, in each direction [px].
+        """Return the largest displacement searched between images that are `days` apart, in each direction [px].
 
         Examples
         --------
@@ -110,9 +117,19 @@ class Multipass(KernelBase):
         return max(guide.NEAR, math.ceil(min(pixels, self.max_shift)))
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: the search, and the neighbours that each pass asks."""
+        """Return the pixels needed beyond the output cells: for the search, and the neighbours that each pass uses."""
         pixels = self._plan.pixels + self.max_shift + max(enhance.get(n).halo for n in (self.enhance, "high_pass"))
         return -(-pixels // self.step) * self.step
+
+    def edge_distance(self) -> int:
+        """Return the width of the largest chip [px]: most of the halo is search range, which a match need not use."""
+        return max(self.chips)
+
+    def prepare_at(
+        self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]
+    ) -> passes.Window:
+        """Prepare a window with its origin, which aligns the coarse cells of all blocks."""
+        return self.prepare(image, valid, origin)
 
     def prepare(
         self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
@@ -125,36 +142,47 @@ class Multipass(KernelBase):
             The window is smaller than one cell with its halo.
         """
         check_window(image, self.halo(), self.step, f"chip {self.chip} and max_shift {self.max_shift}")
-        highpassed = _filtered("high_pass", image, valid)
-        filtered = highpassed if self.enhance == "high_pass" else _filtered(self.enhance, image, valid)
+        highpassed = _apply_filter("high_pass", image, valid)
+        filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
         return passes.Window(filtered, highpassed, guide.reduce_window(highpassed, origin))
 
     def match(self, first: passes.Window, second: passes.Window, search: int | None = None) -> Displacements:
-        """Displacements of the cells between two prepared windows, as `NCC.match` gives them.
+        """Return the displacements of the cells between two prepared windows, in the form of `NCC.match`.
 
         `search` is the range of the first pass [px], from `search_range`; by default `max_shift`.
         """
         plan, (ny, nx) = self._plan, self.cells(first.image.pixels)
-        # Of the working cells within a cell of the output, one shares its middle.
-        every, (start, corner) = self.step // plan.cell, divmod(self.halo() + (self.step - plan.cell) // 2, plan.cell)
+        # One of the working cells within an output cell has the same centre.
+        stride, (start, corner) = self.step // plan.cell, divmod(self.halo() + (self.step - plan.cell) // 2, plan.cell)
         rows, columns = ((n - corner) // plan.cell for n in first.image.pixels.shape)
-        output = slice(start, start + (ny - 1) * every + 1, every), slice(start, start + (nx - 1) * every + 1, every)
+        output = (
+            slice(start, start + (ny - 1) * stride + 1, stride),
+            slice(start, start + (nx - 1) * stride + 1, stride),
+        )
         lattice = Lattice((corner, corner), plan.cell, (rows, columns))
         job = passes.Job(self._engine(), (first, second), lattice, plan, output)
         return passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
-        """Upper bound of the memory of one block of so many cells."""
+        """Return an upper bound of the memory of one block of (ny, nx) cells."""
         plan, window = self._plan, math.prod(n * self.step + 2 * self.halo() for n in cells)
-        # Pixels that a pass cuts out where the ice moves as far as it may, and the cells that are refined.
-        rim = (plan.searched + 1) * plan.cell + self.chips[-1] // 2 + self.max_shift
-        cut = math.prod(n * self.step + 2 * rim for n in cells)
+        # Pixels that a pass crops at the largest displacement, and the cells that are refined.
+        border = (plan.searched + 1) * plan.cell + self.chips[-1] // 2 + self.max_shift
+        cropped = math.prod(n * self.step + 2 * border for n in cells)
         refined = math.prod(n * self.step // plan.cell + 2 * plan.refined for n in cells)
         coarse = Geometry((guide.chip_of(self.chips[0]),), guide.STEP, 0, 0)
         sums = _memory.ring(coarse, self.max_shift // guide.FACTORS[-1] + 1, 32, 1)
-        work = (5 + _PASSES / plan.cell**2) * window + _CUT * cut + _memory.REFINED * refined
-        kept = 6.25 + 5 * (self.enhance != "high_pass")
-        return _memory.Footprint(scene=kept * window, prepare=_memory.PREPARE * window, match=work + sums + _TILES)
+        work = (
+            (5 + _BYTES_PER_CELL / plan.cell**2) * window
+            + _BYTES_PER_CROPPED_PIXEL * cropped
+            + _memory.REFINED * refined
+        )
+        scene_bytes_per_pixel = 6.25 + 5 * (self.enhance != "high_pass")
+        return _memory.Footprint(
+            scene=scene_bytes_per_pixel * window,
+            prepare=_memory.PREPARE * window,
+            match=work + sums + _SEARCH_SUMS_BYTES,
+        )
 
     @property
     def _plan(self) -> Plan:
@@ -167,12 +195,12 @@ class Multipass(KernelBase):
         return partial(_ncc_cpu.match, fine=None, slow=self.backend == "reference")
 
     def _device(self) -> Device | None:
-        """Where the code for GPUs runs; None: the current device of CuPy."""
+        """Return the device on which GPU code runs; None: the current device of CuPy."""
         return None
 
 
-def _filtered(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Image:
-    """A window after a pre-filter. Around a small area most of it is empty, and is left alone."""
+def _apply_filter(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Image:
+    """Apply a pre-filter to the bounding box of the valid pixels; around a small area most of a window is empty."""
     pixels, usable = np.zeros(image.shape, np.float32), np.zeros(image.shape, np.bool_)
     if valid.any():
         prefilter, (rows, columns) = enhance.get(name), bounding_box(valid)

@@ -1,8 +1,8 @@
 """Normalised cross-correlation: the parameters, and the steps of a match.
 
-`prepare` filters a window and makes what all pairs of the scene share. `match` searches whole pixels, chooses for each
-cell the smallest chip that passes, refines on the images themselves, and says why where there is no answer:
-`_ncc_cpu` does all that on the CPU, `_ncc_cupy` on a GPU.
+`prepare` filters a window and computes what all pairs of the scene share. `match` searches integer offsets, chooses for
+each cell the smallest chip that passes the quality tests, refines on the images themselves, and flags the cells without
+a match. `_ncc_cpu` does that on the CPU, `_gpu.ncc` on a GPU.
 """
 
 import logging
@@ -31,8 +31,8 @@ from ._refinement.scene import prepare
 log = logging.getLogger("ogive")
 REFINE = ("quadric", "translation", "fixed", "affine")
 MIN_COMMON = 0.35
-"""Least share of a chip's pixels that must be valid in both images. Stripes of Landsat 7 that take 30 % of each image
-leave 0.49."""
+"""Minimum fraction of a chip's pixels that must be valid in both images. Stripes of Landsat 7 that take 30 % of each
+image leave 0.49."""
 COARSE_CHIP = 16
 """Chip of the coarse pass [coarse px]."""
 
@@ -41,7 +41,7 @@ Planes = NDArray[np.float32]
 
 
 class Prepared(NamedTuple):
-    """A scene window, prepared: for the search, for the refinement, and at the coarse pixel size."""
+    """A scene window, prepared for the search, for the refinement, and at the coarse pixel size."""
 
     search: Scene
     fine: Any
@@ -56,47 +56,47 @@ class NCC(KernelBase):
     ----------
     chip : int or tuple of int
         Width of the square chip cut from image 1 [px]. Of several, the smallest that passes is taken for each vector:
-        small chips follow the margin, large ones bear noise. A larger one is tried only where it is needed.
+        small chips follow the margin, large ones tolerate noise. A larger one is tried only where it is needed.
     search : int
         Largest displacement searched, in each direction [px]. Must exceed maximum speed x days / resolution: a peak on
-        the rim of the window is flagged, never trusted. With a prior: largest difference from it.
+        the edge of the window is flagged, never trusted. With a prior: largest difference from it.
     step : int
         Grid step between vectors [px]; the output cell.
     enhance : str
         Pre-filter, a name in `ogive.enhance.FILTERS`.
     refine : {"translation", "quadric", "fixed", "affine"}
         Sub-pixel step. "translation": least squares on the images (IC-GN), the strain within the chip taken out with
-        the neighbours' velocity gradient; twice as exact as "quadric", which fits the correlation peak and is for a
+        the neighbours' velocity gradient; twice as accurate as "quadric", which fits the correlation peak and is for a
         quick look. "fixed" always samples image 2 with that gradient; "affine" finds a gradient for each chip, and
         gives strain.
     search_enhance : str, optional
-        Another pre-filter for the search of whole pixels: "orientation" finds more through thin cloud and changed
+        Another pre-filter for the search of integer offsets: "orientation" finds more through thin cloud and changed
         light.
     coarse : int
-        Search first on images reduced by this factor, then near what was found; 1: search the whole window. 4 is for
-        searches of 20 px and more, where it is several times faster. Whoever has a prior needs none.
+        Search first on images reduced by this factor, then around the result; 1: search the whole window. 4 is for
+        searches of 20 px and more, where it is several times faster. It is not used with a prior.
     prior : int
         Largest displacement of a prior [px]; `track` sets it.
     min_correlation : float
         Lower peaks are flagged LOW_CORRELATION [1]. 0.2 is the usual floor and no proof: unrelated 32 px chips reach
-        it in half of the searches of 8 px (0.33 in one of a hundred), 64 px chips in 0.3 %. The rest is for
-        `max_peak_ratio` and the neighbour tests of `ogive.filters`.
+        it in half of the searches of 8 px (0.33 in one of a hundred), 64 px chips in 0.3 %. `max_peak_ratio` and the
+        neighbour tests of `ogive.filters` catch the rest.
     max_peak_ratio : float
         Second peak / first peak above which a match is AMBIGUOUS [1].
     backend : {"auto", "numba", "cupy", "reference"}
-        "auto" takes the GPU where one works and suits chip and step. All give the same answer to rounding.
+        "auto" takes the GPU where one works and suits chip and step. All give the same result up to rounding.
 
     Raises
     ------
     ParameterError
-        A value out of range, or chip and step of different parity (the chip could not be centred on its cell).
+        A value is out of range, or chip and step differ in parity (the chip could not be centred on its cell).
 
     Notes
     -----
-    Masked form: Padfield (2012), doi:10.1109/TIP.2011.2181402; the order of the loops is described in `_block_sums`.
-    Refinement: Baker & Matthews (2004), doi:10.1023/B:VISI.0000011205.11775.fd. A chip needs half of its pixels valid
-    in image 1, a displacement needs 35 % of them valid in both, and half of all displacements must have that:
-    else the true one may lie under a cloud, and the best of the rest would be returned.
+    Masked form: Padfield (2012), doi:10.1109/TIP.2011.2181402; the order of the loops is described in
+    `_correlation.block_sums`. Refinement: Baker & Matthews (2004), doi:10.1023/B:VISI.0000011205.11775.fd. A chip needs
+    half of its pixels valid in image 1, a displacement needs 35 % of them valid in both, and half of all displacements
+    must have that: else the true one may lie under a cloud, and the best of the rest would be returned.
 
     Examples
     --------
@@ -121,14 +121,18 @@ class NCC(KernelBase):
     max_peak_ratio: float = 0.8
     backend: str = "auto"
 
+    reuses_memory = True
+
     def __post_init__(self) -> None:
         read_fields(self)
-        given: Any = self.chip
-        if isinstance(given, list):  # from a run file
-            object.__setattr__(self, "chip", tuple(given))
+        chip: Any = self.chip
+        if isinstance(chip, list):  # from a run file
+            object.__setattr__(self, "chip", tuple(chip))
         if not self.chips or list(self.chips) != sorted(set(self.chips)):
-            raise ParameterError("chip", rule="must be one width, or different ones in rising order", value=self.chip)
-        for name, least, values in (
+            raise ParameterError(
+                "chip", rule="must be one width, or several different widths in rising order", value=self.chip
+            )
+        for name, minimum, values in (
             ("chip", 4, self.chips),
             ("search", 1, (self.search,)),
             ("step", 1, (self.step,)),
@@ -136,19 +140,19 @@ class NCC(KernelBase):
             ("prior", 0, (self.prior,)),
         ):
             for pixels in values:
-                if not isinstance(pixels, int | np.integer) or isinstance(pixels, bool) or pixels < least:
+                if not isinstance(pixels, int | np.integer) or isinstance(pixels, bool) or pixels < minimum:
                     raise ParameterError(
                         name,
-                        rule=f"must be a whole number of pixels, at least {least}",
+                        rule=f"must be a whole number of pixels, at least {minimum}",
                         value=pixels,
                         fix="search = maximum speed [m/yr] x days / 365 / resolution [m]" if name == "search" else "",
                     )
         check_centred(self.chips, self.step)
         check_limits(self.min_correlation, self.max_peak_ratio)
-        for name, known in (("backend", ("auto", "numba", "cupy", "reference")), ("refine", REFINE)):
-            if getattr(self, name) not in known:
+        for name, choices in (("backend", ("auto", "numba", "cupy", "reference")), ("refine", REFINE)):
+            if getattr(self, name) not in choices:
                 value = repr(getattr(self, name))
-                raise ParameterError(name, rule=f"must be {', '.join(known[:-1])} or {known[-1]}", value=value)
+                raise ParameterError(name, rule=f"must be {', '.join(choices[:-1])} or {choices[-1]}", value=value)
         if self.refine == "affine" and self.chips[0] < SMALLEST:
             raise ParameterError(
                 "chip",
@@ -173,61 +177,66 @@ class NCC(KernelBase):
 
     @property
     def extras(self) -> tuple[str, ...]:
-        """What `match` returns beside the usual."""
+        """Names of the outputs of `match` in addition to the usual ones."""
         return GRADIENT if self.refine == "affine" else ()
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: chip, search, filters, and the neighbours that judge a vector."""
-        fine = max(0, (self.chips[-1] - self.step) // 2) + self.search + self.prior + self._filters
+        """Return the pixels needed beyond the output cells: for chip, search, filters, and the neighbour tests."""
+        fine = max(0, (self.chips[-1] - self.step) // 2) + self.search + self.prior + self._filter_halo
         if self.refine != "quadric":
             fine += _refine.PIXELS
-        if self._factor > 1:
-            # Whole coarse cells more, one at least: priors are smoothed with their neighbours.
-            coarse, factor = self._coarse, self._factor
+        if self._coarse_factor > 1:
+            # Add complete coarse cells, at least one: priors are smoothed with their neighbours.
+            coarse, factor = self._coarse_kernel, self._coarse_factor
             fine = factor * (
                 coarse.halo() + coarse.step * max(1, -(-(fine // factor + 1 - coarse.halo()) // coarse.step))
             )
         return fine + self.margin * self.step
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Prepared:
-        """Filter one window (h, w) and make what all its pairs share.
+        """Filter one window (h, w) and compute what all its pairs share.
 
         Raises
         ------
         ParameterError
             The window is smaller than one cell with its halo.
         """
-        about = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
-        check_window(image, self.halo(), self.step, about)
+        description = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
+        check_window(image, self.halo(), self.step, description)
         clean, valid = zeroed(image, valid)
-        filtered = self._filtered(self.enhance, clean, valid)
+        filtered = self._apply_filter(self.enhance, clean, valid)
         fine = prepare(*filtered) if self.refine != "quadric" else None
         searched = filtered if fine is None else (fine.image, filtered[1])
         if self.search_enhance is not None and self.search_enhance != self.enhance:
-            searched = self._filtered(self.search_enhance, clean, valid)
+            searched = self._apply_filter(self.search_enhance, clean, valid)
         coarse = None
-        if self._factor > 1:
-            coarse = self._coarse.prepare(*reduced(clean, valid, self._factor))
+        if self._coarse_factor > 1:
+            coarse = self._coarse_kernel.prepare(*reduced(clean, valid, self._coarse_factor))
         return Prepared(Scene(searched[0], searched[1], self._geometry), fine, coarse)
 
+    def before_last_pair(self, prepared: Any) -> None:
+        """Mark a prepared window as used for the last time, so that its tables are freed after the search."""
+        if isinstance(prepared, Prepared):  # a subclass may prepare another type
+            prepared.search.is_last_pair = True
+
     def match(self, first: Prepared, second: Prepared, prior: NDArray[np.float32] | None = None) -> Displacements:
-        """Displacements of the cells between two prepared windows.
+        """Return the displacements of the cells between two prepared windows.
 
         Parameters
         ----------
         first, second : Prepared
             From `prepare`.
         prior : (2, ny + 2 margin, nx + 2 margin) float32, optional
-            Displacement (y, x) to search round [px], also of the `margin` of cells around; NaN where unknown: there
-            the search is round no displacement, and the answer is flagged PRIOR_MISSING.
+            Displacement (y, x) to search around [px], including the `margin` of cells. Where it is NaN, the search is
+            around zero, and the vector is flagged PRIOR_MISSING.
 
         Returns
         -------
         dict of (ny, nx) arrays
             `dy`, `dx` [px, dy down; NaN where invalid], `dy_error`, `dx_error` (1 sigma [px], NaN where not refined),
-            `corr` (at the refined place), `snr` (peak / mean |r|), `peak_ratio` (second peak / peak), `valid_fraction`
-            (of the chip in image 1) and, for refine="affine", `dxdx`, `dxdy`, `dydx`, `dydy` (gradient of the
-            displacement [px/px]), all float32; `chip` uint16 [px] and `flag` uint16 (`ogive.flags`).
+            `corr` (at the refined position), `snr` (peak / mean |r|), `peak_ratio` (second peak / peak),
+            `valid_fraction` (of the chip in image 1) and, for refine="affine", `dxdx`, `dxdy`, `dydx`, `dydy` (gradient
+            of the displacement [px/px]), all float32; `chip` uint16 [px] and `flag` uint16 (`ogive.flags`).
 
         Raises
         ------
@@ -242,23 +251,23 @@ class NCC(KernelBase):
             if prior.shape[1:] != shape or np.abs(centre).max() > self.prior:
                 raise ParameterError(
                     "prior",
-                    rule=f"must have shape {(2, *shape)} and stay within {self.prior} px: no more was read",
+                    rule=f"must have shape {(2, *shape)} and stay within {self.prior} px, for which the halo was read",
                     value=f"shape {prior.shape}, {np.abs(centre).max()} px",
                     fix="NCC(prior=largest displacement)",
                 )
             passes = [Pass(self.search, np.ones_like(missing), centre)]
-        elif self._factor > 1:
+        elif self._coarse_factor > 1:
             passes, missing = self._coarse_to_fine(first, second)
         else:
             passes = [Pass(self.search, ~missing)]
         return self._matched([(first, second)], passes, missing)
 
     def match_stack(self, pairs: Sequence[tuple[Prepared, Prepared]]) -> Displacements:
-        """Displacements common to several pairs of like time spans, from the mean of their correlation surfaces.
+        """Return the displacements common to several pairs of similar baselines, from their mean correlation surface.
 
         Noise and passing shadows differ from pair to pair, the motion does not: a peak that no single surface shows
         stands out of their mean (ensemble correlation; Meinhart, Wereley & Santiago 2000, doi:10.1115/1.483256).
-        The peak is the quadric's; refinement belongs to single pairs.
+        The sub-pixel peak comes from the quadric fit; only single pairs are refined on the images.
 
         Parameters
         ----------
@@ -270,30 +279,30 @@ class NCC(KernelBase):
         dict of (ny, nx) arrays
             As `match`.
         """
-        every = np.ones(self._cells(pairs[0][0].search), np.bool_)
-        return self._matched(pairs, [Pass(self.search, every)], ~every)
+        all_cells = np.ones(self._cells(pairs[0][0].search), np.bool_)
+        return self._matched(pairs, [Pass(self.search, all_cells)], ~all_cells)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
-        """Upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
+        """Return an upper bound of the memory of one block of (ny, nx) cells, with `pairs` stacked pairs."""
         ny, nx = (n + 2 * self.margin for n in cells)
         window = (cells[0] * self.step + 2 * self.halo(), cells[1] * self.step + 2 * self.halo())
-        taken = _memory.Footprint(match=(_memory.JUDGED * len(self.chips) + _memory.CHOSEN) * ny * nx)
+        footprint = _memory.Footprint(match=(_memory.JUDGED * len(self.chips) + _memory.CHOSEN) * ny * nx)
         if pairs == 1 and self.prior:
-            taken += _memory.searched(self._geometry, window, (ny, nx), 1, self.search, (4, 4))
+            footprint += _memory.searched(self._geometry, window, (ny, nx), 1, self.search, (4, 4))
         else:
-            limit = self._factor // 2 + 2 if pairs == 1 and self._factor > 1 else None
-            taken += _memory.searched(self._geometry, window, (ny, nx), pairs, limit)
+            limit = self._coarse_factor // 2 + 2 if pairs == 1 and self._coarse_factor > 1 else None
+            footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, limit)
         if self._unfiltered:
-            taken += _memory.precise(self._geometry, (ny, nx), pairs, self.search if self.prior else None)
+            footprint += _memory.precise(self._geometry, (ny, nx), pairs, self.search if self.prior else None)
         if self.search_enhance is not None and self.search_enhance != self.enhance:
-            taken += _memory.filtered(window)
+            footprint += _memory.filtered(window)
         if self.refine != "quadric":
-            taken += _memory.refined(window, (ny, nx))
-        if self._factor > 1:
-            coarse = self._coarse
-            reduced = tuple((n // self._factor - 2 * coarse.halo()) // coarse.step for n in window)
-            taken += coarse.memory((reduced[0], reduced[1]))
-        return taken
+            footprint += _memory.refined(window, (ny, nx))
+        if self._coarse_factor > 1:
+            coarse = self._coarse_kernel
+            coarse_cells = tuple((n // self._coarse_factor - 2 * coarse.halo()) // coarse.step for n in window)
+            footprint += coarse.memory((coarse_cells[0], coarse_cells[1]))
+        return footprint
 
     # --- geometry ---
 
@@ -303,7 +312,7 @@ class NCC(KernelBase):
         return Geometry(self.chips, self.step, self.search + self.prior, beyond + (self.step - self.chips[-1]) // 2)
 
     @property
-    def _filters(self) -> int:
+    def _filter_halo(self) -> int:
         return max(enhance.get(name).halo for name in (self.enhance, self.search_enhance or self.enhance))
 
     @property
@@ -312,46 +321,46 @@ class NCC(KernelBase):
 
     @property
     def margin(self) -> int:
-        """Cells beyond the output whose vectors take part in the judgement and refinement of an output cell."""
-        judged = 2 * self._stride(self.chips[-1]) if len(self.chips) > 1 else 2
+        """Number of cells beyond the output that take part in the quality tests and refinement of an output cell."""
+        test_radius = 2 * self._stride(self.chips[-1]) if len(self.chips) > 1 else 2
         if self.refine == "quadric":
-            return judged if len(self.chips) > 1 else 0
-        return judged + _refine.reach(self.chips[-1], self.step)
+            return test_radius if len(self.chips) > 1 else 0
+        return test_radius + _refine.reach(self.chips[-1], self.step)
 
     def _stride(self, chip: int) -> int:
-        """Distance of neighbours [cells]: a quarter of the chip, so that all of them together span two."""
+        """Return the distance of neighbours [cells]: a quarter of the chip, so that together they span two chips."""
         return max(1, round(chip / (4 * self.step)))
 
     def _cells(self, scene: Scene) -> tuple[int, int]:
-        """Cells, the margin included."""
+        """Return the number of rows and columns of cells, including the margin."""
         beyond = self.halo() - self.margin * self.step
         height, width = ((n - 2 * beyond) // self.step for n in scene.image.shape)
         return height, width
 
     @property
-    def _least(self) -> NDArray[np.float64]:
-        """Least number of common pixels of each chip."""
+    def _min_common_pixels(self) -> NDArray[np.float64]:
+        """Minimum number of pixels that must be valid in both images, for each chip."""
         return np.array([max(16, int(MIN_COMMON * chip * chip)) for chip in self.chips], np.float64)
 
     @property
-    def _factor(self) -> int:
-        """How much the coarse images are reduced; 1: no coarse pass."""
+    def _coarse_factor(self) -> int:
+        """Factor by which the coarse images are reduced; 1: no coarse pass."""
         return 1 if self.prior else self.coarse
 
     @property
-    def _coarse(self) -> "NCC":
-        step = self.step // self._factor
+    def _coarse_kernel(self) -> "NCC":
+        step = self.step // self._coarse_factor
         return replace(
             self,
             chip=COARSE_CHIP + (COARSE_CHIP - step) % 2,
-            search=-(-self.search // self._factor) + 1,
+            search=-(-self.search // self._coarse_factor) + 1,
             step=step,
             refine="quadric",
             coarse=1,
             search_enhance=None,
         )
 
-    def _filtered(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
+    def _apply_filter(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
         filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)
         return np.ascontiguousarray(filtered), np.ascontiguousarray(usable)
 
@@ -363,13 +372,13 @@ class NCC(KernelBase):
         return "cupy" if ncc.suits(self._geometry) and ncc.available() else "numba"
 
     def _device(self) -> Device | None:
-        """Where the code for GPUs runs; None: the current device of CuPy."""
+        """Return the device on which GPU code runs; None: the current device of CuPy."""
         return None
 
     def _matched(
         self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
     ) -> Displacements:
-        """Search, judge and refine a pair or a stack; every cell belongs to one of the passes."""
+        """Search, test and refine a pair or a stack; every cell belongs to one of the passes."""
         scenes = [(first.search, second.search) for first, second in pairs]
         faint = np.zeros((len(self.chips), *missing.shape), np.bool_)
         for m, chip in enumerate(self.chips if self._unfiltered else ()):
@@ -379,39 +388,39 @@ class NCC(KernelBase):
         rules, backend = self._rules(len(pairs)), self._backend()
         fine = (pairs[0][0].fine, pairs[0][1].fine) if self.refine != "quadric" and len(pairs) == 1 else None
         if backend == "cupy":
-            chosen = ncc.match(scenes, passes, rules, fine, self._device())
+            outputs = ncc.match(scenes, passes, rules, fine, self._device())
         else:
-            chosen = _ncc_cpu.match(scenes, passes, rules, fine, slow=backend == "reference")
-        chosen["flag"] = chosen["flag"] | missing * np.uint16(flags.PRIOR_MISSING)
-        inside, unasked = slice(rules.margin, -rules.margin or None), set(GRADIENT) - set(self.extras)
-        return {name: np.ascontiguousarray(v[inside, inside]) for name, v in chosen.items() if name not in unasked}
+            outputs = _ncc_cpu.match(scenes, passes, rules, fine, slow=backend == "reference")
+        outputs["flag"] = outputs["flag"] | missing * np.uint16(flags.PRIOR_MISSING)
+        inside, unwanted = slice(rules.margin, -rules.margin or None), set(GRADIENT) - set(self.extras)
+        return {name: np.ascontiguousarray(v[inside, inside]) for name, v in outputs.items() if name not in unwanted}
 
     def _rules(self, pairs: int) -> Rules:
         return Rules(
-            least=self._least,
+            least=self._min_common_pixels,
             # Chance correlations of a mean surface are smaller by the root of the number of pairs.
             min_correlation=self.min_correlation / math.sqrt(pairs),
             max_peak_ratio=self.max_peak_ratio,
             strides=[self._stride(chip) for chip in self.chips],
-            # 0.2 of the search, as usual, but not less than errors of a pixel do.
+            # The usual 0.2 of the search, but at least 1 px, which matching errors alone may reach.
             tolerance=max(1.0, 0.2 * self.search),
             refine=self.refine,
             margin=self.margin,
         )
 
     def _coarse_to_fine(self, first: Prepared, second: Prepared) -> tuple[list[Pass], NDArray[np.bool_]]:
-        """Search coarse images; returns where to search the fine ones, and the cells where nothing was found."""
+        """Search the coarse images; return the passes on the fine ones, and the cells without a coarse match."""
         # 1. The coarse displacements, smoothed, at the fine cells.
-        factor, shape = self._factor, self._cells(first.search)
-        coarse = self._coarse.match(first.coarse, second.coarse)
+        factor, shape = self._coarse_factor, self._cells(first.search)
+        coarse = self._coarse_kernel.match(first.coarse, second.coarse)
         ny, nx = coarse["dy"].shape
         dy, dx = (median_of_nine(coarse[name] * factor) for name in ("dy", "dx"))
-        # Coarse cells reach further than the fine ones.
-        cut = np.s_[(ny - shape[0]) // 2 :, (nx - shape[1]) // 2 :]
-        prior = np.stack([dy[cut][: shape[0], : shape[1]], dx[cut][: shape[0], : shape[1]]])
+        # Coarse cells extend further than the fine ones.
+        crop = np.s_[(ny - shape[0]) // 2 :, (nx - shape[1]) // 2 :]
+        prior = np.stack([dy[crop][: shape[0], : shape[1]], dx[crop][: shape[0], : shape[1]]])
         missing = ~np.isfinite(prior[0] + prior[1])
-        # 2. A small window round them; the whole one where there are none.
+        # 2. A small search window around them; the full window where there are none.
         limit = min(factor // 2 + 2, self.search)
-        # A window must not reach beyond the search that was asked for.
+        # A window must not extend beyond `search`.
         centre = np.rint(np.where(missing, 0, prior)).astype(np.int64).clip(limit - self.search, self.search - limit)
         return [Pass(limit, ~missing, centre), Pass(self.search, missing, np.zeros_like(centre))], missing
