@@ -148,7 +148,7 @@ def test_geojson_edited_by_hand(encoding, tmp_path):
     path.write_text("feature".join(text.rsplit("Feature", 1)), encoding=encoding)
     assert resolve_aoi(path).equals(SQUARE)
     path.write_text(text.replace("10.7", "null", 1), encoding=encoding)
-    with pytest.raises(SearchError, match="cannot be understood"):
+    with pytest.raises(SearchError, match="cannot be parsed"):
         resolve_aoi(path)
 
 

@@ -246,7 +246,7 @@ def test_numbers_that_are_no_brightness_are_refused(tmp_path):
     with rasterio.open(tmp_path / "2021-07-01.tif", "r+") as file:
         file.write_colormap(1, {number: (255 - number, 0, number, 255) for number in range(256)})
     save(tmp_path / "2021-08-01.tif", texture(), dtype="complex64")
-    with pytest.raises(SearchError, match=r"2 files .*table of colours.*-expand rgb"):
+    with pytest.raises(SearchError, match=r"2 unusable files.*colour table.*-expand rgb"):
         local_items(tmp_path)
 
 
@@ -282,7 +282,7 @@ def test_pictures_without_a_place(suffix, driver, tmp_path):
     for day in (1, 2):
         save(tmp_path / "x.tif_", texture(day), None, None, "uint8")
         copy(tmp_path / "x.tif_", tmp_path / f"2021-07-0{day}{suffix}", driver=driver)
-    with pytest.raises(SearchError, match=r"no place.*pixel_size=.*world file"):
+    with pytest.raises(SearchError, match=r"not georeferenced.*pixel_size=.*world file"):
         local_items(tmp_path)
     cube = og.open_cube(local_items(tmp_path, pixel_size=0.5))
     assert cube.sizes == {"time": 2, "y": SIDE, "x": SIDE}
@@ -423,7 +423,11 @@ def test_bad_files_are_named_and_the_rest_is_taken(tmp_path):
     items = local_items(tmp_path)
     assert [item.id for item in items] == ["a_2021-07-01"]
     said = left_out(items)
-    for words in ("cut_2021-07-02.tif: must be an image, and whole", "same moment and place", "undated.tif: needs"):
+    for words in (
+        "cut_2021-07-02.tif: must be an image and not truncated",
+        "same moment and place",
+        "undated.tif: needs",
+    ):
         assert words in said
     assert "scenes.zip" in said
     assert said.count("Fix: ") == 4
@@ -525,7 +529,7 @@ def test_a_colour_image_cut_short(suffix, driver, tmp_path):
     cut = tmp_path / f"2021-08-01.{suffix}"
     copy(whole, cut, driver=driver)
     cut.write_bytes(cut.read_bytes()[: cut.stat().st_size * 4 // 5])
-    assert f"{cut.name}: must be an image, and whole" in left_out(local_items(tmp_path))
+    assert f"{cut.name}: must be an image and not truncated" in left_out(local_items(tmp_path))
 
 
 def test_a_scene_without_the_band_is_named_and_the_rest_is_taken(tmp_path, caplog):

@@ -60,7 +60,7 @@ def api(recorded):
 
 @pytest.fixture(autouse=True)
 def _fast_retries(monkeypatch):
-    monkeypatch.setattr("ogive.scenes._remote.http.BACKOFF", 0.01)
+    monkeypatch.setattr("ogive.scenes._remote.http.BACKOFF_S", 0.01)
 
 
 def static_catalog(items, folder):
@@ -155,7 +155,7 @@ def test_pages_are_followed(recorded, api):
 
 @pytest.mark.real
 def test_small_pages(recorded, api, monkeypatch):
-    monkeypatch.setattr("ogive.scenes._remote.stac_api.PAGE", 25)
+    monkeypatch.setattr("ogive.scenes._remote.stac_api.ITEMS_PER_PAGE", 25)
     before = len(api.requests)
     assert ids(search(None, source=api.url)) == ids(recorded)
     assert sum(request.path == "/search" for request in api.requests[before:]) == 6

@@ -32,7 +32,7 @@ _FORMER_NAMES = {
     "core._old_names": "_old_names",
     "core._runtime.allocator": "_heap",
     "core._runtime.extras": "_packages",
-    "core._runtime.progress": "_steps",
+    "core._runtime.progress": "_steps scenes._progress",
     "core._runtime.unreadable": "_notes",
     "core._storage": "storage",
     "core._storage._ledger": "_ledger storage._ledger",

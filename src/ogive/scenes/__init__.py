@@ -1,1 +1,1 @@
-"""Which scenes there are: archives, areas, sensors, and files of one's own as items."""
+"""Scene discovery: archives, areas of interest, sensors, and local image files as STAC items."""

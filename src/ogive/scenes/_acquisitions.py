@@ -1,7 +1,7 @@
-"""One acquisition, one scene: archives hold some twice, under two ids.
+"""One scene for each acquisition: archives list some twice, under two ids.
 
-Sentinel-2 of before 2022 was processed again, and Landsat replaces its quick version (RT) after some weeks. Taken as
-two scenes they would give four pairs for one, and the inversion would take copies for measurements of their own.
+Sentinel-2 from before 2022 was reprocessed, and Landsat replaces its real-time version (RT) after some weeks. Treated
+as two scenes they would give four pairs instead of one, and the inversion would count copies as independent.
 """
 
 import logging
@@ -26,54 +26,54 @@ log = logging.getLogger("ogive")
 
 MSS = "Landsat's MSS (60 m, other bands)"
 REPLACED = "ogive:replaced"
-"""Of an item: how many other versions of its acquisition the source has."""
+"""Item property: the number of other versions of its acquisition in the source."""
 COLLECTIONS = ("pre-collection", "Collection 1", "Collection 2")
-"""Of Landsat, by their numbers; each was placed on the map anew."""
+"""Landsat's collections, indexed by number; each was georeferenced again."""
 OVERPASS = timedelta(minutes=30)
-"""Scenes of one satellite that are closer in time are of one overpass: archives date a tile by itself or by the start
-of its strip, and the satellite comes back after 90 minutes or more."""
-_MOMENT = timedelta(minutes=1)
-"""Two processings of one scene may differ in its time by seconds; a satellite comes back after 99 minutes or more."""
-_MOST = 8
-"""Scenes of one platform and tile within that time, at most: halves, and versions that are not seen as the same."""
-_SHARED = 0.5
-"""Part of the union of two footprints that both cover, from which on they are the same; halves of a tile are not."""
+"""Scenes of one satellite that are closer in time belong to one overpass. Archives date a tile by its own time or by
+the start of its strip, and the satellite returns after 90 minutes or more."""
+_MAX_VERSION_GAP = timedelta(minutes=1)
+"""Two versions of one scene may differ in time by seconds; a satellite returns after 99 minutes or more."""
+_MAX_CANDIDATES = 8
+"""Most scenes of one platform and tile within that time: halves of a tile, and unrecognised versions."""
+_MIN_FOOTPRINT_IOU = 0.5
+"""Intersection over union from which two footprints count as the same; halves of a tile stay below it."""
 
 
 def matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
-    """The scenes that some items hold, with a time of day where it can be told.
+    """Return the scenes that can be matched, with a time of day where one can be estimated.
 
-    A pass of a radar is one scene. Instruments that sensor files leave out, and older collections of a Landsat scene,
-    are left out with a warning.
+    The slices of a radar pass become one scene. Unsupported instruments and older collections of a Landsat scene are
+    dropped with a warning.
     """
     items = list(items)
-    kept = [item for item in items if not any(sensors.is_other(item, s) for s in sensors.sensors().values())]
-    if len(kept) < len(items):
-        log.warning("%d scenes of %s are left out", len(items) - len(kept), MSS)
-    if older := superseded(kept):
-        text = "%d Landsat scenes are left out, because a later collection of each is there: %s"
+    supported = [item for item in items if not any(sensors.is_other(item, s) for s in sensors.sensors().values())]
+    if len(supported) < len(items):
+        log.warning("%d scenes of %s are left out", len(items) - len(supported), MSS)
+    if older := find_superseded(supported):
+        text = "%d Landsat scenes are left out, because a later collection of each is present: %s"
         log.warning(text, len(older), listed(older))
-    return _with_times(_whole_passes([item for item in kept if item.id not in older]))
+    return _fill_times(_merge_passes([item for item in supported if item.id not in older]))
 
 
-def _with_times(items: list[pystac.Item]) -> list[pystac.Item]:
+def _fill_times(items: list[pystac.Item]) -> list[pystac.Item]:
     scenes = []
     for item in items:
         with understood(f"item {item.id!r:.80}"):
             if not (item.datetime or item.common_metadata.start_datetime):
                 return items  # the caller refuses it
-            scenes.append(_time_of_day.Scene(item, date_of(item), tile_of(item)))
+            scenes.append(_time_of_day.DatedItem(item, date_of(item), tile_of(item)))
     with understood("items"):
-        return _time_of_day.with_times(scenes)
+        return _time_of_day.fill_times(scenes)
 
 
 def time_error(item: pystac.Item) -> float:
-    """How far the time of an item may be off [hours]."""
+    """Return the uncertainty of an item's time [hours]."""
     return _time_of_day.time_error(item, date_of(item))
 
 
 def landsat_collection(name: Any, sensor: Any, baseline: Any) -> int:
-    """The number of a scene's collection, 0 for the time before them; -1 if it is not known, or not Landsat.
+    """Return the number of a scene's collection: 0 for pre-collection, -1 if unknown or not Landsat.
 
     Examples
     --------
@@ -88,14 +88,14 @@ def landsat_collection(name: Any, sensor: Any, baseline: Any) -> int:
     return 0 if re.search(r"L[COTE]\d{14}[A-Z]{3}\d\d", str(name)) else -1
 
 
-def superseded(items: Iterable[pystac.Item]) -> dict[str, str]:
-    """Landsat scenes whose acquisition is there in a later collection, too: id -> id of that one."""
+def find_superseded(items: Iterable[pystac.Item]) -> dict[str, str]:
+    """Find Landsat scenes that are also present in a later collection: id -> id of the latest version."""
     versions: dict[tuple[Any, ...], list[tuple[int, str]]] = defaultdict(list)
     for item in items:
         with understood(f"item {item.id!r:.80}"):
             number = landsat_collection(item.id, sensors.sensor_of(item).name, sensors.processing_baseline(item))
             if number >= 0 and (tile := tile_of(item)):
-                # By the day, because one of them may have no time.
+                # Compare dates only, because a version may have no time of day.
                 versions[sensors.platform_of(item), tile, date_of(item).astimezone(UTC).date()].append(
                     (number, item.id)
                 )
@@ -108,27 +108,27 @@ def superseded(items: Iterable[pystac.Item]) -> dict[str, str]:
     }
 
 
-def _whole_passes(items: list[pystac.Item]) -> list[pystac.Item]:
-    """The items in their order, the slices of a radar's pass as one."""
+def _merge_passes(items: list[pystac.Item]) -> list[pystac.Item]:
+    """Return the items in order, with the slices of each radar pass merged into one."""
     radar = []
     for position, item in enumerate(items):
         with understood(f"item {item.id!r:.80}"):
             if sensors.sensor_of(item).radar:
-                view = item.collection_id or "", sensors.platform_of(item), sensors.relative_orbit(item)
-                radar.append((view, date_of(item).timestamp(), item.id, position))
+                geometry = item.collection_id or "", sensors.platform_of(item), sensors.relative_orbit(item)
+                radar.append((geometry, date_of(item).timestamp(), item.id, position))
     scenes = {position: [item] for position, item in enumerate(items)}
-    last_view, begun, first = None, 0.0, 0
-    for view, time, _, position in sorted(radar):
-        if view == last_view and time - begun <= _passes.SECONDS:
+    pass_geometry, pass_start, first = None, 0.0, 0
+    for geometry, time, _, position in sorted(radar):
+        if geometry == pass_geometry and time - pass_start <= _passes.SECONDS:
             scenes[first] += scenes.pop(position)
         else:
-            last_view, begun, first = view, time, position
+            pass_geometry, pass_start, first = geometry, time, position
     with understood("slices of a radar's pass"):
-        return [_passes.joined(slices) for slices in scenes.values()]
+        return [_passes.merge_slices(slices) for slices in scenes.values()]
 
 
 def described(item: pystac.Item) -> dict[str, str | float]:
-    """What cubes and tables of scenes say of a scene, by the names that it has there."""
+    """Return the metadata of a scene, under the names that cubes and scene tables use."""
     mission, satellite, instrument = sensors.codes(item)
     azimuth, elevation = sensors.sun_angles(item)
     return {
@@ -147,10 +147,10 @@ def described(item: pystac.Item) -> dict[str, str | float]:
 
 
 def address(item: pystac.Item, asset: str) -> str:
-    """Where an asset is, also where the archive names another place."""
+    """Return the absolute URL or path of an asset, correcting prefixes that an archive is known to have wrong."""
     href = plain_href(item.assets[asset].href)
-    own = item.get_self_href()
-    if not is_rooted(href) or (own and is_web(own) and not scheme_of(item.assets[asset].href)):
+    self_href = item.get_self_href()
+    if not is_rooted(href) or (self_href and is_web(self_href) and not scheme_of(item.assets[asset].href)):
         href = plain_href(item.assets[asset].get_absolute_href() or href)
     for product in sensors.sensor_of(item).products:
         if product.moved and item.collection_id in product.collections and href.startswith(product.moved[0]):
@@ -159,7 +159,7 @@ def address(item: pystac.Item, asset: str) -> str:
 
 
 def tile_of(item: pystac.Item) -> str:
-    """The tile, or path and row: `32TPS`, `138041`; "" where unknown.
+    """Return the tile, or path and row, of an item: `32TPS`, `138041`; "" if unknown.
 
     Examples
     --------
@@ -172,43 +172,45 @@ def tile_of(item: pystac.Item) -> str:
 
 
 def tile_named(name: Any, sensor: Any, orbit: Any) -> str:
-    """The same from the id, sensor and relative orbit in a table of scenes."""
-    known = sensors.sensors().get(sensor)
-    if known is None or not known.tile_pattern:
+    """Return the same as `tile_of`, from the id, sensor and relative orbit in a scene table."""
+    definition = sensors.sensors().get(sensor)
+    if definition is None or not definition.tile_pattern:
         return str(orbit).partition(" ")[0]
-    match = re.search(known.tile_pattern, str(name))
+    match = re.search(definition.tile_pattern, str(name))
     return match[1].zfill(5) if match else ""
 
 
-def best(items: Iterable[pystac.Item]) -> list[pystac.Item]:
-    """One item for each acquisition: the highest baseline or tier; how many it replaces stands in its properties."""
+def select_best_versions(items: Iterable[pystac.Item]) -> list[pystac.Item]:
+    """Select one item for each acquisition, the highest baseline or tier, and record how many it replaces."""
     versions: dict[str, list[list[pystac.Item]]] = defaultdict(list)
-    for item in sorted(_with_times(_whole_passes(list(items))), key=date_of):
+    for item in sorted(_fill_times(_merge_passes(list(items))), key=date_of):
         with understood(f"item {item.id!r:.80}"):
             tile = tile_of(item)
             groups = versions[f"{sensors.platform_of(item)} {tile}"]
-            same = next((group for group in groups[-_MOST:] if tile and is_same(item, group[0])), None)
-        if same is None:
+            matching = next(
+                (group for group in groups[-_MAX_CANDIDATES:] if tile and is_same_acquisition(item, group[0])), None
+            )
+        if matching is None:
             groups.append([item])
         else:
-            same.append(item)
-    return [_chosen(group) for groups in versions.values() for group in groups]
+            matching.append(item)
+    return [_select_version(group) for groups in versions.values() for group in groups]
 
 
-def is_same(one: pystac.Item, other: pystac.Item) -> bool:
-    """Whether two items of one platform and tile are the same acquisition."""
-    if abs(date_of(one) - date_of(other)) > _MOMENT:
+def is_same_acquisition(item: pystac.Item, other: pystac.Item) -> bool:
+    """Return True if two items of one platform and tile are the same acquisition."""
+    if abs(date_of(item) - date_of(other)) > _MAX_VERSION_GAP:
         return False
-    a, b = footprint_of(one), footprint_of(other)
-    return a is None or b is None or bool(a.intersection(b).area >= _SHARED * a.union(b).area)
+    a, b = footprint_of(item), footprint_of(other)
+    return a is None or b is None or bool(a.intersection(b).area >= _MIN_FOOTPRINT_IOU * a.union(b).area)
 
 
-def versions_of(held: Mapping[str, np.datetime64], found: Mapping[str, np.datetime64]) -> dict[str, str]:
-    """Scenes that have taken the place of held ones, which are not found any more: id -> id of the held one.
+def versions_of(stored: Mapping[str, np.datetime64], current: Mapping[str, np.datetime64]) -> dict[str, str]:
+    """Find the scenes that replace stored ones which the source no longer has: new id -> stored id.
 
     Parameters
     ----------
-    held, found : mapping of ids to dates
+    stored, current : mapping of ids to dates
 
     Examples
     --------
@@ -217,20 +219,20 @@ def versions_of(held: Mapping[str, np.datetime64], found: Mapping[str, np.dateti
     >>> versions_of(quick, {"LC08_L1TP_138041_20240314_20240401_02_T1": date})
     {'LC08_L1TP_138041_20240314_20240401_02_T1': 'LC08_L1TP_138041_20240314_20240314_02_RT'}
     """
-    gone: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for name in set(held) - set(found):
-        gone[_place(name)].append(name)
-    moment = np.timedelta64(_MOMENT)
+    vanished: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for name in set(stored) - set(current):
+        vanished[_platform_and_tile(name)].append(name)
+    tolerance = np.timedelta64(_MAX_VERSION_GAP)
     return {
         name: earlier
-        for name, date in found.items()
-        for earlier in (gone.get(_place(name), ()) if gone else ())
-        if abs(date - held[earlier]) <= moment
+        for name, date in current.items()
+        for earlier in (vanished.get(_platform_and_tile(name), ()) if vanished else ())
+        if abs(date - stored[earlier]) <= tolerance
     }
 
 
-def _place(name: str) -> tuple[str, str]:
-    """Platform and tile of an id; the id itself where it does not tell them, as of one's own files."""
+def _platform_and_tile(name: str) -> tuple[str, str]:
+    """Parse platform and tile from an id; if it has neither, as with the user's files, return the id itself."""
     item = pystac.Item(name, None, None, datetime(2000, 1, 1), {})
     try:
         platform, tile = sensors.platform_of(item), tile_of(item)
@@ -239,12 +241,12 @@ def _place(name: str) -> tuple[str, str]:
     return (platform, tile) if tile else (name, "")
 
 
-def _chosen(versions: list[pystac.Item]) -> pystac.Item:
+def _select_version(versions: list[pystac.Item]) -> pystac.Item:
     if len(versions) == 1:
         return versions[0]
-    chosen = max(versions, key=_rank).clone()
-    chosen.properties[REPLACED] = len(versions) - 1
-    return chosen
+    latest = max(versions, key=_rank).clone()
+    latest.properties[REPLACED] = len(versions) - 1
+    return latest
 
 
 def _rank(item: pystac.Item) -> tuple[str, int, str, str]:
@@ -254,7 +256,7 @@ def _rank(item: pystac.Item) -> tuple[str, int, str, str]:
 
 
 def date_of(item: pystac.Item) -> datetime:
-    """When an item was taken, or began to be; ItemError where it does not say."""
+    """Return the acquisition time of an item, or its start; raise ItemError if it has neither."""
     date = item.datetime or item.common_metadata.start_datetime
     if date is None:
         raise ItemError(f"item {item.id!r}", rule="needs a date", fix="set its datetime or start_datetime")
@@ -262,7 +264,7 @@ def date_of(item: pystac.Item) -> datetime:
 
 
 def footprint_of(item: pystac.Item) -> BaseGeometry | None:
-    """The outline of an item, else its box; None where it has neither."""
+    """Return the geometry of an item, else its bounding box; None if it has neither."""
     if item.geometry is None:
         # A box has four numbers, or six with heights in between.
         if item.bbox is None:

@@ -1,7 +1,7 @@
-"""What the assets of an item are: bands of their own, one of several bands in a file, or files side by side.
+"""The assets of an item: single bands, bands of a multi-band file, or adjacent files of one image.
 
-`nir` is an asset; `image.4` is the fourth band of the asset `image`, as odc-stac names it. The fields below are ours:
-`ogive.local_items` writes them for images that loaders cannot read by themselves.
+`nir` is an asset; `image.4` is the fourth band of the asset `image`, as odc-stac names it. `ogive.local_items` writes
+the `ogive:` fields below for images that loaders cannot read without them.
 """
 
 import math
@@ -17,17 +17,24 @@ from odc.geo.geobox import GeoBox
 from ..core._affine import joined
 from ..errors import ItemError
 
-BLANK, PARTS, MEMBER, SHIFT, BITS = "ogive:blank", "ogive:parts", "ogive:member", "ogive:shift", "ogive:bits"
-"""Of an asset: the value that means "no data", or none; the assets beside it that are the same image; its path in the
-archive that its address names; by how much it was moved [units of the map]; the bands of a mask that are its bits."""
+BLANK = "ogive:blank"
+"""Asset field: the nodata value, or None."""
+PARTS = "ogive:parts"
+"""Asset field: the keys of the adjacent assets that belong to the same image."""
+MEMBER = "ogive:member"
+"""Asset field: the path of the file inside the archive that its href names."""
+SHIFT = "ogive:shift"
+"""Asset field: the shift applied by co-registration [map units]."""
+BITS = "ogive:bits"
+"""Asset field: the bands of a mask file that form its bits."""
 FILLED = "ogive:filled"
-"""Of an asset: whether its file has data in all four corners, so that its box is its footprint."""
-_PICTURES = {"visual", "overview", "thumbnail", "metadata"}
-"""Roles of assets that are for the eye."""
+"""Asset field: True if the file has data in all four corners, so that its bounding box is its footprint."""
+_DISPLAY_ROLES = {"visual", "overview", "thumbnail", "metadata"}
+"""Roles of assets that are only for display."""
 
 
 def split(item: pystac.Item, asset: str) -> tuple[str, int]:
-    """The key of an asset, and the number of a band in it; 0: the asset is one band.
+    """Split `image.4` into the asset key and the band number; the number is 0 for a plain asset key.
 
     Raises
     ------
@@ -52,7 +59,7 @@ def split(item: pystac.Item, asset: str) -> tuple[str, int]:
 
 
 def names_of(asset: pystac.Asset) -> list[tuple[str, str]]:
-    """Common name and own name of each band of an asset; "" where it has none."""
+    """List the common name and the provider's name of each band of an asset; "" where one is missing."""
     bands = asset.extra_fields.get("eo:bands") or asset.extra_fields.get("bands") or []
     # Some old items list band *numbers* here.
     return [
@@ -62,23 +69,23 @@ def names_of(asset: pystac.Asset) -> list[tuple[str, str]]:
     ]
 
 
-def band_named(item: pystac.Item, name: str) -> str | None:
-    """The asset, or the band in one, that says of itself that it is called so."""
+def find_band(item: pystac.Item, name: str) -> str | None:
+    """Find the asset, or the band of an asset, whose band metadata has this name."""
     for wanted in ((name, f"{name}08"), (name,)):
         for key, asset in item.assets.items():
             names = names_of(asset)
-            # First by common names, then by those of the provider.
+            # Common names are tried first, then the provider's.
             column = 0 if len(wanted) == 2 else 1
             band_number = next((n for n, band in enumerate(names, 1) if band[column] in wanted), 0)
             if len(names) == 1 and band_number and column == 0:
                 return key
-            if band_number and not _PICTURES & set(asset.roles or ()):
+            if band_number and not _DISPLAY_ROLES & set(asset.roles or ()):
                 return key if len(names) == 1 else f"{key}.{band_number}"
     return None
 
 
-def only_image(item: pystac.Item) -> str | None:
-    """The one asset of an item with images of one's own, if it is one band: whatever that is called, it is meant."""
+def find_only_image(item: pystac.Item) -> str | None:
+    """Return the key of the only image of a user-supplied item, if it has a single band of any name."""
     images = [
         key for key, asset in item.assets.items() if BLANK in asset.extra_fields and BITS not in asset.extra_fields
     ]
@@ -89,39 +96,43 @@ def only_image(item: pystac.Item) -> str | None:
 
 
 def raster_fields(asset: pystac.Asset, number: int = 0) -> dict[str, Any]:
-    """Scale, offset and unit of the raster extension, from its three places; empty without a scale."""
-    own, at = asset.extra_fields, max(number - 1, 0)
-    places = [*(own.get("raster:bands") or [])[at : at + 1], *(own.get("bands") or [])[at : at + 1], own]
-    for place in places:
-        fields = {k.removeprefix("raster:"): v for k, v in place.items()} if isinstance(place, Mapping) else {}
+    """Return scale, offset and unit from any of the raster extension's three locations; empty without a scale."""
+    asset_fields, index = asset.extra_fields, max(number - 1, 0)
+    candidates = [
+        *(asset_fields.get("raster:bands") or [])[index : index + 1],
+        *(asset_fields.get("bands") or [])[index : index + 1],
+        asset_fields,
+    ]
+    for candidate in candidates:
+        fields = {k.removeprefix("raster:"): v for k, v in candidate.items()} if isinstance(candidate, Mapping) else {}
         if fields.get("scale"):
             return fields
     return {}
 
 
-def transform_of(numbers: Sequence[Any]) -> Affine:
-    """A `proj:transform`, also in the order of GDAL, which has the corner first: x, width, 0, y, 0, height.
+def parse_transform(numbers: Sequence[Any]) -> Affine:
+    """Parse a `proj:transform`, also if it is in GDAL's order: x, width, 0, y, 0, height.
 
-    The wrong order takes the corner for the side of a pixel, so only one of the two gives nearly square pixels.
+    The wrong order mistakes the corner for a pixel size, so only one of the two gives nearly square pixels.
 
     Examples
     --------
-    >>> transform_of([600000, 10, 0, 5000000, 0, -10]) == transform_of([10, 0, 600000, 0, -10, 5000000, 0, 0, 1])
+    >>> parse_transform([600000, 10, 0, 5000000, 0, -10]) == parse_transform([10, 0, 600000, 0, -10, 5000000, 0, 0, 1])
     True
     """
-    six = [float(number) for number in numbers[:6]]
-    stated, of_gdal = Affine(*six), Affine.from_gdal(*six)
-    return of_gdal if _squareness(of_gdal) > max(0.1, _squareness(stated)) else stated
+    coefficients = [float(number) for number in numbers[:6]]
+    stac_order, gdal_order = Affine(*coefficients), Affine.from_gdal(*coefficients)
+    return gdal_order if _squareness(gdal_order) > max(0.1, _squareness(stac_order)) else stac_order
 
 
 def _squareness(transform: Affine) -> float:
-    """1 for square pixels, towards 0 for long or sheared ones."""
+    """Return 1 for square pixels, and values towards 0 for elongated or sheared ones."""
     sides = sum(part * part for part in (transform.a, transform.b, transform.d, transform.e))
     return float(2 * abs(transform.determinant) / sides) if sides else 0.0
 
 
 def together(grids: Sequence[GeoBox]) -> GeoBox:
-    """The grid that covers several, on the pixels of the first.
+    """Return the grid that covers all grids, aligned with the pixels of the first.
 
     Examples
     --------
@@ -132,7 +143,7 @@ def together(grids: Sequence[GeoBox]) -> GeoBox:
     if len(grids) == 1:
         return grids[0]
     first = grids[0]
-    # Corners of all, in pixels of the first.
+    # Corners of all grids, in pixels of the first.
     corners = []
     for grid in grids:
         a, (height, width) = joined(~first.affine, grid.affine), grid.shape
@@ -143,12 +154,12 @@ def together(grids: Sequence[GeoBox]) -> GeoBox:
     return GeoBox(shape, joined(first.affine, Affine.translation(left, top)), first.crs)
 
 
-def horizontal(wkt: str) -> str:
-    """A coordinate system without its heights, and without what leads to another one; its code where it has one.
+def horizontal_crs(wkt: str) -> str:
+    """Strip the vertical part and datum shifts from a CRS; return its EPSG code if it has one, else WKT.
 
     Examples
     --------
-    >>> horizontal(pyproj.CRS("EPSG:32632+5773").to_wkt())
+    >>> horizontal_crs(pyproj.CRS("EPSG:32632+5773").to_wkt())
     'EPSG:32632'
     """
     crs: Any = pyproj.CRS.from_wkt(wkt)

@@ -1,4 +1,4 @@
-"""A scene on disk that lacks the band is named and left out, so that one incomplete download does not stop the rest."""
+"""Local scenes that lack the band are skipped with a warning, so one incomplete download does not stop a run."""
 
 import logging
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,9 +14,9 @@ log = logging.getLogger("ogive")
 
 
 def with_band(items: Iterable[pystac.Item], band: str | Sequence[str] | Mapping[str, str] | None) -> list[pystac.Item]:
-    """The items without those on disk that lack a band which other scenes of their sensor have.
+    """Drop local items that lack a band which other scenes of their sensor have.
 
-    Where no scene of a sensor has it, the choice of the band is wrong: these stay, for `open_cube` to refuse.
+    If no scene of a sensor has the band, the choice of band is wrong: these items remain, and `open_cube` refuses them.
     """
     items = list(items)
     lacking: list[tuple[int, str, ItemError]] = []

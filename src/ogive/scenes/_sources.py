@@ -1,7 +1,7 @@
-"""Where `ogive.search` gets its candidates: STAC APIs, static catalogs, files, folders, items in memory.
+"""Sources of candidates for `ogive.search`: STAC APIs, static catalogs, files, folders, items in memory.
 
 Each reader returns at least the items that match; `ogive.search` applies the filters to all of them alike. A source
-filters only to send less: an API by area, dates, collection and cloud, a stac-geoparquet file by area and dates.
+filters only to transfer less: an API by area, dates, collection and cloud, a stac-geoparquet file by area and dates.
 """
 
 import json
@@ -16,71 +16,82 @@ import pystac
 from ..core import limits
 from ..core._inputs.untrusted import understood, without_secrets
 from ..core._runtime.extras import assert_installed
+from ..core._runtime.progress import Progress
 from ..errors import OgiveError, SearchError
-from ._progress import Progress
 from ._query import Query
 from ._remote import endpoints, odata
-from ._remote.documents import FolderIO, absolute, catalogue_items, features, items_below, items_of, text_of
+from ._remote.documents import (
+    FolderIO,
+    absolute,
+    collect_items,
+    decode_json,
+    iter_features,
+    parse_items,
+    read_catalogue,
+)
 
 ADDRESSES = ("http://", "https://")
 
 
-def read(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
-    """The candidates of a source, and what to call it in a message.
+def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
+    """Return the candidate items of a source, and its name for messages.
 
     Raises
     ------
     SearchError
-        The source does not exist, does not answer, or holds no STAC items.
+        The source does not exist, does not respond, or holds no STAC items.
     """
     if isinstance(source, str) and (source in endpoints.endpoints() or source.startswith(ADDRESSES)):
         from ._remote import stac_api  # only here: pystac-client takes seconds to load
 
-        known = endpoints.endpoints().get(source)
-        return stac_api.remote(known.url if known else source, query), without_secrets(source)
+        endpoint = endpoints.endpoints().get(source)
+        return stac_api.fetch_candidates(endpoint.url if endpoint else source, query), without_secrets(source)
     if isinstance(source, str | Path):
         try:
-            return _local(Path(source), query), str(source)
+            return _read_path(Path(source), query), str(source)
         except OSError as error:
             raise SearchError(f"source {source!s:.200}", rule="must be readable", value=error) from error
     if isinstance(source, pystac.Catalog):
-        return items_below(source, f"catalog {source.id!r}"), f"catalog {source.id!r}"
+        return collect_items(source, f"catalog {source.id!r}"), f"catalog {source.id!r}"
     if isinstance(source, Iterable):
         items = list(source)
-        wrong = next((item for item in items if not isinstance(item, pystac.Item)), None)
-        if wrong is None:
+        non_item = next((item for item in items if not isinstance(item, pystac.Item)), None)
+        if non_item is None:
             return items, f"{len(items)} items"
         raise SearchError(
-            "source", rule="must hold pystac.Item objects", value=type(wrong).__name__, fix="convert them"
+            "source", rule="must hold pystac.Item objects", value=type(non_item).__name__, fix="convert them"
         )
     raise SearchError(
         "source", rule="must be an endpoint, an address, a path or items", value=repr(source), fix="name one"
     )
 
 
-def _local(path: Path, query: Query) -> list[pystac.Item]:
+def _read_path(path: Path, query: Query) -> list[pystac.Item]:
+    """Read the items of a local file or folder."""
     if path.is_dir():
         entry = next((path / name for name in ("catalog.json", "collection.json") if (path / name).is_file()), None)
         if entry:
-            return _local(entry, query)
+            return _read_path(entry, query)
         items: list[pystac.Item] = []
         progress = Progress(f"folder {path}: %d scenes in %d files so far")
         for number, file in enumerate(sorted(path.rglob("*.*json")), 1):
-            items += _file(file, False, query.files or path)
+            items += _file(file, strict=False, files=query.files or path)
             limits.ITEMS.check(len(items), f"source {path}")
-            progress.at(len(items), number)
-        return items or list(_images(path))
+            progress.update(len(items), number)
+        return items or list(_read_images(path))
     if not path.is_file():
         raise SearchError(
             f"source {str(path)!r}",
             rule=f"must be an endpoint ({', '.join(endpoints.endpoints())}), an address or an existing path",
             fix="check the spelling",
         )
-    return _parquet(path, query) if path.suffix in (".parquet", ".geoparquet") else _file(path, True, query.files)
+    if path.suffix in (".parquet", ".geoparquet"):
+        return _read_parquet(path, query)
+    return _file(path, strict=True, files=query.files)
 
 
-def _images(path: Path) -> Iterable[pystac.Item]:
-    """The images in a folder without items."""
+def _read_images(path: Path) -> Iterable[pystac.Item]:
+    """Make items of the images in a folder that contains no STAC items."""
     from .local import local_items
 
     try:
@@ -92,30 +103,34 @@ def _images(path: Path) -> Iterable[pystac.Item]:
 
 
 def _file(path: Path, strict: bool, files: Path | None = None) -> list[pystac.Item]:
+    """Read a JSON file of items. With `strict`, follow catalogues and refuse a file without items."""
     try:
         limits.ITEM_FILE.check(path.stat().st_size, f"source {path}")
-        doc = json.loads(text_of(path.read_bytes()))
+        doc = json.loads(decode_json(path.read_bytes()))
     except (ValueError, RecursionError, OSError) as error:
         raise SearchError(
             f"source {path}", rule="must be JSON", value=error, fix="remove or repair the file"
         ) from error
-    home = path.resolve()
+    resolved = path.resolve()
     with understood(f"source {path}", SearchError):
-        below = catalogue_items(doc, path, FolderIO(home.parent), f"source {path}") if strict else None
-        if below is not None:
-            return [absolute(item, item.get_self_href() or str(home), files or home.parent) for item in below]
-        # A folder may hold other JSON beside the items; a file that the user names may not.
-        if not (strict or any(features(doc)) or odata.is_odata(doc)):
+        catalogued = read_catalogue(doc, path, FolderIO(resolved.parent), f"source {path}") if strict else None
+        if catalogued is not None:
+            return [
+                absolute(item, item.get_self_href() or str(resolved), files or resolved.parent) for item in catalogued
+            ]
+        # A folder may contain unrelated JSON files; a file that the user names must contain items.
+        if not (strict or any(iter_features(doc)) or odata.is_odata(doc)):
             return []
-        return [absolute(item, str(home), files or _folder_of(path)) for item in items_of(doc, str(home))]
+        return [absolute(item, str(resolved), files or _folder_of(path)) for item in parse_items(doc, str(resolved))]
 
 
 def _folder_of(path: Path) -> Path:
-    """The folder of a file. A network share keeps the name that the user gave, which may stand for another."""
+    """Return the folder of a file. A network share retains the user's spelling, which may be an alias."""
     return (path.resolve() if path.is_symlink() else path.absolute()).parent
 
 
-def _parquet(path: Path, query: Query) -> list[pystac.Item]:
+def _read_parquet(path: Path, query: Query) -> list[pystac.Item]:
+    """Read the items of a stac-geoparquet file that match the area and dates."""
     assert_installed(f"source {path}", "rustac", "pyarrow", extra="search", error=SearchError)
     import pyarrow
     import pyarrow.compute as pc
@@ -124,7 +139,7 @@ def _parquet(path: Path, query: Query) -> list[pystac.Item]:
 
     try:
         dataset = ds.dataset(path)
-        table = dataset.to_table(filter=_where(dataset.schema.names, query, pc))
+        table = dataset.to_table(filter=_parquet_filter(dataset.schema.names, query, pc))
     except (pyarrow.ArrowException, OSError) as error:
         raise SearchError(
             f"source {path}", rule="must be stac-geoparquet", value=error, fix="write it again"
@@ -133,12 +148,12 @@ def _parquet(path: Path, query: Query) -> list[pystac.Item]:
         return []
     limits.ITEMS.check(table.num_rows, f"source {path}")
     with understood(f"source {path}", SearchError):
-        home, items = path.resolve(), items_of(rustac.from_arrow(table), str(path))
-        return [absolute(item, str(home), query.files or _folder_of(path)) for item in items]
+        resolved, items = path.resolve(), parse_items(rustac.from_arrow(table), str(path))
+        return [absolute(item, str(resolved), query.files or _folder_of(path)) for item in items]
 
 
-def _where(columns: list[str], query: Query, pc: Any) -> Any:
-    """Area and dates as a condition on the columns of a table; None where everything is wanted."""
+def _parquet_filter(columns: list[str], query: Query, pc: Any) -> Any:
+    """Express area and dates as a pyarrow filter; None if neither restricts the search."""
     conditions = []
     if query.region is not None and "bbox" in columns:
         west, south, east, north = query.region.bounds

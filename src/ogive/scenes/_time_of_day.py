@@ -1,7 +1,7 @@
-"""Scenes that have a day and no time of day: Landsat without its MTL, many exports, images of one's own.
+"""Times for scenes that have only a date: Landsat without its MTL, many exports, the user's images.
 
-They stand at midnight, which is harmless among themselves. Beside scenes that have a time, a pair would be up to a day
-too short or too long. So they take the time of a scene of their track, else that at which their satellite passes.
+Such scenes are dated midnight, which is harmless among themselves. Paired with a scene that has a time, the interval
+would be up to a day off. So they get the time of a scene of the same track, else their satellite's overpass time.
 """
 
 import logging
@@ -20,12 +20,14 @@ from . import sensors
 log = logging.getLogger("ogive")
 
 TIME_ERROR = "ogive:time_error"
-"""Of an item: how far its time may be off [hours]. Without it, a time of exactly midnight UTC counts as unknown."""
+"""Item property: the uncertainty of its time [hours]. Without it, exactly midnight UTC counts as unknown."""
 UNKNOWN = 24.0
-"""The error of a day without a time [hours]."""
-_SAME_TRACK, _SAME_TILE = 0.1, 0.4
-"""Errors of a time that is taken from another scene [hours]; neighbouring tracks are ten minutes apart."""
-_EQUATOR = {
+"""The time error of a date without a time of day [hours]."""
+_SAME_TRACK_ERROR_H = 0.1
+"""Error of a time copied from a scene of the same track."""
+_SAME_TILE_ERROR_H = 0.4
+"""Error of a time copied from a scene of the same tile; neighbouring tracks are ten minutes apart."""
+_EQUATOR_CROSSING_H = {
     "landsat": (10.15, 0.5),
     "landsat-4": (9.6, 1.0),
     "landsat-5": (9.6, 1.0),
@@ -37,14 +39,14 @@ _EQUATOR = {
     "planetscope": (10.25, 2.0),
 }
 """Local mean time at which a sensor or platform crosses the equator southwards, and its error [hours]."""
-_INCLINATION = math.radians(98.3)
-"""Of these orbits, to half a degree."""
-_POLAR = 78.0
-"""Beyond this latitude tracks run from east to west, and the place tells the time less well [degrees]."""
+_INCLINATION_RAD = math.radians(98.3)
+"""Inclination of these orbits, to half a degree."""
+_POLAR_LATITUDE_DEG = 78.0
+"""Beyond this latitude tracks run from east to west, and the location constrains the time less."""
 
 
-class Scene(NamedTuple):
-    """An item, when it was taken (UTC), and its tile, or path and row."""
+class DatedItem(NamedTuple):
+    """An item, its acquisition time (UTC), and its tile or path and row."""
 
     item: pystac.Item
     when: datetime
@@ -59,24 +61,25 @@ class _Estimate(NamedTuple):
 
 
 def time_error(item: pystac.Item, when: datetime) -> float:
-    """How far the time of an item may be off [hours]: 0 where it is stated, `UNKNOWN` where only the day is."""
+    """Return the uncertainty of an item's time [hours]: 0 if the time is stated, `UNKNOWN` if only the date is."""
     return float(item.properties.get(TIME_ERROR, UNKNOWN if when.astimezone(UTC).time() == time() else 0.0))
 
 
-def with_times(scenes: Sequence[Scene]) -> list[pystac.Item]:
-    """The items in their order; those without a time of day become copies with an estimate, if pairs need it."""
+def fill_times(scenes: Sequence[DatedItem]) -> list[pystac.Item]:
+    """Return the items in order; those without a time of day become copies with an estimate, if pairs need it."""
     errors = [time_error(scene.item, scene.when) for scene in scenes]
     items = [scene.item for scene in scenes]
     if UNKNOWN not in errors:
         return items
-    timed: dict[tuple[str, ...], list[Scene]] = defaultdict(list)
+    timed: dict[tuple[str, ...], list[DatedItem]] = defaultdict(list)
     for scene, error in zip(scenes, errors, strict=True):
-        for key, _ in _tracks(scene) if error == 0 else ():
+        for key, _ in _track_keys(scene) if error == 0 else ():
             timed[key].append(scene)
     estimates = {
         k: estimate
         for k, scene in enumerate(scenes)
-        if errors[k] == UNKNOWN and (estimate := _from_track(scene, timed) or _from_place(scene.item))
+        if errors[k] == UNKNOWN
+        and (estimate := _estimate_from_track(scene, timed) or _estimate_from_location(scene.item))
     }
     # Days alone give the right spans, unless midnight UTC falls between the passes of two tracks.
     hours = [estimate.hour for estimate in estimates.values()]
@@ -85,31 +88,31 @@ def with_times(scenes: Sequence[Scene]) -> list[pystac.Item]:
     for k, (hour, error) in estimates.items():
         items[k] = items[k].clone()
         items[k].datetime = scenes[k].when + timedelta(seconds=round(hour * 3600))
-        # So near midnight, the scene may be of the other end of its day.
+        # This close to midnight, the scene may belong to the other end of its day.
         items[k].properties[TIME_ERROR] = error if error < hour < 24 - error else UNKNOWN - error
-    log.info("%d scenes without a time of day get that of their satellite's pass", len(estimates))
+    log.info("%d scenes without a time of day get the time of their satellite's overpass", len(estimates))
     return items
 
 
-def _tracks(scene: Scene) -> Iterable[tuple[tuple[str, ...], float]]:
-    """What scenes share that are taken at the same time of day, and how well they agree [hours]; the best first."""
+def _track_keys(scene: DatedItem) -> Iterable[tuple[tuple[str, ...], float]]:
+    """Yield keys that scenes with the same time of day share, each with its time error [hours]; the best first."""
     with understood(f"item {scene.item.id!r:.80}"):
         sensor, platform = sensors.sensor_of(scene.item), sensors.platform_of(scene.item)
         orbit = sensors.relative_orbit(scene.item)
-    if not (sensor.orbit_fields and (sensor.radar or sensor.name in _EQUATOR)):
+    if not (sensor.orbit_fields and (sensor.radar or sensor.name in _EQUATOR_CROSSING_H)):
         return
     # The orbits of the older Landsats have drifted by hours; the other satellites of a sensor keep one time.
-    fleet = platform if platform in _EQUATOR and sensor.name == "landsat" else sensor.name
+    fleet = platform if platform in _EQUATOR_CROSSING_H and sensor.name == "landsat" else sensor.name
     if orbit and (not sensor.radar or orbit[1:2].isdigit()):
         # An orbit runs from pole to pole in most of an hour, but the scenes of one area lie within minutes.
-        yield (fleet, "track", orbit[:3] if sensor.name == "landsat" else orbit), _SAME_TRACK
+        yield (fleet, "track", orbit[:3] if sensor.name == "landsat" else orbit), _SAME_TRACK_ERROR_H
     if scene.tile and not sensor.radar:
-        yield (fleet, "tile", scene.tile), _SAME_TILE
+        yield (fleet, "tile", scene.tile), _SAME_TILE_ERROR_H
 
 
-def _from_track(scene: Scene, timed: dict[tuple[str, ...], list[Scene]]) -> _Estimate | None:
-    """The time of day of the nearest scene of the same track, else of the same tile."""
-    for key, error in _tracks(scene):
+def _estimate_from_track(scene: DatedItem, timed: dict[tuple[str, ...], list[DatedItem]]) -> _Estimate | None:
+    """Estimate the time of day from the nearest scene of the same track, else of the same tile."""
+    for key, error in _track_keys(scene):
         if others := timed.get(key):
             day = scene.when.astimezone(UTC).date()
             nearest = min(
@@ -120,27 +123,31 @@ def _from_track(scene: Scene, timed: dict[tuple[str, ...], list[Scene]]) -> _Est
     return None
 
 
-def _from_place(item: pystac.Item) -> _Estimate | None:
-    """When a sun-synchronous satellite passes the middle of a scene by day."""
+def _estimate_from_location(item: pystac.Item) -> _Estimate | None:
+    """Estimate the daytime overpass of a sun-synchronous satellite at the centre of a scene."""
     with understood(f"item {item.id!r:.80}"):
-        orbit = _EQUATOR.get(sensors.platform_of(item)) or _EQUATOR.get(sensors.sensor_of(item).name)
+        crossing = _EQUATOR_CROSSING_H.get(sensors.platform_of(item)) or _EQUATOR_CROSSING_H.get(
+            sensors.sensor_of(item).name
+        )
         box = item.bbox or (shape(item.geometry).bounds if item.geometry else None)
-        if orbit is None or not box:
+        if crossing is None or not box:
             return None
         west, south, east, north = (box[k] for k in ((0, 1, 3, 4) if len(box) == 6 else (0, 1, 2, 3)))
     longitude, latitude = (west + east) / 2 + (180 if abs(east - west) > 180 else 0), (south + north) / 2
-    error = orbit[1] + (2 if abs(latitude) > _POLAR else 0)
-    return _Estimate(pass_hour(orbit[0], longitude, latitude), error)
+    equator_hour, error = crossing
+    return _Estimate(
+        overpass_hour(equator_hour, longitude, latitude), error + (2 if abs(latitude) > _POLAR_LATITUDE_DEG else 0)
+    )
 
 
-def pass_hour(equator: float, longitude: float, latitude: float) -> float:
-    """The time (UTC) at which a satellite passes a place southwards, from its local time at the equator [hours].
+def overpass_hour(equator_hour: float, longitude: float, latitude: float) -> float:
+    """Compute the time (UTC) of a descending overpass from the local time at the equator [hours].
 
     Examples
     --------
-    >>> round(pass_hour(10.15, -141.7, 60.2), 1)  # Landsat 8 over Yahtse Glacier
+    >>> round(overpass_hour(10.15, -141.7, 60.2), 1)  # Landsat 8 over Yahtse Glacier
     20.6
     """
-    # The orbit leans, so local time is later in the north and earlier in the south.
-    sine = -math.tan(math.radians(latitude)) / math.tan(_INCLINATION)
-    return (equator + (math.degrees(math.asin(max(-1.0, min(1.0, sine)))) - longitude) / 15) % 24
+    # The orbit is inclined, so local time is later in the north and earlier in the south.
+    sine = -math.tan(math.radians(latitude)) / math.tan(_INCLINATION_RAD)
+    return (equator_hour + (math.degrees(math.asin(max(-1.0, min(1.0, sine)))) - longitude) / 15) % 24

@@ -1,4 +1,4 @@
-"""The area of interest: whatever the user has in hand -> one shapely geometry in longitude and latitude.
+"""The area of interest: any description of an area -> one shapely geometry in longitude and latitude.
 
 A glacier is named by its id in the Randolph Glacier Inventory and looked up in an outline file on disk; everything
 else is a box, GeoJSON, a vector file, or an object that already is a geometry.
@@ -27,13 +27,22 @@ from ..core._files import expand_home
 from ..core._inputs.text import decoded
 from ..core._inputs.untrusted import understood
 from ..errors import OgiveError, SearchError, listed
-from ._antimeridian import cut, lonlat
+from ._antimeridian import cut_at_antimeridian, lonlat
 from .gazetteer import if_swapped, whereabouts
 from .sensors import catalog_folder
 
 log = logging.getLogger("ogive")
 
-_VECTOR_FILES = (".gpkg", ".shp", ".geojson", ".json", ".fgb")
+_VECTOR_SUFFIXES = (".gpkg", ".shp", ".geojson", ".json", ".fgb")
+_BYTES_PER_VERTEX = {".shp": 16, ".gpkg": 16, ".fgb": 16}
+"""Size of a vertex in binary formats; text formats need more."""
+_MAX_PATH_CHARS = 4096
+_MAX_EDGE_DEG = 90.0
+"""Longer edges of a box are subdivided."""
+_POINT_RADIUS_KM = 5.0
+"""Half the side of the square around a point."""
+_KM_PER_DEGREE = 111.2
+"""Length of a degree of latitude."""
 
 
 def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
@@ -49,7 +58,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
         - shapely geometry, or any object with `__geo_interface__` (longitude, latitude);
         - GeoDataFrame or GeoSeries in any coordinate system.
     outlines : path or GeoDataFrame, optional
-        Where RGI ids are looked up: a vector file, a folder of them, or a table. Default: the path in
+        Outlines in which RGI ids are looked up: a vector file, a folder of them, or a table. Default: the path in
         `catalogs/products.yaml`.
 
     Returns
@@ -60,7 +69,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
     Raises
     ------
     SearchError
-        The area cannot be understood, is empty or too long, or lies outside the range of longitude and latitude; the
+        The area is malformed, empty, too large to parse, or outside the range of longitude and latitude; or the
         RGI id or its file does not exist.
 
     Examples
@@ -70,27 +79,27 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
     """
     try:
         with understood("aoi", SearchError):
-            geometry = _resolve(aoi, outlines)
+            geometry = _to_geometry(aoi, outlines)
             if geometry is None or geometry.is_empty:
                 fix = "check the file or the selection that it comes from"
                 raise SearchError("aoi", rule="must not be empty", fix=fix)
             _check_range(geometry.bounds, "aoi")
-            flat = cut(shapely.force_2d(geometry))
-            return flat if flat.is_valid else shapely.make_valid(flat)
+            geometry_2d = cut_at_antimeridian(shapely.force_2d(geometry))
+            return geometry_2d if geometry_2d.is_valid else shapely.make_valid(geometry_2d)
     except OSError as error:
         raise SearchError("aoi", rule="must be a file that can be read", value=error, fix="check the path") from error
 
 
 def projected(area: BaseGeometry, crs: Any) -> BaseGeometry:
-    """An area in longitude and latitude, in another coordinate system."""
-    shape_there: BaseGeometry = gpd.GeoSeries([area], crs=4326).to_crs(str(crs)).iloc[0]
-    return shape_there
+    """Project an area from longitude and latitude to another coordinate system."""
+    reprojected: BaseGeometry = gpd.GeoSeries([area], crs=4326).to_crs(str(crs)).iloc[0]
+    return reprojected
 
 
 def read_aoi(text: str) -> Any:
-    """What was typed, as `resolve_aoi` takes it: two numbers are a point, four a box, all else an RGI id or a file.
+    """Parse typed text for `resolve_aoi`: two numbers are a point, four a box, anything else an RGI id or a file.
 
-    Around a point (longitude, latitude) it is a square of 10 km.
+    A point (longitude, latitude) becomes the square of 10 km around it.
 
     Examples
     --------
@@ -113,13 +122,13 @@ def read_aoi(text: str) -> Any:
         return text.strip()
     if len(numbers) != 2:
         return tuple(numbers) if numbers else text.strip()
-    square = _square(*numbers)
-    log.info("%g, %g is a point: the area is the square of %g km around it", *numbers, 2 * _AROUND)
+    square = _square_around(*numbers)
+    log.info("%g, %g is a point: the area is the square of %g km around it", *numbers, 2 * _POINT_RADIUS_KM)
     return square
 
 
 def box_of(area: BaseGeometry) -> tuple[float, float, float, float]:
-    """West, south, east and north of an area [degrees]; east exceeds 180 where the area crosses that meridian.
+    """Return west, south, east and north of an area [degrees]; east exceeds 180 if it crosses that meridian.
 
     Examples
     --------
@@ -134,57 +143,54 @@ def box_of(area: BaseGeometry) -> tuple[float, float, float, float]:
 
 
 def sides_of(box: Sequence[float]) -> tuple[float, float]:
-    """Roughly the width and height of a box of degrees [km]."""
+    """Return the approximate width and height [km] of a box in degrees."""
     west, south, east, north = box
-    return (east - west) * _DEGREE * math.cos(math.radians((south + north) / 2)), (north - south) * _DEGREE
+    return (east - west) * _KM_PER_DEGREE * math.cos(math.radians((south + north) / 2)), (
+        north - south
+    ) * _KM_PER_DEGREE
 
 
-def _square(lon: float, lat: float) -> tuple[float, float, float, float]:
+def _square_around(lon: float, lat: float) -> tuple[float, float, float, float]:
     _check_range((lon, lat, lon, lat), "point")
-    north = _AROUND / _DEGREE
-    east = min(180.0, north / max(math.cos(math.radians(lat)), 1e-3))
-    return lon - east, lat - north, lon + east, lat + north
+    half_height = _POINT_RADIUS_KM / _KM_PER_DEGREE
+    half_width = min(180.0, half_height / max(math.cos(math.radians(lat)), 1e-3))
+    return lon - half_width, lat - half_height, lon + half_width, lat + half_height
 
 
-_LONGEST_PATH = 4096
-_EDGE = 90.0
-"""Longest edge of a box [degrees]."""
-_AROUND, _DEGREE = 5.0, 111.2
-"""Half the side of the square around a point, and a degree of latitude [km]."""
-
-
-def _resolve(aoi: Any, outlines: Any) -> BaseGeometry:
+def _to_geometry(aoi: Any, outlines: Any) -> BaseGeometry:
+    """Convert each supported type of `aoi` to a geometry, without validating it."""
     aoi = expand_home(aoi)
     if isinstance(aoi, gpd.GeoDataFrame | gpd.GeoSeries):
-        return _lonlat(aoi, "aoi")
+        return _union_in_lonlat(aoi, "aoi")
     if isinstance(aoi, str):
         limits.AREA_TEXT.check(len(aoi), "aoi")
     if isinstance(aoi, Path) or (isinstance(aoi, str) and not aoi.lstrip().startswith("{")):
-        if len(str(aoi)) > _LONGEST_PATH:
+        if len(str(aoi)) > _MAX_PATH_CHARS:
             fix = "write four numbers, or save an outline as GeoJSON and give the name of the file"
             raise SearchError(f"aoi {str(aoi)!r}", rule="is neither an RGI id nor the name of a file", fix=fix)
         if str(aoi).upper().startswith("RGI") and not Path(aoi).exists():
-            return _rgi_outline(str(aoi).strip(), outlines)
+            return _find_rgi_outline(str(aoi).strip(), outlines)
         if not Path(aoi).exists():
             raise SearchError(
                 f"aoi {str(aoi)!r}", rule="is neither an RGI id nor an existing file", fix="check the path or the id"
             )
-        return _lonlat(read_vector(Path(aoi), f"aoi {str(aoi)!r}"), str(aoi))
+        return _union_in_lonlat(read_vector(Path(aoi), f"aoi {str(aoi)!r}"), str(aoi))
     if isinstance(aoi, str | Mapping):
-        return _geojson(aoi)
+        return _parse_geojson(aoi)
     if isinstance(aoi, BaseGeometry):
         return aoi
     if hasattr(aoi, "__geo_interface__"):
-        return _geojson(aoi.__geo_interface__)
+        return _parse_geojson(aoi.__geo_interface__)
     if isinstance(aoi, Sequence) and len(aoi) == 4:
-        return _box(aoi)
+        return _parse_box(aoi)
     if isinstance(aoi, Sequence) and len(aoi) == 2 and all(isinstance(v, Real) and math.isfinite(v) for v in aoi):
-        square = tuple(round(degrees, 3) for degrees in _square(*map(float, aoi)))
+        square = tuple(round(degrees, 3) for degrees in _square_around(*map(float, aoi)))
         raise SearchError(
             "aoi",
             rule=f"must be a box or an outline; this is a point {whereabouts(shapely.Point(aoi))}",
             value=aoi,
-            fix=f"give (west, south, east, north), longitude first; {square} is {2 * _AROUND:g} km wide around it",
+            fix=f"give (west, south, east, north), longitude first; "
+            f"{square} is {2 * _POINT_RADIUS_KM:g} km wide around it",
         )
     raise SearchError(
         "aoi",
@@ -194,7 +200,7 @@ def _resolve(aoi: Any, outlines: Any) -> BaseGeometry:
     )
 
 
-def _box(values: Sequence[Any]) -> BaseGeometry:
+def _parse_box(values: Sequence[Any]) -> BaseGeometry:
     try:
         west, south, east, north = (float(value) for value in values)
     except (TypeError, ValueError) as error:
@@ -207,8 +213,10 @@ def _box(values: Sequence[Any]) -> BaseGeometry:
         raise SearchError(
             "aoi box", rule="must have an area, south below north", value=bounds, fix="give (west, south, east, north)"
         )
-    # Corners in between, as a long edge of a shape is taken the short way.
-    return cut(shapely.segmentize(shapely.box(west, south, east + 360.0 * (west > east), north), _EDGE))
+    # Add vertices, because an edge of more than 180 degrees would be taken the short way around the Earth.
+    return cut_at_antimeridian(
+        shapely.segmentize(shapely.box(west, south, east + 360.0 * (west > east), north), _MAX_EDGE_DEG)
+    )
 
 
 def _check_range(bounds: Sequence[float], what: str) -> None:
@@ -231,7 +239,7 @@ def _check_range(bounds: Sequence[float], what: str) -> None:
         )
 
 
-def _geojson(source: str | Mapping[str, Any]) -> BaseGeometry:
+def _parse_geojson(source: str | Mapping[str, Any]) -> BaseGeometry:
     try:
         doc = json.loads(source) if isinstance(source, str) else source
         if doc["type"] == "FeatureCollection":
@@ -245,13 +253,13 @@ def _geojson(source: str | Mapping[str, Any]) -> BaseGeometry:
 
 
 def read_vector(path: str | PathLike[str], what: str, kind: type[OgiveError] = SearchError) -> gpd.GeoDataFrame:
-    """All features of a vector file, of every layer that can hold polygons; an error of this kind where it is none."""
+    """Read the features of all layers that may hold polygons; raise `kind` if it is not a vector file."""
     path = expand_home(path)
     file = Path(path)
     size = file.stat().st_size if file.is_file() else 0
-    limits.AREA_VERTICES.check(size // _VERTEX.get(file.suffix.lower(), 32), what)
+    limits.AREA_VERTICES.check(size // _BYTES_PER_VERTEX.get(file.suffix.lower(), 32), what)
     if file.suffix.lower() in (".geojson", ".json") and 0 < size <= limits.AREA_TEXT.most:
-        frame = _features(file, kind)
+        frame = _read_geojson(file, kind)
         if frame is not None:
             return frame
     try:
@@ -261,18 +269,18 @@ def read_vector(path: str | PathLike[str], what: str, kind: type[OgiveError] = S
         raise kind(what, rule="must be a vector file", value=error, fix="use GeoPackage") from error
     if len(frames) == 1:
         return frames[0]
-    log.info("%s: %d layers together, %s", what, len(layers), listed(layers))
-    first = next((frame.crs for frame in frames if frame.crs is not None), None)
-    return pd.concat([f if f.crs in (None, first) else f.to_crs(first) for f in frames], ignore_index=True)
+    log.info("%s: %d layers are combined, %s", what, len(layers), listed(layers))
+    crs = next((frame.crs for frame in frames if frame.crs is not None), None)
+    return pd.concat([f if f.crs in (None, crs) else f.to_crs(crs) for f in frames], ignore_index=True)
 
 
-def _features(path: Path, kind: type[OgiveError]) -> gpd.GeoDataFrame | None:
-    """A file of GeoJSON; None where it is JSON of another kind.
+def _read_geojson(path: Path, error_class: type[OgiveError]) -> gpd.GeoDataFrame | None:
+    """Read a GeoJSON file; return None if it is some other JSON.
 
-    GDAL leaves out features that it does not understand, and tells nobody: a glacier whose type was typed as "feature".
+    GDAL is not used, because it silently drops malformed features, such as one whose type is spelled "feature".
     """
-    with understood(f"file {path}", kind):
-        doc = json.loads(decoded(path.read_bytes(), f"file {path}", kind))
+    with understood(f"file {path}", error_class):
+        doc = json.loads(decoded(path.read_bytes(), f"file {path}", error_class))
         if isinstance(doc, dict) and "coordinates" in doc:
             doc = {"type": "Feature", "geometry": doc}
         if not isinstance(doc, dict) or "type" not in doc or not ("features" in doc or "geometry" in doc):
@@ -283,20 +291,20 @@ def _features(path: Path, kind: type[OgiveError]) -> gpd.GeoDataFrame | None:
         return gpd.GeoDataFrame.from_features(features, crs=crs, columns=None if features else ["geometry"])
 
 
-_VERTEX = {".shp": 16, ".gpkg": 16, ".fgb": 16}
-"""Bytes that a vertex takes in a file; texts need more."""
-
-
 def layers_of(path: Path) -> list[str | None]:
-    """The layers of a file that have polygons, or may have; all others, where none has."""
+    """List the layers of a file that may hold polygons; if there are none, all layers with geometry."""
     if path.suffix.lower() in (".shp", ".geojson", ".json", ".fgb"):
-        return [None]  # the only one
-    kinds = {name: str(kind) for name, kind in pyogrio.list_layers(path) if kind is not None}
-    polygons = [name for name, kind in kinds.items() if "Polygon" in kind or kind in ("Unknown", "GeometryCollection")]
-    return polygons or list(kinds) or [None]
+        return [None]  # these formats have a single layer
+    geometry_types = {name: str(type_name) for name, type_name in pyogrio.list_layers(path) if type_name is not None}
+    polygons = [
+        name
+        for name, type_name in geometry_types.items()
+        if "Polygon" in type_name or type_name in ("Unknown", "GeometryCollection")
+    ]
+    return polygons or list(geometry_types) or [None]
 
 
-def _lonlat(frame: gpd.GeoDataFrame | gpd.GeoSeries, what: str) -> BaseGeometry:
+def _union_in_lonlat(frame: gpd.GeoDataFrame | gpd.GeoSeries, what: str) -> BaseGeometry:
     if frame.crs is None:
         raise SearchError(what, rule="needs a coordinate system", fix='set it with set_crs("EPSG:...")')
     shapes = frame.geometry[~(frame.geometry.isna() | frame.geometry.is_empty)]
@@ -304,7 +312,8 @@ def _lonlat(frame: gpd.GeoDataFrame | gpd.GeoSeries, what: str) -> BaseGeometry:
     return united
 
 
-def _rgi_outline(rgi_id: str, outlines: Any) -> BaseGeometry:
+def _find_rgi_outline(rgi_id: str, outlines: Any) -> BaseGeometry:
+    """Look up the outline of a glacier by its RGI id."""
     products = yaml.safe_load((catalog_folder() / "products.yaml").read_text(encoding="utf-8"))
     versions = {key: data["metadata"] for key, data in products["data"].items() if "id_pattern" in data["metadata"]}
     key = next((key for key, version in versions.items() if re.fullmatch(version["id_pattern"], rgi_id)), None)
@@ -318,41 +327,44 @@ def _rgi_outline(rgi_id: str, outlines: Any) -> BaseGeometry:
     if isinstance(outlines, gpd.GeoDataFrame):
         if column not in outlines:
             raise SearchError("outlines", rule=f"need the column {column!r} of {title}", value=list(outlines))
-        glacier, ids, where = outlines[outlines[column] == rgi_id], list(outlines[column]), "outlines"
+        glacier, ids, origin = outlines[outlines[column] == rgi_id], list(outlines[column]), "outlines"
     else:
         default = products["user_parameters"][f"{key.removesuffix('-file')}_path"]
-        glacier, ids, where = _look_up(rgi_id, column, Path(outlines or default).expanduser(), title)
+        glacier, ids, origin = _read_outline(rgi_id, column, Path(outlines or default).expanduser(), title)
     if not len(glacier):
-        near = sorted(ids, key=lambda other: _id_distance(rgi_id, other))[:1]
+        nearest = sorted(ids, key=lambda other: _id_distance(rgi_id, other))[:1]
         raise SearchError(
             f"aoi {rgi_id!r}",
-            rule=f"must be among the {len(ids)} outlines of {where}",
-            value=f"nearest id {near[0]}" if near else "no id of this version",
+            rule=f"must be among the {len(ids)} outlines of {origin}",
+            value=f"nearest id {nearest[0]}" if nearest else "no id of this version",
             fix="check the id and its region, or pass another file with outlines=",
         )
-    return _lonlat(glacier, where)
+    return _union_in_lonlat(glacier, origin)
 
 
 def _id_distance(rgi_id: str, other: str) -> tuple[bool, int]:
-    """Ids of one region come first, then the nearest number: neighbours in number are mostly neighbours on the map."""
+    """Rank ids by region, then by number: glaciers with adjacent numbers are mostly neighbours on the map."""
     number = other[-5:]
     return other[:-5] != rgi_id[:-5], abs(int(number) - int(rgi_id[-5:])) if number.isdigit() else 100_000
 
 
-def _look_up(rgi_id: str, column: str, path: Path, title: str) -> tuple[gpd.GeoDataFrame, list[str], str]:
-    """Read one outline from a file or a folder of files, without reading the others' geometry."""
+def _read_outline(rgi_id: str, column: str, path: Path, title: str) -> tuple[gpd.GeoDataFrame, list[str], str]:
+    """Read one outline from a file or folder, without reading the geometry of the others.
+
+    Returns the outline (empty if absent), the ids that were searched in vain, and the path for messages.
+    """
     if not path.exists():
         raise SearchError(
             f"outlines {str(path)!r}",
             rule=f"must be a vector file (or a folder of them) of {title}",
             fix="download your region from NSIDC (https://nsidc.org/data/nsidc-0770), unzip it, and pass outlines=",
         )
-    files = [path] if path.is_file() else sorted(f for f in path.rglob("*") if f.suffix.lower() in _VECTOR_FILES)
+    files = [path] if path.is_file() else sorted(f for f in path.rglob("*") if f.suffix.lower() in _VECTOR_SUFFIXES)
     ids: list[str] = []
     for file, layer in ((path, layer) for path in files for layer in layers_of(path)):
         if column not in pyogrio.read_info(file, layer=layer)["fields"]:
             continue
-        # The id was checked against its pattern, so it can stand in a query.
+        # The id was checked against its pattern, so it is safe in a query.
         glacier = gpd.read_file(file, layer=layer, where=f"\"{column}\" = '{rgi_id}'")
         if len(glacier):
             return glacier, [], str(file)

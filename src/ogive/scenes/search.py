@@ -1,9 +1,9 @@
 """Find scenes: any source of STAC items -> one `pystac.ItemCollection`.
 
-    source ─► candidates (what it holds) ─► filters (area, dates, sensor, cloud) ─► no duplicates ─► by date ─► limit
+    source ─► candidates ─► filters (area, dates, sensor, cloud) ─► drop duplicates ─► sort by date ─► limit
 
 An API, a static catalog, a file, a folder and a list of items all pass the same filters here, even where the source
-has filtered already: so that the same scenes in another place give the same collection.
+has filtered already. The same scenes therefore give the same collection, whatever their source.
 """
 
 import logging
@@ -31,17 +31,17 @@ from .aoi import box_of, resolve_aoi
 
 log = logging.getLogger("ogive")
 SEARCHED = "ogive:searched"
-"""Field of a search's result: the box around its area."""
+"""Key in the `extra_fields` of a search result: the bounding box of its area."""
 _COLUMNS = [
     "id", "datetime", "sensor", "platform", "relative_orbit", "sun_azimuth", "sun_elevation", "cloud_cover",
     "cloud_cover_land", "overlap", "processing_baseline", "epsg", "replaced",
 ]  # fmt: skip
-"""Of the table of scenes."""
-_OLDER = "other version of the same acquisition"
-_VERSIONS = timedelta(hours=1)
-"""Versions of one acquisition are closer in time."""
-_BY_DATE = 10
-"""Different dates that are in order by chance once in millions of pages."""
+"""Columns of the scene table."""
+_OLDER_VERSION = "other version of the same acquisition"
+_MAX_VERSION_GAP = timedelta(hours=1)
+"""Versions of one acquisition differ in time by less than this."""
+_MIN_SORTED_DATES = 10
+"""Distinct dates needed to trust that pages are sorted; by chance, ten are in order once in millions of pages."""
 
 
 @accepts_text
@@ -66,7 +66,7 @@ def search(
     datetime : str, datetime or pair of them, optional
         As in STAC: ``"2020-06/2022-10"``, ``"2021"``, ``"2021-07-01/.."``; both ends are included.
     sensor : str, optional
-        Sensor (`sentinel-2`, `landsat`: its first level that is there) or level (`sentinel-2-l2a`,
+        Sensor (`sentinel-2`, `landsat`: its preferred level in the source) or level (`sentinel-2-l2a`,
         `sentinel-2-l1c`, `landsat-c2-l1`, `landsat-c2-l2`). Radar: `sentinel-1`, `nisar`. None = every optical
         sensor that ogive knows, or radar where the source has nothing else.
     max_cloud : float, optional
@@ -75,9 +75,9 @@ def search(
         Name of an endpoint of `catalogs/stac.yaml`; address of a STAC API; path or address of a static catalog
         (catalog.json, collection.json); file of items (.json, .geojson, or stac-geoparquet .parquet); folder of them.
     limit : int, optional
-        Keep the first ones by date. Of an API that sorts, only the pages with these are asked for.
+        Return only the earliest scenes. If the API can sort, later pages are not requested.
     outlines : path or GeoDataFrame, optional
-        Where RGI ids are looked up.
+        Glacier outlines in which RGI ids are looked up.
     files : str or Path, optional
         The folder that a file of items may name images in, its subfolders included. Default: the folder of that file.
 
@@ -89,11 +89,11 @@ def search(
     Raises
     ------
     SearchError
-        The source cannot be read, or nothing is left; the message says which filter removed how many.
+        The source cannot be read, or nothing is left; the message counts the scenes that each filter removed.
     ParameterError
-        `max_cloud`, `limit`, `sensor` or `datetime` are not possible values.
+        `max_cloud`, `limit`, `sensor` or `datetime` is invalid.
     ItemError
-        An item has a field that cannot be understood, or names a file of this machine that it may not (SECURITY.md).
+        An item has a malformed field, or names a local file outside the allowed folder (SECURITY.md).
 
     Examples
     --------
@@ -110,47 +110,48 @@ def search(
         raise ParameterError("max_cloud", rule="must be within 0..100 percent", value=max_cloud, fix="use 60")
     if limit is not None and limit < 1:
         raise ParameterError("limit", rule="must be at least 1", value=limit, fix="leave it out for all scenes")
-    levels = _levels(sensor)
+    levels = _resolve_levels(sensor)
     region = None if aoi is None else resolve_aoi(aoi, outlines)
     query = Query(region, interval(datetime), sensor, levels, max_cloud, None if files is None else Path(files))
     if limit is not None:
-        query = replace(query, enough=partial(_first, limit, query))
+        query = replace(query, make_stop_test=partial(_make_stop_test, limit, query))
     if region is not None:
-        _tell_place(region)
-    candidates, name = _sources.read(source, query)
-    kept, removed = _filter(candidates, query)
-    _tell(removed)
-    kept.sort(key=lambda item: (date_of(item), item.id))
-    if not kept:
+        _log_location(region)
+    candidates, source_name = _sources.read_candidates(source, query)
+    scenes, removed = _filter(candidates, query)
+    _log_removed(removed)
+    scenes.sort(key=lambda item: (date_of(item), item.id))
+    if not scenes:
         counts = ", ".join(f"{count} by {reason}" for reason, count in removed.most_common())
         fix = "widen the filter that removed most" if candidates else "check area, dates and source"
         if region is not None and (not candidates or removed["area of interest"]):
             fix += "; " + (gazetteer.doubt(region) or f"the area lies {gazetteer.whereabouts(region)}")
         raise SearchError(
-            f"search in {name}",
+            f"search in {source_name}",
             rule="no scene is left",
             value=f"{len(candidates)} candidates; removed {counts}" if candidates else "no candidate in the source",
             fix=fix,
         )
-    log.info("search in %s: %d scenes of %d candidates", name, len(kept), len(candidates))
-    searched = {} if region is None else {SEARCHED: list(box_of(region))}
-    return pystac.ItemCollection(kept[:limit], extra_fields=searched, clone_items=False)
+    log.info("search in %s: %d scenes of %d candidates", source_name, len(scenes), len(candidates))
+    extra_fields = {} if region is None else {SEARCHED: list(box_of(region))}
+    return pystac.ItemCollection(scenes[:limit], extra_fields=extra_fields, clone_items=False)
 
 
 @accepts_text
 def scene_table(items: Iterable[pystac.Item], aoi: Any = None) -> pd.DataFrame:
-    """One row per scene, to look at what was found before any pixel is read.
+    """Tabulate scenes, one row each, to inspect a search result before any pixel is read.
 
     Parameters
     ----------
     items : ItemCollection or iterable of items
-    aoi : as in `search`, optional
+    aoi : optional
+        The area of interest, as in `search`.
 
     Returns
     -------
     pandas.DataFrame
         `id`, `datetime` (UTC), `sensor`, `platform`, `relative_orbit`, `sun_azimuth`, `sun_elevation` [degrees],
-        `cloud_cover`, `cloud_cover_land` [percent], `overlap` (share of the area of interest inside the footprint,
+        `cloud_cover`, `cloud_cover_land` [percent], `overlap` (fraction of the area of interest inside the footprint,
         0..1, in a local equal-area projection; NaN without `aoi`), `processing_baseline`, `epsg`, `replaced` (older
         versions of the same acquisition that `search` has left out).
 
@@ -176,14 +177,14 @@ def scene_table(items: Iterable[pystac.Item], aoi: Any = None) -> pd.DataFrame:
             )
             footprints.append(None if region is None else footprint_of(item))
     table = pd.DataFrame(rows, columns=_COLUMNS).astype({"datetime": "datetime64[ns]", "epsg": "Int64"})
-    table["overlap"] = np.full(len(table), np.nan) if region is None else _overlap(footprints, region)
+    table["overlap"] = np.full(len(table), np.nan) if region is None else _overlap_fractions(footprints, region)
     with understood("footprints of the items"):
-        table.attrs[_footprints.DETAILS] = _footprints.details(items)
+        table.attrs[_footprints.DETAILS] = _footprints.collect_details(items)
     return table
 
 
-def _levels(sensor: str | None) -> tuple[str, ...]:
-    """The levels that a sensor or level name stands for, the preferred one first."""
+def _resolve_levels(sensor: str | None) -> tuple[str, ...]:
+    """Return the processing levels that a sensor or level name stands for, the preferred one first."""
     by_name, products = sensors.sensors(), sensors.products()
     if sensor in by_name:
         products = list(by_name[sensor].products)
@@ -196,92 +197,92 @@ def _levels(sensor: str | None) -> tuple[str, ...]:
 
 
 def _filter(items: Iterable[pystac.Item], query: Query) -> tuple[list[pystac.Item], Counter[str]]:
-    """Apply every filter to every item; count what each one removed."""
+    """Apply all filters; return the remaining items and the number removed for each reason."""
     removed: Counter[str] = Counter()
-    kept: dict[str, pystac.Item] = {}
+    by_id: dict[str, pystac.Item] = {}
     for item in items:
         with understood(f"item {item.id!r:.80}"):
-            reason = _reason(item, query)
+            reason = _rejection_reason(item, query)
         if reason:
             removed[reason] += 1
-        elif item.id in kept:
+        elif item.id in by_id:
             removed["duplicate id"] += 1
             # A reprocessed item keeps its id at some providers: the latest update wins, whatever the order.
-            kept[item.id] = max(kept[item.id], item, key=lambda i: str(i.properties.get("updated", "")))
+            by_id[item.id] = max(by_id[item.id], item, key=lambda i: str(i.properties.get("updated", "")))
         else:
-            kept[item.id] = item
-    if optical := {name: item for name, item in kept.items() if not sensors.sensor_of(item).radar}:
-        removed["radar"], kept = len(kept) - len(optical), optical
-    of_one_level = _one_level(list(kept.values()))
-    removed["other level of the sensor"] = len(kept) - len(of_one_level)
-    chosen = _acquisitions.best(of_one_level)
-    removed[_OLDER] = len(of_one_level) - len(chosen)
-    return chosen, +removed
+            by_id[item.id] = item
+    if optical := {name: item for name, item in by_id.items() if not sensors.sensor_of(item).radar}:
+        removed["radar"], by_id = len(by_id) - len(optical), optical
+    of_one_level = _select_preferred_level(list(by_id.values()))
+    removed["other level of the sensor"] = len(by_id) - len(of_one_level)
+    scenes = _acquisitions.select_best_versions(of_one_level)
+    removed[_OLDER_VERSION] = len(of_one_level) - len(scenes)
+    return scenes, +removed
 
 
-def _tell_place(region: BaseGeometry) -> None:
-    """Archives have scenes of all land, so a wrong area would not show until the map is drawn."""
-    if doubt := gazetteer.doubt(region):
-        log.warning("search: %s", doubt)
+def _log_location(region: BaseGeometry) -> None:
+    """Log where the area is. Archives cover all land, so a wrong area would otherwise only show on the final map."""
+    if warning := gazetteer.doubt(region):
+        log.warning("search: %s", warning)
     elif log.isEnabledFor(logging.INFO):
         log.info("search: the area lies %s", gazetteer.whereabouts(region))
 
 
-def _tell(removed: Mapping[str, int]) -> None:
-    """Put into the log what is left out although nobody asked for it."""
+def _log_removed(removed: Mapping[str, int]) -> None:
+    """Log the scenes that were removed by something other than the user's filters."""
     if left_out := removed.get("unknown sensor"):
         log.warning("search: %d items of a sensor that ogive does not know are left out", left_out)
     if left_out := removed.get(_acquisitions.MSS):
         log.warning("search: %d scenes of %s are left out", left_out, _acquisitions.MSS)
     if left_out := removed.get("radar"):
-        log.warning("search: %d radar scenes beside optical ones are left out; name their sensor to get them", left_out)
-    if older := removed.get(_OLDER):
-        log.info("search: %d older versions of scenes that the source holds twice", older)
+        log.warning("search: %d radar scenes among optical ones are left out; set sensor= to get them", left_out)
+    if older := removed.get(_OLDER_VERSION):
+        log.info("search: %d older versions of scenes are left out as duplicates", older)
 
 
-def _first(limit: int, query: Query) -> Callable[[Sequence[pystac.Item]], bool]:
-    """A test that is given page after page, and says when the first scenes by date must be among them.
+def _make_stop_test(limit: int, query: Query) -> Callable[[Sequence[pystac.Item]], bool]:
+    """Make a test that receives page after page and returns True once the `limit` earliest scenes have arrived.
 
-    They are where the pages come by date, and scenes have come that are later than those.
+    This is certain when the pages are sorted by date and later scenes have arrived, too.
     """
     items: list[pystac.Item] = []
     dates: list[datetime] = []
-    looked_at = 0
+    n_filtered = 0
 
-    def are_in(page: Sequence[pystac.Item]) -> bool:
-        nonlocal looked_at
+    def has_enough(page: Sequence[pystac.Item]) -> bool:
+        nonlocal n_filtered
         items.extend(page)
         with understood("search"):
             dates.extend(map(date_of, page))
-        # The filters look at all scenes again, so not after each of many pages.
-        if len(items) < max(limit, 1.25 * looked_at) or len(set(dates)) < _BY_DATE or dates != sorted(dates):
+        # Filtering goes over all items again, so it is repeated only when their number has grown by a quarter.
+        if len(items) < max(limit, 1.25 * n_filtered) or len(set(dates)) < _MIN_SORTED_DATES or dates != sorted(dates):
             return False
-        looked_at = len(items)
-        kept = sorted(date_of(item) for item in _filter(items, query)[0])
-        return len(kept) >= limit and kept[limit - 1] + _VERSIONS < dates[-1]
+        n_filtered = len(items)
+        matching = sorted(date_of(item) for item in _filter(items, query)[0])
+        return len(matching) >= limit and matching[limit - 1] + _MAX_VERSION_GAP < dates[-1]
 
-    return are_in
+    return has_enough
 
 
-def _one_level(items: list[pystac.Item]) -> list[pystac.Item]:
-    """Where several levels of a sensor are there and none is asked for, keep the preferred one.
+def _select_preferred_level(items: list[pystac.Item]) -> list[pystac.Item]:
+    """Select the items of each sensor's preferred level, where several levels are present.
 
-    An API is asked for one level only; in a file that holds two, every scene would be there twice.
+    An API is queried for one level only; a file with two levels would give every scene twice.
     """
     levels = []
     for item in items:
         try:
             levels.append(sensors.product_of(item).name)
-        except ItemError:  # of a level that no file describes: a level of its own
+        except ItemError:  # no sensor file describes this level; such items are always retained
             levels.append("")
     preferred = {next((p.name for p in s.products if p.name in levels), "") for s in sensors.sensors().values()}
     return [item for item, level in zip(items, levels, strict=True) if not level or level in preferred]
 
 
-def _reason(item: pystac.Item, query: Query) -> str:
-    """Why an item is not wanted; "" if it is."""
+def _rejection_reason(item: pystac.Item, query: Query) -> str:
+    """Return the reason for rejecting an item, or "" if it matches the query."""
     if not isinstance(item.id, str):
-        raise ItemError("item", rule="must have a text as its id", value=repr(item.id)[:80])
+        raise ItemError("item", rule="must have a string as its id", value=repr(item.id)[:80])
     try:
         sensor = sensors.sensor_of(item)
         if sensors.is_other(item, sensor):
@@ -307,15 +308,17 @@ def _reason(item: pystac.Item, query: Query) -> str:
     return ""
 
 
-def _overlap(footprints: list[BaseGeometry | None], region: BaseGeometry) -> np.ndarray[Any, np.dtype[np.float64]]:
-    """Share of the region inside each footprint, shape (footprints,), in an equal-area projection around the region."""
+def _overlap_fractions(
+    footprints: list[BaseGeometry | None], region: BaseGeometry
+) -> np.ndarray[Any, np.dtype[np.float64]]:
+    """Compute the fraction of the region inside each footprint, shape (footprints,), in an equal-area projection."""
     centre = region.representative_point()
     crs = f"+proj=laea +lat_0={centre.y} +lon_0={centre.x} +datum=WGS84 +units=m"
-    share = np.zeros(len(footprints))
+    fraction = np.zeros(len(footprints))
     # Far footprints are not projected: on the other side of the Earth the projection has no finite coordinates.
-    near = [i for i, footprint in enumerate(footprints) if footprint is not None and footprint.intersects(region)]
-    local = gpd.GeoSeries([region, *(footprints[i] for i in near)], crs=4326).to_crs(crs)
+    touching = [i for i, footprint in enumerate(footprints) if footprint is not None and footprint.intersects(region)]
+    local = gpd.GeoSeries([region, *(footprints[i] for i in touching)], crs=4326).to_crs(crs)
     area = local.iloc[0].area
-    for i, footprint in zip(near, local.iloc[1:].make_valid(), strict=True):
-        share[i] = min(1.0, footprint.intersection(local.iloc[0]).area / area) if area > 0 else 1.0
-    return share
+    for i, footprint in zip(touching, local.iloc[1:].make_valid(), strict=True):
+        fraction[i] = min(1.0, footprint.intersection(local.iloc[0]).area / area) if area > 0 else 1.0
+    return fraction

@@ -12,7 +12,7 @@ from ...errors import ItemError, OgiveError
 from .. import sensors
 from .listing import File
 from .product_names import Recording, first_text, parsed
-from .raw_geometry import raw_geometry
+from .raw_geometry import raw_geometry_error
 
 _BANDS = {
     **dict.fromkeys(("P", "PAN"), "pan"),
@@ -24,10 +24,10 @@ _BANDS = {
     "DB": "coastal",
     "RE": "rededge",
 }
-"""What documents call a band -> its common name."""
-_RAW = re.compile(r"(\w+_)?SENSOR|PRIMARY|RAW|L?(0|1[AB])", re.IGNORECASE)
+"""Band name in a document -> common name."""
+_RAW_LEVEL = re.compile(r"(\w+_)?SENSOR|PRIMARY|RAW|L?(0|1[AB])", re.IGNORECASE)
 """Processing levels in the geometry of the sensor."""
-_NUMBERS = {
+_PROPERTY_TAGS = {
     "view:sun_azimuth": "SUN_AZIMUTH",
     "view:sun_elevation": "SUN_ELEVATION",
     "eo:cloud_cover": "CLOUD_COVERAGE",
@@ -35,7 +35,7 @@ _NUMBERS = {
 
 
 class Dimap:
-    """The image files that DIMAP documents name, and what they say of each.
+    """Index of the image files that DIMAP documents list, with the metadata of each.
 
     Parameters
     ----------
@@ -44,7 +44,7 @@ class Dimap:
     Attributes
     ----------
     left_out : dict of str to str
-        Documents that cannot be read, and why.
+        Documents that cannot be read -> reason.
     """
 
     def __init__(self, documents: Iterable[File]) -> None:
@@ -59,31 +59,31 @@ class Dimap:
                     self.left_out[str(document)] = str(error)
 
     def _add(self, document: File) -> None:
-        if not document.begins_with(b"Dimap_Document"):
+        if not document.header_contains(b"Dimap_Document"):
             return
         root = parsed(document.read(), f"file {document}")
-        groups = [group for group in root.iter("Data_Files") if any(_names(group))] or [root]
-        if not any(_names(groups[0])):
+        groups = [group for group in root.iter("Data_Files") if any(_file_names(group))] or [root]
+        if not any(_file_names(groups[0])):
             return  # the volume's list of contents
         # Not SCENE_PROCESSING_LEVEL: in an orthorectified product, that is the level of its source.
         level = first_text(root, "PROCESSING_LEVEL") or first_text(root, "GEOMETRIC_PROCESSING")
-        if _RAW.fullmatch(level):
-            self._raw |= {(document.folder, name): f"level {level} in {document.name}" for name in _names(root)}
+        if _RAW_LEVEL.fullmatch(level):
+            self._raw |= {(document.folder, name): f"level {level} in {document.name}" for name in _file_names(root)}
             return
-        scene = _recording(root, document)
+        scene = _read_recording(root, document)
         # Pléiades Neo has red, green and blue in one group of files, and its other bands in a second.
         for group in groups:
-            bands = _bands(group, root)
-            self._files |= {(document.folder, name): replace(scene, bands=bands) for name in _names(group)}
+            bands = _list_bands(group, root)
+            self._files |= {(document.folder, name): replace(scene, bands=bands) for name in _file_names(group)}
         # Version 1 may have a file for each band.
-        described = {first_text(band, "BAND_INDEX"): band for band in root.iter("Spectral_Band_Info")}
+        band_infos = {first_text(band, "BAND_INDEX"): band for band in root.iter("Spectral_Band_Info")}
         for file in root.iter("Data_File"):
-            if (index := first_text(file, "BAND_INDEX")) and index in described and len(described) > 1:
-                own = _common([first_text(described[index], "BAND_DESCRIPTION")])
-                self._files |= {(document.folder, name): replace(scene, bands=own) for name in _names(file)}
+            if (index := first_text(file, "BAND_INDEX")) and index in band_infos and len(band_infos) > 1:
+                file_bands = _to_common_names([first_text(band_infos[index], "BAND_DESCRIPTION")])
+                self._files |= {(document.folder, name): replace(scene, bands=file_bands) for name in _file_names(file)}
 
-    def of(self, file: File) -> Recording | None:
-        """What a document in the folder of an image says of it.
+    def lookup(self, file: File) -> Recording | None:
+        """Return the metadata of an image from a document in its folder; None if no document lists it.
 
         Raises
         ------
@@ -92,17 +92,17 @@ class Dimap:
         """
         key = file.folder, file.name.upper()
         if key in self._raw:
-            raise raw_geometry(f"file {file}", self._raw[key])
+            raise raw_geometry_error(f"file {file}", self._raw[key])
         return self._files.get(key)
 
 
-def _names(part: ET.Element) -> Iterator[str]:
-    """The names of the image files that a part of a document lists, in upper case."""
+def _file_names(part: ET.Element) -> Iterator[str]:
+    """List the names of the image files in a part of a document, in upper case."""
     return ((path.get("href") or "").rpartition("/")[2].upper() for path in part.iter("DATA_FILE_PATH"))
 
 
-def _recording(root: ET.Element, document: File) -> Recording:
-    """What all files of a document share."""
+def _read_recording(root: ET.Element, document: File) -> Recording:
+    """Read the metadata that all files of a document share."""
     date, time = first_text(root, "IMAGING_DATE"), first_text(root, "IMAGING_TIME")
     if not date:
         raise ItemError(f"file {document}", rule="must hold IMAGING_DATE", fix="copy the document again")
@@ -114,57 +114,62 @@ def _recording(root: ET.Element, document: File) -> Recording:
         value = f"{mission} {number}".strip() or "nothing"
         raise ItemError(f"file {document}", rule="must be of SPOT or Pléiades", value=value)
     properties: dict[str, Any] = {"platform": platform, "constellation": sensor}
-    for name, tag in _NUMBERS.items():
-        if math.isfinite(found := _number(root, tag)):
-            properties[name] = found % 360 if name == "view:sun_azimuth" else found
+    for name, tag in _PROPERTY_TAGS.items():
+        if math.isfinite(measured := _first_number(root, tag)):
+            properties[name] = measured % 360 if name == "view:sun_azimuth" else measured
     name = first_text(root, "DATASET_NAME") or document.stem
     return Recording(sensor, when.replace(microsecond=0), "", name, properties)
 
 
-def _number(part: ET.Element, tag: str) -> float:
-    """The first number of that name, such as +1.65e+02; NaN where there is none."""
+def _first_number(part: ET.Element, tag: str) -> float:
+    """Parse the first number with this tag, such as +1.65e+02; NaN if there is none."""
     try:
         return float(first_text(part, tag))
     except ValueError:
         return math.nan
 
 
-def _bands(group: ET.Element, root: ET.Element) -> tuple[str, ...]:
-    """The common names of the bands in a group of files, in the order of the files."""
-    return _common(_indexed(group, "Raster_Index", "BAND_ID") or _of_version_1(root) or _of_version_2(group, root))
+def _list_bands(group: ET.Element, root: ET.Element) -> tuple[str, ...]:
+    """List the common names of the bands in a group of files, in the order of storage."""
+    return _to_common_names(
+        _names_by_index(group, "Raster_Index", "BAND_ID") or _version_1_bands(root) or _version_2_bands(group, root)
+    )
 
 
-def _common(names: Iterable[str]) -> tuple[str, ...]:
+def _to_common_names(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(_BANDS.get(name.upper(), name) for name in names)
 
 
-def _indexed(part: ET.Element, entry: str, tag: str) -> list[str]:
-    """The names in a list of bands, by their BAND_INDEX."""
-    bands = sorted(part.iter(entry), key=lambda band: _number(band, "BAND_INDEX"))
+def _names_by_index(part: ET.Element, entry: str, tag: str) -> list[str]:
+    """List the names in a list of bands, sorted by BAND_INDEX."""
+    bands = sorted(part.iter(entry), key=lambda band: _first_number(band, "BAND_INDEX"))
     names = [first_text(band, tag) for band in bands]
     return names if all(names) else []
 
 
-def _of_version_1(root: ET.Element) -> list[str]:
-    """The bands of SPOT 1 to 5.
+def _version_1_bands(root: ET.Element) -> list[str]:
+    """List the bands of SPOT 1 to 5.
 
-    The maker's GeoTIFFs hold a false-colour picture, XS3 first, even where their documents count from XS1. The band
-    that is shown in red is XS3, so that tells the order.
+    The provider's GeoTIFFs hold a false-colour picture, XS3 first, even where their documents count from XS1. The band
+    that is displayed in red is XS3, which reveals the order.
     """
-    names = _indexed(root, "Spectral_Band_Info", "BAND_DESCRIPTION")
+    names = _names_by_index(root, "Spectral_Band_Info", "BAND_DESCRIPTION")
     if len(names) == 1 and names[0].upper() not in _BANDS:
         return ["PAN"]  # called by its mode: M, HM, THR
     red = first_text(root, "RED_CHANNEL")
-    of_maker = first_text(root, "METADATA_PROFILE").upper().startswith("SPOTSCENE")
-    if [name.upper() for name in names[:3]] == ["XS1", "XS2", "XS3"] and (red == "1" or (of_maker and not red)):
+    is_original = first_text(root, "METADATA_PROFILE").upper().startswith("SPOTSCENE")
+    if [name.upper() for name in names[:3]] == ["XS1", "XS2", "XS3"] and (red == "1" or (is_original and not red)):
         return names[2::-1] + names[3:]
     return names
 
 
-def _of_version_2(group: ET.Element, root: ET.Element) -> list[str]:
-    """The bands of later satellites: documents list them by wavelength, files hold them in the order of display."""
+def _version_2_bands(group: ET.Element, root: ET.Element) -> list[str]:
+    """List the bands of later satellites: documents sort them by wavelength, files store them in display order."""
     listed = list(dict.fromkeys((part.text or "").strip() for part in root.iter("BAND_ID")))
-    own = first_text(group, "RED_CHANNEL") and group is not root
-    channels = (first_text(group if own else root, f"{name}_CHANNEL") for name in ("RED", "GREEN", "BLUE", "ALPHA"))
-    shown = list(dict.fromkeys(filter(None, channels)))
-    return shown if own or set(shown) == set(listed) else listed
+    has_group_channels = first_text(group, "RED_CHANNEL") and group is not root
+    channels = (
+        first_text(group if has_group_channels else root, f"{name}_CHANNEL")
+        for name in ("RED", "GREEN", "BLUE", "ALPHA")
+    )
+    displayed = list(dict.fromkeys(filter(None, channels)))
+    return displayed if has_group_channels or set(displayed) == set(listed) else listed

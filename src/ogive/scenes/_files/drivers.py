@@ -1,4 +1,4 @@
-"""What kind of file an image is, and that it is nothing else."""
+"""The GDAL driver of an image file, and the check that a VRT refers only to local images."""
 
 from functools import lru_cache
 from pathlib import Path
@@ -10,11 +10,11 @@ from ...errors import ItemError
 from .product_names import parsed
 
 _DRIVERS = {".jp2": "JP2OpenJPEG", ".j2k": "JP2OpenJPEG", ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT"}
-"""Suffixes of images that are no GeoTIFF. Whatever else GDAL knows could name other files and addresses."""
+"""Drivers of images that are not GeoTIFF. Other GDAL formats are excluded: they can refer to other files and URLs."""
 
 
 def driver_of(name: str) -> str:
-    """How a file is opened, by its name.
+    """Return the GDAL driver for a file name.
 
     Examples
     --------
@@ -26,16 +26,16 @@ def driver_of(name: str) -> str:
 
 @lru_cache(maxsize=4096)
 def assert_virtual(path: str) -> None:
-    """Refuse a virtual dataset that names more than images in its own folder.
+    """Refuse a VRT that refers to anything but images in its own folder.
 
     Raises
     ------
     ItemError
     """
-    home = Path(path).resolve().parent
+    folder = Path(path).resolve().parent
     what = f"file {path}"
     if is_url(path):
-        raise ItemError(what, rule="must lie on this machine", fix="name the images themselves")
+        raise ItemError(what, rule="must be a local file", fix="name the images themselves")
     root = parsed(Path(path).read_bytes(), what)
     if any(
         part.tag in ("PixelFunctionCode", "PixelFunctionType", "SourceDataset", "Algorithm") for part in root.iter()
@@ -45,16 +45,20 @@ def assert_virtual(path: str) -> None:
         )
     for source in root.iter("SourceFilename"):
         name = (source.text or "").strip()
-        # Where it does not say so, the name counts from wherever the program runs.
-        beside = source.get("relativeToVRT") == "1" or Path(name).is_absolute()
-        if not beside or not lies_in(str(home / name), home) or not (place := (home / name).resolve()).is_file():
+        # Without relativeToVRT, a relative name would be resolved against the working directory.
+        is_anchored = source.get("relativeToVRT") == "1" or Path(name).is_absolute()
+        if (
+            not is_anchored
+            or not lies_in(str(folder / name), folder)
+            or not (target := (folder / name).resolve()).is_file()
+        ):
             raise ItemError(
                 what,
                 rule="must name images in its own folder",
                 value=name,
                 fix="put it beside them, or gdal_translate it to a GeoTIFF",
             )
-        if driver_of(place.name) == "VRT":
+        if driver_of(target.name) == "VRT":
             raise ItemError(what, rule="must name images", value=name, fix="gdal_translate it to a GeoTIFF")
-        with rasterio.open(place, driver=driver_of(place.name)):
+        with rasterio.open(target, driver=driver_of(target.name)):
             pass

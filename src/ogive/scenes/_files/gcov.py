@@ -1,4 +1,4 @@
-"""NISAR GCOV files (HDF5): where their grid, their identification and their backscatter lie."""
+"""NISAR GCOV files (HDF5): access to their grid, identification and backscatter."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,14 +11,14 @@ from ...core._runtime.extras import assert_installed
 from ...errors import ItemError
 
 GRIDS = "science/LSAR/GCOV/grids/frequencyA"
-"""Frequency B has pixels of 80 m, too coarse to match."""
+"""The group of frequency A. Frequency B has pixels of 80 m, too coarse to match."""
 INVALID = (0, 255)
-"""Of the layer `mask`: invalid samples, and outside of the swath. Other values number the subswaths."""
+"""Values of the layer `mask` for invalid samples and for outside the swath. Other values number the subswaths."""
 
 
 @contextmanager
 def opened(path: str) -> Iterator[Any]:
-    """The file, for reading."""
+    """Open the file for reading."""
     assert_installed(f"file {path}", "h5py", extra="netcdf", error=ItemError)
     import h5py  # type: ignore[import-untyped, unused-ignore]
 
@@ -27,7 +27,7 @@ def opened(path: str) -> Iterator[Any]:
 
 
 def dataset(file: Any, name: str) -> Any:
-    """A dataset that the file itself holds; HDF5 can also name other files, which are not followed.
+    """Return a dataset stored in the file itself; HDF5 links to other files are not followed.
 
     Raises
     ------
@@ -37,21 +37,21 @@ def dataset(file: Any, name: str) -> Any:
 
     node = file
     for part in name.split("/"):
-        is_own = isinstance(node, h5py.Group) and isinstance(node.get(part, getlink=True), h5py.HardLink)
-        node = node[part] if is_own else None
+        is_internal = isinstance(node, h5py.Group) and isinstance(node.get(part, getlink=True), h5py.HardLink)
+        node = node[part] if is_internal else None
     if not isinstance(node, h5py.Dataset) or node.is_virtual or node.external:
         raise ItemError(f"file {file.filename}", rule=f"must hold {name}", fix="use a whole NISAR GCOV product")
     return node
 
 
-def identification(file: Any, name: str) -> str:
-    """One field of the product's identification, as text."""
+def read_identification(file: Any, name: str) -> str:
+    """Read one field of the product's identification, as text."""
     value = dataset(file, f"science/LSAR/identification/{name}")[()]
     return value.decode() if isinstance(value, bytes) else str(value)
 
 
 def grid_of(file: Any) -> GeoBox:
-    """The grid; the file gives the centres of the pixels."""
+    """Read the grid; the file's coordinates are pixel centres."""
     x, y = (dataset(file, f"{GRIDS}/{axis}Coordinates") for axis in "xy")
     dx, dy = float(x[1] - x[0]), float(y[1] - y[0])
     code = int(dataset(file, f"{GRIDS}/projection")[()])

@@ -1,4 +1,4 @@
-"""What an image file says of itself: its grid, its bands, what means "no data". No more than its corners are read."""
+"""The header of an image file: grid, bands and nodata value. Only corner pixels are read."""
 
 import re
 import warnings
@@ -17,11 +17,11 @@ from rasterio.windows import Window
 from ...errors import ItemError
 from .. import _assets
 from .drivers import assert_virtual, driver_of
-from .raw_geometry import assert_on_a_map
+from .raw_geometry import assert_not_raw
 
-_CORNER = 8
-"""Side of the squares that are looked at in the corners [px]."""
-_WORDS = {
+_CORNER_PX = 8
+"""Side of the squares that are inspected in the corners."""
+_BAND_PATTERNS = {
     "nir": r"near.?infra|\bnir",
     "rededge": r"red.?edge",
     "coastal": "coastal",
@@ -31,37 +31,37 @@ _WORDS = {
     "pan": r"\bpan|^gr[ae]y",
     "yellow": r"\byellow\b",
 }
-"""Common name -> how people and programs call the band; the first that fits counts."""
+"""Common name -> pattern of the band's usual descriptions; the first match wins."""
 _COLOURS = {ColorInterp.red: "red", ColorInterp.green: "green", ColorInterp.blue: "blue"}
 
 
 @dataclass(frozen=True)
 class Header:
-    """One image file.
+    """The header of one image file.
 
     Parameters
     ----------
     path : Path
     member : str
-        Its path in the archive that `path` is.
+        The path inside the archive, if `path` is an archive.
     shape : (int, int)
     transform : Affine or None
-        None: it has no place.
+        None if the file is not georeferenced.
     crs : str or None
-        Its code, else WKT.
+        EPSG code, else WKT.
     names : tuple of str
-        Descriptions of its bands, "" where they have none; a last band of transparency is left out.
+        Descriptions of its bands, "" where they have none; a final alpha band is excluded.
     dtype : str
-    blank : float or None
-        The value that means "no data" where the file itself does not say it.
+    nodata : float or None
+        The nodata value, for files that do not declare one.
     tags : dict
-        Its metadata.
+        The file's metadata tags.
     filled : bool or None
-        Whether a scene has data in all four corners; None where that was not looked at.
+        True if a scene has data in all four corners; None if that was not checked.
     colours : tuple of str
-        "red", "green", "blue" or "" for each of `names`: how the file asks to be displayed.
+        "red", "green", "blue" or "" for each of `names`: the colour interpretation.
     alpha : bool
-        Whether one more band follows, which is marked as transparency.
+        True if a further band follows that is marked as alpha.
     """
 
     path: Path
@@ -71,7 +71,7 @@ class Header:
     crs: str | None
     names: tuple[str, ...]
     dtype: str
-    blank: float | None
+    nodata: float | None
     tags: dict[str, str]
     filled: bool | None = None
     colours: tuple[str, ...] = ()
@@ -79,40 +79,40 @@ class Header:
 
     @property
     def name(self) -> str:
-        """Of the file."""
+        """The file name without its folder."""
         return (self.member or self.path.name).rpartition("/")[2]
 
     @property
     def code(self) -> str | None:
-        """Of its coordinate system; None where that has none."""
+        """The EPSG code of the coordinate system; None if it has none."""
         return self.crs if self.crs and self.crs.startswith("EPSG:") else None
 
     @property
     def grid(self) -> GeoBox:
-        """Its pixels on the map."""
+        """The pixel grid."""
         return GeoBox(self.shape, self.transform or Affine.identity(), self.crs)
 
 
-def header_of(path: Path, member: str = "", *, satellite: bool = False, mask: bool = False) -> Header:
+def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: bool = False) -> Header:
     """Read the header of an image.
 
     Parameters
     ----------
     path : Path
     member : str
-        Its path in the archive that `path` is.
+        The path inside the archive, if `path` is an archive.
     satellite : bool
-        A scene, in which 0 is no data; of other images the corners tell.
+        True for a satellite scene, where 0 is nodata. For other images, nodata is inferred from the corners.
     mask : bool
-        The file holds classes, so it may have a table of colours.
+        True if the file holds classes, so that it may have a colour table.
 
     Raises
     ------
     ItemError
-        It is no image, or cut short.
+        The file is not an image, or is truncated.
     """
     try:
-        with warnings.catch_warnings():  # who has no place is asked for one, with a better message
+        with warnings.catch_warnings():  # missing georeferencing is reported later, with a better message
             warnings.simplefilter("ignore", NotGeoreferencedWarning)
             if driver_of(path.name) == "VRT":
                 assert_virtual(str(path))
@@ -120,12 +120,12 @@ def header_of(path: Path, member: str = "", *, satellite: bool = False, mask: bo
                 f"/vsitar/{{{path}}}/{member.removeprefix('./')}" if member else path,
                 driver=driver_of(member or path.name),
             ) as file:
-                crs = _assets.horizontal(file.crs.to_wkt()) if file.crs else None
+                crs = _assets.horizontal_crs(file.crs.to_wkt()) if file.crs else None
                 tags = {**file.tags(), **file.tags(ns="IMAGERY")}
-                assert_on_a_map(file, (member or path.name).rpartition("/")[2], f"file {path}")
+                assert_not_raw(file, (member or path.name).rpartition("/")[2], f"file {path}")
                 if not mask:
                     _assert_brightness(file)
-                names = [_description(file, band) for band in file.indexes]
+                names = [_band_description(file, band) for band in file.indexes]
                 alpha = file.count > 1 and file.colorinterp[-1] == ColorInterp.alpha and not common_name(names[-1])
                 count = file.count - alpha
                 return Header(
@@ -136,7 +136,7 @@ def header_of(path: Path, member: str = "", *, satellite: bool = False, mask: bo
                     crs,
                     tuple(names[:count]),
                     file.dtypes[0],
-                    _blank(file, satellite),
+                    _infer_nodata(file, satellite),
                     tags,
                     _is_filled(file) if satellite else None,
                     tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]),
@@ -144,12 +144,12 @@ def header_of(path: Path, member: str = "", *, satellite: bool = False, mask: bo
                 )
     except (RasterioError, OSError) as error:
         raise ItemError(
-            f"file {path}", rule="must be an image, and whole", value=error, fix="copy the file again"
+            f"file {path}", rule="must be an image and not truncated", value=error, fix="copy the file again"
         ) from error
 
 
 def _assert_brightness(file: Any) -> None:
-    """Refuse numbers that are no brightness."""
+    """Refuse pixel values that are not brightness: complex numbers and palette indices."""
     if np.dtype(file.dtypes[0]).kind == "c":
         raise ItemError(f"file {file.name}", rule="holds complex numbers", fix="save their magnitude")
     if file.colorinterp[0] == ColorInterp.palette:
@@ -157,54 +157,58 @@ def _assert_brightness(file: Any) -> None:
         if any(colour[:3] != (number,) * 3 for number, colour in table.items()):
             raise ItemError(
                 f"file {file.name}",
-                rule="holds numbers of a table of colours",
-                fix="if it is a picture and no mask, gdal_translate -expand rgb it first",
+                rule="holds indices into a colour table",
+                fix="if it is a picture and not a mask, gdal_translate -expand rgb it first",
             )
 
 
-def _description(file: Any, band: int) -> str:
-    """What a file calls a band."""
+def _band_description(file: Any, band: int) -> str:
+    """Return the description of a band, else its name tag."""
     return str(file.descriptions[band - 1] or file.tags(band).get("BandName") or file.tags(band).get("name") or "")
 
 
 def common_name(name: str) -> str:
-    """The common name of a band that is called by its colour; "" for others.
+    """Return the common name of a band that is described by its colour; "" for others.
 
     Examples
     --------
     >>> [common_name(name) for name in ("Red", "Near-Infrared", "RedEdge", "B4", "Pan")]
     ['red', 'nir', 'rededge', '', 'pan']
     """
-    return next((common for common, words in _WORDS.items() if re.search(words, name.strip(), re.IGNORECASE)), "")
+    return next(
+        (common for common, words in _BAND_PATTERNS.items() if re.search(words, name.strip(), re.IGNORECASE)), ""
+    )
 
 
 def _is_filled(file: Any) -> bool | None:
-    """Whether a scene has data in its corners; None for JPEG 2000, which is slow to decode and comes as whole tiles."""
+    """Check that a scene has data in its corners; None for JPEG 2000, which decodes slowly and comes in full tiles."""
     if file.driver.startswith("JP2"):
         return None
     height, width = file.shape
-    places = ((width - 1, height - 1), (0, 0), (width - 1, 0), (0, height - 1))
-    values = (file.read(1, window=Window(x, y, 1, 1)).item() for x, y in places)
+    corners = ((width - 1, height - 1), (0, 0), (width - 1, 0), (0, height - 1))
+    values = (file.read(1, window=Window(x, y, 1, 1)).item() for x, y in corners)
     return all(value not in (0, file.nodata) and np.isfinite(value) for value in values)
 
 
-def _blank(file: Any, satellite: bool) -> float | None:
-    """What means "no data", from the corners of an image that does not say it; they also tell whether it is whole."""
+def _infer_nodata(file: Any, satellite: bool) -> float | None:
+    """Infer the nodata value from the corners, if the file declares none. This also detects truncated files."""
     height, width = file.shape
-    side = min(_CORNER, height, width)
-    # The last pixels are missing where a copy ended early.
+    side = min(_CORNER_PX, height, width)
+    # Reading the last pixels fails if the file is truncated.
     corners = [file.read(window=Window(width - side, height - side, side, side))[0]]
     if satellite or MaskFlags.all_valid not in file.mask_flag_enums[0]:
         return 0.0 if satellite else None
     corners += [
         file.read(1, window=Window(x, y, side, side)) for x, y in ((0, 0), (width - side, 0), (0, height - side))
     ]
-    kind = np.dtype(file.dtypes[0])
-    ends = (
-        [0.0, float(np.iinfo(kind).max), float(np.iinfo(kind).min)] if kind.kind in "ui" else [0.0, -9999.0, -32768.0]
+    dtype = np.dtype(file.dtypes[0])
+    fill_values = (
+        [0.0, float(np.iinfo(dtype).max), float(np.iinfo(dtype).min)]
+        if dtype.kind in "ui"
+        else [0.0, -9999.0, -32768.0]
     )
     for corner in corners:
         value = float(corner.flat[0])
-        if (corner == corner.flat[0]).all() and (value in ends or value < -1e30):
+        if (corner == corner.flat[0]).all() and (value in fill_values or value < -1e30):
             return value
     return None

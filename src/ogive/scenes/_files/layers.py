@@ -1,7 +1,7 @@
-"""Layers that lie beside images and are none: masks, quality layers, angles and heights, known by their names.
+"""Auxiliary layers among images, recognised by name: masks, quality layers, angles and heights.
 
-Three kinds of evidence count, from strong to weak: a maker's own name for a layer, a word that means a layer anywhere
-(`dsm`), and a word that may also name a place (`slope`). The last decides only between files of one scene.
+The evidence, from strong to weak: a provider's name for a layer, a word that always means a layer (`dsm`), and a word
+that may also be a place name (`slope`). The last decides only between files of one scene.
 """
 
 import re
@@ -15,94 +15,104 @@ HEIGHTS, MASK, QUALITY, ANGLES = "a map of heights", "a mask", "a quality layer"
 _DERIVED = "a derived layer"
 
 
-def _words(pattern: str) -> re.Pattern[str]:
-    """Compile a pattern of whole words in a name that `_spelled` returned."""
+def _compile_words(pattern: str) -> re.Pattern[str]:
+    """Compile a pattern of whole words in a name that `_to_snake_case` returns."""
     return re.compile(f"(?<![a-z0-9])(?:{pattern})(?![a-z0-9])")
 
 
-_MASKS = {"scl": _words("scl"), "qa_pixel": _words("qa_pixel"), "udm2": _words("udm2")}
+_MASKS = {"scl": _compile_words("scl"), "qa_pixel": _compile_words("qa_pixel"), "udm2": _compile_words("udm2")}
 """The masks that are read with their scene, by asset key."""
-_MAKERS = {
+_PROVIDERS = {
     "hls": re.compile(r"(?<![a-z])hls_[sl]30_"),
     "setsm": re.compile(r"^setsm_|^(?:wv0\d|w\dw\d|ge01|qb02)_\d{8}_[0-9a-f]{16}_[0-9a-f]{16}_"),
     "opera": re.compile(r"^opera_l[23]_"),
     "hyp3": re.compile(r"^s1[a-d]{1,2}_\w+_(?:rtc|int)\d\d_"),
 }
 """Products that are recognised here by their names. SETSM makes the strips of ArcticDEM, REMA and EarthDEM."""
-_OF_MAKERS = {
+_PROVIDER_LAYERS = {
     "sentinel": {
-        MASK: _words("msk|cld|snw|clm|clp|cldprb|snwprb|qa[126]0|scene_classification_map|data_mask"),
-        QUALITY: _words("qi|aot|wvp|ddv"),
-        ANGLES: _words("(?:sun|view)_(?:azimuth|zenith)"),
-        _DERIVED: _words("pvi|tci"),
+        MASK: _compile_words("msk|cld|snw|clm|clp|cldprb|snwprb|qa[126]0|scene_classification_map|data_mask"),
+        QUALITY: _compile_words("qi|aot|wvp|ddv"),
+        ANGLES: _compile_words("(?:sun|view)_(?:azimuth|zenith)"),
+        _DERIVED: _compile_words("pvi|tci"),
     },
     "landsat": {
-        MASK: _words(r"cfmask|fmask|gm_b\d"),
-        QUALITY: _words("b?qa|sr_aerosol|atmos_opacity|st_(?:atran|cdist|drad|emis|emsd|trad|urad)"),
-        ANGLES: _words("[sv][az]a|(?:solar|sensor)_(?:azimuth|zenith)"),
+        MASK: _compile_words(r"cfmask|fmask|gm_b\d"),
+        QUALITY: _compile_words("b?qa|sr_aerosol|atmos_opacity|st_(?:atran|cdist|drad|emis|emsd|trad|urad)"),
+        ANGLES: _compile_words("[sv][az]a|(?:solar|sensor)_(?:azimuth|zenith)"),
     },
-    "planetscope": {MASK: _words("udm")},
+    "planetscope": {MASK: _compile_words("udm")},
     "aster": {
-        HEIGHTS: _words("ast14dem|dem"),
-        QUALITY: _words(r"qa|data_?plane\d?"),
-        _DERIVED: _words("t$"),  # the thermal bands in false colours
+        HEIGHTS: _compile_words("ast14dem|dem"),
+        QUALITY: _compile_words(r"qa|data_?plane\d?"),
+        _DERIVED: _compile_words("t$"),  # the thermal bands in false colours
     },
-    "hls": {MASK: _words("fmask"), QUALITY: _words("qa|acmask"), ANGLES: _words("[sv][az]a")},
-    "setsm": {HEIGHTS: _words("dem"), MASK: _words("matchtag|bitmask|datamask"), QUALITY: _words("count(?:mt)?|mad")},
+    "hls": {MASK: _compile_words("fmask"), QUALITY: _compile_words("qa|acmask"), ANGLES: _compile_words("[sv][az]a")},
+    "setsm": {
+        HEIGHTS: _compile_words("dem"),
+        MASK: _compile_words("matchtag|bitmask|datamask"),
+        QUALITY: _compile_words("count(?:mt)?|mad"),
+    },
     "opera": {
-        HEIGHTS: _words("dem"),
-        ANGLES: _words("angle"),
-        MASK: _words("mask"),
-        _DERIVED: _words("static|number_of_looks|nlooks|anf|opera_l3"),
+        HEIGHTS: _compile_words("dem"),
+        ANGLES: _compile_words("angle"),
+        MASK: _compile_words("mask"),
+        _DERIVED: _compile_words("static|number_of_looks|nlooks|anf|opera_l3"),
     },
     "hyp3": {
-        HEIGHTS: _words("dem"),
-        ANGLES: _words("inc_map|lv_(?:theta|phi)"),
-        MASK: _words("ls_map|water_mask"),
-        _DERIVED: _words("area|rgb|corr|phase|disp"),
+        HEIGHTS: _compile_words("dem"),
+        ANGLES: _compile_words("inc_map|lv_(?:theta|phi)"),
+        MASK: _compile_words("ls_map|water_mask"),
+        _DERIVED: _compile_words("area|rgb|corr|phase|disp"),
     },
 }
-"""Maker -> kind of layer -> the maker's names for it."""
-_ANYWHERE = {
-    HEIGHTS: _words(
+"""Provider -> kind of layer -> the provider's names for it."""
+_GENERIC_LAYERS = {
+    HEIGHTS: _compile_words(
         r"(?:[gn]?dem|n?dsm|dtm|dgm|chm|(?:arctic|earth|nasa)dem)(?:\d+c?m?)?|elevation|hill_?shade|astgtm\w*"
         r"|srtm\w*|aw3d\d*|swiss_?(?:alti|surface)_?3_?d"
     ),
-    MASK: _words(
+    MASK: _compile_words(
         r"c?fmask|matchtag|udm2?|ls_map|(?:bit|data|cloud|shadow|water)_?mask|scene_classification|msk_[a-z]{6}"
         r"|masks?(?:_(?:clip|clipped|\d[a-z0-9]*))*$"
     ),
-    QUALITY: _words("qa_(?:pixel|radsat|aerosol|60)|qa60|(?:pixel|radsat)_qa|bqa|intersection_err|good_pixel_map"),
-    ANGLES: _words("inc_map|(?:inc|incidence|look|view|zenith|azimuth)_angles?|(?:sun|solar|view)_(?:azimuth|zenith)"),
+    QUALITY: _compile_words(
+        "qa_(?:pixel|radsat|aerosol|60)|qa60|(?:pixel|radsat)_qa|bqa|intersection_err|good_pixel_map"
+    ),
+    ANGLES: _compile_words(
+        "inc_map|(?:inc|incidence|look|view|zenith|azimuth)_angles?|(?:sun|solar|view)_(?:azimuth|zenith)"
+    ),
 }
-"""Kind of layer -> words that name no place. "Mask" counts as the last word only."""
-_DOUBTFUL = _words(
+"""Kind of layer -> words that are never place names. "Mask" counts only as the last word."""
+_AMBIGUOUS_WORDS = _compile_words(
     "masks?|qa|quality|confidence|scl|aot|wvp|angles?|incidence|[sv][az]a|heights?|slope|aspect|shade|hs|dom|mn[st]"
 )
 """Words for layers that also occur in names of places and of images."""
-_ORTHO = _words(r"ortho(?:photo|foto|mosaic|image)?\d?")
+_ORTHO = _compile_words(r"ortho(?:photo|foto|mosaic|image)?\d?")
 
 
 class Layer(NamedTuple):
-    """A file that is no image: its kind in words, and whether its maker delivers it with images."""
+    """An auxiliary layer: its kind in words, and whether its provider delivers it with images."""
 
     kind: str
     delivered: bool
 
     def error(self, file: File) -> ItemError:
-        """Say why the file is left out."""
+        """Return the error that explains why the file is skipped."""
         fix = "use the images of the product" if self.delivered else "rename it, if it is an image"
+        if self.kind == HEIGHTS:
+            fix += "; ogive.open_stack opens elevation models"
         return ItemError(f"file {file}", rule=f"is called {self.kind}", fix=fix)
 
 
-def _spelled(name: str) -> str:
+def _to_snake_case(name: str) -> str:
     """Write a name in lower case, with "_" between its words: `RhoneDEM-2m` is `rhone_dem_2m`."""
     return re.sub(r"[\W_]+", "_", re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()).strip("_")
 
 
 def mask_key(stem: str) -> str:
     """Find the asset key of a satellite's mask that is read with its scene; "" for other files."""
-    return next((key for key, words in _MASKS.items() if words.search(_spelled(stem))), "")
+    return next((key for key, words in _MASKS.items() if words.search(_to_snake_case(stem))), "")
 
 
 def layer_named(stem: str, collection: str = "") -> Layer | None:
@@ -112,18 +122,20 @@ def layer_named(stem: str, collection: str = "") -> Layer | None:
     ----------
     stem : str
     collection : str
-        Of the product that the file belongs to, if that is known.
+        The collection of the file's product, if known.
 
     Examples
     --------
     >>> layer_named("HLS.S30.T32TLR.2021182T103031.v2.0.SZA"), layer_named("Demmagletscher_2021-07-01")
     (Layer(kind='a map of angles', delivered=True), None)
     """
-    name = _spelled(stem)
-    maker = next((maker for maker, start in _MAKERS.items() if start.search(name)), collection.partition("-")[0])
+    name = _to_snake_case(stem)
+    provider = next(
+        (provider for provider, start in _PROVIDERS.items() if start.search(name)), collection.partition("-")[0]
+    )
     # What follows "ortho" counts: `ArcticDEM_ortho` is an image, `ortho_dem` is not.
     start = max((match.end() for match in _ORTHO.finditer(name)), default=0)
-    for delivered, kinds in ((True, _OF_MAKERS.get(maker, {})), (False, _ANYWHERE)):
+    for delivered, kinds in ((True, _PROVIDER_LAYERS.get(provider, {})), (False, _GENERIC_LAYERS)):
         for kind, words in kinds.items():
             if words.search(name, start if kind == HEIGHTS else 0):
                 return Layer(kind, delivered)
@@ -131,24 +143,24 @@ def layer_named(stem: str, collection: str = "") -> Layer | None:
 
 
 def is_layer_band(description: str) -> bool:
-    """Tell whether the description of a band is that of a layer.
+    """Return True if a band description names an auxiliary layer.
 
     Examples
     --------
     >>> [is_layer_band(name) for name in ("elevation", "angle", "SCL", "nir_mask", "Red", "")]
     [True, True, True, True, False, False]
     """
-    name = _spelled(description)
-    return bool(_DOUBTFUL.fullmatch(name)) or any(words.search(name) for words in _ANYWHERE.values())
+    name = _to_snake_case(description)
+    return bool(_AMBIGUOUS_WORDS.fullmatch(name)) or any(words.search(name) for words in _GENERIC_LAYERS.values())
 
 
-def doubtful_words(file: File) -> set[str]:
+def ambiguous_words(file: File) -> set[str]:
     """Find the words in the name of a file, and of its folder, that may stand for a layer."""
     folder = layer_named(Path(file.folder).name)
-    return set(_DOUBTFUL.findall(_spelled(file.stem))) | ({folder.kind} if folder else set())
+    return set(_AMBIGUOUS_WORDS.findall(_to_snake_case(file.stem))) | ({folder.kind} if folder else set())
 
 
 def product_key(file: File) -> str:
-    """Find what the files of one product share: a burst of OPERA, else the first date in the name, else the folder."""
-    found = re.search(r"T\d{3}-\d{6}-IW\d|\d{7,}|\d{4}-\d\d-\d\d", file.stem)
-    return found[0] if found else Path(file.folder).absolute().as_posix()
+    """Return the key that a product's files share: an OPERA burst, else the first date in the name, else the folder."""
+    match = re.search(r"T\d{3}-\d{6}-IW\d|\d{7,}|\d{4}-\d\d-\d\d", file.stem)
+    return match[0] if match else Path(file.folder).absolute().as_posix()

@@ -1,4 +1,4 @@
-"""The files in a folder: images, also those inside archives (.tar), and the documents beside them."""
+"""Listing of a folder: images, including those inside .tar archives, and their metadata documents."""
 
 import re
 import tarfile
@@ -9,14 +9,14 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from ...core import limits
+from ...core._runtime.progress import Progress
 from ...errors import ItemError
-from .._progress import Progress
 
-IMAGES = (".tif", ".tiff", ".jp2", ".j2k", ".vrt", ".png", ".jpg", ".jpeg")
-_DOCUMENTS = (".xml", ".dim", ".json")
-_MTL = ("_MTL.TXT", "_MTL.XML", "_MTL.JSON")
-"""How the names of Landsat's metadata end; of several forms of one file, the first is read."""
-_CLOSED = {
+IMAGE_SUFFIXES = (".tif", ".tiff", ".jp2", ".j2k", ".vrt", ".png", ".jpg", ".jpeg")
+_DOCUMENT_SUFFIXES = (".xml", ".dim", ".json")
+_MTL_ENDINGS = ("_MTL.TXT", "_MTL.XML", "_MTL.JSON")
+"""Name endings of Landsat's metadata, in order of preference where a product has several."""
+_UNSUPPORTED_FORMATS = {
     **dict.fromkeys((".zip", ".gz", ".tgz", ".bz2", ".xz", ".7z", ".rar"), "unpack it"),
     **dict.fromkeys(
         (".img", ".hdf", ".h5", ".nc", ".ecw", ".sid", ".bil", ".bip", ".bsq", ".ntf", ".pix", ".kmz"),
@@ -24,13 +24,13 @@ _CLOSED = {
     ),
     **dict.fromkeys((".bmp", ".gif", ".webp", ".heic", ".dng", ".cr2", ".cr3", ".nef", ".arw"), "save it as a TIFF"),
 }
-"""Suffixes of what may hold images that are not read, and what to do."""
-_SMALL = re.compile(
+"""Suffixes of unsupported formats that may contain images -> the fix to suggest."""
+_PREVIEW_NAME = re.compile(
     r"(browse|thumb\w*|quicklook|qkl|preview|(?<![a-z])icon|[-_]ql|[-_]pvi|prev_\w+)(?=[-_.]|$)", re.IGNORECASE
 )
-"""In names of pictures that products bring along."""
-_DIMAP = re.compile(r"DIM_.*\.XML|METADATA\.DIM", re.IGNORECASE)
-_LOGO = re.compile(r"logo\w*\.(jpe?g|png|gif|bmp)$", re.IGNORECASE)
+"""Words in the names of the previews that come with products."""
+_DIMAP_NAME = re.compile(r"DIM_.*\.XML|METADATA\.DIM", re.IGNORECASE)
+_LOGO_NAME = re.compile(r"logo\w*\.(jpe?g|png|gif|bmp)$", re.IGNORECASE)
 
 
 @dataclass(frozen=True, order=True)
@@ -42,41 +42,41 @@ class File:
 
     @property
     def name(self) -> str:
-        """Without its folder."""
+        """The file name without its folder."""
         return PurePosixPath(self.member).name if self.member else self.path.name
 
     @property
     def stem(self) -> str:
-        """Without its suffix."""
+        """The file name without its suffix."""
         return PurePosixPath(self.name).stem
 
     @property
     def folder(self) -> str:
-        """What it lies in."""
+        """The containing folder, which may be inside an archive."""
         return f"{self.path}/{PurePosixPath(self.member).parent}" if self.member else str(self.path.parent)
 
     @property
     def parts(self) -> tuple[str, ...]:
-        """The names of all that it lies in, and its own."""
+        """The components of the path, including those inside an archive."""
         return self.path.parts + PurePosixPath(self.member).parts
 
     @property
     def names(self) -> list[str]:
-        """Its name, and those of what is around it, the nearest first: products may have theirs there."""
+        """The file name and the names of its three nearest folders, any of which may be the product name."""
         return list(reversed(self.parts[-4:]))
 
     def __str__(self) -> str:
         return f"{self.path}, {self.member}" if self.member else str(self.path)
 
-    def begins_with(self, words: bytes) -> bool:
-        """Whether its first lines have some words."""
+    def header_contains(self, marker: bytes) -> bool:
+        """Return True if the first 4000 bytes contain `marker`."""
         if self.member:
-            return words in self.read()[:4000]
+            return marker in self.read()[:4000]
         with self.path.open("rb") as stream:
-            return words in stream.read(4000)
+            return marker in stream.read(4000)
 
     def read(self) -> bytes:
-        """Its bytes; for documents."""
+        """Read the complete file, within the size limit for documents."""
         if not self.member:
             limits.DOCUMENT.check(self.path.stat().st_size, f"file {self}")
             return self.path.read_bytes()
@@ -89,13 +89,13 @@ class File:
             raise ItemError(f"file {self}", rule="must be readable", value=error, fix="copy it again") from error
 
 
-def _is_result(path: Path) -> bool:
-    """Whether a file is a picture of a run that was made in the folder of its scenes."""
+def _is_run_figure(path: Path) -> bool:
+    """Return True for a figure of a run that was made in the folder of its scenes."""
     return path.suffix == ".png" and (path.parent / "run.json").exists()
 
 
-def _below(folder: Path, walked: list[Path]) -> Iterator[Path]:
-    """All that lies below a folder, and behind its links to folders that neither hold nor lie in those `walked`."""
+def _walk(folder: Path, visited: list[Path]) -> Iterator[Path]:
+    """Yield all paths below a folder, following links to folders that do not overlap those in `visited`."""
     links = []
     for path in folder.rglob("*"):
         yield path
@@ -103,13 +103,13 @@ def _below(folder: Path, walked: list[Path]) -> Iterator[Path]:
             links.append(path)
     for link in sorted(links):
         target = link.resolve()
-        if not any(target.is_relative_to(other) or other.is_relative_to(target) for other in walked):
-            walked.append(target)
-            yield from _below(link, walked)
+        if not any(target.is_relative_to(other) or other.is_relative_to(target) for other in visited):
+            visited.append(target)
+            yield from _walk(link, visited)
 
 
 class Folder:
-    """The files below a folder that count.
+    """The relevant files below a folder. Readers claim images, so that each is used once.
 
     Parameters
     ----------
@@ -118,9 +118,9 @@ class Folder:
     Attributes
     ----------
     mtls, documents : list of File
-        MTL files of Landsat; XML and JSON.
+        Landsat's MTL files, and other XML and JSON documents.
     left_out : dict of str to str
-        What cannot be read, and why.
+        Files that cannot be read -> reason.
     """
 
     def __init__(self, root: Path) -> None:
@@ -128,63 +128,71 @@ class Folder:
         self.documents: list[File] = []
         self.left_out: dict[str, str] = {}
         self._by_folder: dict[str, list[tuple[str, File]]] = defaultdict(list)
-        self._taken: set[File] = set()
+        self._claimed: set[File] = set()
         self._previews: list[File] = []
-        closed: list[File] = []
+        unsupported: list[File] = []
         progress = Progress(f"folder {root}: %d files so far")
-        for number, path in enumerate(_below(root, [root.resolve()]), 1):
+        for number, path in enumerate(_walk(root, [root.resolve()]), 1):
             limits.FOLDER.check(number, f"folder {root}")
-            progress.at(number)
-            if any(part.endswith((".zarr", ".ledger")) for part in path.parts[:-1]) or _is_result(path):
+            progress.update(number)
+            if any(part.endswith((".zarr", ".ledger")) for part in path.parts[:-1]) or _is_run_figure(path):
                 continue
             if path.suffix.lower() == ".tar" and path.is_file():
                 self._add_archive(path)
-            elif path.suffix.lower() in _CLOSED and path.is_file():
-                closed.append(File(path))
+            elif path.suffix.lower() in _UNSUPPORTED_FORMATS and path.is_file():
+                unsupported.append(File(path))
             else:
                 self._add(File(path))
         for images in self._by_folder.values():
             images.sort()
-        forms = sorted(self.mtls, key=lambda mtl: [mtl.name.upper().endswith(end) for end in _MTL])
+        forms = sorted(self.mtls, key=lambda mtl: [mtl.name.upper().endswith(end) for end in _MTL_ENDINGS])
         self.mtls = sorted({(mtl.folder, mtl.stem.upper()): mtl for mtl in forms}.values())
         self.documents.sort()
-        self.drop(self._side_files([*self.left(), *self._previews, *closed]))
-        self._list_previews()
-        for file in (file for file in closed if file not in self._taken):
-            error = ItemError(f"file {file}", rule="is not read as it is", fix=_CLOSED[file.path.suffix.lower()])
+        self.claim(self._find_side_files([*self.unclaimed(), *self._previews, *unsupported]))
+        self._report_previews()
+        for file in (file for file in unsupported if file not in self._claimed):
+            error = ItemError(
+                f"file {file}",
+                rule="has a format that is not read directly",
+                fix=_UNSUPPORTED_FORMATS[file.path.suffix.lower()],
+            )
             self.left_out[str(file)] = str(error)
 
-    def _side_files(self, files: list[File]) -> Iterator[File]:
-        """The logos, masks and previews among some files that belong to an order of SPOT or Pléiades."""
-        products = {Path(document.folder) for document in self.documents if _DIMAP.fullmatch(document.name)}
+    def _find_side_files(self, files: list[File]) -> Iterator[File]:
+        """Yield the logos, masks and previews that belong to an order of SPOT or Pléiades."""
+        products = {Path(document.folder) for document in self.documents if _DIMAP_NAME.fullmatch(document.name)}
         # An order has a LIBRARY at each of its levels.
         orders = products | {parent for product in products for parent in product.parents}
         for file in files if products else ():
             folder = Path(file.folder)
             in_library = folder.name in ("LIBRARY", "MASKS") and folder.parent in orders
-            is_logo = _LOGO.search(file.name) and not orders.isdisjoint((folder, folder.parent))
-            if in_library or is_logo or (folder in products and _SMALL.search(file.stem)):
+            is_logo = _LOGO_NAME.search(file.name) and not orders.isdisjoint((folder, folder.parent))
+            if in_library or is_logo or (folder in products and _PREVIEW_NAME.search(file.stem)):
                 yield file
 
-    def _list_previews(self) -> None:
-        """Name what is called a preview and may be none: all but the small pictures of products."""
+    def _report_previews(self) -> None:
+        """Report files that are named like previews but may be images; the previews of products are not reported."""
         products = {document.folder for document in (*self.mtls, *self.documents)}
         for file in self._previews:
-            of_product = file.folder in products and file.name.lower().endswith((".jpg", ".jpeg", ".png"))
-            if not of_product and file not in self._taken and not any(part.endswith(".SAFE") for part in file.parts):
+            is_product_preview = file.folder in products and file.name.lower().endswith((".jpg", ".jpeg", ".png"))
+            if (
+                not is_product_preview
+                and file not in self._claimed
+                and not any(part.endswith(".SAFE") for part in file.parts)
+            ):
                 error = ItemError(f"file {file}", rule="is called a preview", fix="rename it, if it is the image")
                 self.left_out[str(file)] = str(error)
 
     def _add(self, file: File) -> None:
         suffix = PurePosixPath(file.name).suffix.lower()
-        is_image = suffix in IMAGES and not file.name.startswith(".")
-        if is_image and _SMALL.search(file.stem):
+        is_image = suffix in IMAGE_SUFFIXES and not file.name.startswith(".")
+        if is_image and _PREVIEW_NAME.search(file.stem):
             self._previews.append(file)
         elif is_image:
             self._by_folder[file.folder].append((file.name.upper(), file))
-        elif file.name.upper().endswith(_MTL):
+        elif file.name.upper().endswith(_MTL_ENDINGS):
             self.mtls.append(file)
-        elif suffix in _DOCUMENTS and not file.name.lower().endswith(".aux.xml"):
+        elif suffix in _DOCUMENT_SUFFIXES and not file.name.lower().endswith(".aux.xml"):
             self.documents.append(file)
 
     def _add_archive(self, path: Path) -> None:
@@ -198,25 +206,25 @@ class Folder:
             for file in members:
                 self._add(file)
         except (tarfile.TarError, OSError, EOFError) as error:
-            text = ItemError(f"file {path}", rule="must be a whole archive", value=error, fix="copy it again")
-            self.left_out[str(path)] = str(text)
+            problem = ItemError(f"file {path}", rule="must be a complete archive", value=error, fix="copy it again")
+            self.left_out[str(path)] = str(problem)
 
-    def take(self, mtl: File) -> list[File]:
-        """The images of one MTL file, which no other gets after it."""
+    def claim_for_mtl(self, mtl: File) -> list[File]:
+        """Claim and return the unclaimed images of one MTL file."""
         prefix = mtl.stem[: -len("_MTL")].upper()
         images = self._by_folder.get(mtl.folder, [])
         first, end = (
             bisect_left(images, name, key=lambda image: image[0]) for name in (prefix, prefix + chr(0x10FFFF))
         )
-        own = sorted(file for _, file in images[first:end] if file not in self._taken)
-        self._taken.update(own)
-        return own
+        claimed = sorted(file for _, file in images[first:end] if file not in self._claimed)
+        self._claimed.update(claimed)
+        return claimed
 
-    def drop(self, files: Iterable[File]) -> None:
-        """Images that somebody has looked at."""
-        self._taken.update(files)
+    def claim(self, files: Iterable[File]) -> None:
+        """Mark files as claimed."""
+        self._claimed.update(files)
 
-    def left(self) -> list[File]:
-        """Images that nobody has taken."""
-        every = (file for images in self._by_folder.values() for _, file in images)
-        return sorted(file for file in every if file not in self._taken)
+    def unclaimed(self) -> list[File]:
+        """List the images that have not been claimed."""
+        all_images = (file for images in self._by_folder.values() for _, file in images)
+        return sorted(file for file in all_images if file not in self._claimed)

@@ -11,52 +11,52 @@ import pystac
 from ...core._inputs.text import decoded
 from ...errors import ItemError
 from .. import sensors
-from .grouping import file_asset, item
-from .headers import header_of
+from .grouping import build_item, file_asset
+from .headers import read_header
 from .listing import File
 from .product_names import parsed
 
-_SPELLING = {
+_STAC_NAMES = {
     "CLOUD_COVER": "eo:cloud_cover",
     "CLOUD_COVER_LAND": "landsat:cloud_cover_land",
     "SUN_AZIMUTH": "view:sun_azimuth",
     "SUN_ELEVATION": "view:sun_elevation",
 }
-_NADIR = 0.5
-"""The roll below which a scene looks straight down [degrees]."""
+_MAX_NADIR_ROLL_DEG = 0.5
+"""A scene with a smaller roll counts as nadir-looking."""
 
 
-def fields_of(data: bytes, path: Any) -> dict[str, str]:
-    """The fields of an MTL file without their groups; of two with one name, that of the product's own level.
+def parse_fields(data: bytes, path: Any) -> dict[str, str]:
+    """Parse an MTL file into flat fields; where a name occurs twice, the product's own level wins.
 
     Raises
     ------
     ItemError
-        XML or JSON that is broken.
+        The XML or JSON is malformed.
     """
     what = f"file {path}"
     text = decoded(data, what, ItemError).lstrip()
     if text.startswith("<"):
         groups = parsed(data, what).iter()
-        found = [(group.tag, part.tag, part.text or "") for group in groups for part in group if len(part) == 0]
+        entries = [(group.tag, part.tag, part.text or "") for group in groups for part in group if len(part) == 0]
     elif text.startswith("{"):
         try:
-            found = list(_leaves(json.loads(text), ""))
+            entries = list(_leaves(json.loads(text), ""))
         except (ValueError, RecursionError) as error:
             raise ItemError(what, rule="must be JSON", value=error, fix="copy it again") from error
     else:
         lines = (line.partition("=") for line in text.splitlines())
-        found = [("", key.strip(), value) for key, equals, value in lines if equals]
+        entries = [("", key.strip(), value) for key, equals, value in lines if equals]
     fields: dict[str, str] = {}
     # Level 2 repeats the fields of Level 1, and programs that save JSON may sort those to the front.
-    for _, key, value in sorted(found, key=lambda field: field[0].startswith("LEVEL1_")):
+    for _, key, value in sorted(entries, key=lambda field: field[0].startswith("LEVEL1_")):
         if key not in ("GROUP", "END_GROUP"):
             fields.setdefault(key, value.strip().strip('"'))
     return fields
 
 
 def _leaves(group: Mapping[str, Any], name: str) -> Iterator[tuple[str, str, str]]:
-    """Group, name and value of each field of a JSON document."""
+    """Yield group, name and value of each field of a JSON document."""
     for key, value in group.items():
         if isinstance(value, Mapping):
             yield from _leaves(value, key)
@@ -65,16 +65,23 @@ def _leaves(group: Mapping[str, Any], name: str) -> Iterator[tuple[str, str, str
 
 
 def landsat_item(mtl: File, images: list[File]) -> pystac.Item:
-    """The item of an MTL file and the images beside it.
+    """Build the item of an MTL file and its band files.
 
     Raises
     ------
     ItemError
-        The file lacks a field, is of MSS, or has none of its images.
+        The file lacks a field, is of MSS, or has no band file next to it.
     """
-    fields = fields_of(mtl.read(), mtl)
-    aside = fields.get("NADIR_OFFNADIR", "").upper() == "OFFNADIR"
-    needed = ("SPACECRAFT_ID", "SENSOR_ID", "DATE_ACQUIRED", "WRS_PATH", "WRS_ROW", *(["ROLL_ANGLE"] if aside else []))
+    fields = parse_fields(mtl.read(), mtl)
+    is_off_nadir = fields.get("NADIR_OFFNADIR", "").upper() == "OFFNADIR"
+    needed = (
+        "SPACECRAFT_ID",
+        "SENSOR_ID",
+        "DATE_ACQUIRED",
+        "WRS_PATH",
+        "WRS_ROW",
+        *(["ROLL_ANGLE"] if is_off_nadir else []),
+    )
     missing = [name for name in needed if name not in fields]
     if missing:
         raise ItemError(f"file {mtl}", rule=f"must hold {', '.join(missing)}", fix="use the MTL of the Landsat product")
@@ -85,7 +92,7 @@ def landsat_item(mtl: File, images: list[File]) -> pystac.Item:
         raise ItemError(
             f"file {mtl}", rule=f"must be TM, ETM+ or OLI of {list(platforms)}", value=value, fix="leave it out"
         )
-    assets = _assets(fields, images, platforms[platform].bands)
+    assets = _build_assets(fields, images, platforms[platform].bands)
     if not assets:
         raise ItemError(
             f"file {mtl}",
@@ -97,10 +104,10 @@ def landsat_item(mtl: File, images: list[File]) -> pystac.Item:
     date = datetime.fromisoformat(f"{fields['DATE_ACQUIRED']}T{time}").replace(tzinfo=UTC)
     name = fields.get("LANDSAT_PRODUCT_ID") or fields.get("LANDSAT_SCENE_ID") or mtl.stem[: -len("_MTL")]
     level = "landsat-c2-l2" if "_L2" in name else "landsat-c2-l1" if "_02_" in name else "landsat-c1-l1"
-    return item(name, date, _properties(fields, platform), assets, level)
+    return build_item(name, date, _build_properties(fields, platform), assets, level)
 
 
-def _properties(fields: Mapping[str, str], platform: str) -> dict[str, Any]:
+def _build_properties(fields: Mapping[str, str], platform: str) -> dict[str, Any]:
     properties: dict[str, Any] = {
         "platform": platform,
         "instruments": fields["SENSOR_ID"].lower().split("_"),
@@ -112,15 +119,19 @@ def _properties(fields: Mapping[str, str], platform: str) -> dict[str, Any]:
     if "COLLECTION_NUMBER" in fields:
         properties["landsat:collection_number"] = fields["COLLECTION_NUMBER"].zfill(2)
     # -1 means that it was not computed.
-    properties |= {new: float(fields[old]) for old, new in _SPELLING.items() if float(fields.get(old, -1)) != -1}
+    properties |= {
+        stac_name: float(fields[mtl_name])
+        for mtl_name, stac_name in _STAC_NAMES.items()
+        if float(fields.get(mtl_name, -1)) != -1
+    }
     if "view:sun_azimuth" in properties:
         properties["view:sun_azimuth"] %= 360  # an MTL counts from -180 to 180 degrees
-    if abs(roll := float(fields.get("ROLL_ANGLE", 0))) >= _NADIR:
+    if abs(roll := float(fields.get("ROLL_ANGLE", 0))) >= _MAX_NADIR_ROLL_DEG:
         properties |= {"view:off_nadir": abs(roll), "ogive:roll": roll}
     return properties
 
 
-def _assets(
+def _build_assets(
     fields: Mapping[str, str], images: list[File], bands: Mapping[str, tuple[str, ...]]
 ) -> dict[str, pystac.Asset]:
     names = {key: name for name, keys in bands.items() for key in keys}
@@ -132,8 +143,8 @@ def _assets(
         if not field.startswith("FILE_NAME_") or name is None:
             continue
         # Not followed by a digit, or band 1 would also find band 10.
-        begin = Path(file).stem.upper()
-        path = next((p for p, stem in stems if stem.startswith(begin) and not stem[len(begin) :][:1].isdigit()), None)
+        prefix = Path(file).stem.upper()
+        path = next((p for p, stem in stems if stem.startswith(prefix) and not stem[len(prefix) :][:1].isdigit()), None)
         if path:
             extra: dict[str, Any] = {}
             if f"REFLECTANCE_MULT_BAND_{number}" in fields:
@@ -144,8 +155,8 @@ def _assets(
 
 
 def _band_asset(file: File, extra: dict[str, Any]) -> pystac.Asset:
-    """The asset of a band, with the grid of its file."""
-    header = header_of(file.path, file.member, satellite=True)
+    """Build the asset of a band, with the grid of its file."""
+    header = read_header(file.path, file.member, satellite=True)
     if header.transform is None or header.crs is None:
         raise ItemError(
             f"file {header.path}",

@@ -1,7 +1,7 @@
-"""What products their makers' names and documents tell: satellite, moment, place, sun.
+"""Metadata from product names and sidecar documents: satellite, time, tile, sun angles.
 
-Each reader below knows one maker. It gets a file and returns a `Recording`, or None where the file is not of its kind.
-The documents of Landsat are read in `_mtl`, those of SPOT and Pléiades in `_dimap`.
+Each parser below handles one provider. It takes a file and returns a `Recording`, or None if the file is not that
+provider's. Landsat's documents are read in `mtl`, those of SPOT and Pléiades in `dimap`.
 """
 
 import json
@@ -37,47 +37,47 @@ PLANET_BANDS = {
     4: ("blue", "green", "red", "nir"),
     8: ("coastal", "blue", "green_i", "green", "yellow", "red", "rededge", "nir"),
 }
-"""Bands of PlanetScope, by their number."""
+"""Band order of PlanetScope files, by their number of bands."""
 
 
 @dataclass(frozen=True)
 class Recording:
-    """What is known of an image beside its pixels.
+    """The acquisition metadata of an image.
 
     Parameters
     ----------
     collection : str
-        Of `catalogs/sensors`.
+        A collection of `catalogs/sensors`.
     when : datetime
-    place : str
-        Tile, or path and row; images of other places are other scenes.
+    tile : str
+        Tile, or path and row; images that differ in it are different scenes.
     scene : str
-        How the maker calls the scene.
+        The provider's id of the scene.
     properties : dict
-        Of its item.
+        Properties for the STAC item.
     bands : tuple of str
-        Names of the bands, where the maker says them beside the file.
+        Band names, if a sidecar document lists them.
     scaled : bool
-        Whether the numbers are those of the product, which a scale turns into reflectance.
+        True if the values are the product's DN, which its scale turns into reflectance.
     """
 
     collection: str
     when: datetime
-    place: str = ""
+    tile: str = ""
     scene: str = ""
     properties: Mapping[str, Any] = field(default_factory=dict)
     bands: tuple[str, ...] = ()
     scaled: bool = True
 
 
-def sentinel2(file: File, relative_orbit: int | None) -> Recording | None:
-    """Sentinel-2: products, their bands, exports of Earth Engine, and the names of cloud-optimised copies."""
+def parse_sentinel2(file: File, relative_orbit: int | None) -> Recording | None:
+    """Parse Sentinel-2 names: products, their bands, Earth Engine exports and cloud-optimised copies."""
     safe = _SAFE.search(file.member or str(file.path))
     names = [safe[0]] if safe else file.names
-    return next(filter(None, (_sentinel2(name, safe is not None, relative_orbit) for name in names)), None)
+    return next(filter(None, (_parse_sentinel2_name(name, safe is not None, relative_orbit) for name in names)), None)
 
 
-def _sentinel2(name: str, is_safe: bool, relative_orbit: int | None) -> Recording | None:
+def _parse_sentinel2_name(name: str, is_safe: bool, relative_orbit: int | None) -> Recording | None:
     letter = level = ""
     if match := _S2.search(name):
         letter, level, date, tile = match.groups()
@@ -87,39 +87,43 @@ def _sentinel2(name: str, is_safe: bool, relative_orbit: int | None) -> Recordin
         date, tile = match.groups()
     elif match := _S2_TILE.search(name):
         tile, date = match.groups()
-    elif (match := _S2_BROWSER.search(name)) and len(found := readings(name)) == 1:
-        about: dict[str, Any] = {"platform": "sentinel-2", "constellation": "sentinel-2", "instruments": ["msi"]}
-        about |= {} if relative_orbit is None else {"sat:relative_orbit": relative_orbit}
-        return Recording(f"sentinel-2-{match[1].lower()}", found[0], "", "", about, scaled=False)
+    elif (match := _S2_BROWSER.search(name)) and len(candidates := readings(name)) == 1:
+        browser_properties: dict[str, Any] = {
+            "platform": "sentinel-2",
+            "constellation": "sentinel-2",
+            "instruments": ["msi"],
+        }
+        browser_properties |= {} if relative_orbit is None else {"sat:relative_orbit": relative_orbit}
+        return Recording(f"sentinel-2-{match[1].lower()}", candidates[0], "", "", browser_properties, scaled=False)
     else:
         return None
     tile = tile.zfill(5)
-    properties = odata.described(letter, tile, f"{name}.SAFE" if is_safe else name)
+    properties = odata.sentinel2_properties(letter, tile, f"{name}.SAFE" if is_safe else name)
     if relative_orbit is not None:
         properties["sat:relative_orbit"] = relative_orbit
     when = datetime.strptime(date, "%Y%m%dT%H%M%S" if "T" in date else "%Y%m%d").replace(tzinfo=UTC)
     return Recording(f"sentinel-2-{(level or 'l1c').lower()}", when, tile, name if is_safe else match[0], properties)
 
 
-def landsat(file: File) -> Recording | None:
-    """Landsat without its MTL file: what the name of the product, of the scene or of an export says."""
-    return next(filter(None, (_landsat(name, file) for name in file.names)), None)
+def parse_landsat(file: File) -> Recording | None:
+    """Parse the name of a Landsat product, scene or export that has no MTL file."""
+    return next(filter(None, (_parse_landsat_name(name, file) for name in file.names)), None)
 
 
-def _landsat(name: str, file: File) -> Recording | None:
+def _parse_landsat_name(name: str, file: File) -> Recording | None:
     if match := _LANDSAT.search(name):
-        kind, unit, level, path, row, date, number = match.groups()
+        instrument, satellite, level, path, row, date, number = match.groups()
         when = datetime.strptime(date, "%Y%m%d")
     elif match := _LANDSAT_ENGINE.search(name):
-        kind, unit, path, row, date = match.groups()
+        instrument, satellite, path, row, date = match.groups()
         when, level, number = datetime.strptime(date, "%Y%m%d"), "L2" if "SR_" in file.name else "L1", "02"
     elif match := _LANDSAT_SCENE.search(name):
-        kind, unit, path, row, year, day = match.groups()
+        instrument, satellite, path, row, year, day = match.groups()
         when, level, number = datetime(int(year), 1, 1) + timedelta(days=int(day) - 1), "L1", ""
     else:
         return None
-    platform = f"landsat-{int(unit)}"
-    if kind == "LM" or platform not in sensors.sensors()["landsat"].platforms:
+    platform = f"landsat-{int(satellite)}"
+    if instrument == "LM" or platform not in sensors.sensors()["landsat"].platforms:
         raise ItemError(f"file {file}", rule="must be TM, ETM+ or OLI", value=match[0], fix="leave it out")
     collection = "landsat-c2-l2" if level.startswith("L2") else "landsat-c2-l1" if number == "02" else "landsat-c1-l1"
     properties = {"platform": platform, "constellation": "landsat", "landsat:wrs_path": path, "landsat:wrs_row": row}
@@ -127,33 +131,33 @@ def _landsat(name: str, file: File) -> Recording | None:
     return Recording(collection, when.replace(tzinfo=UTC), path + row, match[0], properties)
 
 
-def planet(file: File, documents: Mapping[str, File]) -> Recording | None:
-    """PlanetScope: the name, and the JSON beside it."""
+def parse_planet(file: File, documents: Mapping[str, File]) -> Recording | None:
+    """Parse a PlanetScope name and its sidecar JSON."""
     match = _PLANET.search(file.name)
     if not match or not _PLANET_KIND.search(file.name[match.end(1) :]):
         return None
     when = datetime.strptime(match[1][:15], "%Y%m%d_%H%M%S").replace(tzinfo=UTC)
     properties: dict[str, Any] = {"platform": "planetscope", "constellation": "planetscope", "instruments": ["psb"]}
-    beside = documents.get(f"{match[1]}_metadata.json") or documents.get(f"{match[1]}.json")
-    if beside is not None:
-        said = _json(beside).get("properties", {})
-        for new, old in (
+    sidecar = documents.get(f"{match[1]}_metadata.json") or documents.get(f"{match[1]}.json")
+    if sidecar is not None:
+        metadata = _read_json(sidecar).get("properties", {})
+        for stac_name, planet_name in (
             ("view:sun_azimuth", "sun_azimuth"),
             ("view:sun_elevation", "sun_elevation"),
             ("eo:cloud_cover", "cloud_percent"),
         ):
-            if isinstance(said.get(old), int | float):
-                properties[new] = float(said[old])
-        if "eo:cloud_cover" not in properties and isinstance(said.get("cloud_cover"), int | float):
-            properties["eo:cloud_cover"] = 100.0 * float(said["cloud_cover"])  # a share there
-        if said.get("acquired"):
-            acquired = moment(said["acquired"], f"file {beside}, field acquired", ItemError)
+            if isinstance(metadata.get(planet_name), int | float):
+                properties[stac_name] = float(metadata[planet_name])
+        if "eo:cloud_cover" not in properties and isinstance(metadata.get("cloud_cover"), int | float):
+            properties["eo:cloud_cover"] = 100.0 * float(metadata["cloud_cover"])  # a fraction in Planet's JSON
+        if metadata.get("acquired"):
+            acquired = moment(metadata["acquired"], f"file {sidecar}, field acquired", ItemError)
             when = acquired.replace(microsecond=0) if has_time(acquired) else when
     return Recording("planetscope", when, "", match[1], properties)
 
 
-def aster(file: File) -> Recording | None:
-    """ASTER: the moment in names of the land archive, AST_L1T_003MMDDYYYYhhmmss_..."""
+def parse_aster(file: File) -> Recording | None:
+    """Parse the time in ASTER names of the land archive, AST_L1T_003MMDDYYYYhhmmss_..."""
     match = _ASTER.search(file.name)
     if not match:
         return None
@@ -163,34 +167,34 @@ def aster(file: File) -> Recording | None:
     return Recording("aster-l1t", when, "", match[0].rstrip("_"), properties)
 
 
-def safe_sun(documents: Iterable[File]) -> dict[str, dict[str, float]]:
-    """Sun and clouds of Sentinel-2 products, by their names, from the documents in their folders."""
-    found: dict[str, dict[str, float]] = {}
+def read_safe_metadata(documents: Iterable[File]) -> dict[str, dict[str, float]]:
+    """Read sun angles and cloud cover from the documents of Sentinel-2 SAFE products, by product name."""
+    by_product: dict[str, dict[str, float]] = {}
     for document in documents:
         product = _SAFE.search(document.member or str(document.path))
         if not product or not re.fullmatch(r"MTD_(TL|MSIL\w\w)\.xml", document.name):
             continue
         root = parsed(document.read(), f"file {document}")
         sun = next(root.iter("Mean_Sun_Angle"), None)
-        values = found.setdefault(product[0], {})
+        values = by_product.setdefault(product[0], {})
         if sun is not None:
             values["view:sun_elevation"] = 90.0 - float(first_text(sun, "ZENITH_ANGLE"))
             values["view:sun_azimuth"] = float(first_text(sun, "AZIMUTH_ANGLE"))
         cloud = first_text(root, "Cloud_Coverage_Assessment")
         if cloud:
             values["eo:cloud_cover"] = float(cloud)
-    return found
+    return by_product
 
 
-def requested(document: File) -> list[datetime]:
-    """The time of a download of Sentinel Hub, from the request that it keeps beside the image."""
-    text = json.dumps(_json(document))
+def read_request_dates(document: File) -> list[datetime]:
+    """Read the possible dates of a Sentinel Hub download from the request that is saved with the image."""
+    text = json.dumps(_read_json(document))
     time_range = re.search(r'"timeRange": \{"from": "([^"]+)", "to": "([^"]+)"', text)
     return readings(f"{time_range[1]} {time_range[2]}") if time_range else []
 
 
 def parsed(data: bytes, what: str) -> ET.Element:
-    """The root of an XML document, which defines no entities.
+    """Parse an XML document, refusing entities and document types.
 
     Raises
     ------
@@ -206,11 +210,11 @@ def parsed(data: bytes, what: str) -> ET.Element:
 
 
 def first_text(root: ET.Element, tag: str) -> str:
-    """The first text of that name, at whatever depth."""
+    """Return the text of the first element with this tag, at any depth."""
     return next(((part.text or "").strip() for part in root.iter(tag)), "")
 
 
-def _json(file: File) -> dict[str, Any]:
+def _read_json(file: File) -> dict[str, Any]:
     try:
         document = json.loads(decoded(file.read(), f"file {file}", ItemError))
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""Images in the geometry of their sensor, which no coordinate system or pixel size puts on a map.
+"""Detection of images in sensor geometry, which no coordinate system or pixel size can put on a map.
 
 Terrain shifts their pixels by amounts that depend on the view, and matching would report that as motion.
 """
@@ -8,21 +8,21 @@ from typing import Any
 
 from ...errors import ItemError
 
-_LEVELS = {
+_RAW_LEVELS = {
     "Planet's level 1 (basic)": re.compile(r"\d{8}_\d{6}\w*?_(1[AB]_|basic_)", re.IGNORECASE),
     "Maxar's level 1 (basic)": re.compile(r"\d{8}-[A-Z]1[AB][A-Z](?![A-Z0-9])", re.IGNORECASE),
     "Airbus's level SENSOR": re.compile(r"IMG_(PHR|SPOT|PNEO)\w*?_[\w-]*_SEN_", re.IGNORECASE),
     "ASTER's level 1A": re.compile(r"AST_?L1A", re.IGNORECASE),
 }
-"""Raw levels by the names of their files. Orthorectified copies often keep the name, so the grid decides."""
+"""File name patterns of raw levels. Orthorectified copies often retain the name, so the grid decides."""
 _ASTER_1B = re.compile(r"AST_?L1B(?!.*(ortho|mapproj))", re.IGNORECASE)
-"""This level has a map's grid without a correction for terrain, so only the name tells."""
-_LONGEST = 100_000
+"""This level has a map grid but no terrain correction, so only the name identifies it."""
+_MAX_RAW_SIDE_PX = 100_000
 """No raw scene has more pixels along a side."""
 
 
-def raw_geometry(what: str, evidence: str) -> ItemError:
-    """The error for an image that has to be orthorectified."""
+def raw_geometry_error(what: str, evidence: str) -> ItemError:
+    """Return the error for an image that has to be orthorectified."""
     return ItemError(
         what,
         rule="is in the geometry of its sensor, not on a map",
@@ -32,33 +32,33 @@ def raw_geometry(what: str, evidence: str) -> ItemError:
     )
 
 
-def assert_on_a_map(file: Any, name: str, what: str) -> None:
-    """Refuse an image in the geometry of its sensor; pictures that have no place at all pass.
+def assert_not_raw(file: Any, name: str, what: str) -> None:
+    """Refuse an image in sensor geometry; pictures without any georeferencing pass.
 
     Parameters
     ----------
     file : rasterio dataset
     name : str
-        Of the file, without its folder.
+        The file name without its folder.
     what : str
-        How the error calls it.
+        The subject of the error message.
 
     Raises
     ------
     ItemError
     """
     if _ASTER_1B.search(name):
-        raise raw_geometry(what, "ASTER's level 1B")
+        raise raw_geometry_error(what, "ASTER's level 1B")
     grid, crs = file.transform, file.crs
-    placed = bool(crs) and not grid.is_identity
-    if level := next((level for level, pattern in _LEVELS.items() if pattern.search(name)), ""):
-        # Some raw files come with a rough place: turned along the track, or in degrees beside their camera model.
-        if not placed or grid.b or grid.d or (crs.is_geographic and file.tags(ns="RPC")):
-            raise raw_geometry(what, level)
+    is_georeferenced = bool(crs) and not grid.is_identity
+    if level := next((level for level, pattern in _RAW_LEVELS.items() if pattern.search(name)), ""):
+        # Some raw files are roughly georeferenced: rotated along the track, or in degrees with a camera model.
+        if not is_georeferenced or grid.b or grid.d or (crs.is_geographic and file.tags(ns="RPC")):
+            raise raw_geometry_error(what, level)
     # The world file of a raw image counts pixels.
-    elif not placed and abs(grid.a) == abs(grid.e) == 1 and max(abs(grid.c), abs(grid.f)) < _LONGEST:
+    elif not is_georeferenced and abs(grid.a) == abs(grid.e) == 1 and max(abs(grid.c), abs(grid.f)) < _MAX_RAW_SIDE_PX:
         if file.tags(ns="RPC"):
-            raise raw_geometry(what, "a camera model (RPC) and no grid")
+            raise raw_geometry_error(what, "a camera model (RPC) and no grid")
         if file.gcps[0]:
             raise ItemError(
                 what,

@@ -1,8 +1,7 @@
-"""Documents of others -> STAC items: what a catalogue, an answer or a file holds.
+"""Untrusted JSON -> STAC items: static catalogues, API responses and files of items.
 
-What they say is not believed further than it must be: an address leads to no other host and to no file of this machine,
-a catalogue on disk to nothing outside its folder, and a file of items names images in its folder or in the one that the
-user gives (SECURITY.md).
+Links are restricted (SECURITY.md): a URL may lead neither to another host nor to a local file, a catalogue on disk may
+not leave its folder, and a file of items may name images only in its folder or in one that the user specifies.
 """
 
 import json
@@ -16,71 +15,71 @@ from pystac.stac_io import DefaultStacIO
 
 from ...core import limits
 from ...core._inputs.urls import is_rooted, is_web, lies_in, local_path, scheme_of, without_secrets
+from ...core._runtime.progress import Progress
 from ...errors import ItemError, SearchError
-from .._progress import Progress
 from . import odata
 
 
 class FolderIO(DefaultStacIO):
-    """Reads a catalogue on disk, and nothing outside its folder."""
+    """Reader of a catalogue on disk that refuses paths outside its folder."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
         self.folder = folder
 
     def read_text_from_href(self, href: str) -> str:
-        """The document at a path."""
+        """Read the document at a path."""
         if not lies_in(href, self.folder):
             raise SearchError(
                 f"catalogue in {self.folder}",
                 rule="must not lead out of its folder",
                 value=without_secrets(href),
-                fix="name that place as the source, if you trust it",
+                fix="use that location as the source, if you trust it",
             )
-        return text_of(local_path(href).read_bytes())
+        return decode_json(local_path(href).read_bytes())
 
 
-def text_of(body: bytes | bytearray, errors: str = "strict") -> str:
-    """JSON as text, also in UTF-16 and with a byte-order mark, as editors save it."""
+def decode_json(body: bytes | bytearray, errors: str = "strict") -> str:
+    """Decode JSON bytes, including UTF-16 and byte-order marks, which editors may write."""
     return body.decode(json.detect_encoding(bytes(body[:4])), errors)
 
 
-def catalogue_items(doc: Any, href: str | Path, stac_io: pystac.StacIO, name: str) -> list[pystac.Item] | None:
-    """All items of a static catalogue; None where the document is none."""
-    kinds: dict[str, Any] = {"Catalog": pystac.Catalog, "Collection": pystac.Collection}
-    kind = kinds.get(str(doc.get("type"))) if isinstance(doc, dict) else None
-    return None if kind is None else items_below(kind.from_file(href, stac_io=stac_io), name)
+def read_catalogue(doc: Any, href: str | Path, stac_io: pystac.StacIO, name: str) -> list[pystac.Item] | None:
+    """Read all items of a static catalogue; return None if the document is not a catalogue."""
+    classes: dict[str, Any] = {"Catalog": pystac.Catalog, "Collection": pystac.Collection}
+    catalogue_class = classes.get(str(doc.get("type"))) if isinstance(doc, dict) else None
+    return None if catalogue_class is None else collect_items(catalogue_class.from_file(href, stac_io=stac_io), name)
 
 
-def items_below(catalogue: pystac.Catalog, name: str) -> list[pystac.Item]:
-    """The items of a catalogue and of all below it, each of which is read once, whatever its links say."""
+def collect_items(catalogue: pystac.Catalog, name: str) -> list[pystac.Item]:
+    """Collect the items of a catalogue and its descendants. Each is read once, even if links form a cycle."""
     items: list[pystac.Item] = []
-    waiting, known = [catalogue], {catalogue.get_self_href()}
+    pending, visited = [catalogue], {catalogue.get_self_href()}
     progress = Progress(f"{name}: %d scenes in %d catalogues so far")
-    while waiting:
-        current = waiting.pop()
+    while pending:
+        current = pending.pop()
         for item in current.get_items():
             items.append(item)
             limits.ITEMS.check(len(items), name)
-            progress.at(len(items), len(known))
-        below = []
+            progress.update(len(items), len(visited))
+        children = []
         for child in current.get_children():
-            if child.get_self_href() is None or child.get_self_href() not in known:
-                known.add(child.get_self_href())
-                below.append(child)
-                limits.COLLECTIONS.check(len(known) + len(waiting), name)
-        waiting += reversed(below)
+            if child.get_self_href() is None or child.get_self_href() not in visited:
+                visited.add(child.get_self_href())
+                children.append(child)
+                limits.COLLECTIONS.check(len(visited) + len(pending), name)
+        pending += reversed(children)
     return items
 
 
-def items_of(doc: Any, name: str) -> list[pystac.Item]:
-    """The items in a document, of which there must be one."""
+def parse_items(doc: Any, name: str) -> list[pystac.Item]:
+    """Parse the items of a document; raise SearchError if it has none."""
     if odata.is_odata(doc):
-        items = odata.items_of(doc)
+        items = odata.to_items(doc)
     else:
-        found = list(features(doc))
-        limits.ITEMS.check(len(found), f"source {name}")
-        items = [pystac.Item.from_dict(d) for d in found]
+        item_dicts = list(iter_features(doc))
+        limits.ITEMS.check(len(item_dicts), f"source {name}")
+        items = [pystac.Item.from_dict(d) for d in item_dicts]
     if not items:
         raise SearchError(
             f"source {name}", rule="must hold STAC items", value="none", fix="give items, not outlines or a collection"
@@ -88,34 +87,34 @@ def items_of(doc: Any, name: str) -> list[pystac.Item]:
     return items
 
 
-def features(doc: Any) -> Iterator[dict[str, Any]]:
-    """The STAC items in a document: an item, a FeatureCollection, or a list of either (recorded pages)."""
+def iter_features(doc: Any) -> Iterator[dict[str, Any]]:
+    """Yield the STAC items of a document: an item, a FeatureCollection, or a list of either (recorded pages)."""
     if isinstance(doc, list):
         for part in doc:
-            yield from features(part)
+            yield from iter_features(part)
     elif isinstance(doc, dict) and doc.get("type") == "FeatureCollection":
-        yield from features(doc.get("features", []))
+        yield from iter_features(doc.get("features", []))
     elif isinstance(doc, dict) and doc.get("type") == "Feature" and "stac_version" in doc:
         yield doc
 
 
-def absolute(item: pystac.Item, home: str, files: Path | None) -> pystac.Item:
-    """Asset paths relative to the item (or to where it came from) -> absolute, so that the item can travel.
+def absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
+    """Make asset paths absolute, so that workers can use them; they are relative to the item or to `origin`.
 
     Raises
     ------
     ItemError
-        An asset that is a file of this machine, and not in the folder `files`; None: from elsewhere, so in no folder.
+        An asset is a local file outside the folder `files`. With None, no local file is allowed.
     """
-    own = item.get_self_href()
-    # An item that says that it comes from elsewhere is one from elsewhere, also in a file.
-    base, files = (own, None) if own and is_web(own) else (home, files)
+    self_href = item.get_self_href()
+    # An item whose self link is a URL counts as remote, even if it was read from a file.
+    base, files = (self_href, None) if self_href and is_web(self_href) else (origin, files)
     for key, asset in item.assets.items():
         href = asset.href if isinstance(asset.href, str) else ""
         if not scheme_of(href) and not is_rooted(href):
             asset.href = href = urljoin(base, href) if is_web(base) else (local_path(base).parent / href).as_posix()
         if scheme_of(href) not in ("", "file"):
-            continue  # what kinds of addresses are read at all is up to `open_cube`
+            continue  # `open_cube` decides which URL schemes are allowed
         if files is None or not lies_in(href, files):
             raise ItemError(
                 f"item {item.id!r}, asset {key!r}",
@@ -123,6 +122,6 @@ def absolute(item: pystac.Item, home: str, files: Path | None) -> pystac.Item:
                 if files is None
                 else f"names a file outside {files}",
                 value=href,
-                fix="leave the item out" if files is None else "say files=<folder of the images>",
+                fix="leave the item out" if files is None else "set files=<folder of the images>",
             )
     return item

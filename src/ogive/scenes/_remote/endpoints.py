@@ -1,4 +1,4 @@
-"""The archives that ogive knows by name: addresses, collections, signers, from `catalogs/stac.yaml`."""
+"""The archives that ogive knows by name: URLs, collections and signers from `catalogs/stac.yaml`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from ..sensors import catalog_folder
 
 @dataclass(frozen=True)
 class Endpoint:
-    """A STAC API of `catalogs/stac.yaml`: level -> collection of this endpoint, and the name of its signer."""
+    """A STAC API of `catalogs/stac.yaml`: its URL, its collection for each level, and the name of its signer."""
 
     name: str
     url: str
@@ -21,14 +21,14 @@ class Endpoint:
 
 
 @cache
-def _document() -> dict[str, Any]:
+def _load_catalog() -> dict[str, Any]:
     document: dict[str, Any] = yaml.safe_load((catalog_folder() / "stac.yaml").read_text(encoding="utf-8"))
     return document
 
 
 @cache
 def endpoints() -> dict[str, Endpoint]:
-    """The STAC endpoints of `catalogs/stac.yaml`, by name.
+    """Return the STAC endpoints of `catalogs/stac.yaml`, by name.
 
     Examples
     --------
@@ -36,32 +36,32 @@ def endpoints() -> dict[str, Endpoint]:
     'sentinel-2-l2a'
     """
     by_name = {}
-    for name in _document()["aliases"]:
-        data = _document()["data"][f"{name}-api"]
+    for name in _load_catalog()["aliases"]:
+        data = _load_catalog()["data"][f"{name}-api"]
         by_name[name] = Endpoint(name, data["kwargs"]["url"], **data["metadata"])
     return by_name
 
 
 @cache
 def buckets() -> dict[str, str]:
-    """Buckets of AWS whose requester pays, and their regions.
+    """Return the AWS region of each requester-pays bucket.
 
     Examples
     --------
     >>> buckets()["usgs-landsat"]
     'us-west-2'
     """
-    return dict(_document()["metadata"].get("buckets", {}))
+    return dict(_load_catalog()["metadata"].get("buckets", {}))
 
 
 @cache
 def signers() -> dict[str, dict[str, Any]]:
-    """What `catalogs/stac.yaml` says of each signer, by name.
+    """Return the settings of each signer in `catalogs/stac.yaml`, by name.
 
     Examples
     --------
     >>> signers()["usgs"]["kind"]
     's3'
     """
-    named: dict[str, dict[str, Any]] = _document()["metadata"]["signers"]
-    return named
+    by_name: dict[str, dict[str, Any]] = _load_catalog()["metadata"]["signers"]
+    return by_name

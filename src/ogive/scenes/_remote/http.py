@@ -1,4 +1,4 @@
-"""Answers of one host: whole, in time, and of a bounded size."""
+"""HTTP requests to a single host, with limits on the duration and size of each response."""
 
 import threading
 from collections.abc import Callable
@@ -13,35 +13,35 @@ from urllib3.util import Retry
 from ...core import limits, options
 from ...core._inputs.untrusted import without_secrets
 from ...errors import SearchError
-from .documents import text_of
+from .documents import decode_json
 
-BACKOFF = 0.5
-"""Waiting time of the retries [s]: 0, 1, 2, 4, 8."""
-RETRIES = 5
-"""Of a server that refuses or is busy; one that is silent is asked `options.attempts` times."""
-_PART = 1 << 16
-"""Bytes of an answer that are taken at a time."""
+BACKOFF_S = 0.5
+"""Backoff factor of the retries, which then wait 0, 1, 2, 4 and 8 s."""
+MAX_RETRIES = 5
+"""Retries if a server refuses or is busy. An unresponsive server gets `options.attempts` attempts."""
+_CHUNK_BYTES = 1 << 16
+"""Size of the chunks in which a response is read."""
 
 
 class HostIO(StacApiIO):
-    """Asks one host only, whatever its links and redirections say."""
+    """STAC client I/O that is restricted to one host, including links and redirects."""
 
     def __init__(self, url: str) -> None:
         current = options.current()
-        # 429 and 5xx pass after a while; POST is repeated as well, because a search changes nothing.
+        # 429 and 5xx are transient; POST is repeated as well, because a search changes nothing.
         retry = Retry(
-            total=RETRIES,
-            read=min(RETRIES, max(0, current.attempts - 1)),
-            backoff_factor=BACKOFF,
+            total=MAX_RETRIES,
+            read=min(MAX_RETRIES, max(0, current.attempts - 1)),
+            backoff_factor=BACKOFF_S,
             status_forcelist=(429, 500, 502, 503, 504),
             allowed_methods=None,
         )
         super().__init__(max_retries=retry, timeout=current.timeout)
-        self.patience = current.timeout
-        # Until the first word of an answer, however slowly its head comes.
-        self.until_begun = current.timeout * max(1, current.attempts) + BACKOFF * 2**RETRIES
+        self.timeout_s = current.timeout
+        # Covers all attempts up to the end of the response headers, however slowly these arrive.
+        self.header_timeout_s = current.timeout * max(1, current.attempts) + BACKOFF_S * 2**MAX_RETRIES
         self.host = urlsplit(url).netloc.rpartition("@")[2].lower()
-        self.session.hooks["response"].append(self._stay)
+        self.session.hooks["response"].append(self._check_redirect)
 
     def request(
         self,
@@ -50,30 +50,30 @@ class HostIO(StacApiIO):
         headers: dict[str, str] | None = None,
         parameters: dict[str, Any] | None = None,
     ) -> str:
-        """The answer of an address of this host.
+        """Send a request to this host and return the response text.
 
         Raises
         ------
         SearchError
-            Another host, an answer that is too long, or one that does not end in time.
+            The URL names another host, or the response is too large or too slow.
         """
-        self._check(href)
+        self._check_host(href)
         method = (method or "GET").upper()
-        inside = method == "POST"
+        is_post = method == "POST"
 
-        def ask() -> requests.Response:
+        def send() -> requests.Response:
             return self.session.request(
                 method,
                 href,
                 headers=headers,
-                timeout=self.patience,
+                timeout=self.timeout_s,
                 stream=True,
-                params=None if inside else parameters,
-                json=parameters if inside else None,
+                params=None if is_post else parameters,
+                json=parameters if is_post else None,
             )
 
-        exchange = _Exchange(ask, f"source at {self.host}")
-        status, text = exchange.result(self.until_begun, self.patience)
+        exchange = _TimedRequest(send, f"source at {self.host}")
+        status, text = exchange.result(self.header_timeout_s, self.timeout_s)
         if not 200 <= status < 300:
             error = APIError(f"status {status}: {text[:200]}")
             error.status_code = status
@@ -81,80 +81,80 @@ class HostIO(StacApiIO):
         return text
 
     def read_text(self, source: Any, *args: Any, **kwargs: Any) -> str:
-        """The document at an address; never a file of this machine."""
+        """Read the document at a URL; local files are refused."""
         if isinstance(source, str):
-            self._check(source)
+            self._check_host(source)
         return super().read_text(source, *args, **kwargs)
 
-    def _stay(self, response: requests.Response, **_: Any) -> None:
+    def _check_redirect(self, response: requests.Response, **_: Any) -> None:
         if response.is_redirect:
             try:
-                self._check(urljoin(response.url, response.headers["location"]))
+                self._check_host(urljoin(response.url, response.headers["location"]))
             except SearchError:
                 response.close()
                 raise
 
-    def _check(self, href: str) -> None:
+    def _check_host(self, href: str) -> None:
         address = urlsplit(href)
         if address.scheme not in ("http", "https") or address.netloc.rpartition("@")[2].lower() != self.host:
             raise SearchError(
                 f"source at {self.host}",
                 rule="must not lead to another host or to a file",
                 value=without_secrets(href),
-                fix="name that address as the source, if you trust it",
+                fix="use that address as the source, if you trust it",
             )
 
 
-class _Exchange:
-    """A request in a thread of its own: no timeout of a socket ends an answer of which a byte comes every second."""
+class _TimedRequest:
+    """A request in a separate thread, because a socket timeout cannot end a response that trickles in."""
 
-    def __init__(self, ask: Callable[[], requests.Response], name: str) -> None:
-        self._ask, self._name = ask, name
-        self._begun, self._done = threading.Event(), threading.Event()
+    def __init__(self, send: Callable[[], requests.Response], name: str) -> None:
+        self._send, self._name = send, name
+        self._has_headers, self._done = threading.Event(), threading.Event()
         self._response: requests.Response | None = None
         self._body = bytearray()
         self._error: BaseException | None = None
 
-    def result(self, until_begun: float, patience: float) -> tuple[int, str]:
-        """Status and text of the answer.
+    def result(self, header_timeout_s: float, body_timeout_s: float) -> tuple[int, str]:
+        """Run the request and return the status and text of the response.
 
         Parameters
         ----------
-        until_begun : float
-            Longest wait for its beginning [s].
-        patience : float
-            Longest wait for the rest [s].
+        header_timeout_s : float
+            Longest wait for the headers [s].
+        body_timeout_s : float
+            Longest wait for the body [s].
         """
-        # A daemon: it must not keep the process from ending.
+        # A daemon thread, so that it cannot block the exit of the process.
         threading.Thread(target=self._run, name="ogive-search", daemon=True).start()
-        if not (self._begun.wait(until_begun) and self._done.wait(patience)):
+        if not (self._has_headers.wait(header_timeout_s) and self._done.wait(body_timeout_s)):
             self._stop()
             raise SearchError(
                 self._name,
-                rule=f"must send its answer within {patience:g} s",
+                rule=f"must send its response within {body_timeout_s:g} s",
                 value=f"{len(self._body):,} bytes so far",
                 fix="try again later, or wait longer: with ogive.options.using(timeout=300): ...",
             )
         if self._error is not None:
             raise self._error
         assert self._response is not None
-        return self._response.status_code, text_of(self._body, "replace")
+        return self._response.status_code, decode_json(self._body, "replace")
 
     def _run(self) -> None:
         try:
-            with self._ask() as self._response:
-                self._begun.set()
-                for part in self._response.iter_content(_PART):
-                    self._body += part
+            with self._send() as self._response:
+                self._has_headers.set()
+                for chunk in self._response.iter_content(_CHUNK_BYTES):
+                    self._body += chunk
                     limits.ANSWER.check(len(self._body), self._name)
         except BaseException as error:
             self._error = error
         finally:
-            self._begun.set()
+            self._has_headers.set()
             self._done.set()
 
     def _stop(self) -> None:
-        """End the thread, as far as that is possible: newer versions of urllib3 can close what is being read."""
+        """End the thread if possible: newer versions of urllib3 can close a response while it is being read."""
         shutdown = getattr(getattr(self._response, "raw", None), "shutdown", None)
         if shutdown is not None:
             shutdown()

@@ -1,7 +1,7 @@
-"""Copernicus Data Space answers in OData, not STAC; this makes STAC items of its Sentinel-2 products.
+"""OData responses of Copernicus Data Space -> STAC items of its Sentinel-2 products.
 
-An OData product is a whole SAFE folder: it has no band assets, so these items serve for planning (dates, tiles,
-orbits, clouds, pairs), and `catalog.band_asset` says so. For pixels search the endpoint `cdse` instead.
+An OData product is a complete SAFE folder without band assets. These items serve only for planning (dates, tiles,
+orbits, clouds, pairs), and `catalog.band_asset` refuses them. For pixels, search the endpoint `cdse`.
 """
 
 import re
@@ -16,29 +16,29 @@ from shapely.geometry import mapping, shape
 from ...errors import SearchError
 from .. import _stac_schema
 
-_NAME = re.compile(r"S2([A-D])_MSI(L\w\w)_\d{8}T\d{6}_N(\d{2})(\d{2})_R(\d{3})_T(\d{2})([C-X])([A-Z]{2})_")
+_PRODUCT_NAME = re.compile(r"S2([A-D])_MSI(L\w\w)_\d{8}T\d{6}_N(\d{2})(\d{2})_R(\d{3})_T(\d{2})([C-X])([A-Z]{2})_")
 
 
 def is_odata(doc: Any) -> bool:
-    """True for an OData answer: a dict with a list `value` of products."""
+    """Return True for an OData response: a dict with a list `value` of products."""
     return isinstance(doc, Mapping) and "@odata.context" in doc and isinstance(doc.get("value"), list)
 
 
-def items_of(doc: Mapping[str, Any]) -> list[pystac.Item]:
-    """STAC items of an OData answer (`Products?$expand=Attributes`).
+def to_items(doc: Mapping[str, Any]) -> list[pystac.Item]:
+    """Convert an OData response (`Products?$expand=Attributes`) to STAC items.
 
     Raises
     ------
     SearchError
         A product is not Sentinel-2 MSI.
     """
-    return [_item(product) for product in doc["value"]]
+    return [_to_item(product) for product in doc["value"]]
 
 
-def described(unit: str, tile: str, product: str) -> dict[str, Any]:
-    """Properties of a Sentinel-2 item, from the parts of its name: the satellite's letter, the tile, and all of it."""
+def sentinel2_properties(satellite: str, tile: str, product: str) -> dict[str, Any]:
+    """Build the properties of a Sentinel-2 item from the satellite's letter, the tile and the product name."""
     return {
-        "platform": f"sentinel-2{unit.lower()}",
+        "platform": f"sentinel-2{satellite.lower()}",
         "constellation": "sentinel-2",
         "instruments": ["msi"],
         "grid:code": f"MGRS-{tile}",
@@ -46,17 +46,17 @@ def described(unit: str, tile: str, product: str) -> dict[str, Any]:
     }
 
 
-def _item(product: Mapping[str, Any]) -> pystac.Item:
+def _to_item(product: Mapping[str, Any]) -> pystac.Item:
     name = str(product["Name"]).removesuffix(".SAFE")
-    match = _NAME.match(name)
+    match = _PRODUCT_NAME.match(name)
     if not match:
         raise SearchError(
             f"OData product {name!r}", rule="must be a Sentinel-2 MSI product", fix="restrict the query to SENTINEL-2"
         )
-    unit, level, major, minor, orbit, zone, latitude_band, square = match.groups()
+    satellite, level, major, minor, orbit, zone, latitude_band, square = match.groups()
     attributes = {a["Name"]: a["Value"] for a in product.get("Attributes", [])}
     tile = f"{zone}{latitude_band}{square}"
-    properties = described(unit, tile, str(product["Name"])) | {
+    properties = sentinel2_properties(satellite, tile, str(product["Name"])) | {
         "sat:relative_orbit": int(orbit),
         # A tile of the Sentinel-2 grid is always in the UTM zone that its name gives; bands N to X are north.
         "proj:code": f"EPSG:{(32600 if latitude_band >= 'N' else 32700) + int(zone)}",

@@ -1,7 +1,7 @@
-"""Limits of an archive: how many connections one user may hold at a time, and how many requests a minute are granted.
+"""Rate limits of an archive: simultaneous connections and requests per minute, for one user.
 
-Each read takes a connection from a common stock, that of the whole cluster where there is one, and keeps it until its
-requests are due. So both limits hold, however many workers read.
+Each read acquires a semaphore, which is shared by the whole cluster if there is one, and holds it until enough time has
+passed for the requests it made. Both limits therefore hold for any number of workers.
 """
 
 import logging
@@ -15,34 +15,34 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 TOLD = {"CPL_DEBUG": "VSICURL,S3"}
-"""GDAL's options with which it says each of its requests; nothing else tells their number."""
-_REQUEST = re.compile(r"(VSICURL|S3): (Downloading |GetFileSize\()|Retrying again in")
-_SPEAKERS = ("rasterio._env", "rasterio._err")
-"""The loggers that get what GDAL says."""
+"""GDAL options that make it log each request; there is no other way to count them."""
+_REQUEST_MESSAGE = re.compile(r"(VSICURL|S3): (Downloading |GetFileSize\()|Retrying again in")
+_GDAL_LOGGERS = ("rasterio._env", "rasterio._err")
+"""The loggers that receive GDAL's messages."""
 
 
-class _Here:
-    """Stands for this process, where there is no cluster."""
+class _ThisProcess:
+    """Key that stands for this process when there is no cluster."""
 
 
-_here = _Here()
-_stocks: WeakKeyDictionary[Any, dict[str, Any]] = WeakKeyDictionary()
+_this_process = _ThisProcess()
+_semaphores: WeakKeyDictionary[Any, dict[str, Any]] = WeakKeyDictionary()
 _lock = threading.Lock()
-_reading = threading.local()
+_thread_state = threading.local()
 
 
 @dataclass(frozen=True)
 class Limit:
-    """What an archive grants to one user.
+    """The rate limit of an archive for one user.
 
     Parameters
     ----------
     archive : str
-        Its name; all who read from it share the stock of that name.
+        Name of the archive; all its readers share the semaphore of that name.
     connections : int
-        At a time.
+        Maximum number of simultaneous connections.
     requests : int
-        A minute.
+        Maximum number of requests per minute.
     """
 
     archive: str
@@ -51,56 +51,59 @@ class Limit:
 
     @contextmanager
     def connection(self) -> Iterator[None]:
-        """Hold one of the connections, until its share of the requests of a minute allows those that were made."""
-        _listen()
-        with _stock(self.archive, self.connections):
-            begin, _reading.requests = time.monotonic(), 0
+        """Hold a connection until the requests made through it fit its part of the per-minute limit."""
+        _install_counter()
+        with _get_semaphore(self.archive, self.connections):
+            start, _thread_state.requests = time.monotonic(), 0
             try:
                 yield
             finally:
-                due = begin + _reading.requests * self.connections * 60 / self.requests
-                time.sleep(max(0.0, due - time.monotonic()))
+                release_at = start + _thread_state.requests * self.connections * 60 / self.requests
+                time.sleep(max(0.0, release_at - time.monotonic()))
 
 
-def _stock(name: str, size: int) -> Any:
-    """The connections of the cluster that this process works for or is a client of, else those of this process."""
+def _get_semaphore(name: str, size: int) -> Any:
+    """Return an archive's semaphore: that of the cluster if this is a worker or client, else a local one."""
     from distributed import Client, get_worker
 
-    cluster: Any = _here
+    cluster: Any = _this_process
     for current in (get_worker, Client.current):
         with suppress(ValueError):
             cluster = current()
             break
     with _lock:
-        stocks = _stocks.setdefault(cluster, {})
-        if name not in stocks:
-            stocks[name] = threading.BoundedSemaphore(size) if cluster is _here else _shared(size, name)
-        return stocks[name]
+        by_archive = _semaphores.setdefault(cluster, {})
+        if name not in by_archive:
+            by_archive[name] = (
+                threading.BoundedSemaphore(size) if cluster is _this_process else _cluster_semaphore(size, name)
+            )
+        return by_archive[name]
 
 
-def _shared(size: int, name: str) -> Any:
+def _cluster_semaphore(size: int, name: str) -> Any:
     from distributed import Semaphore
 
     return Semaphore(size, f"ogive-{name}")  # type: ignore[no-untyped-call]
 
 
-class _Listener(logging.Filter):
-    """Counts the requests that GDAL makes in this thread, and keeps from the log what it would not have had."""
+class _RequestCounter(logging.Filter):
+    """Log filter that counts GDAL's requests in this thread and drops records below the original level."""
 
-    def __init__(self, usual: int) -> None:
+    def __init__(self, original_level: int) -> None:
         super().__init__()
-        self._usual = usual
+        self._original_level = original_level
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether the record is for the log."""
-        if _REQUEST.search(record.getMessage()):
-            _reading.requests = getattr(_reading, "requests", 0) + 1
-        return record.levelno >= self._usual
+        """Count a request; return True if the record should be logged."""
+        if _REQUEST_MESSAGE.search(record.getMessage()):
+            _thread_state.requests = getattr(_thread_state, "requests", 0) + 1
+        return record.levelno >= self._original_level
 
 
-def _listen() -> None:
+def _install_counter() -> None:
+    """Install the request counter on GDAL's loggers, once."""
     with _lock:
-        for logger in map(logging.getLogger, _SPEAKERS):
-            if not any(isinstance(present, _Listener) for present in logger.filters):
-                logger.addFilter(_Listener(logger.getEffectiveLevel()))
+        for logger in map(logging.getLogger, _GDAL_LOGGERS):
+            if not any(isinstance(installed, _RequestCounter) for installed in logger.filters):
+                logger.addFilter(_RequestCounter(logger.getEffectiveLevel()))
                 logger.setLevel(logging.DEBUG)

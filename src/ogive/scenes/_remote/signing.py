@@ -1,8 +1,8 @@
-"""The right to read: signers, and the settings of S3.
+"""Access to protected assets: URL signers, and GDAL's settings for S3.
 
-A signer is a callable, bare address -> readable address, called for every attempt to read; it may have `settings`,
-options of GDAL that hold while the address is read. `catalogs/stac.yaml` names those of the known archives, so that
-scenes found there can be opened by `open_cube` without another word. Nothing secret is kept but in memory.
+A signer is a callable from an unsigned URL to a readable one, called before every read attempt. It may have `settings`:
+GDAL options that apply during the read. `catalogs/stac.yaml` names the signers of the known archives, so `open_cube`
+opens their scenes without further arguments. Secrets are held only in memory.
 """
 
 import os
@@ -24,30 +24,30 @@ from .endpoints import buckets
 from .rate_limits import Limit
 
 Sign = Callable[[str], str]
-"""Turns a bare address into one that may be read, at read time."""
+"""Turns an unsigned URL into a readable one, at read time."""
 PROPERTY = "ogive:signer"
-"""Of an item: the signer of the archive in which `search` found it."""
-_MARGIN = 60.0
-"""Seconds before its end from which a token is not used any more: a read may take that long."""
+"""Item property: the name of the signer of the archive in which `search` found the item."""
+_EXPIRY_MARGIN_S = 60.0
+"""A token is renewed this long before it expires, because a read may take that long."""
 _tokens: dict[str, tuple[str, float]] = {}
 _lock = threading.Lock()
 AWS = "s3.amazonaws.com"
-PAY = 'say open_cube(items, sign="aws-requester-pays"), if you agree to pay for the transfer'
-"""What to do where the requester pays."""
+PAY = 'use open_cube(items, sign="aws-requester-pays"), if you agree to pay for the transfer'
+"""The fix that errors about requester-pays buckets suggest."""
 
 
 @dataclass(frozen=True)
 class TokenSigner:
-    """Addresses of an object store with a token of the container, as Planetary Computer hands them out.
+    """Signer that appends a token of the storage container, as Planetary Computer issues them.
 
     Parameters
     ----------
     url : str
-        `{url}/{account}/{container}` answers with JSON: `token`, a query, and `msft:expiry`, its end.
+        `{url}/{account}/{container}` returns JSON with `token` (a query string) and `msft:expiry`.
     host : str
-        How the hosts end whose addresses are signed; others stay as they are.
+        Suffix of the hosts whose URLs are signed; other URLs are returned unchanged.
     limit : Limit, optional
-        What the archive grants to one user.
+        The archive's rate limit per user.
     """
 
     url: str
@@ -55,44 +55,45 @@ class TokenSigner:
     limit: Limit | None = None
 
     def __call__(self, href: str) -> str:
-        """The address with a token that lives a while longer."""
+        """Return the URL with a token that is not about to expire."""
         parts = urlsplit(href)
-        name = parts.hostname or ""
-        if not name.endswith(self.host):
+        hostname = parts.hostname or ""
+        if not hostname.endswith(self.host):
             return href
-        address = f"{self.url}/{name.split('.')[0]}/{parts.path.split('/')[1]}"
+        token_url = f"{self.url}/{hostname.split('.')[0]}/{parts.path.split('/')[1]}"
         with _lock:
-            token, end = _tokens.get(address, ("", 0.0))
-            if end - _MARGIN < time.time():
-                token, end = _tokens[address] = _new_token(address)
+            token, expiry = _tokens.get(token_url, ("", 0.0))
+            if expiry - _EXPIRY_MARGIN_S < time.time():
+                token, expiry = _tokens[token_url] = _request_token(token_url)
         return f"{href}{'&' if parts.query else '?'}{token}"
 
 
-def _new_token(address: str) -> tuple[str, float]:
-    response = requests.get(address, timeout=options.current().timeout)
+def _request_token(token_url: str) -> tuple[str, float]:
+    """Request a token; return it with its expiry as a POSIX timestamp."""
+    response = requests.get(token_url, timeout=options.current().timeout)
     response.raise_for_status()
     try:
-        answer = response.json()
-        return str(answer["token"]), pd.Timestamp(answer["msft:expiry"]).timestamp()
+        body = response.json()
+        return str(body["token"]), pd.Timestamp(body["msft:expiry"]).timestamp()
     except (ValueError, KeyError, TypeError):
-        # An endpoint in trouble answers with a page: as passing a fault as a status of 5xx. The text may hold a token.
-        raise ConnectionError(f"{address} answered without token and msft:expiry") from None
+        # A failing endpoint may send an HTML page: a transient fault, like a 5xx. Its text may contain a token.
+        raise ConnectionError(f"{token_url} responded without token and msft:expiry") from None
 
 
 @dataclass(frozen=True)
 class S3Signer:
-    """Buckets that are read with one's own credentials.
+    """Signer for buckets that are read with the user's credentials.
 
     Parameters
     ----------
     endpoint : str
-        Address of the object store; "" = that of the environment, else AWS.
+        URL of the object store; "" = the one set in the environment, else AWS.
     requester_pays : bool
         Agree to pay for the transfer.
     replace : (str, str)
-        How an address of the web begins, and what stands for it in S3.
+        Prefix of web URLs, and the S3 prefix that replaces it.
     limit : Limit, optional
-        What the archive grants to one user.
+        The archive's rate limit per user.
 
     Examples
     --------
@@ -106,18 +107,18 @@ class S3Signer:
     limit: Limit | None = None
 
     def __call__(self, href: str) -> str:
-        """The address in S3."""
-        web, bucket = self.replace
-        return bucket + href.removeprefix(web) if web and href.startswith(web) else href
+        """Return the S3 URL."""
+        web_prefix, s3_prefix = self.replace
+        return s3_prefix + href.removeprefix(web_prefix) if web_prefix and href.startswith(web_prefix) else href
 
     @property
     def settings(self) -> dict[str, str]:
-        """Options of GDAL."""
+        """GDAL options for reading."""
         return s3_settings(self.endpoint) | ({"AWS_REQUEST_PAYER": "requester"} if self.requester_pays else {})
 
 
 def s3_settings(endpoint: str = "") -> dict[str, str]:
-    """GDAL's options for an S3 endpoint, by default that which the environment names for all tools of AWS.
+    """Return GDAL's options for an S3 endpoint, by default the one in the standard AWS environment variables.
 
     Examples
     --------
@@ -136,7 +137,7 @@ def s3_settings(endpoint: str = "") -> dict[str, str]:
 
 
 def unpaid(href: str, sign: Any) -> bool:
-    """Whether an address lies where the requester pays, and nobody has agreed to.
+    """Return True if a URL is in a requester-pays bucket and the user has not agreed to pay.
 
     Examples
     --------
@@ -145,14 +146,14 @@ def unpaid(href: str, sign: Any) -> bool:
     """
     bucket = href.removeprefix("s3://").partition("/")[0] if href.startswith("s3://") else ""
     agreed = sign is not None or os.environ.get("AWS_REQUEST_PAYER") == "requester"
-    return bucket in buckets() and not agreed and not s3_settings()  # one's own store may have buckets of any name
+    return bucket in buckets() and not agreed and not s3_settings()  # a private store may reuse these bucket names
 
 
-_KINDS: dict[str, Callable[..., Sign]] = {"token": TokenSigner, "s3": S3Signer}
+_SIGNER_CLASSES: dict[str, Callable[..., Sign]] = {"token": TokenSigner, "s3": S3Signer}
 
 
 def signer(name: str) -> Sign | None:
-    """The signer of a name in `catalogs/stac.yaml`; None for "none".
+    """Build the signer of this name in `catalogs/stac.yaml`; return None for "none".
 
     Raises
     ------
@@ -175,5 +176,5 @@ def signer(name: str) -> Sign | None:
             fix="see reading.md",
         )
     fields = sensors.frozen(signers[name])
-    kind, limit = _KINDS[str(fields.pop("kind"))], fields.pop("limit", None)
-    return kind(**fields, limit=limit and Limit(name, **limit))
+    signer_class, limit = _SIGNER_CLASSES[str(fields.pop("kind"))], fields.pop("limit", None)
+    return signer_class(**fields, limit=limit and Limit(name, **limit))

@@ -1,0 +1,148 @@
+"""The sensor files, `catalogs/sensors/*.yaml`, as frozen dataclasses."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from importlib import resources
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+_DEFAULTS: dict[str, Any] = {
+    "bands": {}, "constellations": (), "mask_assets": (), "mask_decoder": "", "pixel_size": {},
+    "trust_raster_bands": True, "baseline_offset": None, "baseline_fields": (), "baseline_pattern": "",
+    "orbit_fields": ("sat:relative_orbit",), "orbit_pattern": "", "orbit_prefix": "", "product_name_fields": (),
+}  # fmt: skip
+"""Optional keys of a sensor file: no mask, no baseline offset, the orbit from the standard item property."""
+
+
+@dataclass(frozen=True)
+class Product:
+    """One level of a sensor: its collections and its default radiometry, reflectance = scale * DN + offset."""
+
+    name: str
+    collections: tuple[str, ...]
+    id: str
+    scale: float
+    offset: float
+    platforms: tuple[str, ...] = ()
+    """Platforms to which `scale` and `offset` apply; empty = all. Others are read as DN."""
+    moved: tuple[str, ...] = ()
+    """A URL prefix that archives have wrong, and the correct one."""
+
+
+@dataclass(frozen=True)
+class Platform:
+    """One satellite: ITS_LIVE mission, satellite and sensor codes, and asset keys of each common band name."""
+
+    codes: tuple[str, str, str]
+    bands: Mapping[str, tuple[str, ...]]
+
+
+@dataclass(frozen=True)
+class Sensor:
+    """The content of one file of `catalogs/sensors`; optional keys are in `_DEFAULTS`.
+
+    Attributes
+    ----------
+    products : levels, the preferred one first.
+    platforms : platform (`sentinel-2a`, `landsat-8`) -> codes and bands.
+    id, id_platform : pattern of item ids; its group, appended to `id_platform`, is the platform.
+    id_other : pattern of ids of an unsupported instrument in the same collections.
+    id_sensor_code : pattern of item ids whose group replaces the platform's ITS_LIVE sensor code.
+    default_bands : common names of the band to match, the first that is present wins.
+    mask_assets, mask_decoder : asset keys of the pixel quality layer; how `ogive.masks` reads it.
+    pixel_size : common name -> pixel size [m], for bands that the item's own proj:* fields do not describe.
+    trust_raster_bands : whether scale and offset in `raster:bands` win over the product's.
+    baseline_offset : offset that came with a processing baseline: `from`, `since`, `offset`, `applied`; or None.
+    baseline_fields, orbit_fields, product_name_fields : properties to look in, in this order.
+    baseline_pattern, orbit_pattern, orbit_prefix : patterns that find the same in the id or in the product name.
+    tile_pattern : the same for the tile, where path and row are not one.
+    tiers : suffixes of the ids of a scene's versions, the best last.
+    looks_aside : the satellite can point off nadir, by the angle in `view:off_nadir`.
+    well_placed : geolocation is good to a fraction of a pixel; other images are aligned to these (`ogive.align`).
+    radar : bands are polarisations of terrain-corrected backscatter, matched in decibels (docs/radar.md).
+    """
+
+    name: str
+    title: str
+    products: tuple[Product, ...]
+    platforms: Mapping[str, Platform]
+    bands: Mapping[str, tuple[str, ...]]
+    constellations: tuple[str, ...]
+    id: str
+    id_platform: str
+    default_bands: tuple[str, ...]
+    mask_assets: tuple[str, ...]
+    mask_decoder: str
+    pixel_size: Mapping[str, float]
+    trust_raster_bands: bool
+    baseline_offset: Mapping[str, Any] | None
+    baseline_fields: tuple[str, ...]
+    baseline_pattern: str
+    orbit_fields: tuple[str, ...]
+    orbit_pattern: str
+    orbit_prefix: str
+    product_name_fields: tuple[str, ...]
+    id_sensor_code: str = ""
+    id_other: str = ""
+    tile_pattern: str = ""
+    tiers: tuple[str, ...] = ()
+    looks_aside: bool = False
+    well_placed: bool = True
+    radar: bool = False
+
+
+def catalog_folder() -> Path:
+    """Return the folder of the shipped catalogs: in the installed package, or at the top of a source checkout."""
+    package = Path(str(resources.files("ogive")))
+    installed = package / "catalogs"
+    return installed if installed.is_dir() else package.parents[1] / "catalogs"
+
+
+@cache
+def sensors() -> dict[str, Sensor]:
+    """Load all sensors, by name.
+
+    Examples
+    --------
+    >>> sensors()["sentinel-2"].default_bands
+    ('nir', 'red')
+    """
+    definitions = (
+        _parse_sensor(yaml.safe_load(path.read_text(encoding="utf-8")))
+        for path in sorted((catalog_folder() / "sensors").glob("*.yaml"))
+    )
+    return {sensor.name: sensor for sensor in definitions}
+
+
+def _parse_sensor(doc: dict[str, Any]) -> Sensor:
+    fields = _DEFAULTS | frozen(doc)
+    products = tuple(Product(name=name, **product) for name, product in fields["products"].items())
+    platforms = {name: Platform(platform["codes"], platform["bands"]) for name, platform in fields["platforms"].items()}
+    return Sensor(**{**fields, "products": products, "platforms": platforms})
+
+
+def frozen(node: Any) -> Any:
+    """Replace the lists in parsed YAML by tuples.
+
+    Examples
+    --------
+    >>> frozen({"bands": {"nir": ["B08", "B8"]}})
+    {'bands': {'nir': ('B08', 'B8')}}
+    """
+    if isinstance(node, dict):
+        return {key: frozen(value) for key, value in node.items()}
+    return tuple(map(frozen, node)) if isinstance(node, list) else node
+
+
+def products() -> list[Product]:
+    """List the levels of all sensors, the preferred level of each first."""
+    return [product for sensor in sensors().values() for product in sensor.products]
+
+
+@cache
+def radars() -> frozenset[str]:
+    """Return the names of the radar sensors and of their levels."""
+    return frozenset(name for s in sensors().values() if s.radar for name in (s.name, *(p.name for p in s.products)))
