@@ -26,9 +26,10 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import flags, grid
+from ogive.core._velocity.speed import speed
 from ogive.explore._session import Session
 from ogive.explore.look import Look
-from ogive.invert._series import COMMON, speed
+from ogive.invert._series import COMMON
 from ogive.products.overview import open_overview
 
 SIZE, WINDOWS, BLOCK = 2000, 100, 256

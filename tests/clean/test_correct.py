@@ -10,9 +10,9 @@ from odc.geo.geobox import GeoBox
 
 from ogive import flags, masks
 from ogive.clean.correct import stable_ground, stable_statistics
+from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.testing.velocity_cubes import velocity_cube
-from ogive.track._pair_error import modelled_error
 from support import DATA
 from support.velocities import coordinates
 

@@ -9,9 +9,9 @@ import xarray as xr
 import ogive as og
 from ogive.clean._registration import Source
 from ogive.clean.correct import add_registration_error, stable_ground
+from ogive.core._velocity.speed import with_speed_error
 from ogive.core._velocity.vector_errors import registration_error, total_error
 from ogive.errors import ParameterError
-from ogive.invert._series import with_speed_error
 from ogive.testing.image_errors import make_valley
 
 MATCHED = json.dumps({"kernel": {"name": "ncc"}, "cube": {"pixel_size": 10.0}})

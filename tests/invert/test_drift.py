@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.invert._drift import drift, remains
+from ogive.invert._drift import estimate_drift, remains
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import CUBES, VelocityCubeSpec, velocity_cube
 
@@ -33,7 +33,7 @@ def test_a_drift_across_the_flow_is_held(turned):
 def test_the_interval_stays_where_nothing_drifts(monkeypatch, name):
     velocity, truth = velocity_cube(name)
     share, width = judged(velocity, truth)
-    monkeypatch.setattr(sys.modules[drift.__module__], "drift", lambda vx, *_: np.zeros(vx.shape[1:]))
+    monkeypatch.setattr(sys.modules[estimate_drift.__module__], "estimate_drift", lambda vx, *_: np.zeros(vx.shape[1:]))
     alone, narrow = judged(velocity, truth)
     assert share >= alone > 0.9
     assert narrow <= width < 1.03 * narrow
@@ -50,7 +50,7 @@ def test_a_drift_on_stagnant_ice_is_held_in_any_direction(monkeypatch, towards):
 
 def test_ice_that_all_but_stops_in_winter_is_not_stagnant():
     speed, error = np.repeat([5.0, 300.0], 6)[:, None], np.full((12, 1), 3.0)
-    assert drift(0.6 * speed, 0.8 * speed, error, error)[0] == 0
+    assert estimate_drift(0.6 * speed, 0.8 * speed, error, error)[0] == 0
 
 
 def test_the_series_states_the_drift_that_its_errors_hold():
@@ -70,15 +70,15 @@ def test_a_drift_that_a_correction_leaves_does_not_average_out():
 def test_few_windows_say_little_and_fewer_nothing():
     vx, vy = np.full((8, 1), 100.0), np.array([[20.0], [-20.0]] * 4)
     error = np.full((8, 1), 1.0)
-    few, many = (drift(vx[:n], vy[:n], error[:n], error[:n])[0] for n in (4, 8))
+    few, many = (estimate_drift(vx[:n], vy[:n], error[:n], error[:n])[0] for n in (4, 8))
     assert few > many > 20
-    assert drift(vx[:3], vy[:3], error[:3], error[:3])[0] == 0
+    assert estimate_drift(vx[:3], vy[:3], error[:3], error[:3])[0] == 0
 
 
 def test_a_season_along_the_flow_is_no_error():
     speed = 200 + 80 * np.sin(np.arange(12) / 12 * 2 * np.pi)[:, None]
     error = np.full((12, 1), 3.0)
-    assert drift(0.6 * speed, 0.8 * speed, error, error)[0] == 0
+    assert estimate_drift(0.6 * speed, 0.8 * speed, error, error)[0] == 0
 
 
 def test_means_of_whole_years_hold_no_yearly_drift():

@@ -8,7 +8,7 @@ from scipy import stats
 
 from ogive import flags
 from ogive.invert import METHODS, Observations, Screening, _sparse
-from ogive.invert._sparse import SHARED, STATED, Limits, answer_few
+from ogive.invert._sparse import IMAGE_VARIANCE_FRACTION, STATED_ERROR_DOF, Limits, solve_sparse_cells
 
 EDGES = np.array([[0.0, 30.0], [30.0, 60.0], [60.0, 90.0]])
 
@@ -27,7 +27,7 @@ def unanswered(o, edges=EDGES):
 
 
 def answer(o, limits=None, screening=None, edges=EDGES):
-    return answer_few(unanswered(o, edges), o, edges, limits or Limits(2, 1.5), screening)
+    return solve_sparse_cells(unanswered(o, edges), o, edges, limits or Limits(2, 1.5), screening)
 
 
 def scattered(cells, pairs=9, seed=0, error=20.0):
@@ -56,9 +56,9 @@ def test_of_steady_ice_it_is_the_mean_with_the_interval_of_student(count):
     out = answer(o, Limits(2, 1.5, kappa=1e-6), edges=np.array([[0.0, start[-1] + 9]]))
     np.testing.assert_allclose(out["vx"], vx.mean(), rtol=1e-6)
     np.testing.assert_allclose(out["vy"], vy.mean(), rtol=1e-6)
-    freedom = 2 * (count - 1) + STATED
+    freedom = 2 * (count - 1) + STATED_ERROR_DOF
     squares = ((vx - vx.mean()) ** 2 + (vy - vy.mean()) ** 2).sum()
-    sigma = np.sqrt((squares + STATED * 100) / freedom / count)
+    sigma = np.sqrt((squares + STATED_ERROR_DOF * 100) / freedom / count)
     np.testing.assert_allclose(1.959964 * out["vx_error"], stats.t.ppf(0.975, freedom) * sigma, rtol=1e-5)
 
 
@@ -81,14 +81,16 @@ def test_it_is_the_posterior_of_a_walk_on_days():
     rows = ((time > spans[:, :1]) & (time < spans[:, 1:])) / parts
     covariance = rows @ velocity @ rows.T
     image = np.eye(5)[two] - np.eye(5)[one]
-    noise = (0.5 * SHARED * image @ image.T + (1 - SHARED) * np.eye(5)) * np.outer(sigma, sigma)
+    noise = (0.5 * IMAGE_VARIANCE_FRACTION * image @ image.T + (1 - IMAGE_VARIANCE_FRACTION) * np.eye(5)) * np.outer(
+        sigma, sigma
+    )
     noise *= out["residual"] ** 2
     gain = covariance[5:, :5] @ np.linalg.inv(covariance[:5, :5] + noise)
     np.testing.assert_allclose(out["vx"][:, 0], gain @ moved * 365 / 30, rtol=1e-4)
     variance = np.diag(covariance[5:, 5:] - gain @ covariance[:5, 5:])
     widening = out["vx_error"][:, 0] * 30 / 365 / np.sqrt(variance)
     np.testing.assert_allclose(widening, widening[0], rtol=1e-4)
-    assert stats.t.ppf(0.975, STATED + 8) < 1.959964 * widening[0] < stats.t.ppf(0.975, STATED)
+    assert stats.t.ppf(0.975, STATED_ERROR_DOF + 8) < 1.959964 * widening[0] < stats.t.ppf(0.975, STATED_ERROR_DOF)
 
 
 @pytest.mark.slow
@@ -121,7 +123,7 @@ def test_a_cell_does_not_depend_on_the_others(monkeypatch):
     o = scattered(60)
     whole = answer(o)
     assert (whole["flag"] == 0).mean() > 0.5
-    monkeypatch.setattr(_sparse, "_ENTRIES", 500)
+    monkeypatch.setattr(_sparse, "_BATCH_VALUES", 500)
     for cells in (np.arange(60), np.arange(7, 8), np.arange(20, 43)):
         part = answer(
             replace(

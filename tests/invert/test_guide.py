@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from ogive import grid, open_velocity, write
 from ogive.errors import ParameterError
 from ogive.invert import METHODS, invert
-from ogive.invert._guide import NEAR, OFFSETS, SLOPE, WEIGHTS, smoothness, timing, together
+from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGHTS, combine_seasons, smoothness, timing
 from ogive.testing.velocity_cubes import velocity_cube
 
 YEAR = 365.25
@@ -57,7 +57,7 @@ def test_smoothness_against_loops(seed):
         repeated = np.sort(np.concatenate([np.full(w, value) for value, w in near]))
         median = repeated[(len(repeated) - 1) // 2]
         logs = np.log(repeated / median)
-        logs = logs[np.abs(logs) < np.log(NEAR) + 1e-6]
+        logs = logs[np.abs(logs) < np.log(MAX_KAPPA_RATIO) + 1e-6]
         np.testing.assert_allclose(found[y, x], median * np.exp(logs.mean()), rtol=1e-12)
 
 
@@ -78,7 +78,7 @@ def test_timing_against_a_dense_model(seed):
         unit = np.exp(2j * np.pi / YEAR * phase[places])
         mean = (weight * unit).sum() / np.abs((weight * unit).sum())
         late = np.angle(unit / mean)
-        spread = np.diag(1 / weight) + SLOPE**2 * offsets @ offsets.T
+        spread = np.diag(1 / weight) + PHASE_SLOPE_RAD**2 * offsets @ offsets.T
         inverse = np.linalg.inv(spread)
         level = inverse.sum(0) @ late / inverse.sum()
         misfit = (late - level) @ inverse @ (late - level)
@@ -132,14 +132,14 @@ def test_together_is_the_posterior():
     flow = np.array([3.0, -1.0])
     waves = np.array([ax, bx, ay, by, covariance[0, 0], covariance[0, 1], covariance[1, 1], *flow])[:, None]
     angle, sure = 0.7, 20.0
-    found = together(waves, np.array([sure * np.exp(1j * angle)]))[:, 0]
+    found = combine_seasons(waves, np.array([sure * np.exp(1j * angle)]))[:, 0]
     across = np.array([-np.sin(angle), np.cos(angle)])
     along = flow / np.hypot(*flow) @ own
     posterior = np.linalg.inv(np.linalg.inv(covariance) + np.outer(across, across) * sure / (along @ along))
     for k in (0, 1):
         np.testing.assert_allclose(found[2 * k : 2 * k + 2], posterior @ np.linalg.solve(covariance, own[k]))
     np.testing.assert_allclose(found[[4, 5, 6]], posterior[[0, 0, 1], [0, 1, 1]])
-    np.testing.assert_array_equal(together(waves, np.zeros(1, complex)), waves)
+    np.testing.assert_array_equal(combine_seasons(waves, np.zeros(1, complex)), waves)
 
 
 def test_alone_a_cell_keeps_its_own(pair):

@@ -253,7 +253,7 @@ def test_pairs_without_a_positive_error_and_equal_errors(method):
         ("number", {}, "acquisition_date_img1: .*dates of all pairs.* numbers"),
         ("garbage", {}, "acquisition_date_img1: not a date.*sometime"),
         (None, {"every": 30}, "every: not understood.* numbers"),
-        (None, {"every": "0D"}, "every: not understood.* step of nothing"),
+        (None, {"every": "0D"}, "every: not understood.* step is zero"),
         (None, {"every": ["2018-01-01", pd.NaT]}, "every: not a date.* missing"),
         (None, {"every": [["2018-01-01", "2018-02-01", "2018-03-01"]]}, "a window needs two dates"),
         (None, {"every": "30D", "length": "-5D"}, r"increase \(found '30D', '-5D'\)"),

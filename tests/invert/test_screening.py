@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from ogive.errors import ParameterError
 from ogive.invert import AdaptiveOptions, Observations, Screening, invert, screen
 from ogive.invert._pairs import pairs_of
-from ogive.invert._screen import reasons_of
+from ogive.invert._screen import find_reasons
 from ogive.invert.screening import (
     DIRECTION,
     ITS_LIVE,
@@ -302,7 +302,7 @@ def test_decorrelation_is_seen_at_the_real_points(data, name):
 @pytest.mark.real
 def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):
     o = holdout.cube(data).training
-    seen = (reasons_of(o, Screening()) & LONG_BASELINE > 0).any(0)
+    seen = (find_reasons(o, Screening()) & LONG_BASELINE > 0).any(0)
     assert seen.size == 50
     assert 0.4 <= seen.mean() < 0.9
 

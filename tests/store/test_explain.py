@@ -17,11 +17,11 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import ClusterError, ParameterError
 from ogive.kernels import KERNELS, NCC, Custom, Footprint, Guided, Multiband
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import blocks as block_layer
-from ogive.track._pair_error import modelled_error
 from support import ROOT
 
 PROGRAM = ROOT / "benchmarks" / "memory.py"

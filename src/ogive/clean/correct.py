@@ -18,11 +18,11 @@ from ..core import grid, ground
 from ..core._attrs import ATTRIBUTES, labelled, of_map
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
+from ..core._velocity.pair_error import modelled_error as modelled_error
 from ..core._velocity.vector_errors import has_bare_errors
 from ..core.provenance import record
 from ..cube import masks
 from ..errors import MaskError, ParameterError
-from ..track._pair_error import modelled_error as modelled_error
 from ._correlation import Correlation
 from ._ground.calibration import scale as scale
 from ._ground.doubt import Ground, warn_of_drift, warn_of_ground

@@ -48,6 +48,7 @@ _FORMER_NAMES = {
     "core._tokenize.bytecode": "_code",
     "core._tokenize.values": "_checksums",
     "core._velocity.median_map": "_maps",
+    "core._velocity.pair_error": "track._pair_error",
     "core._velocity.speed_anomaly": "_pace",
     "core.grid": "grid",
     "core.ground": "ground",

@@ -1,9 +1,9 @@
-"""A guide: smoothness and phase of the season at a cell, from what a first pass has found at the cells around.
+"""A guide: smoothness and phase of the season at a cell, from the results of a first pass at the neighbouring cells.
 
-Both change little from cell to cell, much less than the pairs of one cell can tell them. Each value comes from the
-5 x 5 cells around, at fixed offsets and summed in one order, so the bits do not depend on how the grid is cut. A cell
-that the first pass could not invert says nothing, and none is asked beyond it: two glaciers share nothing across a
-ridge.
+Both vary much less from cell to cell than the uncertainty with which the pairs of one cell determine them. Each value
+comes from the 5 x 5 cells around, at fixed offsets and summed in one order, so the bits do not depend on the tiling. A
+cell that the first pass could not invert contributes nothing and hides the cells behind it: two glaciers share nothing
+across a ridge.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,71 +21,73 @@ from ._robust_fit.season import OMEGA
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]
 
-REACH = 2
+RADIUS_CELLS = 2
 """Cells on each side: on a grid of 120 m, as far as the thickness of a glacier smooths its flow."""
-OFFSETS = [(j, i) for j in range(-REACH, REACH + 1) for i in range(-REACH, REACH + 1)]
-WEIGHTS = np.array([(REACH + 1 - abs(j)) * (REACH + 1 - abs(i)) for j, i in OFFSETS])
-"""Less for cells farther away; whole numbers, so that their sums are exact."""
-NEAR = 2.0
-"""A kappa this many times that of the cells around is another regime."""
-SLOPE = 0.05
-"""Size of the change of phase from cell to cell [radian]: three days."""
-SEASON = ("v_amp", "v_phase", "v_amp_error")
+OFFSETS = [(j, i) for j in range(-RADIUS_CELLS, RADIUS_CELLS + 1) for i in range(-RADIUS_CELLS, RADIUS_CELLS + 1)]
+WEIGHTS = np.array([(RADIUS_CELLS + 1 - abs(j)) * (RADIUS_CELLS + 1 - abs(i)) for j, i in OFFSETS])
+"""Weights that fall with distance; integers, so that their sums are exact."""
+MAX_KAPPA_RATIO = 2.0
+"""A kappa that differs from that of its neighbours by more than this factor belongs to another regime."""
+PHASE_SLOPE_RAD = 0.05
+"""Typical change of phase from cell to cell [radian]: three days."""
+_SEASON_VARIABLES = ("v_amp", "v_phase", "v_amp_error")
 
 
 def guided(guide: xr.Dataset, velocity: xr.Dataset) -> list[xr.DataArray]:
-    """`smoothness` and `timing` of a series, (y, x) each; lazy if the velocity is.
+    """Return `smoothness` and `timing` of a guide series, (y, x) each; lazy if the velocity is.
 
     Raises
     ------
     ParameterError
         The guide has no smoothness or season, or lies on another grid.
     """
-    missing = [name for name in ("kappa", *SEASON) if name not in guide]
+    missing = [name for name in ("kappa", *_SEASON_VARIABLES) if name not in guide]
     if missing:
         fix = "use a series of method 'adaptive'"
         raise ParameterError("guide", rule=f"needs {', '.join(missing)}", value=guide.attrs.get("method"), fix=fix)
-    if not _same_grid(guide, velocity):
+    if not _is_same_grid(guide, velocity):
         shapes = [" x ".join(str(d.sizes[name]) for name in ("y", "x")) for d in (guide, velocity)]
         raise ParameterError(
             "guide",
             rule=f"must lie on the grid of the velocity, {shapes[1]} cells",
-            value=f"{shapes[0]} cells, or others",
+            value=f"another grid of {shapes[0]} cells",
             fix="invert this velocity without a guide first",
         )
     chunks = {name: c for name, c in velocity["vx"].variable.chunksizes.items() if name != "mid_date"}
-    fields = guide[["kappa", *SEASON]].transpose("y", "x", ...)
+    fields = guide[["kappa", *_SEASON_VARIABLES]].transpose("y", "x", ...)
     fields = fields.chunk(chunks) if chunks else fields
-    arrays = [fields[name].data for name in ("kappa", *SEASON)]
+    arrays = [fields[name].data for name in ("kappa", *_SEASON_VARIABLES)]
     return [
-        xr.DataArray(_overlapping(function, arrays[:count], dtype), dims=("y", "x"))
+        xr.DataArray(_map_overlap(function, arrays[:count], dtype), dims=("y", "x"))
         for function, count, dtype in ((smoothness, 1, float), (timing, 4, complex))
     ]
 
 
-def _same_grid(guide: xr.Dataset, velocity: xr.Dataset) -> bool:
-    systems = [d["mapping"].attrs.get("spatial_ref") for d in (guide, velocity) if "mapping" in d.variables]
-    places = (np.array_equal(guide[name].values, velocity[name].values) for name in ("y", "x"))
-    return len(set(systems)) < 2 and all(places)
+def _is_same_grid(guide: xr.Dataset, velocity: xr.Dataset) -> bool:
+    systems = [
+        dataset["mapping"].attrs.get("spatial_ref") for dataset in (guide, velocity) if "mapping" in dataset.variables
+    ]
+    same_coords = (np.array_equal(guide[name].values, velocity[name].values) for name in ("y", "x"))
+    return len(set(systems)) < 2 and all(same_coords)
 
 
-def _overlapping(function: Callable[..., NDArray[Any]], arrays: list[Any], dtype: type) -> Any:
-    """A function of (y, x) arrays, block by block with `REACH` more cells on each side if they are lazy."""
+def _map_overlap(function: Callable[..., NDArray[Any]], arrays: list[Any], dtype: type) -> Any:
+    """Apply a function to (y, x) arrays; if they are lazy, block by block with a halo of `RADIUS_CELLS`."""
     first = arrays[0]
     if not isinstance(first, da.Array):
         return function(*(np.asarray(a) for a in arrays))
     # Dask allows no overlap wider than the array, and merges chunks that are narrower than it.
-    depth = {axis: min(REACH, size) for axis, size in enumerate(first.shape)}
+    depth = {axis: min(RADIUS_CELLS, size) for axis, size in enumerate(first.shape)}
     meta: NDArray[Any] = np.empty((0, 0), dtype)
     result = da.map_overlap(function, *arrays, depth=depth, boundary="none", dtype=dtype, meta=meta)
     return result.rechunk(first.chunks)
 
 
 def smoothness(kappa: NDArray[Any]) -> Float:
-    """Robust mean of kappa over 5 x 5 cells; NaN where the cell itself has none.
+    """Return the robust mean of kappa over 5 x 5 cells; NaN where the cell itself has none.
 
-    The weighted median of the logarithms, then the weighted mean of those within a factor of `NEAR`: a median alone
-    would be one of the few candidates.
+    It takes the weighted median of the logarithms, then the weighted mean of those within a factor of
+    `MAX_KAPPA_RATIO`: a median alone would be one of the few candidates.
 
     Parameters
     ----------
@@ -98,25 +100,25 @@ def smoothness(kappa: NDArray[Any]) -> Float:
     >>> smoothness(kappa)[2].tolist()
     [0.25, 0.25, 0.25, nan, 0.25]
     """
-    near = np.log2(_around(kappa, kappa))
-    order = np.argsort(near, axis=0)
-    weights = np.where(np.isfinite(near), WEIGHTS[:, None, None], 0)
+    log_kappa = np.log2(_neighbours(kappa, kappa))
+    order = np.argsort(log_kappa, axis=0)
+    weights = np.where(np.isfinite(log_kappa), WEIGHTS[:, None, None], 0)
     sums = np.cumsum(np.take_along_axis(weights, order, 0), axis=0)
-    middle = np.argmax(2 * sums >= sums[-1], axis=0)[None]
-    median = np.take_along_axis(near, np.take_along_axis(order, middle, 0), 0)[0]
-    weights = np.where(np.abs(near - median) <= np.log2(NEAR), weights, 0)
+    median_rank = np.argmax(2 * sums >= sums[-1], axis=0)[None]
+    median = np.take_along_axis(log_kappa, np.take_along_axis(order, median_rank, 0), 0)[0]
+    weights = np.where(np.abs(log_kappa - median) <= np.log2(MAX_KAPPA_RATIO), weights, 0)
     with np.errstate(invalid="ignore"):
-        mean: Float = np.exp2(added(weights * np.nan_to_num(near)) / added(weights))
+        mean: Float = np.exp2(sum_in_order(weights * np.nan_to_num(log_kappa)) / sum_in_order(weights))
     return mean
 
 
 def timing(kappa: NDArray[Any], amplitude: NDArray[Any], phase: NDArray[Any], error: NDArray[Any]) -> Complex:
-    """What the cells around say about when the season has its maximum: a complex number of that phase.
+    """Estimate the time of the seasonal maximum from the neighbouring cells, as a complex number of that phase.
 
-    Its size says how surely [1/radian^2]; 0 where nothing is known. The phase is that of a plane through the cells
-    around, weighted by (amplitude / error)^2, at the cell itself, which is not asked. Its variance is that of the
-    plane plus what is left beyond the errors from cell to cell (moment estimate of DerSimonian & Laird 1986,
-    doi:10.1016/0197-2456(86)90046-2).
+    Its magnitude is the precision [1/radian^2]; 0 where there is no estimate. The phase is that of a plane through the
+    cells around, weighted by (amplitude / error)^2, evaluated at the cell itself, which does not contribute. Its
+    variance is that of the plane plus the scatter between cells in excess of their errors (moment estimate of
+    DerSimonian & Laird 1986, doi:10.1016/0197-2456(86)90046-2).
 
     Parameters
     ----------
@@ -140,43 +142,43 @@ def timing(kappa: NDArray[Any], amplitude: NDArray[Any], phase: NDArray[Any], er
     products = rows[:, :, None] * rows[:, None, :]
     angle = OMEGA * phase.astype(np.float64)
     fields = (np.square(amplitude.astype(np.float64) / error), np.cos(angle), np.sin(angle))
-    weight, a, b = (np.nan_to_num(_around(field, kappa)[others]) for field in fields)
-    total, east, north = added(weight), added(weight * a), added(weight * b)
-    late = np.arctan2(b * east - a * north, a * east + b * north)  # than the mean of all
-    normal = added(map(outer, weight, products)) + np.diag([0, 1, 1]) / SLOPE**2
+    weight, a, b = (np.nan_to_num(_neighbours(field, kappa)[others]) for field in fields)
+    total, east, north = sum_in_order(weight), sum_in_order(weight * a), sum_in_order(weight * b)
+    lag = np.arctan2(b * east - a * north, a * east + b * north)  # behind the mean phase
+    normal = sum_in_order(map(outer, weight, products)) + np.diag([0, 1, 1]) / PHASE_SLOPE_RAD**2
     normal[total == 0] = np.eye(3)
-    inverse, right = np.linalg.inv(normal), added(map(outer, weight * late, rows))
-    plane = (inverse * right[..., None, :]).sum(-1)
-    # With slopes of variance SLOPE^2 the misfit of n cells that differ by their errors is n - 1 on average.
-    excess = added(weight * late**2) - (plane * right).sum(-1) - (np.count_nonzero(weight, axis=0) - 1)
-    gain = total - (inverse * added(map(outer, weight**2, products))).sum(-1).sum(-1)
-    beyond = np.divide(excess, gain, out=np.zeros_like(total), where=(excess > 0) & (gain > 1e-9 * total))
-    phasor = np.exp(1j * (np.arctan2(north, east) + plane[..., 0])) / (inverse[..., 0, 0] + beyond)
+    inverse, rhs = np.linalg.inv(normal), sum_in_order(map(outer, weight * lag, rows))
+    plane = (inverse * rhs[..., None, :]).sum(-1)
+    # With slopes of variance PHASE_SLOPE_RAD^2 the misfit of n cells that differ by their errors is n - 1 on average.
+    excess = sum_in_order(weight * lag**2) - (plane * rhs).sum(-1) - (np.count_nonzero(weight, axis=0) - 1)
+    gain = total - (inverse * sum_in_order(map(outer, weight**2, products))).sum(-1).sum(-1)
+    excess_variance = np.divide(excess, gain, out=np.zeros_like(total), where=(excess > 0) & (gain > 1e-9 * total))
+    phasor = np.exp(1j * (np.arctan2(north, east) + plane[..., 0])) / (inverse[..., 0, 0] + excess_variance)
     return np.where(total > 0, phasor, 0)
 
 
-def _around(field: NDArray[Any], kappa: NDArray[Any]) -> Float:
-    """The neighbours of every cell: (25, y, x), NaN where the cell itself, or one on the way, has no kappa."""
+def _neighbours(field: NDArray[Any], kappa: NDArray[Any]) -> Float:
+    """Return the neighbours of every cell, (25, y, x); NaN where the cell itself, or one in between, has no kappa."""
     height, width = field.shape
-    wide, passable = (np.pad(a.astype(np.float64), REACH, constant_values=np.nan) for a in (field, kappa))
+    padded, passable = (np.pad(a.astype(np.float64), RADIUS_CELLS, constant_values=np.nan) for a in (field, kappa))
 
-    def shifted(a: Float, j: int, i: int) -> Float:
-        return a[REACH + j : REACH + j + height, REACH + i : REACH + i + width]
+    def shift(a: Float, j: int, i: int) -> Float:
+        return a[RADIUS_CELLS + j : RADIUS_CELLS + j + height, RADIUS_CELLS + i : RADIUS_CELLS + i + width]
 
-    near = np.full((len(OFFSETS), height, width), np.nan)
+    neighbours = np.full((len(OFFSETS), height, width), np.nan)
     for k, (j, i) in enumerate(OFFSETS):
-        halfway = shifted(passable, int(j / 2), int(i / 2))
-        np.copyto(near[k], shifted(wide, j, i), where=np.isfinite(kappa) & np.isfinite(halfway))
-    return near
+        halfway = shift(passable, int(j / 2), int(i / 2))
+        np.copyto(neighbours[k], shift(padded, j, i), where=np.isfinite(kappa) & np.isfinite(halfway))
+    return neighbours
 
 
-def added(terms: Iterable[Any]) -> Any:
-    """Sum of arrays, one by one: the order of numpy's own sums depends on the shape."""
+def sum_in_order(terms: Iterable[Any]) -> Any:
+    """Add arrays one by one, because the order of numpy's own sums depends on the shape."""
     return reduce(np.add, terms)
 
 
-def together(waves: Float, season: Complex) -> Float:
-    """The season of a cell by what its own pairs and the cells around say; the latter about its phase only.
+def combine_seasons(waves: Float, season: Complex) -> Float:
+    """Combine the season fitted to a cell's pairs with the phase that its neighbours suggest.
 
     Parameters
     ----------
@@ -192,7 +194,7 @@ def together(waves: Float, season: Complex) -> Float:
     Examples
     --------
     >>> waves = np.array([[3.0], [4.0], [0.0], [0.0], [1.0], [0.0], [1.0], [1.0], [0.0]])
-    >>> together(waves, np.array([25 + 0j]))[:7, 0].tolist()
+    >>> combine_seasons(waves, np.array([25 + 0j]))[:7, 0].tolist()
     [3.0, 2.0, 0.0, 0.0, 1.0, 0.0, 0.5]
     """
     variance_a, covariance, variance_b, east, north = waves[4:]
@@ -200,12 +202,12 @@ def together(waves: Float, season: Complex) -> Float:
     u, v = -np.sin(np.angle(season)), np.cos(np.angle(season))
     with np.errstate(invalid="ignore", divide="ignore"):
         along = (east * waves[:2] + north * waves[2:4]) / np.hypot(east, north)
-        # The cells around say that the part in quadrature is zero, to within their error times the amplitude.
+        # The neighbours constrain the part in quadrature to zero, to within their error times the amplitude.
         pa, pb = variance_a * u + covariance * v, covariance * u + variance_b * v
         variance = u * pa + v * pb + np.square(along).sum(0) / np.abs(season)
         for k in (0, 2):
-            off = (u * waves[k] + v * waves[k + 1]) / variance
-            out[k] -= pa * off
-            out[k + 1] -= pb * off
+            innovation = (u * waves[k] + v * waves[k + 1]) / variance
+            out[k] -= pa * innovation
+            out[k + 1] -= pb * innovation
         out[4:7] -= np.stack([pa * pa, pa * pb, pb * pb]) / variance
     return out

@@ -1,4 +1,4 @@
-"""What every estimator gets and gives: the pairs of a block as plain arrays, who of them may enter, and its answers."""
+"""The inputs and outputs of every estimator: the pairs of a block as plain arrays, screening rules, and variables."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -38,7 +38,7 @@ class Observations:
     ex, ey : (N, P) or (N, 1) float
         Its 1-sigma error [meter/year]; one column serves all pixels. A pair without a positive error is not used.
     image1, image2 : (N,) int64, optional
-        Which image is the first and the second of each pair, numbered from 0. Default: one for each acquisition time.
+        Index of the first and the second image of each pair, from 0. Default: one for each acquisition time.
     group : (N,) int64, optional
         Satellite group of each pair, a position in `groups`. Default: all of one group.
     source : (N,) int64, optional
@@ -46,9 +46,9 @@ class Observations:
     groups, sources : tuple of str
         Names, e.g. ("L8_L9", "S2A_S2B"), ("ogive", "ITS_LIVE").
     kappa : (P,) float64, optional
-        Smoothness that a guide gives; NaN where it is to be chosen.
+        Smoothness from a guide; NaN where the estimator chooses it.
     season : (P,) complex128, optional
-        What a guide says of the phase of the season: a number of that phase and of size 1 / variance [1/radian^2].
+        Phase of the season from a guide: a complex number with that phase and magnitude 1 / variance [1/radian^2].
     pixel : float
         Side of a pixel of the images [m]. 10 where it is unknown: that of Sentinel-2, the finest of ITS_LIVE.
     drift : float
@@ -80,42 +80,42 @@ class Observations:
     drift: float = 0.0
 
     def __post_init__(self) -> None:
-        # Of one type, whatever is given: each other one would have all methods compiled anew.
+        # Always one type: any other would trigger a new compilation of all methods.
         for name in ("vx", "vy", "ex", "ey"):
             object.__setattr__(self, name, np.ascontiguousarray(getattr(self, name), np.float32))
-        count = len(self.t1)
-        if self.image1.size != count:
-            _, numbers = np.unique(np.concatenate([self.t1, self.t2]), return_inverse=True)
-            object.__setattr__(self, "image1", numbers[:count].astype(np.int64))
-            object.__setattr__(self, "image2", numbers[count:].astype(np.int64))
+        n_pairs = len(self.t1)
+        if self.image1.size != n_pairs:
+            _, image_index = np.unique(np.concatenate([self.t1, self.t2]), return_inverse=True)
+            object.__setattr__(self, "image1", image_index[:n_pairs].astype(np.int64))
+            object.__setattr__(self, "image2", image_index[n_pairs:].astype(np.int64))
         for name in ("group", "source"):
-            if getattr(self, name).size != count:
-                object.__setattr__(self, name, np.zeros(count, np.int64))
+            if getattr(self, name).size != n_pairs:
+                object.__setattr__(self, name, np.zeros(n_pairs, np.int64))
         for name, unknown in (("kappa", np.nan), ("season", 0j)):
             if getattr(self, name).size != self.vx.shape[1]:
                 object.__setattr__(self, name, np.full(self.vx.shape[1], unknown))
 
     @property
     def images(self) -> int:
-        """How many images the pairs were made of."""
+        """The number of distinct images."""
         return int(np.max([self.image1, self.image2])) + 1
 
     @property
     def arrays(self) -> Arrays:
-        """What `screening.screen_pixels` reads; in one layout, because another one is compiled anew."""
+        """The arrays that `screening.screen_pixels` reads; contiguous, as any other layout triggers a compilation."""
         fields = (self.t1, self.t2, self.vx, self.vy, self.ex, self.ey, self.group)
         return Arrays(*map(np.ascontiguousarray, fields))
 
 
 DIRECTIONS = {"never": 0, "decorrelated": 1, "always": 2}
-"""Numbers for compiled code."""
+"""The values of `Screening.direction` as codes for compiled functions."""
 
 
 class Options:
-    """Options whose errors name the class and the field."""
+    """Base class of options, with checks whose errors name the class and the field."""
 
-    def _must(self, name: str, good: bool, rule: str, fix: str = "") -> None:
-        if not good:
+    def _must(self, name: str, is_valid: bool, rule: str, fix: str = "") -> None:
+        if not is_valid:
             raise ParameterError(f"{type(self).__name__}.{name}", rule=rule, value=getattr(self, name), fix=fix)
 
     def _must_be_positive(self, *names: str) -> None:
@@ -125,7 +125,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Screening(Options):
-    """Which pairs may enter an inversion at a pixel.
+    """Rules that decide which pairs may enter an inversion at a pixel.
 
     Parameters
     ----------
@@ -133,36 +133,37 @@ class Screening(Options):
         Longest baseline. "auto": `long` days at pixels where longer pairs have decorrelated, else any. "itslive": the
         dt_max of the ITS_LIVE composites, for each satellite group. A number [day] holds everywhere. None: any.
         Decorrelated means: pairs longer than `long` days are slower along the flow than the short ones, and moved less
-        than these did on the days that they saw of the same interval, both by the factor `slowdown` and by `contrast`
+        than these did on the days that they cover of the same interval, both by the factor `slowdown` and by `contrast`
         standard errors. "auto" also leaves out, at any baseline, vectors that no other pair confirms where most pairs
         of that baseline were matched and failed, as `flag` records. "auto" and a number also leave out the pairs of
         times at which all matches of a pixel are random, as on open water.
     direction : "decorrelated", "always" or "never"
         Where pairs must flow within `angle` of the short ones. "decorrelated": at the pixels of "auto", because
-        elsewhere the test costs up to 6 % in accuracy and wins nothing.
+        elsewhere the test costs up to 6 % in accuracy and gains nothing.
     floor : float
-        Added in quadrature to the displacement sigma of each pair [m]. 0: believed as given. 5-10, about one
+        Added in quadrature to the displacement sigma of each pair [m]. 0: errors are used as stated. 5-10, about one
         pixel, if the errors of long pairs are known to be too small.
     exclude : tuple of str
         Satellite groups that do not enter, e.g. ("S1A_S1B",).
     compare_groups : bool
-        Leave out groups that are slower than Sentinel-2 beyond doubt (first step of the ITS_LIVE composites, which take
-        it on narrow glaciers only).
+        Leave out groups that are significantly slower than Sentinel-2 (first step of the ITS_LIVE composites, which
+        take it on narrow glaciers only).
     fastest : float, optional
-        Faster pairs do not enter [meter/year]; ITS_LIVE takes 20 000. None: robust weights see to them.
+        Faster pairs do not enter [meter/year]; ITS_LIVE takes 20 000. None: the robust weights handle them.
     angle : float
         Largest angle to the flow of the short pairs [degree]. 45: noise of fast ice stays well within, and pairs near
         zero, which have all directions, lose three in four.
     long : float
-        Baselines above are tested, and left out by "auto" [day]. 180: half a year, beyond which a melt season lies
+        Longer baselines are tested, and left out by "auto" [day]. 180: half a year, beyond which a melt season lies
         between the images; pairs of 64-128 d are still good on calving glaciers.
     min_pairs : int
-        Different image pairs in each of the two classes, without which nothing is tested. 20: the error of
+        Number of distinct short pairs, and of long ones, that a pixel needs to be tested. 20: the error of
         a median is then known to about a quarter.
     slowdown : float
-        0.7: the speed of short pairs within a long one is known to a fifth where few or noisy ones cover it.
+        Ratio of the speeds of long and short pairs below which long ones count as slower. 0.7: the speed of short pairs
+        within a long one is known to a fifth where few or noisy ones cover it.
     contrast : float
-        3: one pixel in a thousand by chance.
+        Standard errors by which long pairs must be slower. 3: one pixel in a thousand by chance.
     certainty : float
         The speed of short pairs, in standard errors, from which a flow direction is known. 5: to about 10 degrees.
 
@@ -188,8 +189,8 @@ class Screening(Options):
     def __post_init__(self) -> None:
         read_fields(self)
         limit = self.dt_max
-        number = isinstance(limit, int | float) and not isinstance(limit, bool) and limit > 0
-        if not (limit is None or limit in ("auto", "itslive") or number):
+        is_days = isinstance(limit, int | float) and not isinstance(limit, bool) and limit > 0
+        if not (limit is None or limit in ("auto", "itslive") or is_days):
             rule = "must be 'auto', 'itslive', a positive number of days, or None"
             raise ParameterError("Screening.dt_max", rule=rule, value=repr(limit))
         if self.direction not in DIRECTIONS:
@@ -212,12 +213,12 @@ class Screening(Options):
 
 
 def default_screening(options: Any) -> Screening:
-    """What suits most methods."""
+    """Return the screening that suits most methods."""
     return Screening()
 
 
 class Variable(NamedTuple):
-    """One variable of an answer."""
+    """One output variable of a method."""
 
     dims: str
     """"t": one value for each window; "": one for each pixel."""
@@ -226,7 +227,7 @@ class Variable(NamedTuple):
 
 
 class Estimator(Protocol):
-    """The compiled heart of a method."""
+    """The function that a method applies to the pairs of one block."""
 
     def __call__(
         self, observations: Observations, edges: NDArray[np.float64], options: Any, screening: Screening | None
@@ -240,9 +241,9 @@ class Estimator(Protocol):
         edges : (W, 2) float64
             Start and end of each window [day], on the same axis as the dates.
         options : dataclass
-            Of the method.
+            The options of the method.
         screening : Screening, optional
-            Which pairs may enter.
+            Rules for the pairs that may enter.
 
         Returns
         -------
@@ -254,7 +255,7 @@ class Estimator(Protocol):
 
 @dataclass(frozen=True)
 class Method:
-    """One way to invert.
+    """An inversion method: its estimator, options and outputs.
 
     Parameters
     ----------
@@ -262,13 +263,13 @@ class Method:
     options : callable
         Makes its options with default values.
     variables : mapping
-        What it returns.
+        The output variables of the estimator.
     every : str
         Default windows, a pandas offset.
     screening : callable
         Makes its default screening from its options.
     guided : bool
-        Whether it uses `Observations.kappa` and `season`.
+        True if the estimator uses `Observations.kappa` and `season`.
     """
 
     estimate: Estimator

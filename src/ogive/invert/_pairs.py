@@ -1,4 +1,4 @@
-"""What a velocity says about its pairs: dates, which image each is made of, satellite groups, data sources."""
+"""Metadata of the pairs of a velocity dataset: dates, image indices, satellite groups and data sources."""
 
 from collections.abc import Mapping
 from typing import Any, cast
@@ -15,15 +15,16 @@ from ..errors import ParameterError
 from ._observations import Observations
 
 GROUPS = {"L4": "L4_L5", "L5": "L4_L5", "L7": "L7", "L8": "L8_L9", "L9": "L8_L9", "S1": "S1A_S1B", "S2": "S2A_S2B"}
-"""Satellite groups as in the ITS_LIVE composites, by mission and first digit of the satellite. Others are alone."""
-SAME_IMAGE = np.timedelta64(120, "s")
+"""Satellite groups as in the ITS_LIVE composites, by mission and first digit of the satellite. Any other satellite is a
+group by itself."""
+_SAME_IMAGE_INTERVAL = np.timedelta64(120, "s")
 """Acquisitions of one satellite closer than this are one image: tiles of the same overpass share their errors."""
 
-_OPEN = "open it with ogive.open_velocity"
+_OPEN_FIX = "open it with ogive.open_velocity"
 
 
 def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime64], NDArray[np.datetime64]]:
-    """Fields of `Observations` that belong to the pairs, and the dates of both images.
+    """Return the per-pair fields of `Observations`, and the dates of both images.
 
     Raises
     ------
@@ -31,15 +32,19 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
         A variable is missing or malformed, there is no pair or no cell, or an image 2 is not later than its image 1.
     """
     _check_layout(velocity)
-    t1, t2 = (_acquired(velocity, f"acquisition_date_img{k}") for k in (1, 2))
-    wrong = ~(t2 > t1)
-    if wrong.any():
+    t1, t2 = (_read_dates(velocity, f"acquisition_date_img{k}") for k in (1, 2))
+    out_of_order = ~(t2 > t1)
+    if out_of_order.any():
         rule = "image 2 must be later than image 1"
-        raise ParameterError("velocity", rule=rule, value=f"{int(wrong.sum())} pairs", fix="swap or drop these pairs")
-    satellites = [_satellites(velocity, k, t1.size) for k in (1, 2)]
-    image1, image2 = _images(np.concatenate(satellites), np.concatenate([t1, t2]))
-    group, groups = _numbered(np.array([GROUPS.get(name[:2], name) for name in satellites[0]]))
-    source, sources = _numbered(velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, ""))
+        raise ParameterError(
+            "velocity", rule=rule, value=f"{int(out_of_order.sum())} pairs", fix="swap or drop these pairs"
+        )
+    satellites = [_read_satellites(velocity, k, t1.size) for k in (1, 2)]
+    image1, image2 = _number_images(np.concatenate(satellites), np.concatenate([t1, t2]))
+    group, groups = _factorize(np.array([GROUPS.get(name[:2], name) for name in satellites[0]]))
+    source, sources = _factorize(
+        velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, "")
+    )
     fields = {
         "t1": days_of(t1),
         "t2": days_of(t2),
@@ -57,14 +62,14 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
 
 
 def _check_layout(velocity: xr.Dataset) -> None:
-    """All variables are there, in numbers, on (mid_date, y, x); errors may be on mid_date alone."""
+    """Check that all variables exist, are numeric and on (mid_date, y, x); errors may be on mid_date alone."""
     if not isinstance(cast(object, velocity), xr.Dataset):
-        raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=_OPEN)
-    # A map must know where it lies; the pairs of one point need not.
-    place = ("y", "x", "mapping") if velocity.sizes.get("y", 0) * velocity.sizes.get("x", 0) > 1 else ()
-    for name in ("vx", "vy", "acquisition_date_img1", "acquisition_date_img2", *place):
+        raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=_OPEN_FIX)
+    # A map must be georeferenced; the pairs of one point need not be.
+    georeferencing = ("y", "x", "mapping") if velocity.sizes.get("y", 0) * velocity.sizes.get("x", 0) > 1 else ()
+    for name in ("vx", "vy", "acquisition_date_img1", "acquisition_date_img2", *georeferencing):
         if name not in velocity.variables:
-            raise ParameterError("velocity", rule=f"needs a variable {name!r}", fix=_OPEN)
+            raise ParameterError("velocity", rule=f"needs a variable {name!r}", fix=_OPEN_FIX)
     for name in ("vx_error", "vy_error"):
         if name not in velocity.variables:
             fix = "run ogive.correct.stable_ground, or add 1-sigma errors [meter/year] on mid_date"
@@ -76,31 +81,31 @@ def _check_layout(velocity: xr.Dataset) -> None:
             rule = "must lie on (mid_date, y, x)" + ", or on mid_date" * name.endswith("error")
             raise ParameterError(name, rule=rule, value=velocity[name].dims, fix=fix)
         if dtype.kind not in "fiu":
-            raise ParameterError(name, rule="must be numbers [meter/year]", value=f"dtype {dtype}", fix=_OPEN)
-    for name, thing in (("mid_date", "pair"), ("y", "cell along y"), ("x", "cell along x")):
+            raise ParameterError(name, rule="must be numbers [meter/year]", value=f"dtype {dtype}", fix=_OPEN_FIX)
+    for name, element in (("mid_date", "pair"), ("y", "cell along y"), ("x", "cell along x")):
         if velocity.sizes[name] < 1:
             fix = "loosen the selection"
-            raise ParameterError("velocity", rule=f"needs at least one {thing}", value=0, fix=fix)
+            raise ParameterError("velocity", rule=f"needs at least one {element}", value=0, fix=fix)
 
 
-def _acquired(velocity: xr.Dataset, name: str) -> NDArray[np.datetime64]:
+def _read_dates(velocity: xr.Dataset, name: str) -> NDArray[np.datetime64]:
     values, fix = velocity[name].values, "drop pairs without dates, or correct them"
     if values.dtype.kind not in "MOSTU" or pd.isna(values).any():
-        reason = "a date is missing" if values.dtype.kind in "MOSTU" else "numbers are no dates"
+        reason = "a date is missing" if values.dtype.kind in "MOSTU" else "numbers are not dates"
         raise ParameterError(name, rule=f"must be dates of all pairs: {reason}", value=f"dtype {values.dtype}", fix=fix)
     return stamps(values, name)
 
 
-def _satellites(velocity: xr.Dataset, k: int, count: int) -> NDArray[np.str_]:
-    """Mission and satellite of image k of every pair, e.g. "L8", "S2A"; empty where unknown."""
+def _read_satellites(velocity: xr.Dataset, k: int, n_pairs: int) -> NDArray[np.str_]:
+    """Return mission and satellite of image k of every pair, e.g. "L8", "S2A"; empty where unknown."""
     if f"satellite_img{k}" not in velocity:
-        return np.full(count, "")
+        return np.full(n_pairs, "")
     satellites, missions = (
         # Tables have NaN where a text is missing.
-        velocity[f"{name}_img{k}"].fillna("").values.astype(str) if f"{name}_img{k}" in velocity else [""] * count
+        velocity[f"{name}_img{k}"].fillna("").values.astype(str) if f"{name}_img{k}" in velocity else [""] * n_pairs
         for name in ("satellite", "mission")
     )
-    # Where none is given: codes of Landsat are digits alone, of the Sentinels also a letter ("1", "2" in old cubes).
+    # Without a mission: Landsat codes are a digit alone, Sentinel codes also have a letter ("1", "2" in old cubes).
     return np.array(
         [
             satellite and (mission or ("L" if satellite in {"4", "5", "7", "8", "9"} else "S")) + satellite
@@ -110,42 +115,44 @@ def _satellites(velocity: xr.Dataset, k: int, count: int) -> NDArray[np.str_]:
     )
 
 
-def _images(satellites: NDArray[np.str_], times: NDArray[np.datetime64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Number of the first and the second image of every pair, from those of all first images, then all second ones."""
+def _number_images(
+    satellites: NDArray[np.str_], times: NDArray[np.datetime64]
+) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Return the index of both images of every pair. The inputs list all first images, then all second ones."""
     table = pd.DataFrame({"satellite": satellites, "time": times})
     table = table.sort_values(["satellite", "time"], kind="stable")
-    starts = (table["satellite"] != table["satellite"].shift()) | ~(table["time"].diff() <= SAME_IMAGE)
-    numbers = np.empty(len(table), np.int64)
-    numbers[table.index.to_numpy()] = starts.cumsum().to_numpy() - 1
-    image1, image2 = numbers.reshape(2, -1)
+    is_new_image = (table["satellite"] != table["satellite"].shift()) | ~(table["time"].diff() <= _SAME_IMAGE_INTERVAL)
+    indices = np.empty(len(table), np.int64)
+    indices[table.index.to_numpy()] = is_new_image.cumsum().to_numpy() - 1
+    image1, image2 = indices.reshape(2, -1)
     return image1, image2
 
 
-def _numbered(names: NDArray[np.str_]) -> tuple[NDArray[np.int64], tuple[str, ...]]:
-    different, numbers = np.unique(names, return_inverse=True)
-    return numbers.astype(np.int64), tuple(map(str, different))
+def _factorize(names: NDArray[np.str_]) -> tuple[NDArray[np.int64], tuple[str, ...]]:
+    unique_names, codes = np.unique(names, return_inverse=True)
+    return codes.astype(np.int64), tuple(map(str, unique_names))
 
 
 def days_of(dates: NDArray[np.datetime64]) -> NDArray[np.float64]:
-    """Dates as days since 1970-01-01."""
+    """Convert dates to days since 1970-01-01."""
     days: NDArray[np.float64] = (dates - np.datetime64("1970-01-01", "ns")) / np.timedelta64(86400 * 10**9, "ns")
     return days
 
 
 def by_pixel(values: NDArray[Any]) -> NDArray[np.float32]:
-    """Values (N, y, x) of a block as (N, P)."""
+    """Reshape the values (N, y, x) of a block to (N, P)."""
     return np.ascontiguousarray(values, np.float32).reshape(len(values), -1)
 
 
 def operands(arrays: list[xr.DataArray], chunks: Mapping[Any, Any]) -> list[Any]:
-    """Arrays and their dimensions for `dask.array.blockwise`, in blocks that hold all pairs of their cells."""
-    out: list[Any] = []
-    for a in arrays:
-        whole = a.chunk({name: -1 if name == "mid_date" else chunks[name] for name in a.dims})
-        out += [whole.data, tuple(map(str, whole.dims))]
-    return out
+    """Return arrays and their dimensions for `dask.array.blockwise`, in blocks that hold all pairs of their cells."""
+    arguments: list[Any] = []
+    for array in arrays:
+        rechunked = array.chunk({name: -1 if name == "mid_date" else chunks[name] for name in array.dims})
+        arguments += [rechunked.data, tuple(map(str, rechunked.dims))]
+    return arguments
 
 
 def error_of(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """`total_error` by the name of the error, "vx_error" or "vy_error"."""
+    """Return `total_error` by the name of the error, "vx_error" or "vy_error"."""
     return total_error(velocity, name.removesuffix("_error"))

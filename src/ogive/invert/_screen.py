@@ -1,4 +1,4 @@
-"""`screen`: what screening would leave out, as a variable of the velocity."""
+"""`screen`: the pairs that screening would leave out, as a variable of the velocity."""
 
 from dataclasses import replace
 from typing import Any
@@ -18,11 +18,11 @@ from ._smoothing import smoothing_of, without_smoothing
 from ._water import find_water
 from .screening import LONG_BASELINE, MEANINGS, RANDOM_MATCH, check_groups, rules_of, screen_pixels
 
-_DEFAULT = Screening()
+_DEFAULT_SCREENING = Screening()
 
 
 @standard_input(directions="warn")
-def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
+def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> xr.Dataset:
     """Mark the pairs that an inversion would leave out, pixel by pixel; nothing is deleted.
 
     Parameters
@@ -40,7 +40,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
     Raises
     ------
     ParameterError
-        As `ogive.invert`; or `screening` is none.
+        As `ogive.invert`; or `screening` is not a `Screening`.
 
     Examples
     --------
@@ -85,7 +85,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT) -> xr.Dataset:
 
 
 def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
-    """The errors of vx and vy that an inversion weights by: all but the chip's smoothing."""
+    """Return the errors of vx and vy by which an inversion weights pairs: all parts but the chip's smoothing."""
     velocity = add_smoothing_error(velocity)
     errors = [error_of(velocity, name) for name in ("vx_error", "vy_error")]
     for k, part in enumerate(smoothing_of(velocity)[:2]):
@@ -97,20 +97,21 @@ def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
 def _block(
     vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDArray[Any], *flag: NDArray[Any], fixed: tuple[Any, ...]
 ) -> NDArray[np.uint8]:
-    """Reasons of one block, (N, y, x); with its flags, also by the baselines that fail."""
+    """Return the reasons (N, y, x) of one block. With `flag`, pairs of decorrelated baselines are marked too."""
     pairs, screening, baselines = fixed
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
     dropped = drop_outlasted(velocities, flag[0], baselines) if flag else False
     observations = Observations(**velocities, **pairs)
     on_water = find_water(observations, screening).pairs
-    reasons = reasons_of(replace(observations, vx=np.where(on_water, np.float32(np.nan), observations.vx)), screening)
+    reasons = find_reasons(replace(observations, vx=np.where(on_water, np.float32(np.nan), observations.vx)), screening)
     reasons[on_water] = RANDOM_MATCH
     reasons[dropped] = LONG_BASELINE
     return reasons.reshape(vx.shape)
 
 
 def drop_outlasted(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
-    """Replace `vx` (N, P) by one without the vectors whose baseline the surface does not outlast; returns these."""
+    """Mask in `velocities["vx"]` (N, P) the vectors of baselines over which the surface decorrelates; return the
+    mask."""
     vx, vy = velocities["vx"], velocities["vy"]
     dropped = outlasted(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
     if dropped.any():
@@ -118,6 +119,6 @@ def drop_outlasted(velocities: dict[str, Any], flag: NDArray[Any], baselines: Ba
     return dropped
 
 
-def reasons_of(observations: Observations, screening: Screening | None) -> NDArray[np.uint8]:
-    """Bits of `screening.MEANINGS` for N pairs at P pixels, (N, P)."""
+def find_reasons(observations: Observations, screening: Screening | None) -> NDArray[np.uint8]:
+    """Return the bits of `screening.MEANINGS` for N pairs at P pixels, (N, P)."""
     return np.ascontiguousarray(screen_pixels(observations.arrays, rules_of(screening, observations)).reasons.T)

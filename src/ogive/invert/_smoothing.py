@@ -1,4 +1,5 @@
-"""The chip's smoothing in a series: it is alike in all pairs, so it stays out of their weights and comes back whole."""
+"""The error from the chip's smoothing. All pairs share it, so it is left out of their weights and added back in
+full."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -9,24 +10,25 @@ from numpy.typing import NDArray
 
 from ..core import grid
 from ._observations import Observations, Variable
-from ._series import in_time
+from ._series import window_variable
 
 Real = NDArray[np.float32]
 
 VARIABLES: dict[str, Variable] = {
-    f"{name}_smoothing_error": in_time("meter/year", f"part of {name}_error that the chip's smoothing causes")
+    f"{name}_smoothing_error": window_variable("meter/year", f"part of {name}_error that the chip's smoothing causes")
     for name in ("vx", "vy")
 }
-BLUR = 1.5
-"""Bias per the mean of its estimates: the neighbours have been smoothed, too, and a cell lacks the mean around it."""
-ESTIMATE_NOISE = 0.6
-"""One and a half sigma of an estimate, per error of its vector. So much of the mean does not count."""
-_LEAST_SHARE = 0.01
-"""Of the variance of a vector that is left as its noise, should a user have replaced the total."""
+_BIAS_PER_ESTIMATE = 1.5
+"""Ratio of the bias to the mean of its estimates: the neighbours are smoothed too, and a cell lacks the mean around
+it."""
+_ESTIMATE_NOISE_RATIO = 0.6
+"""1.5 sigma of an estimate, divided by the error of its vector. This much of the mean estimate is treated as noise."""
+_MIN_NOISE_FRACTION = 0.01
+"""Fraction of a vector's variance that is always left as noise, in case a user has replaced the total error."""
 
 
 def smoothing_of(velocity: xr.Dataset) -> list[xr.DataArray]:
-    """Errors of smoothing of vx and vy, then their estimates, on (mid_date, y, x); nothing if the pairs have none."""
+    """Return the smoothing errors of vx and vy, then their estimates, on (mid_date, y, x); empty if there are none."""
     if not all(name in velocity for name in VARIABLES):
         return []
     errors = [velocity[name].broadcast_like(velocity["vx"]) for name in VARIABLES]
@@ -35,21 +37,21 @@ def smoothing_of(velocity: xr.Dataset) -> list[xr.DataArray]:
 
 
 def without_smoothing(total: Real, smoothing: Real) -> Real:
-    """What differs from pair to pair of the errors (N, P).
+    """Return the part of the errors (N, P) that differs from pair to pair.
 
     Examples
     --------
     >>> without_smoothing(np.float32([[5, 5]]), np.float32([[4, np.nan]])).tolist()
     [[3.0, 5.0]]
     """
-    noise = np.sqrt(np.maximum(total**2 - smoothing**2, np.float32(_LEAST_SHARE) * total**2))
+    noise = np.sqrt(np.maximum(total**2 - smoothing**2, np.float32(_MIN_NOISE_FRACTION) * total**2))
     return np.where((smoothing > 0) & (total > 0), noise, total)
 
 
 def with_smoothing(
     series: dict[str, NDArray[Any]], pairs: Observations, parts: Sequence[Real], edges: NDArray[np.float64]
 ) -> dict[str, NDArray[Any]]:
-    """The answer of an estimator with `VARIABLES`, and with them in its errors.
+    """Add `VARIABLES` to the outputs of an estimator, and include them in its errors.
 
     Parameters
     ----------
@@ -57,56 +59,61 @@ def with_smoothing(
     pairs : Observations
         With errors `without_smoothing`.
     parts : four (N, P) arrays
-        As of `smoothing_of` [meter/year].
+        From `smoothing_of` [meter/year].
     edges : (W, 2)
         Start and end of the windows [day].
     """
     out = dict(series)
-    # The last window holds all time.
+    # An extra last window spans all pairs.
     windows = np.vstack([edges, [pairs.t1.min(), pairs.t2.max()]])
-    each, overall = [], []
+    per_window, overall = [], []
     for name, values, noise, error, estimate in zip(
         ("vx", "vy"), (pairs.vx, pairs.vy), (pairs.ex, pairs.ey), parts[:2], parts[2:], strict=True
     ):
         usable = np.isfinite(values) & np.isfinite(error) & (noise > 0)
-        smoothing = _of_windows(pairs, windows, np.where(usable, noise, np.inf), error, estimate)
-        each.append(np.where(np.isfinite(series[name]), smoothing[:-1], np.nan))
+        smoothing = _average_in_windows(pairs, windows, np.where(usable, noise, np.inf), error, estimate)
+        per_window.append(np.where(np.isfinite(series[name]), smoothing[:-1], np.nan))
         overall.append(smoothing[-1])
-        out[f"{name}_smoothing_error"] = each[-1]
-    out |= _widened(series, ("vx", "vy", "v"), *each)
+        out[f"{name}_smoothing_error"] = per_window[-1]
+    out |= _widen_errors(series, ("vx", "vy", "v"), *per_window)
     if "vx0_error" in series:
-        out |= _widened(series, ("vx0", "vy0", "v0"), *overall)
+        out |= _widen_errors(series, ("vx0", "vy0", "v0"), *overall)
     if "d_error" in series:
         years = (edges[:, 1:] - edges[0, 0]) / grid.YEAR_DAYS
         out["d_error"] = np.hypot(series["d_error"], years * np.maximum(*overall))
     return out
 
 
-def _of_windows(pairs: Observations, windows: NDArray[np.float64], noise: Real, error: Real, estimate: Real) -> Any:
-    """The error of smoothing (W, P), from the pairs of each window by their weights.
+def _average_in_windows(
+    pairs: Observations, windows: NDArray[np.float64], noise: Real, error: Real, estimate: Real
+) -> Any:
+    """Return the smoothing error (W, P) as a weighted mean of the pairs in each window.
 
-    Where pairs show it, it is the mean of theirs. A bias below the noise of each shows in the mean of their estimates.
+    Where the pairs detect smoothing, this is the mean of their errors. A bias below the noise of a single pair shows in
+    the mean of their estimates.
     """
     # Pair by pair: the order of a sum must not depend on the block.
     sums, squares = np.zeros((4, len(windows), error.shape[1])), np.zeros((len(windows), error.shape[1]))
     for k in np.flatnonzero(np.isfinite(noise).any(1)):
         start, end = pairs.t1[k], pairs.t2[k]
-        share = (np.minimum(end, windows[:, 1]) - np.maximum(start, windows[:, 0])) / (end - start)
-        rows = np.flatnonzero(share > 0)
-        weight = share[rows, None] / noise[k].astype(np.float64) ** 2
+        overlap = (np.minimum(end, windows[:, 1]) - np.maximum(start, windows[:, 0])) / (end - start)
+        rows = np.flatnonzero(overlap > 0)
+        weight = overlap[rows, None] / noise[k].astype(np.float64) ** 2
         terms = np.nan_to_num([np.ones_like(error[k]), error[k] > 0, error[k], estimate[k]])
         sums[:, rows] += weight * terms[:, None]
-        squares[rows] += share[rows, None] * weight
+        squares[rows] += overlap[rows, None] * weight
     weights = np.where(sums[0] > 0, sums[0], np.inf)
-    shown, mean_error, mean_estimate = sums[1:] / weights
-    # Noise passes for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
-    seen = mean_error * (3 * shown - 1).clip(0, 1)
-    hidden = BLUR * np.sqrt(np.maximum(mean_estimate**2 - ESTIMATE_NOISE**2 * squares / weights**2, 0))
-    return np.maximum(seen, hidden)
+    detected_fraction, mean_error, mean_estimate = sums[1:] / weights
+    # Noise is mistaken for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
+    detected = mean_error * (3 * detected_fraction - 1).clip(0, 1)
+    hidden = _BIAS_PER_ESTIMATE * np.sqrt(
+        np.maximum(mean_estimate**2 - _ESTIMATE_NOISE_RATIO**2 * squares / weights**2, 0)
+    )
+    return np.maximum(detected, hidden)
 
 
-def _widened(series: dict[str, NDArray[Any]], names: Sequence[str], x: Any, y: Any) -> dict[str, NDArray[Any]]:
-    """The errors of two components and of their speed. Smoothing acts along the flow, so the speed gets its sum."""
+def _widen_errors(series: dict[str, NDArray[Any]], names: Sequence[str], x: Any, y: Any) -> dict[str, NDArray[Any]]:
+    """Add smoothing to the errors of both components and of the speed. It acts along the flow, so it adds linearly."""
     vx, vy = (np.abs(series[name]) for name in names[:2])
     speed = np.hypot(vx, vy)
     along = np.where(speed > 0, (vx * x + vy * y) / np.where(speed > 0, speed, 1), np.maximum(x, y))

@@ -1,14 +1,15 @@
-"""Series of cells with few pairs: the same for every method, with an interval as wide as what is not known.
+"""Series of cells with few pairs: the same for every method, with an interval that reflects how little is known.
 
-Below `ENOUGH` pairs neither the size of the errors nor the smoothness of the velocity can be told from the residuals.
-So both come from elsewhere: errors are as the pairs state them, and the residuals correct that by as much as they know
-(`STATED`); the velocity is a random walk around a mean of which nothing is assumed. A pair is the integral of such a
-velocity plus noise, and so is the displacement within a window: its best estimate and its error follow from the
-covariances of these integrals, without knots (universal kriging). Where the size of the errors is itself uncertain the
-interval is that of Student's t; the error is given such that 1.96 times it hold 95 %.
+Below `ENOUGH` pairs neither the size of the errors nor the smoothness of the velocity can be estimated from the
+residuals. So both come from elsewhere: errors are as the pairs state them, and the residuals correct that according to
+their degrees of freedom (`STATED_ERROR_DOF`); the velocity is a random walk around a mean of which nothing is assumed.
+A pair is the integral of such a velocity plus noise, and so is the displacement within a window: its best estimate and
+its error follow from the covariances of these integrals, without knots (universal kriging). Where the size of the
+errors is itself uncertain the interval is that of Student's t; the error is given such that 1.96 times the error covers
+95 %.
 
-Cells are solved many at a time, in arrays of SLOTS pairs each, with zeros where a cell has fewer. A cell's numbers do
-not depend on the cells beside it.
+Cells are solved many at a time, in arrays of `SLOTS` pairs each, with zeros where a cell has fewer. A cell's numbers do
+not depend on the other cells of its batch.
 """
 
 from dataclasses import replace
@@ -19,48 +20,48 @@ from numpy.typing import NDArray
 from scipy import special
 
 from .. import flags
+from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
-from ._guide import added
+from ._guide import sum_in_order
 from ._observations import Observations, Screening
 from ._robust_fit.gap_errors import MEMORY_DAYS
 from ._robust_fit.pixel import ENOUGH
-from ._screen import reasons_of
-from ._series import speed
+from ._screen import find_reasons
 
 Float = NDArray[np.float64]
-Answers = dict[str, NDArray[Any]]
+Outputs = dict[str, NDArray[Any]]
 
 SLOTS = ENOUGH - 1
-STATED = 4.0
-"""Degrees of freedom that the stated errors are worth, as many as two pairs more give: on stable ground they prove
-right to within a factor of two."""
-SHARED = 0.5
-"""Part of the variance of a pair that comes with its two images, and so with their other pairs."""
-SURE = 0.01
-"""Probability of the largest residual, by chance, below which its pair is an outlier."""
-PASSES = 12
-"""In search of the size of the errors; the stated ones hold it fast, so few are needed."""
-PARTS = 24
-"""Parts of a window that count as covered or not: half months of a year."""
-_NORMAL = special.ndtri(0.975)
-_ENTRIES = 2_000_000  # numbers in an array of many cells
+STATED_ERROR_DOF = 4.0
+"""Degrees of freedom that the stated errors are worth, the same as two more pairs: on stable ground they are right to
+within a factor of two."""
+IMAGE_VARIANCE_FRACTION = 0.5
+"""Fraction of a pair's variance that comes from its two images, and is thus shared with their other pairs."""
+OUTLIER_P_VALUE = 0.01
+"""A pair is an outlier if the probability that chance gives the largest residual is below this."""
+N_PASSES = 12
+"""Iterations that estimate the size of the errors; the stated errors anchor it, so few are needed."""
+N_WINDOW_PARTS = 24
+"""Parts of a window, each of which counts as covered or not: the half months of a year."""
+_NORMAL_QUANTILE = special.ndtri(0.975)
+_BATCH_VALUES = 2_000_000  # size of an array of one batch of cells
 
 
 class Limits(NamedTuple):
-    """What a method asks of a series."""
+    """The requirements of a method for a series."""
 
     min_pairs: int
     """Fewer pairs at a cell give nothing."""
     min_count: float
     """Fewer pairs over a window make it a gap; rounded down, because here one pair is worth a value."""
     kappa: float = 0.25
-    """Relative change of the velocity, where no guide tells it."""
+    """Relative change of the velocity, where no guide provides it."""
     slowest: float = 20.0
     """Slower ice changes as ice of this speed [meter/year]."""
-    covered: float = 0.0
-    """Share of a window that must lie under pairs."""
-    beyond: bool = False
-    """Whether windows may reach beyond the first and the last image."""
+    min_coverage: float = 0.0
+    """Fraction of a window that pairs must cover."""
+    extrapolate: bool = False
+    """True if windows may extend beyond the first and the last image."""
 
 
 class Pairs(NamedTuple):
@@ -70,7 +71,7 @@ class Pairs(NamedTuple):
     """(S, C)"""
     times: Float
     """(2, S, C) begin and end [day]; 0 is the middle of all pairs of the cell."""
-    moved: Float
+    displacement: Float
     """(S, 2, C) displacement [m]."""
     sigma: Float
     """(S, C) its stated error, root mean square of x and y [m]."""
@@ -83,40 +84,42 @@ class Pairs(NamedTuple):
         return np.asarray(self.times[1] - self.times[0])
 
     def without(self, outlier: NDArray[np.bool_]) -> "Pairs":
-        """The same less the pairs marked in (S, C)."""
+        """Return a copy without the pairs marked in (S, C)."""
         filled = self.filled & ~outlier
         return Pairs(
             filled,
             np.where(filled, self.times, 0.0),
-            np.where(filled[:, None], self.moved, 0.0),
+            np.where(filled[:, None], self.displacement, 0.0),
             np.where(filled, self.sigma, 0.0),
             np.where(filled, self.images, -1),
         )
 
 
 class Fit(NamedTuple):
-    """Mean velocity of C cells and what it leaves of the displacements, in units in which their errors are 1."""
+    """Mean velocity of C cells and the residuals of their displacements, whitened so that their errors are 1."""
 
     lower: Float
-    """(S, S, C) factor of the covariance of the displacements; its inverse gives these units."""
+    """(S, S, C) factor of the covariance of the displacements; its inverse whitens them."""
     length: Float
     """(S, C) lengths of the pairs."""
     precision: Float
     """(C,) of the mean velocity."""
     mean: Float
     """(2, C) mean velocity [m/day]."""
-    left: Float
-    """(S, 2, C) displacements less those of the mean velocity."""
+    residuals: Float
+    """(S, 2, C) displacements minus those of the mean velocity."""
 
 
-def answer_few(out: Answers, o: Observations, edges: Float, limits: Limits, screening: Screening | None) -> Answers:
+def solve_sparse_cells(
+    out: Outputs, observations: Observations, edges: Float, limits: Limits, screening: Screening | None
+) -> Outputs:
     """Fill in the cells that had too few pairs for a method.
 
     Parameters
     ----------
     out : dict
-        Answers of the method, changed in place: (W, P) and (P,).
-    o : Observations
+        Outputs of the method, changed in place: (W, P) and (P,).
+    observations : Observations
     edges : (W, 2) float64
         Start and end of each window [day].
     limits : Limits
@@ -125,70 +128,86 @@ def answer_few(out: Answers, o: Observations, edges: Float, limits: Limits, scre
     Returns
     -------
     dict
-        `out`. Of its variables those that only many pairs can tell stay NaN: season, trend, smoothness.
+        `out`. Variables that need many pairs stay NaN: season, trend, smoothness.
     """
-    none = (out["flag"] & np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED) != 0).all(axis=0)
-    cells = np.flatnonzero(none & (out["n_pairs"] >= max(limits.min_pairs, 1)))
-    parts = PARTS if limits.covered else 1
-    at_once = max(_ENTRIES // max(len(o.t1), len(edges) * parts * SLOTS), 1)
-    for start in range(0, len(cells), at_once):
-        _answer(out, o, cells[start : start + at_once], edges, limits, screening)
+    unsolved = (out["flag"] & np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED) != 0).all(axis=0)
+    cells = np.flatnonzero(unsolved & (out["n_pairs"] >= max(limits.min_pairs, 1)))
+    parts = N_WINDOW_PARTS if limits.min_coverage else 1
+    batch_size = max(_BATCH_VALUES // max(len(observations.t1), len(edges) * parts * SLOTS), 1)
+    for start in range(0, len(cells), batch_size):
+        _solve_batch(out, observations, cells[start : start + batch_size], edges, limits, screening)
     return out
 
 
-def _answer(
-    out: Answers, o: Observations, cells: NDArray[np.int64], edges: Float, limits: Limits, screening: Screening | None
+def _solve_batch(
+    out: Outputs,
+    observations: Observations,
+    cells: NDArray[np.int64],
+    edges: Float,
+    limits: Limits,
+    screening: Screening | None,
 ) -> None:
-    """`answer_few` for as many cells as fit into memory."""
-    number, pairs, middle = _gather(o, cells, screening, max(limits.min_pairs, 1))
-    cells = cells[number]
+    """Run `solve_sparse_cells` on as many cells as fit into memory."""
+    selected, pairs, mid_day = _gather_pairs(observations, cells, screening, max(limits.min_pairs, 1))
+    cells = cells[selected]
     if not cells.size:
         return
-    velocity = pairs.moved / np.where(pairs.filled, pairs.length, 1.0)[:, None]
+    velocity = pairs.displacement / np.where(pairs.filled, pairs.length, 1.0)[:, None]
     x, y = np.nanmedian(np.where(pairs.filled[:, None], velocity, np.nan), axis=0)
-    kappa = np.where(o.kappa[cells] > 0, o.kappa[cells], limits.kappa)
+    kappa = np.where(observations.kappa[cells] > 0, observations.kappa[cells], limits.kappa)
     rate = (kappa * np.maximum(np.hypot(x, y), limits.slowest / YEAR_DAYS)) ** 2 / MEMORY_DAYS
     entered = pairs.filled.sum(0)
-    pairs = _without_outliers(pairs, rate)
-    fit, scale, freedom = _scaled(pairs, rate)
-    widening = special.stdtrit(freedom, 0.975) / _NORMAL
-    inside = (edges[:, 0] >= np.floor(o.t1.min())) & (edges[:, 1] <= np.ceil(o.t2.max())) | limits.beyond
+    pairs = _drop_outliers(pairs, rate)
+    fit, scale, dof = _fit_error_scale(pairs, rate)
+    widening = special.stdtrit(dof, 0.975) / _NORMAL_QUANTILE
+    inside = (edges[:, 0] >= np.floor(observations.t1.min())) & (
+        edges[:, 1] <= np.ceil(observations.t2.max())
+    ) | limits.extrapolate
 
-    def displaced(spans: Float) -> tuple[Float, Float]:
-        moved, variance = _between(spans, middle, pairs, fit, rate)
-        return moved, np.sqrt(variance) * widening
+    def predict(spans: Float) -> tuple[Float, Float]:
+        displacement, variance = _predict_displacements(spans, mid_day, pairs, fit, rate)
+        return displacement, np.sqrt(variance) * widening
 
-    count = _over(edges, middle, pairs).sum(0)
-    good = inside[:, None] & (count >= max(np.floor(limits.min_count), 1.0))
-    if limits.covered:
-        good &= _covered(edges, middle, pairs) >= limits.covered
-    moved, error = displaced(edges)
+    count = _overlaps(edges, mid_day, pairs).sum(0)
+    valid = inside[:, None] & (count >= max(np.floor(limits.min_count), 1.0))
+    if limits.min_coverage:
+        valid &= _covered_fraction(edges, mid_day, pairs) >= limits.min_coverage
+    displacement, error = predict(edges)
     per_year = YEAR_DAYS / np.diff(edges)
-    answers = {"vx": moved[0] * per_year, "vy": moved[1] * per_year, "vx_error": error * per_year}
-    answers["vy_error"] = answers["vx_error"]
-    answers["v"], answers["v_error"] = speed(*(answers[name] for name in ("vx", "vy", "vx_error", "vy_error")))
+    outputs = {"vx": displacement[0] * per_year, "vy": displacement[1] * per_year, "vx_error": error * per_year}
+    outputs["vy_error"] = outputs["vx_error"]
+    outputs["v"], outputs["v_error"] = speed(*(outputs[name] for name in ("vx", "vy", "vx_error", "vy_error")))
     if "dx" in out:
-        since = np.stack([np.full(len(edges), edges[0, 0]), edges[:, 1]], 1)
-        (answers["dx"], answers["dy"]), answers["d_error"] = displaced(since)
-    for name, values in answers.items():
-        out[name][:, cells] = np.where(good, values, np.nan)
-    out["count"][:, cells], out["flag"][:, cells] = count, np.where(good, 0, flags.GAP)
+        from_start = np.stack([np.full(len(edges), edges[0, 0]), edges[:, 1]], 1)
+        (outputs["dx"], outputs["dy"]), outputs["d_error"] = predict(from_start)
+    for name, values in outputs.items():
+        out[name][:, cells] = np.where(valid, values, np.nan)
+    out["count"][:, cells], out["flag"][:, cells] = count, np.where(valid, 0, flags.GAP)
     out["n_rejected"][cells] = entered - pairs.filled.sum(0)
     if "residual" in out:
         out["residual"][cells] = np.sqrt(scale)
 
 
-def _gather(
-    o: Observations, cells: NDArray[np.int64], screening: Screening | None, least: int
+def _gather_pairs(
+    observations: Observations, cells: NDArray[np.int64], screening: Screening | None, min_pairs: int
 ) -> tuple[NDArray[np.int64], Pairs, Float]:
-    """Which cells have few pairs, these, and the day in their middle. Pairs that tiles repeat are one, their mean."""
-    own = {name: e if (e := getattr(o, name)).shape[1] == 1 else e[:, cells] for name in ("ex", "ey")}
-    part = replace(o, vx=o.vx[:, cells], vy=o.vy[:, cells], **own, kappa=o.kappa[cells], season=o.season[cells])
-    order = np.lexsort((o.t2, o.t1, o.source, o.image2, o.image1))
-    enters = reasons_of(part, screening)[order] == 0
-    keys = np.stack([o.image1, o.image2, o.source])[:, order]
+    """Return the cells that have few pairs, their pairs and their mid-day. Pairs that tiles repeat are averaged."""
+    errors = {name: e if (e := getattr(observations, name)).shape[1] == 1 else e[:, cells] for name in ("ex", "ey")}
+    part = replace(
+        observations,
+        vx=observations.vx[:, cells],
+        vy=observations.vy[:, cells],
+        **errors,
+        kappa=observations.kappa[cells],
+        season=observations.season[cells],
+    )
+    order = np.lexsort(
+        (observations.t2, observations.t1, observations.source, observations.image2, observations.image1)
+    )
+    enters = find_reasons(part, screening)[order] == 0
+    keys = np.stack([observations.image1, observations.image2, observations.source])[:, order]
     first = np.flatnonzero(np.append(True, (np.diff(keys) != 0).any(0)))
-    years = ((o.t2 - o.t1)[order] / YEAR_DAYS)[:, None]
+    years = ((observations.t2 - observations.t1)[order] / YEAR_DAYS)[:, None]
     floor = 0.0 if screening is None else screening.floor
 
     def mean(values: Any) -> Float:
@@ -196,30 +215,30 @@ def _gather(
 
     repeats = np.add.reduceat(enters, first, axis=0, dtype=np.int64)
     count = (repeats > 0).sum(0)
-    few = np.flatnonzero((count >= least) & (count < ENOUGH))
-    moved = [mean(v[order] * years) for v in (part.vx, part.vy)]
+    few = np.flatnonzero((count >= min_pairs) & (count < ENOUGH))
+    displacements = [mean(v[order] * years) for v in (part.vx, part.vy)]
     variance = mean(0.5 * ((part.ex[order] * years) ** 2 + (part.ey[order] * years) ** 2) + floor**2)
     size = np.diff(np.append(first, len(order)))
-    times = np.stack([np.add.reduceat(t[order], first) / size for t in (o.t1, o.t2)])
-    # By time: numbers of images may change with the pairs around.
+    times = np.stack([np.add.reduceat(t[order], first) / size for t in (observations.t1, observations.t2)])
+    # Sort by time, because image indices depend on which other pairs the dataset has.
     ranked = np.lexsort((keys[2, first], times[1], times[0]))
     slot = np.argsort(repeats[ranked][:, few] == 0, axis=0, kind="stable")[:SLOTS]
     slot = np.concatenate([ranked[slot], np.zeros((SLOTS - len(slot), len(few)), np.int64)])
     filled = np.arange(SLOTS)[:, None] < count[few]
     t = times[:, slot]
-    middle = 0.5 * (np.where(filled, t[0], np.inf).min(0) + np.where(filled, t[1], -np.inf).max(0))
+    mid_day = 0.5 * (np.where(filled, t[0], np.inf).min(0) + np.where(filled, t[1], -np.inf).max(0))
     pairs = Pairs(
         filled,
-        t - middle,
-        np.stack([m[slot, few] for m in moved], 1),
+        t - mid_day,
+        np.stack([m[slot, few] for m in displacements], 1),
         np.sqrt(variance[slot, few]),
         keys[:2, first][:, slot],
     )
-    return few, pairs.without(~filled), middle
+    return few, pairs.without(~filled), mid_day
 
 
-def _walk(a: Any, b: Any) -> Any:
-    """Covariance of displacements from a[0] to a[1] and from b[0] to b[1] [day^3], for a walk that starts at day 0."""
+def _walk_covariance(a: Any, b: Any) -> Any:
+    """Return the covariance of displacements over a[0] to a[1] and b[0] to b[1] [day^3], for a walk from day 0."""
     total: Any = 0.0
     for i in (0, 1):
         for k in (0, 1):
@@ -230,17 +249,21 @@ def _walk(a: Any, b: Any) -> Any:
     return total
 
 
-def _noise(p: Pairs) -> Float:
-    """Covariance of the stated errors (S, S, C) [m^2]: a part comes with images, the rest is a pair's own."""
-    same = np.zeros((SLOTS, *p.filled.shape))
+def _noise_covariance(pairs: Pairs) -> Float:
+    """Return the covariance of the stated errors (S, S, C) [m^2]: one part is shared through images, one is not."""
+    shared_images = np.zeros((SLOTS, *pairs.filled.shape))
     for i in (0, 1):
         for k in (0, 1):
-            same += (1 if i == k else -1) * (p.images[i][:, None] == p.images[k])
-    return np.asarray((0.5 * SHARED * same + (1.0 - SHARED) * np.eye(SLOTS)[:, :, None]) * p.sigma[:, None] * p.sigma)
+            shared_images += (1 if i == k else -1) * (pairs.images[i][:, None] == pairs.images[k])
+    return np.asarray(
+        (0.5 * IMAGE_VARIANCE_FRACTION * shared_images + (1.0 - IMAGE_VARIANCE_FRACTION) * np.eye(SLOTS)[:, :, None])
+        * pairs.sigma[:, None]
+        * pairs.sigma
+    )
 
 
-def _factor(matrix: Float) -> Float:
-    """Lower triangular factor (Cholesky) of (S, S, C), by the same operations for any C."""
+def _cholesky(matrix: Float) -> Float:
+    """Return the lower Cholesky factor of (S, S, C), by the same operations for any C."""
     rest, lower = matrix.copy(), np.zeros_like(matrix)
     for k in range(SLOTS):
         lower[k:, k] = rest[k:, k] / np.sqrt(rest[k, k])
@@ -248,93 +271,100 @@ def _factor(matrix: Float) -> Float:
     return lower
 
 
-def _solved(lower: Float, right: Float) -> Float:
-    """Inverse of the factor (S, S, C) times (S, F, C)."""
-    out = right.copy()
+def _solve_lower(lower: Float, rhs: Float) -> Float:
+    """Multiply (S, F, C) by the inverse of the factor (S, S, C)."""
+    out = rhs.copy()
     for k in range(SLOTS):
         out[k] /= lower[k, k]
         out[k + 1 :] -= lower[k + 1 :, k, None] * out[k]
     return out
 
 
-def _fit(p: Pairs, covariance: Float) -> Fit:
-    """Generalised least squares for the mean velocity."""
-    lower = _factor(covariance + np.eye(SLOTS)[:, :, None] * ~p.filled)
-    length, moved = _solved(lower, p.length[:, None])[:, 0], _solved(lower, p.moved)
-    precision = added(length * length)
-    mean = added(length[:, None] * moved) / precision
-    return Fit(lower, length, precision, mean, moved - length[:, None] * mean)
+def _fit_mean(pairs: Pairs, covariance: Float) -> Fit:
+    """Fit the mean velocity by generalised least squares."""
+    lower = _cholesky(covariance + np.eye(SLOTS)[:, :, None] * ~pairs.filled)
+    length, displacement = _solve_lower(lower, pairs.length[:, None])[:, 0], _solve_lower(lower, pairs.displacement)
+    precision = sum_in_order(length * length)
+    mean = sum_in_order(length[:, None] * displacement) / precision
+    return Fit(lower, length, precision, mean, displacement - length[:, None] * mean)
 
 
-def _weighted(fit: Fit) -> tuple[Float, Float, Float]:
-    """Inverse of the covariance (S, S, C), its product with the lengths (S, C), and with the residuals (S, 2, C)."""
-    inverse = _solved(fit.lower, np.broadcast_to(np.eye(SLOTS)[:, :, None], fit.lower.shape))
+def _apply_inverse(fit: Fit) -> tuple[Float, Float, Float]:
+    """Return the inverse covariance (S, S, C), and its products with the lengths (S, C) and residuals (S, 2, C)."""
+    inverse = _solve_lower(fit.lower, np.broadcast_to(np.eye(SLOTS)[:, :, None], fit.lower.shape))
     columns = inverse[:, :, None]
     return (
-        added(columns * inverse[:, None]),
-        added(inverse * fit.length[:, None]),
-        added(columns * fit.left[:, None]),
+        sum_in_order(columns * inverse[:, None]),
+        sum_in_order(inverse * fit.length[:, None]),
+        sum_in_order(columns * fit.residuals[:, None]),
     )
 
 
-def _scaled(p: Pairs, rate: Float) -> tuple[Fit, Float, Float]:
-    """The fit with errors as large as statement and residuals together say: their variance, in stated ones (C,), and
-    its degrees of freedom (C,).
+def _fit_error_scale(pairs: Pairs, rate: Float) -> tuple[Fit, Float, Float]:
+    """Scale the stated errors by the residuals; return the fit, the variance factor (C,) and its degrees of freedom.
 
-    The mode of the variance's distribution, by expectation maximisation. It starts from steady ice: where pairs
-    disagree, it is first the errors that are larger, and only then the velocity that changes.
+    The factor is the mode of the variance's distribution, found by expectation maximisation. It starts from steady ice:
+    where pairs disagree, it is first the errors that are larger, and only then the velocity that changes.
     """
-    noise = _noise(p)
-    walk = _walk(p.times[:, :, None], p.times[:, None]) * rate
-    scale, freedom = np.ones(len(rate)), np.ones(len(rate))
-    for change in (0.0, *(1.0,) * PASSES):
-        fit = _fit(p, scale * noise + change * walk)
-        inverse, weight, left = _weighted(fit)
-        seen = scale**2 * added(added(noise * added((left[:, None] * left).transpose(2, 0, 1, 3))))
-        free = added(added(noise * (inverse - weight[:, None] * weight / fit.precision)))
-        freedom = STATED + 2.0 * scale * free
-        scale = (STATED + seen) / freedom
-    return _fit(p, scale * noise + walk), scale, freedom
+    noise = _noise_covariance(pairs)
+    walk = _walk_covariance(pairs.times[:, :, None], pairs.times[:, None]) * rate
+    scale, dof = np.ones(len(rate)), np.ones(len(rate))
+    for change in (0.0, *(1.0,) * N_PASSES):
+        fit = _fit_mean(pairs, scale * noise + change * walk)
+        inverse, weight, weighted_residuals = _apply_inverse(fit)
+        sum_squares = scale**2 * sum_in_order(
+            sum_in_order(noise * sum_in_order((weighted_residuals[:, None] * weighted_residuals).transpose(2, 0, 1, 3)))
+        )
+        redundancy = sum_in_order(sum_in_order(noise * (inverse - weight[:, None] * weight / fit.precision)))
+        dof = STATED_ERROR_DOF + 2.0 * scale * redundancy
+        scale = (STATED_ERROR_DOF + sum_squares) / dof
+    return _fit_mean(pairs, scale * noise + walk), scale, dof
 
 
-def _without_outliers(p: Pairs, rate: Float) -> Pairs:
-    """Drop the worst pair of a cell as long as the others speak against it beyond doubt."""
+def _drop_outliers(pairs: Pairs, rate: Float) -> Pairs:
+    """Drop the worst pair of each cell for as long as it differs significantly from the others."""
     while True:
-        fit = _fit(p, _noise(p) + _walk(p.times[:, :, None], p.times[:, None]) * rate)
-        inverse, weight, left = _weighted(fit)
-        count = p.filled.sum(0)
-        own = np.stack([inverse[k, k] for k in range(SLOTS)]) - weight**2 / fit.precision
+        fit = _fit_mean(
+            pairs, _noise_covariance(pairs) + _walk_covariance(pairs.times[:, :, None], pairs.times[:, None]) * rate
+        )
+        inverse, weight, weighted_residuals = _apply_inverse(fit)
+        count = pairs.filled.sum(0)
+        diagonal = np.stack([inverse[k, k] for k in range(SLOTS)]) - weight**2 / fit.precision
         # How much the misfit falls without the pair.
-        gain = np.where(p.filled, (left[:, 0] ** 2 + left[:, 1] ** 2) / np.where(own > 0, own, np.inf), 0.0)
+        gain = np.where(
+            pairs.filled,
+            (weighted_residuals[:, 0] ** 2 + weighted_residuals[:, 1] ** 2) / np.where(diagonal > 0, diagonal, np.inf),
+            0.0,
+        )
         worst = gain.max(0)
-        misfit = added(fit.left[:, 0] ** 2 + fit.left[:, 1] ** 2)
-        freedom = STATED + 2.0 * np.maximum(count - 2, 0)
-        f = 0.5 * worst * freedom / (STATED + np.maximum(misfit - worst, 0.0))
-        sure = (count > 2) & (count * (1.0 + 2.0 * f / freedom) ** (-0.5 * freedom) < SURE)
-        if not sure.any():
-            return p
-        p = p.without(sure & (np.arange(SLOTS)[:, None] == gain.argmax(0)))
+        misfit = sum_in_order(fit.residuals[:, 0] ** 2 + fit.residuals[:, 1] ** 2)
+        dof = STATED_ERROR_DOF + 2.0 * np.maximum(count - 2, 0)
+        f_statistic = 0.5 * worst * dof / (STATED_ERROR_DOF + np.maximum(misfit - worst, 0.0))
+        has_outlier = (count > 2) & (count * (1.0 + 2.0 * f_statistic / dof) ** (-0.5 * dof) < OUTLIER_P_VALUE)
+        if not has_outlier.any():
+            return pairs
+        pairs = pairs.without(has_outlier & (np.arange(SLOTS)[:, None] == gain.argmax(0)))
 
 
-def _between(spans: Float, middle: Float, p: Pairs, fit: Fit, rate: Float) -> tuple[Float, Float]:
-    """Displacements within spans (F, 2), as (2, F, C), and the variance of a component, (F, C)."""
-    span = spans.T[:, :, None] - middle
-    near = _solved(fit.lower, _walk(span, p.times[:, :, None]) * rate)
+def _predict_displacements(spans: Float, mid_day: Float, pairs: Pairs, fit: Fit, rate: Float) -> tuple[Float, Float]:
+    """Return the displacements (2, F, C) within spans (F, 2), and the variance of a component (F, C)."""
+    span = spans.T[:, :, None] - mid_day
+    cross_covariance = _solve_lower(fit.lower, _walk_covariance(span, pairs.times[:, :, None]) * rate)
     length = span[1] - span[0]
-    off = length - added(near * fit.length[:, None])
-    own = _walk(span, span) * rate - added(near * near)
-    moved = [length * fit.mean[c] + added(near * fit.left[:, c, None]) for c in (0, 1)]
-    return np.stack(moved), np.maximum(own, 0.0) + off**2 / fit.precision
+    unexplained_length = length - sum_in_order(cross_covariance * fit.length[:, None])
+    walk_variance = _walk_covariance(span, span) * rate - sum_in_order(cross_covariance * cross_covariance)
+    displacements = [length * fit.mean[c] + sum_in_order(cross_covariance * fit.residuals[:, c, None]) for c in (0, 1)]
+    return np.stack(displacements), np.maximum(walk_variance, 0.0) + unexplained_length**2 / fit.precision
 
 
-def _over(spans: Float, middle: Float, p: Pairs) -> NDArray[np.bool_]:
-    """Which pairs overlap which spans, (S, F, C)."""
-    start, end = (spans[:, k, None] - middle for k in (0, 1))
-    return np.asarray(p.filled[:, None] & (p.times[0][:, None] < end) & (p.times[1][:, None] > start))
+def _overlaps(spans: Float, mid_day: Float, pairs: Pairs) -> NDArray[np.bool_]:
+    """Return which pairs overlap which spans, (S, F, C)."""
+    start, end = (spans[:, k, None] - mid_day for k in (0, 1))
+    return np.asarray(pairs.filled[:, None] & (pairs.times[0][:, None] < end) & (pairs.times[1][:, None] > start))
 
 
-def _covered(spans: Float, middle: Float, p: Pairs) -> Float:
-    """Share of each span that lies under pairs, (F, C)."""
-    ends = spans[:, :1] + np.diff(spans) * np.linspace(0.0, 1.0, PARTS + 1)
+def _covered_fraction(spans: Float, mid_day: Float, pairs: Pairs) -> Float:
+    """Return the fraction of each span that pairs cover, (F, C)."""
+    ends = spans[:, :1] + np.diff(spans) * np.linspace(0.0, 1.0, N_WINDOW_PARTS + 1)
     parts = np.stack([ends[:, :-1], ends[:, 1:]], -1).reshape(-1, 2)
-    return np.asarray(_over(parts, middle, p).any(0).reshape(len(spans), PARTS, -1).mean(1))
+    return np.asarray(_overlaps(parts, mid_day, pairs).any(0).reshape(len(spans), N_WINDOW_PARTS, -1).mean(1))

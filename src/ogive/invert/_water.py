@@ -3,12 +3,12 @@
 On water a matcher returns any displacement within its search window. Robust weights cannot reject these pairs, because
 they are the majority: the series settles near the centre of the search, with a small error if there are many.
 
-The shortest pairs of every image are the witnesses. Each is compared with the median of its neighbours in time and
+The shortest pairs of every image serve as test pairs. Each is compared with the median of its neighbours in time and
 gets a score, the log-likelihood ratio of ice against water. Water lasts, so scores are summed over time (Viterbi's
 algorithm): one bad pair decides nothing, but many pairs decide even where the search is only a few errors wide. This
 needs no triangles.
 
-Ice can scatter too, so three more tests can each clear a time of being water:
+Ice can scatter too, so three more tests can each turn a period of water back into ice:
 
 * closure: the pairs of misregistered images add up, d(A, B) + d(B, C) = d(A, C), and random matches do not;
 * consensus: among many outliers the good pairs still agree with the median of a longer time;
@@ -30,31 +30,33 @@ from ._numerics.median import filled, median
 from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
 from ._robust_fit.pixel import ENOUGH
-from .screening import reasons_alone, rules_of
+from .screening import rules_of, screen_single_pairs
 
 Float = NDArray[np.float64]
-Answers = dict[str, NDArray[Any]]
+Outputs = dict[str, NDArray[Any]]
 
-WITNESSES = 3
-"""Shortest pairs of each first image that are tested: the fewest that give about one triangle for each pair."""
-NEIGHBOURS = 6
-"""Witnesses around a pair whose median predicts it. A cell with no more witnesses than these is not tested."""
-LEAST_ERROR_PIXELS = 0.5
+TESTS_PER_IMAGE = 3
+"""Number of shortest pairs of each first image that are tested: the fewest that give about one triangle per pair."""
+N_NEIGHBOURS = 6
+"""Number of test pairs around a pair whose median predicts it. A cell needs more than these to be tested."""
+MIN_ERROR_PX = 0.5
 """A match this close has found the right peak, however small its stated error."""
-ALONG_FLOW, ACROSS_FLOW = 0.3, 0.05
+ALONG_FLOW_RATIO, ACROSS_FLOW_RATIO = 0.3, 0.05
 """Fraction of its displacement by which ice may differ from neighbouring pairs: it changes speed, hardly direction."""
 BEST_SCORE, WORST_SCORE, SCORE_SLOPE = 1.7, -0.9, 0.4
-"""A residual of z errors scores max(BEST - SCORE_SLOPE z^2, WORST). This follows the log-likelihood ratio of ice with
-40 % outliers against matches that scatter by three errors. The mean is negative from about 2.2 errors of scatter on."""
+"""A residual of z errors scores max(BEST_SCORE - SCORE_SLOPE z^2, WORST_SCORE). This follows the log-likelihood ratio
+of ice with 40 % outliers against matches that scatter by three errors. The mean is negative from about 2.2 errors of
+scatter on."""
 CHANGE_COST = 6.0
-"""Score that a change between ice and water must gain: seven witnesses that all disagree, or odds of 400 to 1."""
-CONSENSUS = 15
-"""Witnesses on each side whose median is the consensus: enough to hold if nearly half of them are outliers."""
-DOUBT = 1.3
-"""Factor on the errors when a run of water is tested again, so that ground with twice its stated noise is no water."""
-OFF_FLOW_ERRORS = 4.5
-"""Errors by which a pair that points along the flow may lie beside it: most pairs with three times their stated noise
-do, but few random matches around a prior."""
+"""Score that a change between ice and water must gain: seven test pairs that all disagree, or odds of 400 to 1."""
+N_CONSENSUS = 15
+"""Number of test pairs on each side whose median is the consensus: robust even if nearly half of them are outliers."""
+RETEST_ERROR_FACTOR = 1.3
+"""Factor on the errors when a run of water is tested again, so that ground with twice its stated noise is not taken for
+water."""
+MAX_OFF_FLOW_SIGMAS = 4.5
+"""Largest distance from the flow line of a pair that points along the flow [sigma]. Most pairs with three times their
+stated noise stay within it, but few random matches around a prior do."""
 _CLOSURE, _CONSENSUS, _DIRECTION = range(3)
 
 
@@ -62,42 +64,49 @@ class Water(NamedTuple):
     """Open water at P pixels."""
 
     pairs: NDArray[np.bool_]
-    """(N, P) pairs that screening would let in otherwise, and that have an image of water."""
+    """(N, P) pairs that screening would otherwise admit, and that have an image of water."""
     periods: list[tuple[int, Float]]
     """Pixels with water, each with the starts and ends (K, 2) of its periods [day]."""
 
 
-class _Witnesses(NamedTuple):
-    """The order of N pairs, and room for the witnesses of one pixel."""
+class _TestPairs(NamedTuple):
+    """The order of N pairs, and buffers for the test pairs of one pixel."""
 
     by_image: NDArray[np.int64]
-    """Pairs by their first image, then by their baseline."""
+    """Pairs sorted by their first image, then by their baseline."""
     by_time: NDArray[np.int64]
-    """Pairs by their middle."""
+    """Pairs sorted by their mid-date."""
     image1: NDArray[np.int64]
     image2: NDArray[np.int64]
     of_image: NDArray[np.int64]
-    """(M, WITNESSES) positions in `pair` of the witnesses of each first image; -1 where there are fewer."""
+    """(M, TESTS_PER_IMAGE) positions in `pair` of the test pairs of each first image; -1 where there are fewer."""
     pair: NDArray[np.int64]
-    """Witnesses in the order of time."""
+    """Test pairs in the order of time."""
     values: Float
     """(4, N) their vx and vy [meter/year], the variance of a component [(meter/year)^2], and the baseline [year]."""
 
 
-def leaves_out_water(estimate: Callable[..., Answers]) -> Callable[..., Answers]:
+def exclude_open_water(estimate: Callable[..., Outputs]) -> Callable[..., Outputs]:
     """Wrap an `Estimator`: pairs with an image of water are screened out, and windows on water have no value."""
 
     @wraps(estimate)
-    def without_water(o: Observations, edges: Float, options: Any, screening: Screening | None = None) -> Answers:
-        water = find_water(o, screening)
+    def without_water(
+        observations: Observations, edges: Float, options: Any, screening: Screening | None = None
+    ) -> Outputs:
+        water = find_water(observations, screening)
         if not water.periods:
-            return estimate(o, edges, options, screening)
-        out = estimate(replace(o, vx=np.where(water.pairs, np.float32(np.nan), o.vx)), edges, options, screening)
+            return estimate(observations, edges, options, screening)
+        out = estimate(
+            replace(observations, vx=np.where(water.pairs, np.float32(np.nan), observations.vx)),
+            edges,
+            options,
+            screening,
+        )
         dropped = water.pairs.sum(axis=0).astype(np.uint32)
         too_few = (dropped > 0) & (out["n_pairs"] < ENOUGH) & (out["flag"] == flags.TOO_FEW_PAIRS)
         out["flag"][too_few] = flags.SCREENED
         out["n_pairs"], out["n_screened"] = out["n_pairs"] + dropped, out["n_screened"] + dropped
-        # Long pairs may span the water, but what they saw is not the motion of these days.
+        # Long pairs may span the water, but what they measured is not the motion of these days.
         on_water = _windows_on_water(water, edges)
         out["flag"][on_water] = flags.RANDOM_MATCHES
         for name, values in out.items():
@@ -108,8 +117,8 @@ def leaves_out_water(estimate: Callable[..., Answers]) -> Callable[..., Answers]
     return without_water
 
 
-def find_water(o: Observations, screening: Screening | None) -> Water:
-    """Find when each pixel is open water. Without a limit of the baselines, or with that of ITS_LIVE, none is.
+def find_water(observations: Observations, screening: Screening | None) -> Water:
+    """Find when each pixel is open water. Finds none if `screening.dt_max` is None or "itslive".
 
     Examples
     --------
@@ -121,52 +130,55 @@ def find_water(o: Observations, screening: Screening | None) -> Water:
     >>> int(water.pairs.sum()), water.periods[0][1].tolist()
     (30, [[310.0, 600.0]])
     """
-    pairs = np.zeros(o.vx.shape, np.bool_)
+    pairs = np.zeros(observations.vx.shape, np.bool_)
     if screening is None or screening.dt_max in (None, "itslive"):
         return Water(pairs, [])
-    rules, days = rules_of(screening, o), o.t2 - o.t1
-    enters = reasons_alone(o.arrays, rules) == 0
-    # Long pairs may have decorrelated on good ice, so they are witnesses only where short ones are too few.
+    rules, days = rules_of(screening, observations), observations.t2 - observations.t1
+    enters = screen_single_pairs(observations.arrays, rules) == 0
+    # Long pairs may have decorrelated on good ice, so they are test pairs only where short ones are too few.
     short = enters & (np.floor(days + 0.5) <= rules.days)
     candidates = np.where(short.sum(axis=1, keepdims=True) >= ENOUGH, short, enters)
-    witnesses = _Witnesses(
-        np.lexsort((o.image2, days, o.image1)),
-        np.lexsort((o.t1, o.t1 + o.t2)),
-        o.image1.astype(np.int64),
-        o.image2.astype(np.int64),
-        np.empty((o.images, WITNESSES), np.int64),
+    test_pairs = _TestPairs(
+        np.lexsort((observations.image2, days, observations.image1)),
+        np.lexsort((observations.t1, observations.t1 + observations.t2)),
+        observations.image1.astype(np.int64),
+        observations.image2.astype(np.int64),
+        np.empty((observations.images, TESTS_PER_IMAGE), np.int64),
         np.empty(days.size, np.int64),
         np.empty((4, days.size)),
     )
-    least_error = float(max(LEAST_ERROR_PIXELS * o.pixel, screening.floor))
+    min_error = float(max(MIN_ERROR_PX * observations.pixel, screening.floor))
     states = np.zeros(enters.shape, np.int8)
-    _classify_pixels(o.arrays, candidates, witnesses, least_error, states)
+    _classify_pixels(observations.arrays, candidates, test_pairs, min_error, states)
     periods = []
     for pixel in np.flatnonzero((states < 0).any(axis=1)):
-        tested = witnesses.by_time[states[pixel, witnesses.by_time] != 0]
-        whole = o.t1[enters[pixel]].min(), o.t2[enters[pixel]].max()
-        spans = _periods(o.t1[tested], o.t2[tested], states[pixel, tested] < 0, whole)
+        tested = test_pairs.by_time[states[pixel, test_pairs.by_time] != 0]
+        extent = observations.t1[enters[pixel]].min(), observations.t2[enters[pixel]].max()
+        spans = _find_periods(observations.t1[tested], observations.t2[tested], states[pixel, tested] < 0, extent)
         for start, end in spans:
-            pairs[:, pixel] |= enters[pixel] & ((o.t1 >= start) & (o.t1 <= end) | (o.t2 >= start) & (o.t2 <= end))
+            pairs[:, pixel] |= enters[pixel] & (
+                (observations.t1 >= start) & (observations.t1 <= end)
+                | (observations.t2 >= start) & (observations.t2 <= end)
+            )
         periods.append((int(pixel), spans))
     return Water(pairs, periods)
 
 
-def _periods(t1: Float, t2: Float, random: NDArray[np.bool_], whole: tuple[float, float]) -> Float:
-    """First and last image of water (K, 2), from witnesses in the order of time and the span of all pairs.
+def _find_periods(t1: Float, t2: Float, random: NDArray[np.bool_], extent: tuple[float, float]) -> Float:
+    """Return the first and last image of water (K, 2), from test pairs in time order and the extent of all pairs.
 
     One image of water spoils a pair, so a run of random pairs shows water from its first end to its last start.
     """
     runs = np.flatnonzero(np.diff(random, prepend=False, append=False)).reshape(-1, 2)
     spans = [
-        (t2[first:stop].min() if first else whole[0], t1[first:stop].max() if stop < t1.size else whole[1])
+        (t2[first:stop].min() if first else extent[0], t1[first:stop].max() if stop < t1.size else extent[1])
         for first, stop in runs
     ]
     return np.array(spans).reshape(-1, 2)
 
 
 def _windows_on_water(water: Water, edges: Float) -> NDArray[np.bool_]:
-    """Windows (W, P) of which more than half lies on water."""
+    """Return which windows (W, P) are on water for more than half of their length."""
     on_water = np.zeros((len(edges), water.pairs.shape[1]), np.bool_)
     for pixel, spans in water.periods:
         overlap = np.minimum(edges[:, 1:], spans[:, 1]) - np.maximum(edges[:, :1], spans[:, 0])
@@ -175,24 +187,24 @@ def _windows_on_water(water: Water, edges: Float) -> NDArray[np.bool_]:
 
 
 @njit(**JIT)
-def _classify_pixels(data: Arrays, candidates: Any, witnesses: _Witnesses, least_error: Any, states: Any) -> None:
-    """Fill `states` (P, N) at the witnesses: 1 on ice, -1 on water."""
-    size = witnesses.pair.size
+def _classify_pixels(data: Arrays, candidates: Any, test_pairs: _TestPairs, min_error: Any, states: Any) -> None:
+    """Fill `states` (P, N) at the test pairs: 1 on ice, -1 on water."""
+    size = test_pairs.pair.size
     scores, random, switched = filled(size, 0.0), filled(size, 0), filled(2 * size, 0)
     for pixel in range(states.shape[0]):
-        count = _select_witnesses(data, pixel, candidates[pixel], witnesses, least_error, states[pixel])
-        if count <= NEIGHBOURS:
+        count = _select_test_pairs(data, pixel, candidates[pixel], test_pairs, min_error, states[pixel])
+        if count <= N_NEIGHBOURS:
             continue
-        _score_neighbours(witnesses.values, count, scores)
+        _score_neighbours(test_pairs.values, count, scores)
         _segment(scores[:count], CHANGE_COST, random[:count], switched)
         for test in (_CLOSURE, _CONSENSUS, _DIRECTION):
-            _appeal(witnesses, test, random[:count], scores, switched)
+            _retest_water(test_pairs, test, random[:count], scores, switched)
         for k in range(count):
-            states[pixel, witnesses.pair[k]] = -1 if random[k] else 1
+            states[pixel, test_pairs.pair[k]] = -1 if random[k] else 1
 
 
 @njit(**JIT)
-def _appeal(witnesses: _Witnesses, test: Any, random: Any, scores: Any, switched: Any) -> Any:
+def _retest_water(test_pairs: _TestPairs, test: Any, random: Any, scores: Any, switched: Any) -> Any:
     """Test each run of water in `random` again, and turn it into ice where this test shows ice."""
     first = 0
     while first < random.size:
@@ -202,53 +214,53 @@ def _appeal(witnesses: _Witnesses, test: Any, random: Any, scores: Any, switched
         if random[first]:
             if test == _CLOSURE:
                 for k in range(first, stop):
-                    scores[k] = _score_closure(witnesses, k)
+                    scores[k] = _score_closure(test_pairs, k)
             elif test == _CONSENSUS:
-                _score_consensus(witnesses.values, random.size, first, stop, scores)
+                _score_consensus(test_pairs.values, random.size, first, stop, scores)
             else:
-                _score_directions(witnesses.values, random.size, first, stop, scores)
-            # Between ice on both sides any evidence of ice will do, but not none.
+                _score_directions(test_pairs.values, random.size, first, stop, scores)
+            # Between ice on both sides any positive evidence of ice is enough.
             open_ends = np.float64(first == 0) + np.float64(stop == random.size)
             _segment(scores[first:stop], -0.5 * CHANGE_COST * open_ends - 1e-6, random[first:stop], switched)
         first = stop
 
 
 @njit(**JIT)
-def _select_witnesses(
-    data: Arrays, pixel: Any, candidates: Any, witnesses: _Witnesses, least_error: Any, states: Any
+def _select_test_pairs(
+    data: Arrays, pixel: Any, candidates: Any, test_pairs: _TestPairs, min_error: Any, states: Any
 ) -> Any:
-    """Fill `witnesses` for one pixel and mark them in `states` (N,); returns their number."""
-    image1, image2, of_image, values = witnesses.image1, witnesses.image2, witnesses.of_image, witnesses.values
+    """Fill `test_pairs` for one pixel and mark them in `states` (N,); returns their number."""
+    image1, image2, of_image, values = test_pairs.image1, test_pairs.image2, test_pairs.of_image, test_pairs.values
     first, second, taken = -1, -1, 0
-    for j in witnesses.by_image:
+    for j in test_pairs.by_image:
         if not candidates[j]:
             continue
         if image1[j] != first:
             first, second, taken = image1[j], -1, 0
-        # Overlapping tiles repeat a pair of images, which is one witness still.
-        if taken < WITNESSES and image2[j] != second:
+        # Overlapping tiles repeat a pair of images, which still counts once.
+        if taken < TESTS_PER_IMAGE and image2[j] != second:
             second, taken = image2[j], taken + 1
             states[j] = taken
     for image in range(of_image.shape[0]):
-        for rank in range(WITNESSES):
+        for rank in range(TESTS_PER_IMAGE):
             of_image[image, rank] = -1
     count, column = 0, min(pixel, data.ex.shape[1] - 1)
-    for j in witnesses.by_time:
+    for j in test_pairs.by_time:
         if states[j]:
             years = (data.t2[j] - data.t1[j]) / YEAR_DAYS
             ex, ey = np.float64(data.ex[j, column]), np.float64(data.ey[j, min(pixel, data.ey.shape[1] - 1)])
             values[0, count], values[1, count], values[3, count] = data.vx[j, pixel], data.vy[j, pixel], years
-            values[2, count] = max(0.5 * (ex * ex + ey * ey), (least_error / years) ** 2)
-            witnesses.pair[count], of_image[image1[j], states[j] - 1] = j, count
+            values[2, count] = max(0.5 * (ex * ex + ey * ey), (min_error / years) ** 2)
+            test_pairs.pair[count], of_image[image1[j], states[j] - 1] = j, count
             count += 1
     return count
 
 
 @njit(**JIT)
 def _score_neighbours(values: Any, count: Any, scores: Any) -> Any:
-    """Score each witness by its distance from the median velocity of its neighbours in time."""
+    """Score each test pair by its distance from the median velocity of its neighbours in time."""
     for k in range(count):
-        first = min(max(k - NEIGHBOURS // 2, 0), count - NEIGHBOURS - 1)
+        first = min(max(k - N_NEIGHBOURS // 2, 0), count - N_NEIGHBOURS - 1)
         east, north = _median_around(values, 0, first, k), _median_around(values, 1, first, k)
         # The median of six has about a quarter of their variance.
         variance = values[2, k] + 0.25 * _median_around(values, 2, first, k)
@@ -257,18 +269,18 @@ def _score_neighbours(values: Any, count: Any, scores: Any) -> Any:
 
 @njit(**JIT)
 def _score_directions(values: Any, size: Any, first: Any, stop: Any, scores: Any) -> Any:
-    """Score the witnesses of a run, of `size` in all, by whether they point along the flow."""
-    scratch = filled(2 * CONSENSUS, 0.0)
+    """Score the test pairs of a run, of `size` in all, by whether they point along the flow."""
+    scratch = filled(2 * N_CONSENSUS, 0.0)
     for k in range(first, stop):
-        # At a jump only the faster side knows the direction; near an end, the side with more witnesses.
-        east, north = _median_velocity(values, max(k - 2 * CONSENSUS, 0), k, k, scratch)
-        later = _median_velocity(values, k, min(k + 2 * CONSENSUS + 1, size), k, scratch)
+        # At a jump only the faster side shows the direction; near an end, the side with more test pairs.
+        east, north = _median_velocity(values, max(k - 2 * N_CONSENSUS, 0), k, k, scratch)
+        later = _median_velocity(values, k, min(k + 2 * N_CONSENSUS + 1, size), k, scratch)
         faster = np.hypot(later[0], later[1]) > np.hypot(east, north)
-        if faster if min(k, size - 1 - k) >= CONSENSUS else 2 * k < size:
+        if faster if min(k, size - 1 - k) >= N_CONSENSUS else 2 * k < size:
             east, north = later
         x, y = values[0, k], values[1, k]
         along, across = x * east + y * north, abs(x * north - y * east)
-        widest = np.sqrt(OFF_FLOW_ERRORS**2 * values[2, k] + ACROSS_FLOW**2 * (x * x + y * y))
+        widest = np.sqrt(MAX_OFF_FLOW_SIGMAS**2 * values[2, k] + ACROSS_FLOW_RATIO**2 * (x * x + y * y))
         # Within 45 degrees are three quarters of even very noisy pairs, and a quarter of random matches. Fewer of
         # these lie far from the flow's speed and yet on its line.
         chance = min(widest / np.hypot(x - east, y - north), 0.25)
@@ -277,7 +289,7 @@ def _score_directions(values: Any, size: Any, first: Any, stop: Any, scores: Any
 
 @njit(**JIT)
 def _median_velocity(values: Any, first: Any, stop: Any, skipped: Any, scratch: Any) -> Any:
-    """Median vx and vy of the witnesses from `first` to before `stop`, without number `skipped`."""
+    """Return the median vx and vy of the test pairs from `first` to before `stop`, without number `skipped`."""
     east = north = np.nan
     for row in range(2):
         count = 0
@@ -291,11 +303,11 @@ def _median_velocity(values: Any, first: Any, stop: Any, skipped: Any, scratch: 
 
 @njit(**JIT)
 def _score_consensus(values: Any, size: Any, first: Any, stop: Any, scores: Any) -> Any:
-    """Score the witnesses of a run, of `size` in all, by their distance from the median of many."""
-    scratch = filled(2 * CONSENSUS, 0.0)
+    """Score the test pairs of a run, of `size` in all, by their distance from the median of many."""
+    scratch = filled(2 * N_CONSENSUS, 0.0)
     for k in range(first, stop):
-        east, north = _median_velocity(values, max(k - CONSENSUS, 0), min(k + CONSENSUS + 1, size), k, scratch)
-        scores[k] = _misfit(values[0, k], values[1, k], east, north, DOUBT**2 * values[2, k])
+        east, north = _median_velocity(values, max(k - N_CONSENSUS, 0), min(k + N_CONSENSUS + 1, size), k, scratch)
+        scores[k] = _misfit(values[0, k], values[1, k], east, north, RETEST_ERROR_FACTOR**2 * values[2, k])
     # The wider the matches scatter, the more it means if some agree. Squares have an upper quartile of 2 ln 4.
     ratio = max(np.sort(scores[first:stop])[3 * (stop - first) // 4] / (2.0 * np.log(4.0)), 9.0)
     for k in range(first, stop):
@@ -304,15 +316,16 @@ def _score_consensus(values: Any, size: Any, first: Any, stop: Any, scores: Any)
 
 @njit(**JIT, forceinline=True)
 def _misfit(vx: Any, vy: Any, east: Any, north: Any, variance: Any) -> Any:
-    """Squared distance of a velocity from the flow (east, north), in errors and in what ice itself may vary."""
+    """Return the squared distance of a velocity from the flow (east, north), scaled by errors and natural variation."""
     x, y, square = vx - east, vy - north, east * east + north * north
     along = (x * east + y * north) ** 2 / square if square > 0.0 else 0.0
-    return along / (variance + ALONG_FLOW**2 * square) + (x * x + y * y - along) / (variance + ACROSS_FLOW**2 * square)
+    across = x * x + y * y - along
+    return along / (variance + ALONG_FLOW_RATIO**2 * square) + across / (variance + ACROSS_FLOW_RATIO**2 * square)
 
 
 @njit(**JIT, forceinline=True)
 def _median_around(values: Any, row: Any, first: Any, skipped: Any) -> Any:
-    """Median of six values of a row from `first` on, without number `skipped`; free of branches."""
+    """Return the median of six values of a row from `first` on, without number `skipped`; free of branches."""
     a, b = values[row, first + (skipped <= first)], values[row, first + 1 + (skipped <= first + 1)]
     c, d = values[row, first + 2 + (skipped <= first + 2)], values[row, first + 3 + (skipped <= first + 3)]
     e, f = values[row, first + 4 + (skipped <= first + 4)], values[row, first + 5 + (skipped <= first + 5)]
@@ -325,15 +338,15 @@ def _median_around(values: Any, row: Any, first: Any, skipped: Any) -> Any:
 
 @njit(**JIT, forceinline=True)
 def _score(square: Any) -> Any:
-    """Log-likelihood ratio of ice against water, from the squared length of a residual in errors."""
+    """Return the log-likelihood ratio of ice against water, from the squared length of a normalised residual."""
     return max(BEST_SCORE - SCORE_SLOPE * square, WORST_SCORE)
 
 
 @njit(**JIT)
-def _score_closure(witnesses: _Witnesses, k: Any) -> Any:
-    """Score witness k by the first triangle of witnesses whose long side it is; 0 if there is none."""
-    pair, image2, of_image, values = witnesses.pair, witnesses.image2, witnesses.of_image, witnesses.values
-    for early in of_image[witnesses.image1[pair[k]]]:
+def _score_closure(test_pairs: _TestPairs, k: Any) -> Any:
+    """Score test pair k by the first triangle of test pairs whose long side it is; 0 if there is none."""
+    pair, image2, of_image, values = test_pairs.pair, test_pairs.image2, test_pairs.of_image, test_pairs.values
+    for early in of_image[test_pairs.image1[pair[k]]]:
         if early < 0:
             break
         for late in of_image[image2[pair[early]]]:

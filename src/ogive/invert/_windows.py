@@ -15,12 +15,12 @@ from ..core._dates import as_stamps, midnight, read_days_of_year, stamp, stamps
 from ..core._inputs.arguments import accepts_text
 from ..errors import ParameterError
 
-_FIX = (
+_EVERY_FIX = (
     "use 'month', 'year', a pandas offset such as '30D', a list of dates, an array (W, 2) of starts and ends, or "
     "ogive.season(...)"
 )
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
-_CALENDAR = {
+_CALENDAR_OFFSETS = {
     **dict.fromkeys(("Y", "YE", "A", "YEAR", "YEARS"), "YS"),
     **dict.fromkeys(("Q", "QE", "QUARTER", "QUARTERS"), "QS"),
     **dict.fromkeys(("M", "ME", "MONTH", "MONTHS"), "MS"),
@@ -28,7 +28,8 @@ _CALENDAR = {
     **dict.fromkeys(("W", "WEEK", "WEEKS"), "W-MON"),
     **dict.fromkeys(("D", "DAY", "DAYS"), "D"),
 }
-"""Names of calendar periods, and the offsets of their first days; most are offsets of the last days to pandas."""
+"""Names of calendar periods, and the pandas offsets of their first days. pandas itself reads most names as last
+days."""
 
 
 def windows(
@@ -40,7 +41,7 @@ def windows(
     start: Any = None,
     end: Any = None,
 ) -> NDArray[np.datetime64]:
-    """Windows over the span of the pairs: (W, 2) datetime64[ns].
+    """Make windows over the span of the pairs: (W, 2) datetime64[ns].
 
     Parameters
     ----------
@@ -70,11 +71,15 @@ def windows(
     last = pd.Timestamp(t2.max()).ceil("D") if end is None else pd.Timestamp(stamp(end, "end"))
     value = textwrap.shorten(repr(every) if length is None else f"{every!r}, {length!r}", 100)
     try:
-        bounds = _stepped(first, last, every, length) if isinstance(every, str) else _listed(every, length)
+        bounds = (
+            _windows_from_offset(first, last, every, length)
+            if isinstance(every, str)
+            else _windows_from_dates(every, length)
+        )
     except ParameterError:
         raise
     except (ValueError, TypeError, OverflowError) as error:
-        raise ParameterError("every", rule=f"not understood: {error}", value=value, fix=_FIX) from error
+        raise ParameterError("every", rule=f"not understood: {error}", value=value, fix=_EVERY_FIX) from error
     if not (bounds[:, 1] > bounds[:, 0]).all():
         raise ParameterError("every", rule="edges must increase", value=value, fix="sort the dates")
     if not len(bounds):
@@ -84,7 +89,7 @@ def windows(
 
 
 def step_of(text: str, what: str = "every") -> BaseOffset:
-    """The step between windows. Calendar periods run from their first day, whatever they are called.
+    """Parse the step between windows. Calendar periods start on their first day, whatever they are called.
 
     Parameters
     ----------
@@ -92,12 +97,12 @@ def step_of(text: str, what: str = "every") -> BaseOffset:
         A pandas offset, or "year", "quarter", "month", "week" or "day", each with an optional count. "M" and "ME" are
         months, "W" weeks from Monday, and "YE-SEP" years that end with September.
     what : str
-        The argument, for the error.
+        Name of the argument, for error messages.
 
     Raises
     ------
     ParameterError
-        It is none of these, or may be two.
+        The text is none of these, or is ambiguous.
 
     Examples
     --------
@@ -109,28 +114,30 @@ def step_of(text: str, what: str = "every") -> BaseOffset:
         count, name, anchor = match[1], match[2].upper(), (match[3] or "").upper()
         if match[2] in ("m", "ms"):
             fix = f"write '{count}MS' for months, or '{count}min' for minutes"
-            raise ParameterError(what, rule="may be months or a part of an hour", value=repr(text), fix=fix)
+            raise ParameterError(
+                what, rule="is ambiguous: it may mean months or a part of an hour", value=repr(text), fix=fix
+            )
         if re.fullmatch(r"C?B[MQYA]E?", name):
             fix = "write 'month', 'quarter' or 'year'"
             raise ParameterError(what, rule="would start on the last working day", value=repr(text), fix=fix)
-        if name in _CALENDAR and not anchor:
-            offset = count + _CALENDAR[name]
-        elif _CALENDAR.get(name) in ("YS", "QS") and anchor in _MONTHS:
-            offset = f"{count}{_CALENDAR[name]}-{_MONTHS[(_MONTHS.index(anchor) + 1) % 12]}"
+        if name in _CALENDAR_OFFSETS and not anchor:
+            offset = count + _CALENDAR_OFFSETS[name]
+        elif _CALENDAR_OFFSETS.get(name) in ("YS", "QS") and anchor in _MONTHS:
+            offset = f"{count}{_CALENDAR_OFFSETS[name]}-{_MONTHS[(_MONTHS.index(anchor) + 1) % 12]}"
         elif name == "AS":
             offset = f"{count}YS-{anchor or 'JAN'}"
     try:
         with warnings.catch_warnings():
-            warnings.simplefilter("error", FutureWarning)  # an outdated offset is not understood either
+            warnings.simplefilter("error", FutureWarning)  # a deprecated offset is refused too
             step = pd.tseries.frequencies.to_offset(offset)
     except (ValueError, TypeError, OverflowError, FutureWarning) as error:
-        raise ParameterError(what, rule=f"not understood: {error}", value=repr(text), fix=_FIX) from error
+        raise ParameterError(what, rule=f"not understood: {error}", value=repr(text), fix=_EVERY_FIX) from error
     return step
 
 
 @accepts_text
 def season(first_year: int, last_year: int, start: str = "04-01", end: str = "05-01") -> NDArray[np.datetime64]:
-    """The same part of every year as windows: (W, 2) datetime64[ns].
+    """Make windows that cover the same part of every year: (W, 2) datetime64[ns].
 
     Parameters
     ----------
@@ -143,7 +150,7 @@ def season(first_year: int, last_year: int, start: str = "04-01", end: str = "05
     Raises
     ------
     ParameterError
-        A day that does not exist in each of the years or has two readings, or the years are in the wrong order.
+        A day that does not exist in each of the years or is ambiguous, or the years are in the wrong order.
 
     Examples
     --------
@@ -158,15 +165,15 @@ def season(first_year: int, last_year: int, start: str = "04-01", end: str = "05
     ends: tuple[object, object] = (start, end)
     days = None if any(isinstance(day, float) for day in ends) else read_days_of_year([str(day) for day in ends])
     if days is None:
-        rule, fix = "not a date of the year with one reading", "write month and day as MM-DD: '06-01' is 1 June"
+        rule, fix = "not a date of the year, or an ambiguous one", "write month and day as MM-DD: '06-01' is 1 June"
         raise ParameterError("start, end", rule=rule, value=(start, end), fix=fix)
     edges = []
     for year in range(first_year, last_year + 1):
-        edges += [_in_year(year, *days[0]), _in_year(year + (days[1] <= days[0]), *days[1])]
+        edges += [_date_in_year(year, *days[0]), _date_in_year(year + (days[1] <= days[0]), *days[1])]
     return as_stamps(edges, "first_year, last_year").reshape(-1, 2)
 
 
-def _in_year(year: int, month: int, day: int, since_midnight: int) -> int:
+def _date_in_year(year: int, month: int, day: int, since_midnight: int) -> int:
     start = midnight(year, month, day)
     if start is None:
         fix = "write no 29 February: a season that includes all of February ends on '03-01'"
@@ -174,9 +181,9 @@ def _in_year(year: int, month: int, day: int, since_midnight: int) -> int:
     return start + since_midnight
 
 
-def _listed(every: Any, length: str | None) -> NDArray[np.datetime64]:
+def _windows_from_dates(every: Any, length: str | None) -> NDArray[np.datetime64]:
     if length is not None:
-        raise ValueError("a length goes with an offset only")
+        raise ValueError("length can only be combined with an offset such as '30D'")
     shape = _shape(every)
     if len(shape) == 2 and shape[1] == 2:
         return stamps(every, "every").reshape(shape)
@@ -189,7 +196,7 @@ def _listed(every: Any, length: str | None) -> NDArray[np.datetime64]:
 
 
 def _shape(dates: Any) -> tuple[int, ...]:
-    """As `np.shape`, which fails on a list of dates taken from a DataArray."""
+    """Return `np.shape(dates)`, also for a list of dates taken from a DataArray, on which numpy fails."""
     if not isinstance(dates, list | tuple):
         return np.shape(dates)
     rows = set(map(_shape, dates))
@@ -198,22 +205,25 @@ def _shape(dates: Any) -> tuple[int, ...]:
     return (len(dates), *next(iter(rows), ()))
 
 
-def _stepped(first: pd.Timestamp, last: pd.Timestamp, every: str, length: str | None) -> NDArray[np.datetime64]:
+def _windows_from_offset(
+    first: pd.Timestamp, last: pd.Timestamp, every: str, length: str | None
+) -> NDArray[np.datetime64]:
     step = step_of(every)
     if first + step == first:
-        raise ValueError("a step of nothing")
+        raise ValueError("the step is zero")
     edges = pd.date_range(first, last, freq=step)
-    ends = edges[1:] if length is None else pd.DatetimeIndex(edges + _length_of(length))
+    ends = edges[1:] if length is None else pd.DatetimeIndex(edges + _parse_length(length))
     bounds = np.stack([edges.values[: len(ends)], ends.values], 1).astype("M8[ns]")
     return bounds[ends <= last]
 
 
-def _length_of(text: str) -> BaseOffset:
-    """A month from any day on lasts to the same day of the next month, not to its first; and so for weeks and years."""
+def _parse_length(text: str) -> BaseOffset:
+    """Parse a window length. A month lasts to the same day of the next month, not to its first; likewise weeks and
+    years."""
     step = step_of(text, "length")
     if isinstance(step, pd.offsets.Week):
         return pd.DateOffset(weeks=step.n)
-    for kind, months in ((pd.offsets.MonthBegin, 1), (pd.offsets.QuarterBegin, 3), (pd.offsets.YearBegin, 12)):
-        if isinstance(step, kind):
+    for offset_type, months in ((pd.offsets.MonthBegin, 1), (pd.offsets.QuarterBegin, 3), (pd.offsets.YearBegin, 12)):
+        if isinstance(step, offset_type):
             return pd.DateOffset(months=months * step.n)
     return step

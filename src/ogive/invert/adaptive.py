@@ -6,13 +6,13 @@ bandwidth = the longest pair in knots) and a pixel costs a few band factorisatio
 
 1. start from the component-wise median velocity;
 2. re-weight (two Huber passes, then Tukey) with *one* weight per pair for both components: one factorisation; errors
-   of several data sources are brought to the scatter of each;
+   of several data sources are rescaled to the scatter of each source;
 3. once, choose the strength kappa of the random walk of the velocity by the marginal likelihood (evidence);
 4. solve with the final weights; window means, displacements and the effective number of pairs come from that solution;
 5. estimate from the residuals how much of the error is shared by all pairs of one image, and give the sigma of the
    solution under such errors;
 6. fit random walk and sinusoid together for amplitude and phase of the season;
-7. add to all errors what every pair shares, as large as the series leaves the direction of the flow (`_drift`).
+7. add the error that all pairs share, estimated from the motion of the series across the flow (`_drift`).
 
 Not modelled: decorrelated long pairs and open water, which robust weights cannot outvote; `Screening` keeps them out.
 """
@@ -27,13 +27,13 @@ from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
 from ..core._jit.simd import VECTOR
 from ..core.grid import YEAR_DAYS
-from ._drift import DRIFT, holds_drift
-from ._guide import together
+from ._drift import DRIFT_VARIABLES, add_drift_error
+from ._guide import combine_seasons
 from ._numerics.banded import PIVOTS
 from ._numerics.median import filled
 from ._numerics.structs import GAP, JIT, Cell, Network, Reads, Tuning
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
-from ._radar import by_component
+from ._radar import split_errors
 from ._robust_fit.gap_errors import add_unseen
 from ._robust_fit.image_errors import variances
 from ._robust_fit.pixel import (
@@ -49,36 +49,39 @@ from ._robust_fit.pixel import (
     workspace,
 )
 from ._robust_fit.season import JULIAN_YEAR, OMEGA, harmonic, season
-from ._series import COMMON, in_time, of_pixel, speed
-from ._sparse import Limits, answer_few
-from ._water import leaves_out_water
+from ._series import COMMON, pixel_variable, speed, window_variable
+from ._sparse import Limits, solve_sparse_cells
+from ._water import exclude_open_water
 from .screening import Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
-_MOST = 0.75
-"""Nodes, as a share of the knots, from which all knots cost less: symmetry saves two thirds of their solutions."""
+_MAX_NODE_FRACTION = 0.75
+"""Nodes per knot above which it is cheaper to solve for all knots: symmetry then saves two thirds of the solutions."""
 _SINCE = "since the start of the first window, at the end of the window"
 
 VARIABLES: dict[str, Variable] = {
     **COMMON,
-    **DRIFT,
-    "dx": in_time("meter", f"displacement along x {_SINCE}"),
-    "dy": in_time("meter", f"displacement along y {_SINCE}"),
-    "d_error": in_time("meter", "error of dx and of dy, 1 sigma"),
-    "kappa": of_pixel("1", "relative change of velocity per square root of 30 days"),
-    "residual": of_pixel("1", "robust scale of the residuals, in given errors"),
-    "shared": of_pixel("1", "share of the variance of a pair that comes with its two images"),
-    "v_amp": of_pixel("meter/year", "amplitude of the season along flow"),
-    "vx_amp": of_pixel("meter/year", "amplitude of the season of vx"),
-    "vy_amp": of_pixel("meter/year", "amplitude of the season of vy"),
-    "v_amp_error": of_pixel("meter/year", "error of v_amp, vx_amp and vy_amp, 1 sigma"),
-    "v_phase": of_pixel("day", "day of the year at which the season along flow is largest"),
-    "vx_phase": of_pixel("day", "day of the year at which the season of vx is largest"),
-    "vy_phase": of_pixel("day", "day of the year at which the season of vy is largest"),
+    **DRIFT_VARIABLES,
+    "dx": window_variable("meter", f"displacement along x {_SINCE}"),
+    "dy": window_variable("meter", f"displacement along y {_SINCE}"),
+    "d_error": window_variable("meter", "error of dx and of dy, 1 sigma"),
+    "kappa": pixel_variable("1", "relative change of velocity per square root of 30 days"),
+    "residual": pixel_variable("1", "robust scale of the residuals, in given errors"),
+    "shared": pixel_variable("1", "share of the variance of a pair that comes with its two images"),
+    "v_amp": pixel_variable("meter/year", "amplitude of the season along flow"),
+    "vx_amp": pixel_variable("meter/year", "amplitude of the season of vx"),
+    "vy_amp": pixel_variable("meter/year", "amplitude of the season of vy"),
+    "v_amp_error": pixel_variable("meter/year", "error of v_amp, vx_amp and vy_amp, 1 sigma"),
+    "v_phase": pixel_variable("day", "day of the year at which the season along flow is largest"),
+    "vx_phase": pixel_variable("day", "day of the year at which the season of vx is largest"),
+    "vy_phase": pixel_variable("day", "day of the year at which the season of vy is largest"),
 }
-"""What the method returns."""
-_ALONG, _FIXED = ("vx", "vy", "vx_error", "count", "dx", "dy", "d_error"), ("kappa", "residual", "shared", "dt_max")
+"""The output variables of the method."""
+_PER_WINDOW, _PER_PIXEL = (
+    ("vx", "vy", "vx_error", "count", "dx", "dy", "d_error"),
+    ("kappa", "residual", "shared", "dt_max"),
+)
 _COUNTS = ("n_pairs", "n_screened", "n_rejected")
 
 
@@ -91,7 +94,7 @@ class AdaptiveOptions(Options):
     knot_spacing : float
         Days between knots. 10: with 5, 10 and 15 the error is the same, the cost falls with the spacing.
     min_pairs : int
-        Fewer valid pairs at a pixel give NaN. 2: one alone may be a chance match, and nothing shows it. 1 believes it.
+        Fewer valid pairs at a pixel give NaN. 2: a single pair may be an undetected chance match. 1 accepts it.
     huber : float
         Huber constant of the first passes [sigma]. 1.5: 96 % efficient on Gaussian errors in one component.
     tukey : float
@@ -100,24 +103,24 @@ class AdaptiveOptions(Options):
     huber_passes : int
         2: the redescending weights need a start that outliers no longer pull.
     max_passes : int
-        Most passes of the robust loop. 10: the loop has usually stopped before.
+        Maximum number of passes of the robust loop. 10: the loop has usually stopped before.
     tolerance : float
-        Stop when the mean change of the weights is below. 0.02: with 0.005 nothing changes that truth can see.
+        Stop when the mean change of the weights is below this. 0.02: 0.005 gives no measurable gain against the truth.
     kappas : tuple of float
         Candidates of the relative velocity change per square root of 30 days. 0.03 is a
         glacier without seasons, 2 a surge; steps of 2, because averaging over neighbouring candidates brings no gain.
     start_kappa : float
-        Used before the choice. 0.25: the middle of the candidates, a strong season.
+        Kappa of the passes before one is chosen. 0.25: the middle of the candidates, a strong season.
     slowest : float
-        Median speeds below count as this one in the prior [meter/year]. 20: keeps the prior of static ground proper.
+        Lower median speeds are raised to this in the prior [meter/year]. 20: keeps the prior of static ground proper.
     min_count : float
-        A window whose sum of weights is below is a gap. 1.5: a window that one pair alone covers cannot be checked; on
-        the synthetic glacier such windows have an RMSE of 30 m/yr, those with more at most 12. Rounded down at pixels
-        with fewer than 10 pairs, whose errors hold what one pair does not tell.
+        A window whose sum of weights is below this is a gap. 1.5: a window that one pair alone covers cannot be
+        checked; on the synthetic glacier such windows have an RMSE of 30 m/yr, those with more at most 12. Rounded down
+        at pixels with fewer than 10 pairs, whose errors include the uncertainty of a single pair.
     surge : float
         No season where kappa is at least this. 0.5: the surge of the synthetic glacier; its seasons reach 0.25.
     season_years : float
-        No season is given for data of fewer years. 1.5: below, a trend passes for a season.
+        No season is given for data of fewer years. 1.5: below, a trend is mistaken for a season.
     """
 
     knot_spacing: float = 10.0
@@ -143,53 +146,52 @@ class AdaptiveOptions(Options):
 
 
 class _Task(NamedTuple):
-    """What is asked of P pixels in W windows, and the answers to be filled."""
+    """The inputs for P pixels in W windows, and the output arrays to fill."""
 
     times: Float
-    """Of the images [day]."""
+    """Acquisition times of the images [day]."""
     windows: tuple[NDArray[Any], ...]
-    """As `add_unseen` takes them."""
-    wave: tuple[Float, Float, Float]
-    """As `season` takes it."""
+    """The windows in the form that `add_unseen` takes."""
+    season_basis: tuple[Float, Float, Float]
+    """The annual harmonic in the form that `season` takes."""
     kappas: Float
-    guided: Float
+    guide_kappa: Float
     """(P,) kappa of a guide, or NaN."""
     surge: float
-    """No season from this kappa on."""
-    along: NDArray[np.float32]
-    """(`_ALONG`, W, P)"""
-    fixed: NDArray[np.float32]
-    """(`_FIXED`, P)"""
+    """Kappa from which no season is fitted."""
+    per_window: NDArray[np.float32]
+    """(`_PER_WINDOW`, W, P)"""
+    per_pixel: NDArray[np.float32]
+    """(`_PER_PIXEL`, P)"""
     flag: NDArray[np.uint16]
     rejected: NDArray[np.uint32]
     waves: Float
-    """(9, P) as `together` takes them."""
+    """(9, P) fitted seasons, in the form that `combine_seasons` takes."""
 
 
 def tuning_of(options: AdaptiveOptions) -> Tuning:
-    """The constants of the robust loop, for compiled code."""
-    c = options
-    # As floats, however they are given: other types are compiled anew, for half a minute.
+    """Convert the options to the constants of the compiled robust loop."""
+    # Always floats: any other type triggers a compilation of half a minute.
     return Tuning(
-        float(c.knot_spacing),
-        float(c.huber),
-        float(c.tukey),
-        float(c.tolerance),
-        float(c.start_kappa),
-        c.slowest / YEAR_DAYS,
-        float(c.min_count),
-        c.min_pairs,
-        c.huber_passes,
-        c.max_passes,
+        float(options.knot_spacing),
+        float(options.huber),
+        float(options.tukey),
+        float(options.tolerance),
+        float(options.start_kappa),
+        options.slowest / YEAR_DAYS,
+        float(options.min_count),
+        options.min_pairs,
+        options.huber_passes,
+        options.max_passes,
     )
 
 
-@holds_drift
-@leaves_out_water
+@add_drift_error
+@exclude_open_water
 def adaptive(
     observations: Observations, edges: Float, options: AdaptiveOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:
-    """Window-mean velocities of many pixels.
+    """Estimate the window-mean velocities of many pixels.
 
     Parameters
     ----------
@@ -221,60 +223,75 @@ def adaptive(
     >>> round(float(series["dx"][0, 0]), 2)
     8.22
     """
-    o, c = observations, options
-    first, last = np.floor(o.t1.min()), np.ceil(o.t2.max())
-    intervals = max(int(np.ceil((o.t2.max() - first) / c.knot_spacing)), 2)
-    times, network = by_time(o)
-    windows, pixels = len(edges), o.vx.shape[1]
-    # What is read from P: the displacement within every window, then from the first start to every end.
-    spans = np.concatenate([edges, np.stack([np.full(windows, edges[0, 0]), edges[:, 1]], 1)])
+    first, last = np.floor(observations.t1.min()), np.ceil(observations.t2.max())
+    intervals = max(int(np.ceil((observations.t2.max() - first) / options.knot_spacing)), 2)
+    times, network = by_time(observations)
+    n_windows, n_pixels = len(edges), observations.vx.shape[1]
+    # The spans to read from P: the displacement within every window, then from the first start to every end.
+    spans = np.concatenate([edges, np.stack([np.full(n_windows, edges[0, 0]), edges[:, 1]], 1)])
     defined = ((spans >= first) & (spans <= last)).all(axis=1)
-    inside = np.clip(spans, first, first + intervals * c.knot_spacing)
-    knots, fractions = locate(inside, first, c.knot_spacing, intervals)
-    # Images up to the start of each window, and before its end.
-    passed = np.stack([np.searchsorted(times, edges[:, 0], side="right"), np.searchsorted(times, edges[:, 1])], 1)
-    along = np.full((len(_ALONG), windows, pixels), np.nan, np.float32)
-    fixed, waves = np.full((len(_FIXED), pixels), np.nan, np.float32), np.full((9, pixels), np.nan)
-    flag, counts = np.zeros((windows, pixels), np.uint16), np.zeros((3, pixels), np.uint32)
-    seasonal = last - first >= c.season_years * JULIAN_YEAR
-    wave = (
+    inside = np.clip(spans, first, first + intervals * options.knot_spacing)
+    knots, fractions = locate(inside, first, options.knot_spacing, intervals)
+    # Number of images up to the start of each window, and before its end.
+    images_before = np.stack(
+        [np.searchsorted(times, edges[:, 0], side="right"), np.searchsorted(times, edges[:, 1])], 1
+    )
+    per_window = np.full((len(_PER_WINDOW), n_windows, n_pixels), np.nan, np.float32)
+    per_pixel, waves = np.full((len(_PER_PIXEL), n_pixels), np.nan, np.float32), np.full((9, n_pixels), np.nan)
+    flag, counts = np.zeros((n_windows, n_pixels), np.uint16), np.zeros((3, n_pixels), np.uint32)
+    seasonal = last - first >= options.season_years * JULIAN_YEAR
+    season_basis = (
         np.stack([np.sin(OMEGA * times), -np.cos(OMEGA * times)], 1) / OMEGA,
-        harmonic(first + c.knot_spacing * np.arange(intervals + 1)),
+        harmonic(first + options.knot_spacing * np.arange(intervals + 1)),
         np.eye(2),
     )
-    screened = screen_pixels(o.arrays, rules_of(screening, o))
-    counts[0], counts[1], fixed[3] = screened.valid, screened.valid - screened.entered, screened.longest
-    flag[:] = without_fit(screened, c.min_pairs)
+    screened = screen_pixels(observations.arrays, rules_of(screening, observations))
+    counts[0], counts[1], per_pixel[3] = screened.valid, screened.valid - screened.entered, screened.longest
+    flag[:] = without_fit(screened, options.min_pairs)
     task = _Task(
         times,
-        (spans, knots, fractions, defined, passed),
-        wave,
-        np.array(c.kappas, np.float64),
-        np.array(o.kappa, np.float64),
-        float(c.surge) if seasonal else 0.0,
-        along,
-        fixed,
+        (spans, knots, fractions, defined, images_before),
+        season_basis,
+        np.array(options.kappas, np.float64),
+        np.array(observations.kappa, np.float64),
+        float(options.surge) if seasonal else 0.0,
+        per_window,
+        per_pixel,
         flag,
         counts[2],
         waves,
     )
-    space = workspace(network, locate(times, first, c.knot_spacing, intervals), intervals)
-    _pixels(o.arrays, network, screened, space, tuning_of(c), _reads(knots + fractions, intervals), task)
+    space = workspace(network, locate(times, first, options.knot_spacing, intervals), intervals)
+    _fit_pixels(
+        observations.arrays,
+        network,
+        screened,
+        space,
+        tuning_of(options),
+        _plan_reads(knots + fractions, intervals),
+        task,
+    )
     out: dict[str, NDArray[np.generic]] = {
-        **dict(zip(_ALONG, along)),
-        **dict(zip(_FIXED, fixed)),
+        **dict(zip(_PER_WINDOW, per_window)),
+        **dict(zip(_PER_PIXEL, per_pixel)),
         **dict(zip(_COUNTS, counts)),
         "flag": flag,
-        "vy_error": along[2].copy(),
+        "vy_error": per_window[2].copy(),
     }
-    out["v"], out["v_error"] = speed(along[0], along[1], along[2], along[2])
-    out |= _seasons(together(waves, o.season))
-    out = answer_few(out, o, edges, Limits(c.min_pairs, c.min_count, c.start_kappa, c.slowest), screening)
-    return by_component(out, o, edges, screening)
+    out["v"], out["v_error"] = speed(per_window[0], per_window[1], per_window[2], per_window[2])
+    out |= _season_variables(combine_seasons(waves, observations.season))
+    out = solve_sparse_cells(
+        out,
+        observations,
+        edges,
+        Limits(options.min_pairs, options.min_count, options.start_kappa, options.slowest),
+        screening,
+    )
+    return split_errors(out, observations, edges, screening)
 
 
-def _seasons(waves: Float) -> dict[str, NDArray[np.generic]]:
-    """Amplitudes and phases from cosine and sine of x, y [m/day], their covariance, and the flow direction."""
+def _season_variables(waves: Float) -> dict[str, NDArray[np.generic]]:
+    """Return amplitudes and phases from cosine and sine of x, y [m/day], their covariance, and the flow direction."""
     ax, bx, ay, by, variance_a, covariance, variance_b, east, north = waves
     out: dict[str, NDArray[np.generic]] = {}
     with np.errstate(invalid="ignore", divide="ignore"):
@@ -282,40 +299,40 @@ def _seasons(waves: Float) -> dict[str, NDArray[np.generic]]:
         components = {"v": (east * ax + north * ay, east * bx + north * by), "vx": (ax, bx), "vy": (ay, by)}
         components["v"] = (components["v"][0] / length, components["v"][1] / length)
         for name, (a, b) in components.items():
-            size = np.hypot(a, b)
-            out[f"{name}_amp"] = (size * YEAR_DAYS).astype(np.float32)
+            amplitude = np.hypot(a, b)
+            out[f"{name}_amp"] = (amplitude * YEAR_DAYS).astype(np.float32)
             out[f"{name}_phase"] = (np.arctan2(b, a) / OMEGA % JULIAN_YEAR).astype(np.float32)
             if name == "v":
-                variance = (a * a * variance_a + 2 * a * b * covariance + b * b * variance_b) / (size * size)
+                variance = (a * a * variance_a + 2 * a * b * covariance + b * b * variance_b) / (amplitude * amplitude)
                 out["v_amp_error"] = (np.sqrt(variance) * YEAR_DAYS).astype(np.float32)
     return out
 
 
-def _reads(at: Float, intervals: int) -> Reads:
-    """How the variances of displacements are read that start and end `at` (F, 2) [knot].
+def _plan_reads(positions: Float, intervals: int) -> Reads:
+    """Plan how to read the variances of displacements that start and end at `positions` (F, 2) [knot].
 
-    Nodes are the knots around the starts and ends, or these themselves where they are fewer; or all knots.
+    Nodes are the knots around the starts and ends, or the starts and ends themselves if those are fewer; or all knots.
 
     Examples
     --------
-    >>> reads = _reads(np.array([[0.0, 3.5], [3.5, 6.0]]), 10)
+    >>> reads = _plan_reads(np.array([[0.0, 3.5], [3.5, 6.0]]), 10)
     >>> (reads.knot + reads.fraction).tolist(), (reads.factors + 0.0).tolist()
     ([0.0, 3.5, 6.0], [[-1.0, 1.0, 0.0, 0.0], [-1.0, 0.0, 0.0, 1.0]])
     """
-    knots, _ = locate(at, 0.0, 1.0, intervals)
-    times, around = np.unique(at), np.unique([knots, knots + 1]).astype(float)
+    knots, _ = locate(positions, 0.0, 1.0, intervals)
+    times, around = np.unique(positions), np.unique([knots, knots + 1]).astype(float)
     nodes = times if 1 < len(times) < len(around) else around
-    all_knots = len(nodes) > _MOST * intervals
+    all_knots = len(nodes) > _MAX_NODE_FRACTION * intervals
     if all_knots:
         nodes = np.arange(intervals + 1.0)
-    before = np.clip(np.searchsorted(nodes, at, side="right") - 1, 0, len(nodes) - 2)
-    after = (at - nodes[before]) / (nodes[before + 1] - nodes[before])
-    number, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
+    before = np.clip(np.searchsorted(nodes, positions, side="right") - 1, 0, len(nodes) - 2)
+    after = (positions - nodes[before]) / (nodes[before + 1] - nodes[before])
+    node_index, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
     if all_knots:  # the first is fixed
-        nodes, factors, number = nodes[1:], factors * (number > 0), np.maximum(number - 1, 0)
+        nodes, factors, node_index = nodes[1:], factors * (node_index > 0), np.maximum(node_index - 1, 0)
     # Covariances are symmetric: each is taken from the batch of its later node.
-    batch, column = np.divmod(np.maximum(number[:, :, None], number[:, None]), VECTOR)
-    group, row = np.divmod(np.minimum(number[:, :, None], number[:, None]), PIVOTS)
+    batch, column = np.divmod(np.maximum(node_index[:, :, None], node_index[:, None]), VECTOR)
+    group, row = np.divmod(np.minimum(node_index[:, :, None], node_index[:, None]), PIVOTS)
     needed = np.zeros((-(-len(nodes) // VECTOR), -(-len(nodes) // PIVOTS)), np.bool_)
     needed[batch, group] = True
     tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]
@@ -326,70 +343,80 @@ def _reads(at: Float, intervals: int) -> Reads:
         begin,
         PIVOTS * needed.nonzero()[1],
         np.ascontiguousarray(factors),
-        np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(at), -1)),
+        np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(positions), -1)),
         aligned(len(needed) * length).reshape(-1, length),
         aligned(begin[-1] * PIVOTS * VECTOR),
     )
 
 
 @njit(**JIT)
-def _pixels(
+def _fit_pixels(
     data: Arrays, network: Network, screened: Screened, space: Cell, tuning: Tuning, reads: Reads, task: _Task
 ) -> None:
-    for pixel in range(task.guided.size):
-        count, width, middle = collect(data, pixel, network, tuning, screened, space)
-        _answer(part_of(space, count, width), middle, pixel, network, tuning, reads, task)
+    for pixel in range(task.guide_kappa.size):
+        count, width, median_velocity = collect(data, pixel, network, tuning, screened, space)
+        _fit_pixel(part_of(space, count, width), median_velocity, pixel, network, tuning, reads, task)
 
 
 @njit(**JIT)
-def _answer(cell: Cell, middle: Any, pixel: Any, network: Network, tuning: Tuning, reads: Reads, task: _Task) -> None:
+def _fit_pixel(
+    cell: Cell, median_velocity: Any, pixel: Any, network: Network, tuning: Tuning, reads: Reads, task: _Task
+) -> None:
     """Fit one pixel; read its windows and its season."""
-    candidates = task.guided[pixel : pixel + 1] if task.guided[pixel] > 0.0 else task.kappas
-    fitted = fit_cell(cell, middle, network, tuning, candidates)
+    candidates = task.guide_kappa[pixel : pixel + 1] if task.guide_kappa[pixel] > 0.0 else task.kappas
+    fitted = fit_cell(cell, median_velocity, network, tuning, candidates)
     if not np.isfinite(fitted.scale):
         return
-    task.fixed[0, pixel], task.fixed[1, pixel] = fitted.kappa, fitted.scale
-    task.fixed[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
-    spread = filled(reads.factors.shape[0], 0.0)
-    variances(cell, fitted, reads, spread)
-    add_unseen(task.windows, task.times, cell, fitted, spread)
-    _read(cell, middle, spread, tuning.min_count, pixel, task)
+    task.per_pixel[0, pixel], task.per_pixel[1, pixel] = fitted.kappa, fitted.scale
+    task.per_pixel[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
+    span_variance = filled(reads.factors.shape[0], 0.0)
+    variances(cell, fitted, reads, span_variance)
+    add_unseen(task.windows, task.times, cell, fitted, span_variance)
+    _read_windows(cell, median_velocity, span_variance, tuning.min_count, pixel, task)
     if fitted.kappa < task.surge:
-        season(cell, fitted, task.kappas, task.wave, task.waves[:, pixel])
-        task.waves[7, pixel], task.waves[8, pixel] = middle
+        season(cell, fitted, task.kappas, task.season_basis, task.waves[:, pixel])
+        task.waves[7, pixel], task.waves[8, pixel] = median_velocity
 
 
 @njit(**JIT)
-def _read(cell: Cell, middle: Any, spread: Any, min_count: Any, pixel: Any, task: _Task) -> None:
-    """Window means, displacements, their sigma and the effective number of pairs of one pixel."""
-    spans, knots, fractions, defined, passed = task.windows
-    p, along, count, robust, rejected = cell.p, task.along, passed.shape[0], filled(cell.weight.size, 0.0), 0
+def _read_windows(
+    cell: Cell, median_velocity: Any, span_variance: Any, min_count: Any, pixel: Any, task: _Task
+) -> None:
+    """Write the window means, displacements, their sigma and the effective number of pairs of one pixel."""
+    spans, knots, fractions, defined, images_before = task.windows
+    p, per_window, n_windows, robust, rejected = (
+        cell.p,
+        task.per_window,
+        images_before.shape[0],
+        filled(cell.weight.size, 0.0),
+        0,
+    )
     for j in range(robust.size):
         robust[j] = cell.weight[j] / cell.precision[j]
         rejected += cell.weight[j] == 0.0
     task.rejected[pixel] = rejected
     begun, ended = weights_until(cell.image1, cell.image2, robust, cell.knot.size)
-    for w in range(count):
+    for w in range(n_windows):
         # Pairs begun before the end, less those ended before the start.
-        pairs = begun[passed[w, 1]] - ended[passed[w, 0]]
-        along[3, w, pixel] = pairs if pairs > 1e-9 else 0.0
-        if not defined[w] or pairs < min_count or spread[w] == np.inf:
+        pairs = begun[images_before[w, 1]] - ended[images_before[w, 0]]
+        per_window[3, w, pixel] = pairs if pairs > 1e-9 else 0.0
+        if not defined[w] or pairs < min_count or span_variance[w] == np.inf:
             task.flag[w, pixel] = GAP
             continue
         task.flag[w, pixel] = 0
-        for span in (w, count + w):
+        for span in (w, n_windows + w):
             if not defined[span]:
                 continue
             days = spans[span, 1] - spans[span, 0]
             to_year = YEAR_DAYS / days if span == w else 1.0
             for c in range(2):
-                moved = middle[c] / YEAR_DAYS * days
+                displacement = median_velocity[c] / YEAR_DAYS * days
                 for end in range(2):
                     k, f = knots[span, end], fractions[span, end]
                     a, b = p[2 * k + c], p[2 * k + 2 + c]
-                    moved += (2 * end - 1) * (a + f * (b - a))
-                along[c if span == w else 4 + c, w, pixel] = moved * to_year
-            along[2 if span == w else 6, w, pixel] = np.sqrt(spread[span]) * to_year
+                    displacement += (2 * end - 1) * (a + f * (b - a))
+                per_window[c if span == w else 4 + c, w, pixel] = displacement * to_year
+            per_window[2 if span == w else 6, w, pixel] = np.sqrt(span_variance[span]) * to_year
 
 
 ADAPTIVE = Method(adaptive, AdaptiveOptions, VARIABLES, guided=True)

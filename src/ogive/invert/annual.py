@@ -1,10 +1,10 @@
-"""Annual means, trend and season: the ITS_LIVE composite in its own names, and a robust estimator of the same things.
+"""Annual means, trend and season: the ITS_LIVE composite with its variable names, and a robust estimator of the same.
 
 ITS_LIVE fits one constant per calendar year and one sinusoid by least squares. With 15 % outliers its annual means are
-8 - 10 % too slow, and its errors know nothing of it. The robust estimator (`_annual_robust.py`) answers the same
-questions with the adaptive fit: joint robust weights for both components, a velocity that may also change within a
+8 - 10 % too slow, and its errors do not show that. The robust estimator (`_annual_fit/robust.py`) gives the same
+variables with the adaptive fit: joint robust weights for both components, a velocity that may also change within a
 year, and errors from the full covariance, that of errors shared by images included. `AnnualOptions(robust=False)` is
-the composite itself (`_annual_itslive.py`).
+the composite itself (`_annual_fit/itslive.py`).
 """
 
 from dataclasses import dataclass, replace
@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._dates import stamp
 from ..core._inputs.arguments import read_fields
+from ..core._velocity.speed import speed
 from ..errors import ParameterError
 from ._annual_fit.itslive import Dates, itslive_pixels, waves
 from ._annual_fit.robust import KNOTS, SPACING, answers_of, robust_pixels
@@ -22,16 +23,16 @@ from ._numerics.structs import Annual, Years
 from ._observations import Method, Observations, Options, Screening, Variable
 from ._robust_fit.pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
 from ._robust_fit.season import JULIAN_YEAR, OMEGA
-from ._series import COMMON, of_pixel, speed
-from ._sparse import Limits, answer_few
-from ._water import leaves_out_water
+from ._series import COMMON, pixel_variable
+from ._sparse import Limits, solve_sparse_cells
+from ._water import exclude_open_water
 from .adaptive import AdaptiveOptions, tuning_of
 from .screening import ITS_LIVE, REFERENCE_GROUP, Screened, rules_of, screen_pixels
 
 Float = NDArray[np.float64]
 
-_OF = {"vx": "vx", "vy": "vy", "v": "the velocity along flow"}
-_CLIMATE = (
+_COMPONENTS = {"vx": "vx", "vy": "vy", "v": "the velocity along flow"}
+_CLIMATOLOGY = (
     ("{}0", "{} at the intercept date, from the line through the annual means", "meter/year"),
     ("{}0_error", "error of {} at the intercept date, 1 sigma", "meter/year"),
     ("d{}_dt", "trend of {}", "meter/year^2"),
@@ -42,27 +43,27 @@ _CLIMATE = (
 VARIABLES: dict[str, Variable] = {
     **COMMON,
     **{
-        pattern.format(name): of_pixel(units, long_name.format(_OF[name]))
-        for pattern, long_name, units in _CLIMATE
-        for name in _OF
+        pattern.format(name): pixel_variable(units, long_name.format(_COMPONENTS[name]))
+        for pattern, long_name, units in _CLIMATOLOGY
+        for name in _COMPONENTS
     },
-    "count0": of_pixel("1", "number of pairs used, middle in the climatology"),
-    "outlier_percent": of_pixel("percent", "pairs of the climatology that were not used"),
+    "count0": pixel_variable("1", "number of pairs used, middle in the climatology"),
+    "outlier_percent": pixel_variable("percent", "pairs of the climatology that were not used"),
 }
-"""What the method returns."""
+"""The output variables of the method."""
 
 
 @dataclass(frozen=True)
 class AnnualOptions(Options):
-    """How annual means, trend and season are made.
+    """Options for annual means, trend and season.
 
     Parameters
     ----------
     robust : bool
         False: the formulas of ITS_LIVE, for comparison with its composites.
     climatology : (int, int), optional
-        First and last year of trend and season; default all whole years of data, or all years if none is
-        whole. ITS_LIVE: (2014, 2022).
+        First and last year of trend and season; default all complete years of data, or all years if none is complete.
+        ITS_LIVE: (2014, 2022).
     intercept : str
         Date of vx0, vy0 and v0, or "middle" of the climatology. Where the annual means do not reach it, these are
         weighted means. ITS_LIVE: "2018-01-01".
@@ -77,8 +78,8 @@ class AnnualOptions(Options):
     min_pairs : int
         Robust only: fewer pairs give nothing, fewer than 10 no trend and no season. ITS_LIVE: 30.
     min_months : int
-        Robust only: a year with fewer months under accepted pairs is a gap. 6: a polar night is bridged by the
-        season of the other years, with a larger error; less is no annual mean.
+        Robust only: a year with fewer months covered by accepted pairs is a gap. 6: a polar night is bridged by the
+        season of the other years, with a larger error; fewer months do not make an annual mean.
     min_count : float
         Robust only: a year with a smaller sum of weights is a gap. 1.5: one pair alone cannot be checked. Rounded down
         where a pixel has fewer than 10 pairs.
@@ -86,7 +87,7 @@ class AnnualOptions(Options):
     Raises
     ------
     ParameterError
-        A value that makes no sense.
+        A value is out of range.
     """
 
     robust: bool = True
@@ -107,10 +108,10 @@ class AnnualOptions(Options):
         years = self.climatology
         self._must("climatology", years is None or years[0] <= years[1], "needs a first and a last year")
         if self.intercept != "middle":
-            given: object = self.intercept
-            date = _intercept_day(given)
+            intercept: object = self.intercept
+            date = _intercept_day(intercept)
             self._must("intercept", date[5:] != "02-29", 'must be a date of every year, or "middle"')
-            if not isinstance(given, str):
+            if not isinstance(intercept, str):
                 object.__setattr__(self, "intercept", date)
 
 
@@ -119,7 +120,7 @@ def _intercept_day(intercept: object) -> str:
 
 
 def decimal_year(days: Float) -> Float:
-    """Calendar year plus the fraction of it that has passed, from days since 1970-01-01.
+    """Convert days since 1970-01-01 to the calendar year plus its elapsed fraction.
 
     As in ITS_LIVE the length of a year is less by one second, so that its last second is the first of the next.
 
@@ -129,20 +130,20 @@ def decimal_year(days: Float) -> Float:
     [1970.0, 1971.0, 1971.5]
     """
     year = np.floor(days).astype("M8[D]").astype("M8[Y]")
-    start, end = _start(year), _start(year, later=1)
+    start, end = _first_day(year), _first_day(year, later=1)
     return np.asarray(year.astype(np.int64) + 1970 + (days - start) / (end - start - 1 / 86400), np.float64)
 
 
-def _start(year: NDArray[np.datetime64], later: int = 0) -> NDArray[np.int64]:
-    """The first day of a year, or of one some years later, in days since 1970-01-01."""
+def _first_day(year: NDArray[np.datetime64], later: int = 0) -> NDArray[np.int64]:
+    """Return the first day of a year, or of the year `later` years on, in days since 1970-01-01."""
     return (year.astype("M8[Y]").astype(np.int64) + later).astype("M8[Y]").astype("M8[D]").astype(np.int64)
 
 
-@leaves_out_water
+@exclude_open_water
 def annual(
     observations: Observations, edges: Float, options: AnnualOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:
-    """Annual means, trend and season of many pixels.
+    """Estimate annual means, trend and season of many pixels.
 
     Parameters
     ----------
@@ -177,127 +178,145 @@ def annual(
     >>> series["vx"].round(3).tolist(), series["vy"].round(3).tolist()
     ([[100.0]], [[-100.0]])
     """
-    c = options
-    o = _with_offset(observations, c.error_offset) if c.robust and c.error_offset else observations
-    asked = _calendar_years(edges)
-    y1, y2 = decimal_year(o.t1), decimal_year(o.t2)
-    first = int(np.floor(y1.min()))
-    count = max(int(np.ceil(y2.max())) - first, 1)
-    years = np.arange(first, first + count)
-    starts = _start((np.arange(first, first + count + 1) - 1970).astype("M8[Y]"))
-    inside = (starts[:-1] >= np.floor(o.t1.min())) & (starts[1:] <= np.ceil(o.t2.max()))
-    wanted = inside if c.climatology is None else (years >= c.climatology[0]) & (years <= c.climatology[1])
-    wanted = wanted if wanted.any() or c.climatology is not None else np.ones(count, bool)
-    middle = 0.5 * (y1 + y2)
-    chosen = (middle >= years[wanted].min(initial=9999)) & (middle < years[wanted].max(initial=0) + 1)
-    pixels = o.vx.shape[1]
-    out = Annual(
-        np.full((7, count, pixels), np.nan),
-        np.zeros((count, pixels), np.uint16),
-        np.full((6, 3, pixels), np.nan),
-        np.zeros((3, pixels), np.uint32),
-        np.full((2, pixels), np.nan),
-        np.full(pixels, np.nan),
+    obs = (
+        _add_error_offset(observations, options.error_offset)
+        if options.robust and options.error_offset
+        else observations
     )
-    screened = screen_pixels(o.arrays, rules_of(screening, o))
-    since = _since(years, years[wanted], c.intercept, c.robust)
-    table = Years(inside | c.partial, np.diff(starts).astype(np.float64), since, wanted, chosen)
-    if c.robust:
+    requested_years = _calendar_years(edges)
+    y1, y2 = decimal_year(obs.t1), decimal_year(obs.t2)
+    first_year = int(np.floor(y1.min()))
+    n_years = max(int(np.ceil(y2.max())) - first_year, 1)
+    years = np.arange(first_year, first_year + n_years)
+    starts = _first_day((np.arange(first_year, first_year + n_years + 1) - 1970).astype("M8[Y]"))
+    is_complete = (starts[:-1] >= np.floor(obs.t1.min())) & (starts[1:] <= np.ceil(obs.t2.max()))
+    climatology_years = (
+        is_complete
+        if options.climatology is None
+        else (years >= options.climatology[0]) & (years <= options.climatology[1])
+    )
+    climatology_years = (
+        climatology_years if climatology_years.any() or options.climatology is not None else np.ones(n_years, bool)
+    )
+    mid_year = 0.5 * (y1 + y2)
+    climatology_pairs = (mid_year >= years[climatology_years].min(initial=9999)) & (
+        mid_year < years[climatology_years].max(initial=0) + 1
+    )
+    n_pixels = obs.vx.shape[1]
+    out = Annual(
+        np.full((7, n_years, n_pixels), np.nan),
+        np.zeros((n_years, n_pixels), np.uint16),
+        np.full((6, 3, n_pixels), np.nan),
+        np.zeros((3, n_pixels), np.uint32),
+        np.full((2, n_pixels), np.nan),
+        np.full(n_pixels, np.nan),
+    )
+    screened = screen_pixels(obs.arrays, rules_of(screening, obs))
+    since = _years_since_intercept(years, years[climatology_years], options.intercept, options.robust)
+    table = Years(
+        is_complete | options.partial, np.diff(starts).astype(np.float64), since, climatology_years, climatology_pairs
+    )
+    if options.robust:
         span = (y1.min(), y2.max())
-        if c.climatology is not None:
-            span = max(span[0], c.climatology[0]), min(span[1], c.climatology[1] + 1)
-        _robust(o, (first, *span), table, c, screened, out)
+        if options.climatology is not None:
+            span = max(span[0], options.climatology[0]), min(span[1], options.climatology[1] + 1)
+        _fit_robust(obs, (first_year, *span), table, options, screened, out)
     else:
-        sentinel = o.groups.index(REFERENCE_GROUP) if REFERENCE_GROUP in o.groups and len(o.groups) > 1 else -1
-        dates = Dates(y1, y2, waves(y1, y2), np.lexsort((o.group, o.t1, middle)), first)
-        offset = 5.0 if c.error_offset is None else c.error_offset
-        itslive_pixels(o.arrays, dates, table, (offset, c.inland, sentinel, screened), out)
-    named = _named(out, asked - first)
-    limits = Limits(c.min_pairs, c.min_count, covered=c.min_months / 12, beyond=c.partial)
-    return answer_few(named, o, edges, limits, screening) if c.robust else named
+        sentinel = obs.groups.index(REFERENCE_GROUP) if REFERENCE_GROUP in obs.groups and len(obs.groups) > 1 else -1
+        dates = Dates(y1, y2, waves(y1, y2), np.lexsort((obs.group, obs.t1, mid_year)), first_year)
+        offset = 5.0 if options.error_offset is None else options.error_offset
+        itslive_pixels(obs.arrays, dates, table, (offset, options.inland, sentinel, screened), out)
+    outputs = _collect_outputs(out, requested_years - first_year)
+    limits = Limits(
+        options.min_pairs, options.min_count, min_coverage=options.min_months / 12, extrapolate=options.partial
+    )
+    return solve_sparse_cells(outputs, obs, edges, limits, screening) if options.robust else outputs
 
 
-def _with_offset(o: Observations, offset: float) -> Observations:
-    """The pairs with larger errors; what has none gets none."""
-    ex, ey = (np.where(e > 0, e + offset, e) for e in (o.ex, o.ey))
-    return replace(o, ex=ex, ey=ey)
+def _add_error_offset(observations: Observations, offset: float) -> Observations:
+    """Add an offset to the errors of the pairs; a missing error stays missing."""
+    ex, ey = (np.where(e > 0, e + offset, e) for e in (observations.ex, observations.ey))
+    return replace(observations, ex=ex, ey=ey)
 
 
-def _robust(
-    o: Observations,
+def _fit_robust(
+    observations: Observations,
     span: tuple[float, float, float],
     years: Years,
     options: AnnualOptions,
     screened: Screened,
     out: Annual,
 ) -> None:
-    """Fill `out`; the span is the year of the first knot, and begin and end of the season."""
-    times, network = by_time(o)
+    """Fill `out` by the robust fit. `span` is the year of the first knot, then the start and end of the season's
+    fit."""
+    times, network = by_time(observations)
     first, begin, end = span
     t = (decimal_year(times) - first) * JULIAN_YEAR
     position = np.stack([np.sin(OMEGA * t), -np.cos(OMEGA * t)], 1) / OMEGA
-    loop = AdaptiveOptions(knot_spacing=SPACING, min_pairs=options.min_pairs, min_count=options.min_count)
+    loop_options = AdaptiveOptions(knot_spacing=SPACING, min_pairs=options.min_pairs, min_count=options.min_count)
     intervals = KNOTS * len(years.lengths)
     out.flag[:] = without_fit(screened, options.min_pairs)
     robust_pixels(
-        o.arrays,
+        observations.arrays,
         network,
         workspace(network, locate(t, 0.0, SPACING, intervals), intervals),
         (position, *answers_of(years.lengths, begin - first, end - first)),
         years,
-        tuning_of(loop),
-        (np.array(loop.kappas), screened, options.min_months),
+        tuning_of(loop_options),
+        (np.array(loop_options.kappas), screened, options.min_months),
         out,
     )
-    # Of the annual means and of the intercept.
+    # Speeds of the annual means and of the intercept.
     fitted, climate = out.fitted, out.climate
     fitted[2], fitted[5] = speed(fitted[0], fitted[1], fitted[3], fitted[4])
     climate[0, 2], climate[1, 2] = speed(climate[0, 0], climate[0, 1], climate[1, 0], climate[1, 1])
 
 
 def _calendar_years(edges: Float) -> NDArray[np.int64]:
-    """Which calendar years the windows are."""
+    """Return the calendar year of each window."""
     year = np.floor(edges[:, 0]).astype("M8[D]").astype("M8[Y]")
-    if not (np.stack([_start(year), _start(year, later=1)], 1) == edges).all():
+    if not (np.stack([_first_day(year), _first_day(year, later=1)], 1) == edges).all():
         fix = 'use every="YS", and a start and an end on 1 January'
         raise ParameterError("every", rule="windows of method 'annual' must be whole calendar years", fix=fix)
     return year.astype(np.int64) + 1970
 
 
-def _since(years: NDArray[np.int64], wanted: NDArray[np.int64], intercept: str, centred: bool) -> Float:
-    """Time of each annual mean since the intercept [year].
+def _years_since_intercept(
+    years: NDArray[np.int64], climatology_years: NDArray[np.int64], intercept: str, centred: bool
+) -> Float:
+    """Return the time of each annual mean since the intercept [year].
 
     An annual mean belongs to the middle of its year. ITS_LIVE puts it at the month and day of the intercept.
     """
     if intercept == "middle":
-        half = int(wanted.min(initial=9999) + wanted.max(initial=0) + 1)
-        intercept = f"{half // 2}-{'07-02' if half % 2 else '01-01'}"
+        twice_middle = int(climatology_years.min(initial=9999) + climatology_years.max(initial=0) + 1)
+        intercept = f"{twice_middle // 2}-{'07-02' if twice_middle % 2 else '01-01'}"
     date = _intercept_day(intercept)
-    zero = decimal_year(np.array([np.datetime64(date).astype(np.float64)]))
+    origin = decimal_year(np.array([np.datetime64(date).astype(np.float64)]))
     if centred:
-        return years + 0.5 - zero
+        return years + 0.5 - origin
     dates = np.array([f"{year:04d}{date[4:]}" for year in years], "M8[D]")
-    return decimal_year(dates.astype(np.float64)) - zero
+    return decimal_year(dates.astype(np.float64)) - origin
 
 
-def _named(out: Annual, position: NDArray[np.int64]) -> dict[str, NDArray[np.generic]]:
-    """The variables of the windows asked for, from those of all years of data."""
+def _collect_outputs(out: Annual, position: NDArray[np.int64]) -> dict[str, NDArray[np.generic]]:
+    """Select the requested windows from the fit of all years, and name the variables."""
     fitted, flag, climate, counts, shares, longest = out
     has_data = (position >= 0) & (position < flag.shape[0])
-    # Where a pixel as a whole has no answer, a year beyond the data has none for the same reason.
+    # Where a pixel has no result at all, years beyond the data get the same flag.
     gap = np.where((flag & ~np.uint16(flags.GAP)).any(0), flag[0], flags.GAP).astype(np.uint16)
     position = np.where(has_data, position, 0)
     valid = (flag[position] == 0) & has_data[:, None]
     names = ("vx", "vy", "v", "vx_error", "vy_error", "v_error")
-    answers = {name: np.where(valid, fitted[i][position], np.nan) for i, name in enumerate(names)}
+    means = {name: np.where(valid, fitted[i][position], np.nan) for i, name in enumerate(names)}
     return {
-        **answers,
+        **means,
         "count": np.where(has_data[:, None], fitted[6][position], np.where(counts[0] > 0, 0.0, np.nan)),
         "flag": np.where(has_data[:, None], flag[position], gap),
         **{
             pattern.format(name): climate[q, c]
-            for q, (pattern, _, _) in enumerate(_CLIMATE)
-            for c, name in enumerate(_OF)
+            for q, (pattern, _, _) in enumerate(_CLIMATOLOGY)
+            for c, name in enumerate(_COMPONENTS)
         },
         "count0": shares[0],
         "outlier_percent": shares[1],
@@ -309,7 +328,7 @@ def _named(out: Annual, position: NDArray[np.int64]) -> dict[str, NDArray[np.gen
 
 
 def default_screening(options: AnnualOptions) -> Screening:
-    """ITS_LIVE's rules belong to ITS_LIVE's formulas.
+    """Return the default screening: that of ITS_LIVE for its formulas, else `Screening()`.
 
     Examples
     --------
@@ -320,4 +339,4 @@ def default_screening(options: AnnualOptions) -> Screening:
 
 
 ANNUAL = Method(annual, AnnualOptions, VARIABLES, "YS", default_screening)
-"""Calendar years."""
+"""The method for calendar years."""

@@ -1,10 +1,11 @@
 """The estimator of TICOI in banded form: cumulative displacement on the days of the images, one coefficient to choose.
 
-Both components are inverted apart. On the sorted days of all images of a pixel the cumulative displacement P solves
+Both components are inverted separately. On the sorted days of all images of a pixel the cumulative displacement P
+solves
 
     min |W (A P - d)|^2 + coef^2 |mu P - a|^2,
 
-one row of A for each pair (P at the second day less P at the first), one row of mu for each step of the daily
+one row of A for each pair (P at the second day minus P at the first), one row of mu for each step of the daily
 velocity (or each curvature, regularisation "2"), a the steps of a prior velocity or zero. A row has two, three or four
 non-zeros, so the normal matrix is banded and a solve is one factorisation. The weights W start from the short pairs
 and are then Tukey's, from the residuals of the last solution. Where a pixel has fewer pairs than intervals the first
@@ -28,15 +29,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._inputs.arguments import read_fields
+from ..core._velocity.speed import speed
 from ..errors import ParameterError
-from ._drift import DRIFT, holds_drift
+from ._drift import DRIFT_VARIABLES, add_drift_error
 from ._observations import Method, Observations, Options, Screening, Variable
 from ._robust_fit.pixel import MIN_PAIRS
-from ._series import COMMON, in_time, of_pixel, speed
-from ._sparse import Limits, answer_few
+from ._series import COMMON, pixel_variable, window_variable
+from ._sparse import Limits, solve_sparse_cells
 from ._ticoi_fit.pixel import Network, Settings, ticoi_pixels
 from ._ticoi_fit.prior import calendar
-from ._water import leaves_out_water
+from ._water import exclude_open_water
 from .screening import rules_of, screen_pixels
 
 Float = NDArray[np.float64]
@@ -48,20 +50,20 @@ FILTERS = (None, "mz_score", "median_angle")
 _XCOUNT = "sum of the weights of the pairs over each interval between images, interpolated as a displacement,"
 VARIABLES: dict[str, Variable] = {
     **COMMON,
-    **DRIFT,
-    "xcount_x": in_time("1", f"{_XCOUNT} x"),
-    "xcount_y": in_time("1", f"{_XCOUNT} y"),
-    "n_prior": of_pixel("1", "number of pairs behind the prior; 0 = none, zero steps", np.uint32),
-    "passes": of_pixel("1", "number of solutions; the most allowed = not converged", np.uint8),
+    **DRIFT_VARIABLES,
+    "xcount_x": window_variable("1", f"{_XCOUNT} x"),
+    "xcount_y": window_variable("1", f"{_XCOUNT} y"),
+    "n_prior": pixel_variable("1", "number of pairs behind the prior; 0 = none, zero steps", np.uint32),
+    "passes": pixel_variable("1", "number of solutions; the most allowed = not converged", np.uint8),
 }
-"""What the method returns."""
-_IN_TIME = ("vx", "vy", "xcount_x", "xcount_y", "vx_error", "vy_error", "count")
+"""The output variables of the method."""
+_PER_WINDOW = ("vx", "vy", "xcount_x", "xcount_y", "vx_error", "vy_error", "count")
 _COUNTS = ("n_pairs", "n_screened", "n_rejected", "n_prior")
 
 
 @dataclass(frozen=True)
 class TicoiOptions(Options):
-    """Parameters in the names of TICOI, with its defaults.
+    """Parameters of TICOI, with its names and defaults.
 
     Parameters
     ----------
@@ -70,9 +72,9 @@ class TicoiOptions(Options):
     regu : str
         "1": velocity changes little; "1accelnotnull": it changes as the prior does; "2": it changes evenly.
     delete_outliers : str, optional
-        Drop pairs before: "mz_score" by the modified z-score (3.5) of either component, which also drops a surge;
-        "median_angle" by the direction, 45 degrees from the median vector where that is above 10 m/yr, else by the
-        speed, 3 standard deviations from the mean.
+        Drop pairs before the fit: "mz_score" by the modified z-score (3.5) of either component, which also drops a
+        surge; "median_angle" by the direction, 45 degrees from the median vector where that is above 10 m/yr, else by
+        the speed, 3 standard deviations from the mean.
     detect_temporal_decorrelation : bool
         Only pairs of at most 180 d in the first solution. Where there are none, all.
     apriori_weight : bool
@@ -80,20 +82,20 @@ class TicoiOptions(Options):
     apriori_weight_in_second_iteration : bool
         The same weights in all later solutions, on top of those from the residuals.
     threshold_it : float
-        Stop when the displacements between images change by less in the mean, in both components [m].
+        Stop when the displacements between images change by less than this on average, in both components [m].
     nb_max_iteration : int
-        Most solutions.
+        Maximum number of solutions.
     select_baseline : float
         Only shorter pairs make the prior [day].
     t_win, order : int
         Window [day] and degree of the Savitzky-Golay filter of the prior. Where the pairs span fewer days, or where no
         pair is short enough, the steps of the prior are zero, as with "1".
     error_propagation : bool
-        Errors, at more than the cost of all else where windows are many. False: NaN, except at pixels with fewer than
-        10 pairs, where they cost nothing.
+        Compute errors; with many windows this costs more than all the rest. False: NaN, except at pixels with fewer
+        than 10 pairs, where they cost nothing.
     min_pairs, min_count
         As in `AdaptiveOptions`. Pixels with fewer than 10 pairs are solved as there, not by TICOI's equations; where
-        `delete_outliers` leaves so few of more, there is no series.
+        `delete_outliers` reduces a pixel to so few pairs, there is no series.
 
     Examples
     --------
@@ -124,15 +126,19 @@ class TicoiOptions(Options):
                 rule = f"must be one of {', '.join(map(repr, allowed))}"
                 raise ParameterError(f"TicoiOptions.{name}", rule=rule, value=repr(value))
         self._must_be_positive("coef", "threshold_it", "nb_max_iteration", "select_baseline", "min_pairs")
-        self._must("t_win", 0 <= self.order < self.t_win, "must hold more days than the degree of the polynomial")
+        self._must(
+            "t_win",
+            0 <= self.order < self.t_win,
+            "must exceed order, the degree of the polynomial, which must be at least 0",
+        )
 
 
-@holds_drift
-@leaves_out_water
+@add_drift_error
+@exclude_open_water
 def ticoi(
     observations: Observations, edges: Float, options: TicoiOptions, screening: Screening | None = None
 ) -> dict[str, NDArray[np.generic]]:
-    """Window-mean velocities of many pixels.
+    """Estimate the window-mean velocities of many pixels.
 
     Parameters
     ----------
@@ -149,8 +155,9 @@ def ticoi(
     -----
     Charrier et al. (2025), TICOI, doi:10.5194/egusphere-2024-3409; the displacement network and its regularisation:
     Charrier et al. (2022), doi:10.1109/TGRS.2021.3117545. The error of a window with the row g on P is the root of
-    g^T N A^T W^2 S W^2 A N g, where N is the inverse normal matrix and S holds the larger of the given variance and
-    the squared residual of each pair: what the noise of the pairs does, not what the regularisation smooths away.
+    g^T N A^T W^2 S W^2 A N g, where N is the inverse normal matrix and S holds the larger of the stated variance and
+    the squared residual of each pair: it covers the noise of the pairs, not the signal that the regularisation smooths
+    away.
 
     Examples
     --------
@@ -161,59 +168,62 @@ def ticoi(
     >>> series["vx"].round(3).tolist(), series["vy"].round(3).tolist()
     ([[100.0]], [[-100.0]])
     """
-    c, o = options, observations
-    network = _network(o)
-    windows, pixels = len(edges), o.vx.shape[1]
-    in_time, flag = np.full((len(_IN_TIME), windows, pixels), np.nan), np.zeros((windows, pixels), np.uint16)
-    counts = np.zeros((len(_COUNTS), pixels), np.uint32)
-    passes, longest = np.zeros(pixels, np.uint8), np.full(pixels, np.nan, np.float32)
+    network = _build_network(observations)
+    n_windows, n_pixels = len(edges), observations.vx.shape[1]
+    per_window, flag = (
+        np.full((len(_PER_WINDOW), n_windows, n_pixels), np.nan),
+        np.zeros((n_windows, n_pixels), np.uint16),
+    )
+    counts = np.zeros((len(_COUNTS), n_pixels), np.uint32)
+    passes, longest = np.zeros(n_pixels, np.uint8), np.full(n_pixels, np.nan, np.float32)
     ticoi_pixels(
-        o.arrays,
+        observations.arrays,
         network,
-        screen_pixels(o.arrays, rules_of(screening, o)),
-        calendar(o, c.select_baseline, c.t_win, c.order),
-        (np.ascontiguousarray(edges), *(np.searchsorted(network.days, e, side) for e, side in _sides(edges))),
+        screen_pixels(observations.arrays, rules_of(screening, observations)),
+        calendar(observations, options.select_baseline, options.t_win, options.order),
+        (np.ascontiguousarray(edges), *(np.searchsorted(network.days, e, side) for e, side in _search_sides(edges))),
         Settings(
-            # As floats, however they are given: other types are compiled anew.
-            np.array(REGULARISATIONS[c.regu]),
-            float(c.coef**2),
-            float(c.threshold_it),
-            c.nb_max_iteration,
-            c.min_pairs,
-            float(c.min_count),
-            FILTERS.index(c.delete_outliers),
-            c.detect_temporal_decorrelation,
-            c.apriori_weight,
-            c.apriori_weight_in_second_iteration,
-            c.regu == "1accelnotnull",
-            c.error_propagation,
+            # Always floats: any other type triggers a compilation.
+            np.array(REGULARISATIONS[options.regu]),
+            float(options.coef**2),
+            float(options.threshold_it),
+            options.nb_max_iteration,
+            options.min_pairs,
+            float(options.min_count),
+            FILTERS.index(options.delete_outliers),
+            options.detect_temporal_decorrelation,
+            options.apriori_weight,
+            options.apriori_weight_in_second_iteration,
+            options.regu == "1accelnotnull",
+            options.error_propagation,
         ),
-        (in_time, flag, counts, passes, longest),
+        (per_window, flag, counts, passes, longest),
     )
     out: dict[str, NDArray[Any]] = {
-        **dict(zip(_IN_TIME, in_time, strict=True)),
+        **dict(zip(_PER_WINDOW, per_window, strict=True)),
         **dict(zip(_COUNTS, counts, strict=True)),
         "flag": flag,
         "passes": passes,
         "dt_max": longest,
     }
     out["v"], out["v_error"] = speed(*(out[name] for name in ("vx", "vy", "vx_error", "vy_error")))
-    return answer_few(out, o, edges, Limits(c.min_pairs, c.min_count), screening)
+    return solve_sparse_cells(out, observations, edges, Limits(options.min_pairs, options.min_count), screening)
 
 
-def _sides(edges: Float) -> tuple[tuple[Float, Any], ...]:
-    """A pair overlaps a window where its first day is before the end and its second after the start."""
+def _search_sides(edges: Float) -> tuple[tuple[Float, Any], ...]:
+    """Return the edges with their `searchsorted` sides: a pair overlaps if it starts before the end and ends after the
+    start."""
     return (edges[:, 0], "right"), (edges[:, 1], "left")
 
 
-def _network(o: Observations) -> Network:
-    order = np.lexsort((o.t2, o.t1, np.round(o.t1 + o.t2, 6)))
-    day1, day2 = np.floor(o.t1), np.floor(o.t2)
+def _build_network(observations: Observations) -> Network:
+    order = np.lexsort((observations.t2, observations.t1, np.round(observations.t1 + observations.t2, 6)))
+    day1, day2 = np.floor(observations.t1), np.floor(observations.t2)
     days, positions = np.unique(np.concatenate([day1, day2]), return_inverse=True)
-    new = np.diff(o.t1[order], prepend=np.nan) != 0
-    new |= np.diff(o.t2[order], prepend=np.nan) != 0
+    has_new_dates = np.diff(observations.t1[order], prepend=np.nan) != 0
+    has_new_dates |= np.diff(observations.t2[order], prepend=np.nan) != 0
     rank = np.empty(len(order), np.int64)
-    rank[order] = np.cumsum(new)
+    rank[order] = np.cumsum(has_new_dates)
     return Network(order, positions.reshape(2, -1).astype(np.int64), days, day2 - day1, rank)
 
 

@@ -24,13 +24,13 @@ from ..core._datasets import standard_input
 from ..core._dates import duration
 from ..core._tokenize.bytecode import is_library
 from ..core._tokenize.values import code_of
+from ..core._velocity.pair_error import modelled_error
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
 from . import blocks as block_layer
 from . import radar
 from ._metres import in_metres, of_pairs
-from ._pair_error import modelled_error
 from ._scenes import located, with_earlier
 
 

@@ -21,9 +21,9 @@ from ..core._datasets import standard_input
 from ..core._files import expand_home
 from ..core._inputs.off_map import advise, find_slip, on_map
 from ..core._tables.table import Table
+from ..core._velocity.speed import speed
 from ..errors import ParameterError, listed
 from ..invert import METHODS, Screening, invert
-from ..invert._series import speed
 from ._scores import WIDTH_95, coverage, mean, nmad, rms
 from ._tables import INTERVALS, find, read_table
 

@@ -23,8 +23,8 @@ from ..core import grid, provenance
 from ..core._affine import placed
 from ..core._datasets import check_directions, standard_input
 from ..core._velocity.median_map import map_at
+from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
-from ..invert._series import with_speed_error
 from . import maps, style
 from ._areas import VEIL, VEIL_OPACITY, change_limit, change_maps, change_title
 from .maps import reason_entries, visible

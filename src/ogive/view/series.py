@@ -24,8 +24,8 @@ from ..core._inputs.off_map import advise
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._tables.dates import dates_of
 from ..core._velocity.median_map import locate, map_at, time_dimension
+from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
-from ..invert._series import with_speed_error
 from ..products.flowline import sample_bilinear
 from . import style
 from ._areas import is_area_mean, places_of

@@ -15,9 +15,9 @@ from ... import flags
 from ...core import grid, ground
 from ...core._attrs import of_map
 from ...core._inputs.urls import is_url
+from ...core._velocity.pair_error import modelled_error
 from ...cube._clip import elevations
 from ...errors import GridError, ParameterError
-from ...track._pair_error import modelled_error
 from .._assembly import ERRORS, assemble
 from .._grids import Sheet, overlap, union
 from .._readings import open_geotiff

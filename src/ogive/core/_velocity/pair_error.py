@@ -3,8 +3,8 @@
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ..core import grid
-from ..errors import ParameterError
+from ...errors import ParameterError
+from .. import grid
 
 
 def modelled_error(
