@@ -244,12 +244,9 @@ def _acquire_lease(bucket: Bucket, holder: dict[str, Any]) -> Tag:
     except FileNotFoundError:
         return _acquire_lease(bucket, holder)
     if not _dead(previous):
-        log.warning(
-            log.warning(
-                "%s: locked by another run; waiting %.0f s for a heartbeat", bucket.name, BEAT * TIMEOUT_HEARTBEATS
-            )
-        )
-        time.sleep(BEAT * TIMEOUT_HEARTBEATS)
+        timeout_s = BEAT * TIMEOUT_HEARTBEATS
+        log.warning("%s: locked by another run; waiting %.0f s for a heartbeat", bucket.name, timeout_s)
+        time.sleep(timeout_s)
     tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), previous_tag)
     if tag is None:
         raise _busy_error(bucket.name, previous)
