@@ -318,7 +318,7 @@ def test_without_a_gpu_such_a_run_ends() -> None:
 @pytest.mark.slow
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
     def all_replaced(lives: int) -> dict[str, Any]:
-        monkeypatch.setattr(_dispatch, "LIVES", lives)
+        monkeypatch.setattr(_dispatch, "MAX_WORKER_LOSSES", lives)
         permit = tmp_path / f"permit {lives}"
         with workers_of_kinds({}) as client:
             (first,) = client.nthreads()

@@ -1,8 +1,8 @@
-"""Where to compute: on this machine, on a running scheduler, or on a Dask Gateway.
+"""Dask clusters to compute on: this machine, a running scheduler, or a Dask Gateway.
 
-Whatever the cluster, its scheduler and workers must have our packages in our versions: a function from a module that a
-worker cannot import does not fail, it takes the whole cluster down with it. So `connect` compares versions before the
-first task, and a run compares them again for every worker that joins.
+The scheduler and the workers of any cluster must have the client's packages in the client's versions: a function from a
+module that a worker cannot import does not just fail, it takes the whole cluster down. So `connect` compares versions
+before the first task, and a run compares them again for every worker that joins.
 """
 
 from ._connect import (

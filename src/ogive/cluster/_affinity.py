@@ -1,4 +1,4 @@
-"""Tasks in rows: each is quicker where the one before it ran, because that worker still has what both need."""
+"""Worker affinity: a task runs faster on the worker of the previous task in its row, which has cached their inputs."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -9,14 +9,14 @@ Task = tuple[str, tuple[Any, ...]]
 
 
 class Rows:
-    """Tasks that are made when a worker has room for them.
+    """Rows of tasks; a task's arguments are built only when a worker has room for it.
 
     Parameters
     ----------
     rows : iterable of iterables of str
         Names of tasks.
     arguments : callable
-        Gives the arguments of a task by its name.
+        Returns the arguments of a task by its name.
 
     Examples
     --------
@@ -26,29 +26,29 @@ class Rows:
     """
 
     def __init__(self, rows: Iterable[Iterable[str]], arguments: Callable[[str], tuple[Any, ...]]) -> None:
-        self._begun: dict[str, deque[str]] = {}
-        """What is left of a row, by the worker that goes through it."""
+        self._row_by_worker: dict[str, deque[str]] = {}
+        """The remaining tasks of the row that each worker is processing."""
         self._waiting = deque(deque(row) for row in rows)
         self._arguments = arguments
 
     def __iter__(self) -> Iterator[Task]:
-        """All tasks, row by row, for one process."""
+        """Yield all tasks row by row, for a single process."""
         while task := self.take(""):
             yield task
 
     def take(self, worker: str) -> Task | None:
-        """The next task of a worker's row, or of a new one; None when all are taken.
+        """Return the next task of a worker's row, or of a new row; None when all tasks are taken.
 
-        When no row waits any more, a worker helps with the longest, from the end: another may go through it from the
-        beginning, or have vanished.
+        When no new row is left, the worker takes over the second half of the longest row, whose own worker may still be
+        processing the first half or may have vanished.
         """
-        row = self._begun.get(worker, deque())
+        row = self._row_by_worker.get(worker, deque())
         while not row and self._waiting:
             row = self._waiting.popleft()
         if not row:
-            longest = max(self._begun.values(), key=len, default=row)
+            longest = max(self._row_by_worker.values(), key=len, default=row)
             row = deque([longest.pop() for _ in range(-(-len(longest) // 2))][::-1])
-        self._begun[worker] = row
+        self._row_by_worker[worker] = row
         if not row:
             return None
         name = row.popleft()

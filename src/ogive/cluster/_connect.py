@@ -14,10 +14,10 @@ from ..errors import ClusterError, ParameterError
 
 PACKAGES = ("ogive", "numpy", "dask", "distributed", "xarray", "zarr", "numba")
 """Packages whose versions must agree between client, scheduler and workers; Python's must up to the minor version."""
-_IMPORTS = 0.3
-"""Memory of a worker before its first block [GB], at the least."""
+_IMPORTS_GB = 0.3
+"""Minimum memory that a worker uses before its first block [GB]."""
 SCHEDULER = "scheduler"
-"""The scheduler's name beside the addresses of workers."""
+"""The name that stands for the scheduler among the addresses of workers."""
 
 
 def connect(
@@ -28,16 +28,16 @@ def connect(
     timeout: float = 300.0,
     **options: Any,
 ) -> Any:
-    """A Dask client, its scheduler and workers checked.
+    """Return a Dask client, after checking the versions of its scheduler and workers.
 
     Parameters
     ----------
     where : str
         `"local"`, a scheduler address (`"tcp://..."`), or `"gateway"` (needs the extra `ogive[gateway]`).
     workers : int or (int, int), optional
-        Number of workers to start (local: one per core; Gateway: 2) and to wait for; the least, at least 1, and the
-        most of a cluster that grows and shrinks with its work. A scheduler or a running Gateway cluster keeps the
-        workers that it has; then it is the number to wait for.
+        Number of workers to start (local: one per core; Gateway: 2) and to wait for; or the minimum, at least 1, and
+        the maximum of an adaptive cluster. A scheduler or a running Gateway cluster keeps the workers that it has; then
+        it is the number to wait for.
     threads : int
         Threads per local worker. One by default: matching keeps a core busy.
     timeout : float
@@ -56,32 +56,34 @@ def connect(
     Raises
     ------
     ClusterError
-        The scheduler or the Gateway does not answer, refuses us or our options, or allows fewer workers; a cluster or a
-        worker did not start in time; or a package is missing or has another version.
+        The scheduler or the Gateway does not respond, rejects the login or the options, or allows fewer workers; a
+        cluster or a worker did not start in time; or a package is missing or has another version.
     """
-    least, most = workers if isinstance(workers, tuple) else (workers, None)
-    if (least is not None and least < 1) or (most is not None and least is not None and most < least):
+    min_workers, max_workers = workers if isinstance(workers, tuple) else (workers, None)
+    if (min_workers is not None and min_workers < 1) or (
+        max_workers is not None and min_workers is not None and max_workers < min_workers
+    ):
         raise ParameterError("workers", rule="must be at least 1, the most not below the least", value=workers)
     if where == "local":
-        client = _local(least, most, threads, options)
+        client = _start_local(min_workers, max_workers, threads, options)
     elif where == "gateway":
         from . import _gateway
 
-        client = _gateway.connect(least, most, timeout, options)
+        client = _gateway.connect(min_workers, max_workers, timeout, options)
     elif "://" in where:
-        client = _scheduler(where, timeout)
+        client = _connect_to_scheduler(where, timeout)
     else:
         raise ParameterError("cluster", rule="must be 'local', 'gateway' or a scheduler address", value=repr(where))
     try:
-        client.wait_for_workers(least or 1, timeout=timeout)
+        client.wait_for_workers(min_workers or 1, timeout=timeout)
         check_versions(client)
-        # What workers exchange among themselves ("p2p") is another computation to `write` than the same without them.
+        # `write` would take rechunking between workers ("p2p") for another computation than rechunking by tasks.
         dask.config.set({"array.rechunk.method": "tasks"})
     except TimeoutError:
         client.close()
         raise ClusterError(
             "cluster",
-            rule=f"must have {least or 1} workers within {timeout:.0f} s",
+            rule=f"must have {min_workers or 1} workers within {timeout:.0f} s",
             fix="look at the scheduler's log",
         ) from None
     except BaseException:
@@ -90,54 +92,54 @@ def connect(
     return client
 
 
-def _spare_the_script() -> None:
-    """Keep the worker processes of Dask from running the user's script again, as each new process of Python does.
+def _skip_main_script_in_workers() -> None:
+    """Keep the worker processes of Dask from running the user's script again, as each new Python process does.
 
-    A script that starts a cluster without `if __name__ == "__main__"` would start one in each, and fail. Workers
-    need nothing from it: functions of a script travel whole, to them as to those of other machines. Told by name, so
-    other processes are as always; a worker may be started anew at any time, so this stays.
+    A script that starts a cluster without `if __name__ == "__main__"` would start another in each worker, and fail.
+    Workers do not need the script: its functions are pickled by value, as for remote workers. Workers are recognised by
+    their process name, so other processes are unaffected. The patch stays, because a worker may restart at any time.
     """
-    prepare = spawn.get_preparation_data
-    if hasattr(prepare, "__wrapped__"):
+    original = spawn.get_preparation_data
+    if hasattr(original, "__wrapped__"):
         return
 
-    @wraps(prepare)
-    def prepared(name: str) -> dict[str, Any]:
-        preparation = prepare(name)
+    @wraps(original)
+    def get_preparation_data(name: str) -> dict[str, Any]:
+        preparation = original(name)
         if name.startswith("Dask Worker process"):
             return {key: value for key, value in preparation.items() if not key.startswith("init_main")}
         return preparation
 
-    spawn.get_preparation_data = prepared
+    spawn.get_preparation_data = get_preparation_data
 
 
-def _local(least: int | None, most: int | None, threads: int, options: dict[str, Any]) -> Any:
+def _start_local(min_workers: int | None, max_workers: int | None, threads: int, options: dict[str, Any]) -> Any:
     from distributed import Client
 
     # Started by the client itself, so that closing the client stops the workers too; a free port for the dashboard.
     options = {"dashboard_address": "127.0.0.1:0", **options}
     if not options.get("processes", True):
-        # Each would take the memory of the whole process for its own, and pause for ever.
+        # Each worker would count the memory of the whole process as its own, and pause for ever.
         options.setdefault("memory_limit", None)
-    _spare_the_script()
+    _skip_main_script_in_workers()
     # The scheduler keeps its last thousand messages to every worker, and the graphs of the blocks with them.
     with dask.config.set({"distributed.admin.low-level-log-length": 10}):
-        client: Any = Client(n_workers=least, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
-    if most is not None:
-        client.cluster.adapt(minimum=least, maximum=most)
+        client: Any = Client(n_workers=min_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
+    if max_workers is not None:
+        client.cluster.adapt(minimum=min_workers, maximum=max_workers)
     return client
 
 
-def _scheduler(address: str, timeout: float) -> Any:
+def _connect_to_scheduler(address: str, timeout: float) -> Any:
     from distributed import Client
     from distributed.comm.registry import get_backend
 
     try:
-        # Asked first: a client that fails over its protocol stays behind as the default one, and whatever is computed
-        # next waits for it for ever.
+        # Check the protocol first: a client that fails on it remains the default client, and the next computation waits
+        # for it for ever.
         get_backend(address.split("://")[0])
         return Client(address, timeout=timeout)  # type: ignore[no-untyped-call]
-    except (OSError, ValueError) as error:  # ValueError: a protocol that nobody speaks
+    except (OSError, ValueError) as error:  # ValueError: an unknown protocol
         raise ClusterError(
             f"scheduler {address}",
             rule=f"must answer within {timeout:.0f} s",
@@ -147,25 +149,25 @@ def _scheduler(address: str, timeout: float) -> Any:
 
 
 def check_versions(client: Any, *, timeout: float = 60.0) -> None:
-    """Refuse to start unless the scheduler and every worker have our packages in our versions.
+    """Refuse to start unless the scheduler and every worker have the client's package versions.
 
     Parameters
     ----------
     client : distributed.Client
     timeout : float
-        Longest wait for one answer [s].
+        Longest wait for one response [s].
 
     Raises
     ------
     ClusterError
-        Names every package that differs, the version found, ours, and where.
+        Names every package that differs, its version there and on the client, and the node.
     """
-    if unlike := differences(client, (SCHEDULER, *workers_of(client, timeout)), timeout=timeout):
-        raise mismatch(unlike)
+    if mismatches := differences(client, (SCHEDULER, *workers_of(client, timeout)), timeout=timeout):
+        raise mismatch(mismatches)
 
 
 def mismatch(found: dict[str, list[str]]) -> ClusterError:
-    """The error that says what `differences` found."""
+    """Return the error that reports the result of `differences`."""
     return ClusterError(
         "cluster",
         rule="must have the versions of the client",
@@ -175,19 +177,19 @@ def mismatch(found: dict[str, list[str]]) -> ClusterError:
 
 
 def workers_of(client: Any, timeout: float) -> dict[str, dict[str, Any]]:
-    """The workers that a scheduler knows now, by address: `nthreads`, `resources` and more.
+    """Return the scheduler's current workers by address, with `nthreads`, `resources` and more.
 
     Raises
     ------
     OSError
-        No answer, or none in time.
+        The scheduler does not respond in time.
     """
     workers: dict[str, dict[str, Any]] = client.sync(client.scheduler.identity, callback_timeout=timeout)["workers"]
     return workers
 
 
 class Cost(Protocol):
-    """What must be known of a job: memory that one of its blocks takes [GB]."""
+    """A job's cost, as far as `assert_room` needs it: the memory that one block takes [GB]."""
 
     @property
     def block_gigabytes(self) -> float: ...
@@ -199,9 +201,9 @@ def assert_room(client: Any, cost: "Cost", *, timeout: float = 60.0) -> None:
     Parameters
     ----------
     client : distributed.Client or None
-        None, threads of this process, are not asked.
-    cost : Explanation, or whatever tells `block_gigabytes`
-        What `explain` says of the job.
+        None means threads of this process, which are not checked.
+    cost : Explanation, or any object with `block_gigabytes`
+        The result of `explain` for the job.
     timeout : float
         Longest wait for the scheduler [s].
 
@@ -210,19 +212,19 @@ def assert_room(client: Any, cost: "Cost", *, timeout: float = 60.0) -> None:
     ClusterError
         A worker has less memory than its imports and one block take; names both.
     """
-    least = None if client is None else least_memory(client, timeout=timeout)
-    if least is None or least >= _IMPORTS + cost.block_gigabytes:
+    worker_gb = None if client is None else least_memory(client, timeout=timeout)
+    if worker_gb is None or worker_gb >= _IMPORTS_GB + cost.block_gigabytes:
         return
     raise ClusterError(
         "cluster",
-        rule=f"must have workers with room for a block, {_IMPORTS + cost.block_gigabytes:.2f} GB",
-        value=f"{least:.2f} GB",
+        rule=f"must have workers with room for a block, {_IMPORTS_GB + cost.block_gigabytes:.2f} GB",
+        value=f"{worker_gb:.2f} GB",
         fix="start workers with more memory, or make smaller blocks: track(tile=...)",
     )
 
 
 def least_memory(client: Any, *, timeout: float = 60.0) -> float | None:
-    """Memory of the smallest worker [GB]; None while there are none, or none that has a limit.
+    """Return the memory limit of the smallest worker [GB]; None if no worker has a limit, or there are no workers.
 
     Parameters
     ----------
@@ -235,7 +237,7 @@ def least_memory(client: Any, *, timeout: float = 60.0) -> float | None:
 
 
 def differences(client: Any, places: Collection[str], *, timeout: float) -> dict[str, list[str]]:
-    """What is not as it is here, for each of some places that has such a thing.
+    """Compare the versions on nodes with the client's; return the differences of each node that has any.
 
     Parameters
     ----------
@@ -243,32 +245,32 @@ def differences(client: Any, places: Collection[str], *, timeout: float) -> dict
     places : collection of str
         Addresses of workers, and `SCHEDULER`.
     timeout : float
-        Longest wait for one answer [s].
+        Longest wait for one response [s].
     """
-    unlike: dict[str, list[str]] = defaultdict(list)
+    mismatches: dict[str, list[str]] = defaultdict(list)
     for name in ("python", *PACKAGES):
-        # Both are in the standard library and travel by name, so this question is safe on any worker.
-        question = (python_version,) if name == "python" else (version, name)
-        ours = _essential(name, question[0](*question[1:]))
-        for place, answer in _answers(client, question, set(places) - silent_of(unlike), timeout).items():
-            if isinstance(answer, TimeoutError):
-                unlike[place].append(f"no answer within {timeout:g} s")
-            elif isinstance(answer, PackageNotFoundError):
-                unlike[place].append(f"no {name} (here {ours})")
-            elif isinstance(answer, Exception):
-                unlike[place].append(f"{name}: {answer!r}")
-            elif _essential(name, answer) != ours:
-                unlike[place].append(f"{name} {answer} (here {ours})")
-    return dict(unlike)
+        # Both are in the standard library and are pickled by name, so this call is safe on any worker.
+        call = (python_version,) if name == "python" else (version, name)
+        client_version = _significant_version(name, call[0](*call[1:]))
+        for node, response in run_on_nodes(client, call, set(places) - silent_of(mismatches), timeout).items():
+            if isinstance(response, TimeoutError):
+                mismatches[node].append(f"no answer within {timeout:g} s")
+            elif isinstance(response, PackageNotFoundError):
+                mismatches[node].append(f"no {name} (here {client_version})")
+            elif isinstance(response, Exception):
+                mismatches[node].append(f"{name}: {response!r}")
+            elif _significant_version(name, response) != client_version:
+                mismatches[node].append(f"{name} {response} (here {client_version})")
+    return dict(mismatches)
 
 
 def silent_of(unlike: dict[str, list[str]]) -> set[str]:
-    """Places that have not answered in time, of what `differences` found."""
-    return {place for place, texts in unlike.items() if texts[-1].startswith("no answer")}
+    """Return the nodes that did not respond in time, given the result of `differences`."""
+    return {node for node, texts in unlike.items() if texts[-1].startswith("no answer")}
 
 
 def described(found: dict[str, list[str]]) -> str:
-    """What `differences` found, as words; places that differ alike are named together.
+    """Format the result of `differences`; nodes with the same difference are listed together.
 
     Examples
     --------
@@ -276,40 +278,40 @@ def described(found: dict[str, list[str]]) -> str:
     'zarr 3.0 (here 3.1) on tcp://a:1, tcp://b:1; no numba (here 0.68) on tcp://b:1'
     """
     by_text: dict[str, list[str]] = defaultdict(list)
-    for place, texts in sorted(found.items()):
+    for node, texts in sorted(found.items()):
         for text in texts:
-            by_text[text].append(place)
-    return "; ".join(f"{text} on {some_of(places)}" for text, places in by_text.items())
+            by_text[text].append(node)
+    return "; ".join(f"{text} on {some_of(nodes)}" for text, nodes in by_text.items())
 
 
 def some_of(names: list[str]) -> str:
-    """The first three names, and how many more there are."""
+    """List the first three names, and count the rest."""
     return ", ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
 
 
-def _answers(client: Any, question: tuple[Any, ...], places: set[str], timeout: float) -> dict[str, Any]:
-    """The answer of each place, or the exception that came instead."""
-    answers: dict[str, Any] = {}
-    if SCHEDULER in places:
+def run_on_nodes(client: Any, call: tuple[Any, ...], nodes: set[str], timeout: float) -> dict[str, Any]:
+    """Run a function with its arguments on each node; return each node's result or exception."""
+    results: dict[str, Any] = {}
+    if SCHEDULER in nodes:
         try:
-            answers[SCHEDULER] = client.run_on_scheduler(*question, callback_timeout=timeout)
+            results[SCHEDULER] = client.run_on_scheduler(*call, callback_timeout=timeout)
         except (PackageNotFoundError, TimeoutError) as error:
-            answers[SCHEDULER] = error
-    workers = sorted(places - {SCHEDULER})
+            results[SCHEDULER] = error
+    workers = sorted(nodes - {SCHEDULER})
     if not workers:
-        return answers
+        return results
     try:
-        answers.update(client.run(*question, workers=workers, on_error="return", callback_timeout=timeout))
-        return answers
+        results.update(client.run(*call, workers=workers, on_error="return", callback_timeout=timeout))
+        return results
     except TimeoutError as error:
         if len(workers) == 1:
-            return answers | {workers[0]: error}
-    # One that is silent keeps back the answers of all.
+            return results | {workers[0]: error}
+    # One unresponsive worker holds back the results of all, so query them one by one.
     for worker in workers:
-        answers |= _answers(client, question, {worker}, timeout)
-    return answers
+        results |= run_on_nodes(client, call, {worker}, timeout)
+    return results
 
 
-def _essential(name: str, found: str) -> str:
-    """What must agree: of Python's version the first two numbers, because byte code changes with them."""
-    return ".".join(found.split(".")[:2]) if name == "python" else found
+def _significant_version(name: str, full_version: str) -> str:
+    """Return the part of a version that must agree: for Python major and minor, with which byte code changes."""
+    return ".".join(full_version.split(".")[:2]) if name == "python" else full_version

@@ -1,9 +1,9 @@
-"""Tasks on the workers of a Dask cluster whose workers come, go, die or turn out to be the wrong ones.
+"""Dispatch tasks to a Dask cluster whose workers may join, leave, die or turn out to be unsuitable.
 
-A task is sent only to workers that have been asked for their versions and whether they see the files of the run, never
-to one that joined since: a worker that cannot import what a task names drops off the scheduler and takes the task with
-it, and one with another disk takes scenes for lost. What a task warns of is said here, too. Every wait here ends: at a
-result, at the next look at the cluster, or in a ClusterError.
+A task is sent only to workers whose versions and access to the run's files have been checked, never to one that joined
+since. A worker that cannot import a task's function drops off the scheduler and takes the task with it, and one with
+another disk would report scenes as unreadable. Warnings of tasks are logged on the client too. Every wait ends: with a
+result, at the next poll of the cluster, or in a ClusterError.
 """
 
 import logging
@@ -26,62 +26,66 @@ from ..core import options
 from ..core._runtime.unreadable import IN_ROW
 from ..errors import ClusterError
 from ._affinity import Rows, Task
-from ._connect import SCHEDULER, _answers, described, differences, mismatch, silent_of, some_of, workers_of
+from ._connect import SCHEDULER, described, differences, mismatch, run_on_nodes, silent_of, some_of, workers_of
 
 log = logging.getLogger("ogive")
 
 AHEAD = 2
-"""Tasks per thread of the cluster that are handed out: one runs, the next waits beside it."""
-LIVES = 3
-"""How often a task may lose all its workers before it counts as the one that kills them."""
-_LOOK = 1.0
-"""Pause between two looks at the cluster [s]."""
-_ASK = 10.0
-"""Longest wait for a worker's versions [s]; it may die while it is asked."""
-_AGAIN = 30.0
-"""Pause until a worker that has not answered is asked again [s]."""
-_FETCH = 10.0
+"""Tasks that are submitted per thread of the cluster: one runs, and the next waits."""
+MAX_WORKER_LOSSES = 3
+"""A task that has lost all its workers this many times counts as the cause of their deaths."""
+_POLL_INTERVAL_S = 1.0
+"""Interval between two polls of the cluster [s]."""
+_QUERY_TIMEOUT_S = 10.0
+"""Longest wait for a worker's versions [s]; it may die during the query."""
+_QUERY_RETRY_S = 30.0
+"""Delay before an unresponsive worker is queried again [s]."""
+_FETCH_TIMEOUT_S = 10.0
 """Longest wait for a result that a worker has reported [s]; its worker may have died since."""
 SHARED = "put it into a folder that all workers share, or into a bucket"
-"""What helps where workers do not see a folder."""
-PROCESS = uuid4().hex
-"""Tells this process from others; workers may be threads of it."""
+"""The fix for a folder that workers do not see."""
+_PROCESS_ID = uuid4().hex
+"""Distinguishes this process from others; workers may be threads of it."""
 _warnings: ContextVar[list[tuple[int, str]] | None] = ContextVar("ogive_warnings", default=None)
-"""Levels and texts of what the task of this thread has warned of."""
+"""Levels and texts of the warnings that this thread's task has logged."""
 
 
-def heard(function: Callable[..., Any], *arguments: Any) -> tuple[Any, str, list[tuple[int, str]]]:
-    """Run a task on a worker; its result, where that was, and what it warned of: nobody reads the logs of workers."""
+def run_capturing_warnings(function: Callable[..., Any], *arguments: Any) -> tuple[Any, str, list[tuple[int, str]]]:
+    """Run a task on a worker; return its result, the process id, and its warnings, since workers' logs go unread."""
     warnings: list[tuple[int, str]] = []
     token = _warnings.set(warnings)
     try:
-        return function(*arguments), PROCESS, warnings
+        return function(*arguments), _PROCESS_ID, warnings
     finally:
         _warnings.reset(token)
 
 
-def _listen(record: logging.LogRecord) -> bool:
-    """Note a warning of the task that this thread runs; the log itself stays as it is."""
+heard = run_capturing_warnings
+"""The name in tasks that an earlier release has pickled."""
+
+
+def _capture_warning(record: logging.LogRecord) -> bool:
+    """Record a warning of this thread's task; as a logging filter, it lets every record pass."""
     warnings = _warnings.get()
     if warnings is not None and record.levelno >= logging.WARNING and not hasattr(record, IN_ROW):
         warnings.append((record.levelno, record.getMessage()))
     return True
 
 
-log.addFilter(_listen)
+log.addFilter(_capture_warning)
 
 
 @dataclass
-class _Given:
-    """A task that was handed out, with all that it takes to hand it out again."""
+class _Submission:
+    """A submitted task, with all that is needed to submit it again."""
 
     name: str
     arguments: tuple[Any, ...]
-    home: str = ""
-    """The worker that it is meant for."""
+    assigned: str = ""
+    """The worker whose load the task counts towards."""
     workers: frozenset[str] = frozenset()
-    """Those that may run it."""
-    lost: int = 0
+    """The workers that may run the task."""
+    n_losses: int = 0
     future: Any = field(default=None, repr=False)
 
 
@@ -94,248 +98,263 @@ class Dispatch:
         The body of every task.
     client : distributed.Client
     resources : dict of str to float
-        What one task takes of its worker, `{"GPU": 1}`; workers that have none of it get no task.
+        Dask resources that one task needs, such as `{"GPU": 1}`; workers without them get no task.
     files : sequence of str
         Files that a worker must see; one that does not gets no task.
 
     Raises
     ------
     ClusterError
-        The scheduler, or every worker that is there, has other versions than the client, or none sees the files.
+        The scheduler, or every worker, has other versions than the client, or no worker sees the files.
     """
 
     def __init__(
         self, function: Callable[..., Any], client: Any, resources: dict[str, float], files: Sequence[str] = ()
     ) -> None:
         self._function, self._client, self._resources = function, client, resources
-        # A name of its own for each run: the scheduler would answer a known one with the result of the run before.
-        self._run = uuid4().hex
-        self._patience = options.current().patience
+        # Keys are unique to the run: for a key that it knows, the scheduler would return the previous run's result.
+        self._run_id = uuid4().hex
+        self._timeout_s = options.current().patience
         self._slots: dict[str, int] = {}
-        """Tasks that each worker runs at once; those that get none are not in it."""
-        self._refused: dict[str, list[str]] = {}
-        """What is wrong with the versions of a place."""
+        """Number of tasks that each usable worker runs at once."""
+        self._mismatches: dict[str, list[str]] = {}
+        """Version differences by node, that is, scheduler or worker."""
         self._files = files
-        self._blind: dict[str, list[str]] = {}
+        self._missing_files: dict[str, list[str]] = {}
         """Files that a worker does not see."""
         self._reported: set[str] = set()
-        """Workers of which that was logged."""
+        """Workers whose missing files have been logged."""
         self._logged: set[str] = set()
         """Warnings of tasks, each logged once."""
-        self._silent: dict[str, float] = {}
-        """When a place was asked that has not answered."""
-        self._known: set[str] = set()
+        self._unresponsive: dict[str, float] = {}
+        """Time of the last query of each node that did not respond."""
+        self._checked: set[str] = set()
+        """Nodes that are present and have responded to the checks."""
         self._paused: set[str] = set()
-        self._given: dict[str, _Given] = {}
+        self._submitted: dict[str, _Submission] = {}
         self._numbers = count()
-        self._copied: set[str] = set()
-        """Tasks that a paused worker has, and another one, too."""
+        self._duplicated: set[str] = set()
+        """Tasks of paused workers that were submitted to another worker as well."""
         self._done: SimpleQueue[Any] = SimpleQueue()
-        self._looked = -_LOOK
-        self._usable = time.monotonic()
-        self._call: Any = None
-        self._look()
-        if SCHEDULER in self._refused or (self._refused and not self._slots):
-            raise mismatch(self._refused)
+        self._last_poll = -_POLL_INTERVAL_S
+        self._last_usable = time.monotonic()
+        self._scale_up_task: Any = None
+        self._poll()
+        if SCHEDULER in self._mismatches or (self._mismatches and not self._slots):
+            raise mismatch(self._mismatches)
 
-    def outcomes(self, tasks: Iterable[Task] | Rows) -> Iterator[tuple[str, Any]]:
-        """Hand out tasks as others finish; their names and results in the order in which they finish."""
-        self._rows = isinstance(tasks, Rows)
+    def run(self, tasks: Iterable[Task] | Rows) -> Iterator[tuple[str, Any]]:
+        """Submit tasks as others finish; yield their names and results in the order of completion."""
+        self._has_affinity = isinstance(tasks, Rows)
         try:
             if isinstance(tasks, Rows):
-                while task := tasks.take(home := (yield from self._room_at())):
-                    self._hand_out(_Given(*task), home)
+                while task := tasks.take(worker := (yield from self._wait_for_room())):
+                    self._submit(_Submission(*task), worker)
             else:
                 for task in tasks:
-                    self._hand_out(_Given(*task), (yield from self._room_at()))
-            while self._given:
-                yield from self._next()
+                    self._submit(_Submission(*task), (yield from self._wait_for_room()))
+            while self._submitted:
+                yield from self._next_results()
         finally:
-            for given in self._given.values():
-                given.future.release()
+            for submission in self._submitted.values():
+                submission.future.release()
 
-    def _room_at(self) -> Generator[tuple[str, Any], None, str]:
-        """Results, until a worker has room for a task; its address."""
-        while not (home := self._home(AHEAD)):
-            yield from self._next()
-        return home
+    def _wait_for_room(self) -> Generator[tuple[str, Any], None, str]:
+        """Yield results until a worker has room for a task; return its address."""
+        while not (worker := self._least_loaded(AHEAD)):
+            yield from self._next_results()
+        return worker
 
-    def _home(self, most: float) -> str:
-        """The worker with the most room, if it has fewer than `most` tasks for each thread; "" if none has."""
-        given = Counter(task.home for task in self._given.values())
-        load = {worker: given[worker] / threads for worker, threads in self._slots.items()}
-        return min((worker for worker, tasks in load.items() if tasks < most), key=load.__getitem__, default="")
+    def _least_loaded(self, max_load: float) -> str:
+        """Return the least loaded worker if it has fewer than `max_load` tasks per thread; else ""."""
+        n_tasks = Counter(task.assigned for task in self._submitted.values())
+        load = {worker: n_tasks[worker] / threads for worker, threads in self._slots.items()}
+        return min((worker for worker, tasks in load.items() if tasks < max_load), key=load.__getitem__, default="")
 
-    def _hand_out(self, given: _Given, home: str) -> None:
-        key = f"block-{self._run}-{given.name}-{next(self._numbers)}"
-        given.home = home
-        given.workers = frozenset([home] if self._rows else self._slots)
-        given.future = self._client.submit(
-            heard,
+    def _submit(self, submission: _Submission, worker: str) -> None:
+        key = f"block-{self._run_id}-{submission.name}-{next(self._numbers)}"
+        submission.assigned = worker
+        submission.workers = frozenset([worker] if self._has_affinity else self._slots)
+        submission.future = self._client.submit(
+            run_capturing_warnings,
             self._function,
-            *given.arguments,
+            *submission.arguments,
             key=key,
             retries=2,
-            workers=sorted(given.workers),
+            workers=sorted(submission.workers),
             resources=self._resources or None,
         )
-        self._given[key] = given
-        given.future.add_done_callback(self._done.put)
+        self._submitted[key] = submission
+        submission.future.add_done_callback(self._done.put)
 
-    def _next(self) -> list[tuple[str, Any]]:
-        """The next result, or what a look at the cluster brings when it is time for one."""
-        rest = self._looked + _LOOK - time.monotonic()
-        if rest > 0:
+    def _next_results(self) -> list[tuple[str, Any]]:
+        """Wait for the next result; when a poll is due, poll instead and return the tasks that were given up."""
+        until_poll_s = self._last_poll + _POLL_INTERVAL_S - time.monotonic()
+        if until_poll_s > 0:
             with suppress(Empty):
-                return self._outcome(self._done.get(timeout=rest))
-        self._look()
-        return self._rescue()
+                return self._collect(self._done.get(timeout=until_poll_s))
+        self._poll()
+        return self._resubmit_stranded()
 
-    def _outcome(self, future: Any) -> list[tuple[str, Any]]:
-        given = self._given.get(future.key)
-        if given is None:
+    def _collect(self, future: Any) -> list[tuple[str, Any]]:
+        submission = self._submitted.get(future.key)
+        if submission is None:
             return []
         if future.status == "cancelled":
-            raise self._lost("cancelled the tasks")
+            raise self._scheduler_error("cancelled the tasks")
         warnings: list[tuple[int, str]] = []
         try:
             if future.status == "error":
                 result = future.exception()
             else:
-                result, process, warnings = future.result(timeout=_FETCH)
-                warnings = [] if process == PROCESS else warnings
+                result, process, warnings = future.result(timeout=_FETCH_TIMEOUT_S)
+                warnings = [] if process == _PROCESS_ID else warnings
         except TimeoutError:
-            # The result died with its worker; the scheduler computes it anew.
+            # The result died with its worker; the scheduler recomputes it.
             future.add_done_callback(self._done.put)
             return []
         except Exception as error:
             result = error
-        del self._given[future.key]
-        if given.name in self._copied:
-            self._copied.remove(given.name)
-            for key in [key for key, other in self._given.items() if other.name == given.name]:
-                self._given.pop(key).future.release()
+        del self._submitted[future.key]
+        if submission.name in self._duplicated:
+            self._duplicated.remove(submission.name)
+            for key in [key for key, other in self._submitted.items() if other.name == submission.name]:
+                self._submitted.pop(key).future.release()
         for level, text in warnings:
             if text not in self._logged:
                 self._logged.add(text)
                 log.log(level, "%s", text)
-        self._usable = time.monotonic()
-        return [(given.name, result)]
+        self._last_usable = time.monotonic()
+        return [(submission.name, result)]
 
-    def _rescue(self) -> list[tuple[str, Any]]:
-        """Tasks whose workers are all gone, or paused, are handed out anew, to those that can run them."""
-        dead = []
-        for key, given in list(self._given.items()):
-            if given.workers & self._known or not self._slots:
+    def _resubmit_stranded(self) -> list[tuple[str, Any]]:
+        """Resubmit tasks whose workers are all gone or paused; return an error for each that was stranded too often."""
+        failed = []
+        for key, submission in list(self._submitted.items()):
+            if submission.workers & self._checked or not self._slots:
                 continue
-            del self._given[key]
-            given.future.release()
-            given.lost += 1
-            if given.lost < LIVES:
-                self._hand_out(given, self._home(math.inf))
+            del self._submitted[key]
+            submission.future.release()
+            submission.n_losses += 1
+            if submission.n_losses < MAX_WORKER_LOSSES:
+                self._submit(submission, self._least_loaded(math.inf))
             else:
-                dead.append((given.name, ClusterError("block", rule=f"lost all its workers {LIVES} times")))
-        for given in list(self._given.values()):
-            # What waits for a paused worker may wait for ever; what it runs, it may end first.
-            if self._slots and given.workers <= self._paused and given.name not in self._copied:
-                self._copied.add(given.name)
-                self._hand_out(_Given(given.name, given.arguments, lost=given.lost), self._home(math.inf))
-        return dead
+                failed.append(
+                    (submission.name, ClusterError("block", rule=f"lost all its workers {MAX_WORKER_LOSSES} times"))
+                )
+        for submission in list(self._submitted.values()):
+            # A task queued on a paused worker may wait for ever, but one that runs there may still finish first.
+            if self._slots and submission.workers <= self._paused and submission.name not in self._duplicated:
+                self._duplicated.add(submission.name)
+                self._submit(
+                    _Submission(submission.name, submission.arguments, n_losses=submission.n_losses),
+                    self._least_loaded(math.inf),
+                )
+        return failed
 
-    def _look(self) -> None:
-        """See who is there, ask those who are new for their versions, and count what each can run at once."""
-        # 1. Those who are there, and what is wrong with them.
+    def _poll(self) -> None:
+        """List the workers, check the new ones, and count the tasks that each can run at once."""
+        # 1. Find the nodes and their problems.
         if self._client.status != "running":
-            raise self._lost(f"client {self._client.status}")
+            raise self._scheduler_error(f"client {self._client.status}")
         try:
-            workers = workers_of(self._client, self._patience)
-            if new := {SCHEDULER, *workers} - self._known - self._waiting():
-                self._ask(new)
+            workers = workers_of(self._client, self._timeout_s)
+            if new := {SCHEDULER, *workers} - self._checked - self._recently_unresponsive():
+                self._check_nodes(new)
         except OSError as error:  # TimeoutError is one
-            raise self._lost(repr(error)) from error
-        self._known = {SCHEDULER, *workers} - self._silent.keys()
-        self._refused = {place: found for place, found in self._refused.items() if place in self._known}
-        self._blind = {place: files for place, files in self._blind.items() if place in self._known}
-        # 2. What the others can run at once.
-        fit = self._known - self._refused.keys() - self._blind.keys()
-        # A paused worker has too little memory left and begins nothing; it may come back.
-        self._paused = {worker for worker, about in workers.items() if about.get("status") == "paused"}
-        room = {worker: self._room(about) for worker, about in workers.items() if worker in fit - self._paused}
-        self._slots = {worker: threads for worker, threads in room.items() if threads}
-        self._looked = time.monotonic()
-        # 3. Nobody can run anything: an error at once, or after a while.
-        if self._blind and not self._slots and not self._given:
-            raise self._nothing_seen()
-        for worker in self._blind.keys() - self._reported:
-            log.warning("%s gets no block: it does not see %s. Fix: %s", worker, folders(self._blind[worker]), SHARED)
+            raise self._scheduler_error(repr(error)) from error
+        self._checked = {SCHEDULER, *workers} - self._unresponsive.keys()
+        self._mismatches = {node: texts for node, texts in self._mismatches.items() if node in self._checked}
+        self._missing_files = {node: files for node, files in self._missing_files.items() if node in self._checked}
+        # 2. Count the slots of the suitable workers.
+        suitable = self._checked - self._mismatches.keys() - self._missing_files.keys()
+        # A paused worker has too little memory left and starts no task; it may resume.
+        self._paused = {worker for worker, info in workers.items() if info.get("status") == "paused"}
+        slots = {
+            worker: self._count_slots(info) for worker, info in workers.items() if worker in suitable - self._paused
+        }
+        self._slots = {worker: threads for worker, threads in slots.items() if threads}
+        self._last_poll = time.monotonic()
+        # 3. Without any slot, raise an error, at once or after the timeout.
+        if self._missing_files and not self._slots and not self._submitted:
+            raise self._missing_files_error()
+        for worker in self._missing_files.keys() - self._reported:
+            log.warning(
+                "%s gets no block: it does not see %s. Fix: %s",
+                worker,
+                _list_folders(self._missing_files[worker]),
+                SHARED,
+            )
             self._reported.add(worker)
         if self._slots:
-            self._usable, self._call = self._looked, None
-        elif self._looked > self._usable + self._patience:
-            raise self._no_worker()
-        elif self._call is None:
-            # An adaptive cluster that has shrunk to nothing starts a worker only when a task waits for one; this one
-            # any worker can run.
-            self._call = self._client.submit(python_version, pure=False, resources=self._resources or None)
+            self._last_usable, self._scale_up_task = self._last_poll, None
+        elif self._last_poll > self._last_usable + self._timeout_s:
+            raise self._no_worker_error()
+        elif self._scale_up_task is None:
+            # An adaptive cluster that has shrunk to nothing starts a worker only when a task waits for one. Any
+            # worker can run this task.
+            self._scale_up_task = self._client.submit(python_version, pure=False, resources=self._resources or None)
 
-    def _waiting(self) -> set[str]:
-        """Those that have not answered a moment ago."""
-        return {place for place, asked in self._silent.items() if asked + _AGAIN > time.monotonic()}
+    def _recently_unresponsive(self) -> set[str]:
+        """Return the nodes that did not respond, and whose next query is not due yet."""
+        return {
+            node for node, queried_at in self._unresponsive.items() if queried_at + _QUERY_RETRY_S > time.monotonic()
+        }
 
-    def _ask(self, new: set[str]) -> None:
-        """Compare the versions of those who are new."""
-        unlike = differences(self._client, new, timeout=min(_ASK, options.current().timeout))
-        for place, texts in unlike.items():
-            log.warning("%s gets no block: %s", place, described({place: texts}))
-        silent = silent_of(unlike)
-        self._silent = {place: asked for place, asked in self._silent.items() if place not in new}
-        self._silent |= dict.fromkeys(silent, time.monotonic())
-        self._refused |= {place: texts for place, texts in unlike.items() if place not in silent}
-        if self._files and (fit := new - unlike.keys() - {SCHEDULER}):
-            self._compare_disks(fit)
+    def _check_nodes(self, new: set[str]) -> None:
+        """Check the versions of new nodes, and their access to the run's files."""
+        mismatches = differences(self._client, new, timeout=min(_QUERY_TIMEOUT_S, options.current().timeout))
+        for node, texts in mismatches.items():
+            log.warning("%s gets no block: %s", node, described({node: texts}))
+        unresponsive = silent_of(mismatches)
+        self._unresponsive = {node: queried_at for node, queried_at in self._unresponsive.items() if node not in new}
+        self._unresponsive |= dict.fromkeys(unresponsive, time.monotonic())
+        self._mismatches |= {node: texts for node, texts in mismatches.items() if node not in unresponsive}
+        if self._files and (suitable := new - mismatches.keys() - {SCHEDULER}):
+            self._check_files(suitable)
 
-    def _compare_disks(self, workers: set[str]) -> None:
-        """Ask workers whether they see the files of the run."""
-        wait = min(_ASK, options.current().timeout)
-        self._blind = {worker: files for worker, files in self._blind.items() if worker not in workers}
+    def _check_files(self, workers: set[str]) -> None:
+        """Check whether workers see the files of the run."""
+        timeout = min(_QUERY_TIMEOUT_S, options.current().timeout)
+        self._missing_files = {worker: files for worker, files in self._missing_files.items() if worker not in workers}
         for file in self._files:
-            # In the standard library: to import ours for a question would keep a worker silent for long.
-            for worker, is_seen in _answers(self._client, (exists, file), workers, wait).items():
+            # A function of the standard library: importing ogive for this query would make a worker unresponsive.
+            for worker, is_seen in run_on_nodes(self._client, (exists, file), workers, timeout).items():
                 if isinstance(is_seen, Exception):
-                    self._silent[worker] = time.monotonic()
+                    self._unresponsive[worker] = time.monotonic()
                 elif not is_seen:
-                    self._blind.setdefault(worker, []).append(file)
-            workers = workers - self._silent.keys()
+                    self._missing_files.setdefault(worker, []).append(file)
+            workers = workers - self._unresponsive.keys()
 
-    def _nothing_seen(self) -> ClusterError:
-        missing = sorted({file for files in self._blind.values() for file in files})
+    def _missing_files_error(self) -> ClusterError:
+        missing = sorted({file for files in self._missing_files.values() for file in files})
         return ClusterError(
-            folders(missing),
-            rule="workers must see this folder, as the process does that calls them",
-            value=f"{len(self._blind)} of {len(self._known) - 1} workers that do not",
+            _list_folders(missing),
+            rule="workers must see this folder, as the client does",
+            value=f"{len(self._missing_files)} of {len(self._checked) - 1} workers that do not",
             fix=SHARED,
         )
 
-    def _room(self, worker: dict[str, Any]) -> int:
-        """How many tasks a worker runs at once."""
-        has = worker["resources"]
-        return min([int(worker["nthreads"]), *(int(has.get(k, 0) / need) for k, need in self._resources.items())])
+    def _count_slots(self, worker: dict[str, Any]) -> int:
+        """Return the number of tasks that a worker runs at once."""
+        available = worker["resources"]
+        return min([int(worker["nthreads"]), *(int(available.get(k, 0) / need) for k, need in self._resources.items())])
 
-    def _no_worker(self) -> ClusterError:
+    def _no_worker_error(self) -> ClusterError:
         needs = ",".join(f"{name}={math.ceil(need)}" for name, need in self._resources.items())
-        workers = f"{len(self._known) - 1} workers"
+        workers = f"{len(self._checked) - 1} workers"
         fix = f"start workers with --resources {needs}" if needs else "look at the logs of scheduler and workers"
         if self._paused:
-            workers += f", {len(self._paused)} of them paused for want of memory"
+            workers += f", {len(self._paused)} of them paused for lack of memory"
             fix = "give each more memory, or fewer threads"
         return ClusterError(
             "cluster",
-            rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._patience:g} s",
-            value=f"{workers}; {described(self._refused)}" if self._refused else workers,
+            rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._timeout_s:g} s",
+            value=f"{workers}; {described(self._mismatches)}" if self._mismatches else workers,
             fix=fix,
         )
 
-    def _lost(self, reason: str) -> ClusterError:
+    def _scheduler_error(self, reason: str) -> ClusterError:
         return ClusterError(
             "scheduler",
             rule="must answer until the last block is done",
@@ -344,12 +363,12 @@ class Dispatch:
         )
 
 
-def folders(files: Iterable[str]) -> str:
-    """Where files are that a worker does not see, in words.
+def _list_folders(files: Iterable[str]) -> str:
+    """List the folders of the files that a worker does not see.
 
     Examples
     --------
-    >>> folders(["/home/jo/v.zarr.ledger/plan.json", "/home/jo/scenes/a.tif", "/home/jo/scenes/b.tif"])
+    >>> _list_folders(["/home/jo/v.zarr.ledger/plan.json", "/home/jo/scenes/a.tif", "/home/jo/scenes/b.tif"])
     '/home/jo/scenes, /home/jo/v.zarr'
     """
     return some_of(sorted({str(Path(file).parent).removesuffix(".ledger") for file in files}))

@@ -1,7 +1,7 @@
-"""Where tasks run: threads of this process, or the workers of a cluster.
+"""Run tasks in threads of this process, or on the workers of a cluster.
 
-Tasks are handed out as others finish, a few more than can run at once, so that a large job never sits in memory or in a
-scheduler as a whole.
+Tasks are submitted as others finish, a few more than can run at once, so that neither memory nor a scheduler ever holds
+all tasks of a large job.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -30,15 +30,15 @@ def execute(
     function : callable
         Must not raise; what it returns is passed on.
     tasks : iterable of (name, arguments)
-        `Rows` of them are each given to one worker, as far as there are workers.
+        With `Rows`, each row goes to one worker.
     client : distributed.Client, optional
         Default: threads of this process.
     workers : int, optional
         Threads without a client; default the number of cores.
     resources : dict of str to float, optional
-        What a task takes of its worker on a cluster, such as `{"GPU": 1}`; only workers that have it get tasks.
+        Dask resources that a task needs on a cluster, such as `{"GPU": 1}`; only workers that have it get tasks.
     files : callable
-        Files of this process that workers have to see as well; asked for when the first task is, and not for threads.
+        Returns the local files that workers must see too. It is called before the first task, and only on a cluster.
 
     Yields
     ------
@@ -48,16 +48,18 @@ def execute(
     Raises
     ------
     ClusterError
-        The scheduler is gone, no worker sees the files, or none that can be used was there for `options.patience`
+        The scheduler is gone, no worker sees the files, or there was no usable worker for `options.patience`
         seconds.
     """
     if client is None:
-        yield from _in_threads(function, tasks, workers)
+        yield from _run_in_threads(function, tasks, workers)
     else:
-        yield from Dispatch(function, client, resources or {}, files()).outcomes(tasks)
+        yield from Dispatch(function, client, resources or {}, files()).run(tasks)
 
 
-def _in_threads(function: Callable[..., Any], tasks: Iterable[Task], workers: int | None) -> Iterator[tuple[str, Any]]:
+def _run_in_threads(
+    function: Callable[..., Any], tasks: Iterable[Task], workers: int | None
+) -> Iterator[tuple[str, Any]]:
     threads = workers or CPU_COUNT
     pool = ThreadPoolExecutor(threads)
     pending: dict[Future[Any], str] = {}
@@ -65,13 +67,13 @@ def _in_threads(function: Callable[..., Any], tasks: Iterable[Task], workers: in
         for name, arguments in tasks:
             pending[pool.submit(function, *arguments)] = name
             if len(pending) > threads:
-                yield from _finished(pending)
+                yield from _wait_for_results(pending)
         while pending:
-            yield from _finished(pending)
+            yield from _wait_for_results(pending)
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-def _finished(pending: dict[Future[Any], str]) -> list[tuple[str, Any]]:
+def _wait_for_results(pending: dict[Future[Any], str]) -> list[tuple[str, Any]]:
     done, _ = wait(pending, return_when=FIRST_COMPLETED)
     return [(pending.pop(future), future.result()) for future in done]

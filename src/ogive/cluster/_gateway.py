@@ -23,8 +23,8 @@ from ..errors import ClusterError
 
 log = logging.getLogger("ogive")
 
-_SERVER = ("address", "proxy_address", "public_address", "auth")
-"""Options that say which Gateway; all others say what cluster."""
+_SERVER_OPTIONS = ("address", "proxy_address", "public_address", "auth")
+"""Options that select the Gateway; all others describe the cluster."""
 
 
 class GatewayClient(Client):
@@ -35,7 +35,7 @@ class GatewayClient(Client):
 
     @property
     def dashboard_link(self) -> str | None:
-        """Where a browser finds the dashboard: through the Gateway, because the scheduler's own address is private."""
+        """The dashboard's URL through the Gateway, because the scheduler's own address is private."""
         return self.public_dashboard
 
     def close(self, *arguments: Any, **options: Any) -> None:
@@ -47,52 +47,52 @@ class GatewayClient(Client):
                 self.stop_cluster()
 
 
-def connect(least: int | None, most: int | None, timeout: float, options: dict[str, Any]) -> GatewayClient:
-    """A client of a new cluster with at least some workers, or of the running one that `options["name"]` names.
+def connect(min_workers: int | None, max_workers: int | None, timeout: float, options: dict[str, Any]) -> GatewayClient:
+    """Return a client of a new cluster, or of the running one that `options["name"]` names.
 
     Raises
     ------
     ClusterError
-        dask-gateway is not installed, no Gateway is configured or answers, it refuses us or our options, or the cluster
-        does not start in time.
+        dask-gateway is not installed, no Gateway is configured or responds, it rejects the login or the options, or the
+        cluster does not start in time.
     """
     assert_installed("gateway", "dask_gateway", extra="gateway", error=ClusterError)
-    server = {key: options[key] for key in _SERVER if key in options}
-    wanted = {key: value for key, value in options.items() if key not in (*_SERVER, "name")}
+    server = {key: options[key] for key in _SERVER_OPTIONS if key in options}
+    cluster_options = {key: value for key, value in options.items() if key not in (*_SERVER_OPTIONS, "name")}
     name = options.get("name")
-    report, keeper = _run(_cluster(server, name, wanted, (least, most), timeout))
-    new: Any = GatewayClient  # has no types
+    report, keeper = _run_in_thread(_start_cluster(server, name, cluster_options, (min_workers, max_workers), timeout))
+    client_class: Any = GatewayClient  # has no types
     try:
-        client: GatewayClient = new(report.scheduler_address, security=report.security, timeout=timeout)
+        client: GatewayClient = client_class(report.scheduler_address, security=report.security, timeout=timeout)
     except BaseException as error:
         if keeper is not None:
             keeper.stop_cluster()
         if isinstance(error, OSError):
-            raise _refused(f"gateway cluster {report.name}", error) from error
+            raise _gateway_error(f"gateway cluster {report.name}", error) from error
         raise
     if keeper is not None:
         client.stop_cluster = weakref.finalize(client, keeper.stop_cluster)
-    # On a hub it is often a path alone, enough for a link on its pages; the Dask panel of JupyterLab wants all of it.
+    # On a hub the link is often only a path, which serves the hub's pages; JupyterLab's Dask panel needs the full URL.
     client.public_dashboard = urljoin(os.environ.get("JUPYTERHUB_PUBLIC_URL", ""), report.dashboard_link or "") or None
     log.info("gateway cluster %s, dashboard: %s", report.name, client.public_dashboard)
     return client
 
 
 class Keeper:
-    """A process that stops a cluster as soon as it is told to, or this program has ended, be it killed.
+    """A process that stops a cluster on request, or when this program ends, even if it is killed.
 
     Parameters
     ----------
     server : dict
-        Options that say which Gateway.
+        Options that select the Gateway.
     name : str
-        Of the cluster.
+        The cluster's name.
     """
 
     def __init__(self, server: dict[str, Any], name: str) -> None:
         self.name, self.owner = name, os.getpid()
-        # Without the folder of the file on its path, whose modules have common names; in a session of its own, because
-        # Ctrl-C and the end of a kernel go to whole groups of processes.
+        # -P keeps the file's folder, whose modules have common names, off the path. A new session is needed because
+        # Ctrl-C and the shutdown of a kernel signal whole process groups.
         command = [sys.executable, "-P", str(Path(__file__).with_name("_gateway_keeper.py"))]
         self.process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True
@@ -107,49 +107,49 @@ class Keeper:
         """Stop the cluster; needs no thread, so it may be the last thing that a program does."""
         if os.getpid() != self.owner:
             return
-        last_words = self._end()
-        if self.process.returncode:  # the work is done; what remains is said, not raised
-            log.warning("gateway cluster %s may still run: %s", self.name, last_words)
+        last_line = self._finish()
+        if self.process.returncode:  # the computation is finished, so only warn
+            log.warning("gateway cluster %s may still run: %s", self.name, last_line)
 
     def dismiss(self) -> None:
-        """End the process; the cluster has been stopped otherwise."""
+        """Kill the process, after the cluster has been stopped in another way."""
         self.process.kill()
-        self._end()
+        self._finish()
 
-    def _end(self) -> str:
-        """Let the process do its work; its last words."""
+    def _finish(self) -> str:
+        """Close the pipe, wait for the process to end, and return the last line of its output."""
         with self.process as process:
             assert process.stdin is not None
             assert process.stdout is not None
             process.stdin.close()
-            words = process.stdout.read().decode(errors="replace").strip()
-        return words.rpartition("\n")[2]
+            output = process.stdout.read().decode(errors="replace").strip()
+        return output.rpartition("\n")[2]
 
 
-async def _cluster(
+async def _start_cluster(
     server: dict[str, Any],
     name: str | None,
-    wanted: dict[str, Any],
+    cluster_options: dict[str, Any],
     workers: tuple[int | None, int | None],
     timeout: float,
 ) -> tuple[Any, Keeper | None]:
-    """Start a cluster unless one is named, and give it its workers; the Gateway's report, and who stops it."""
+    """Start a cluster unless one is named, and scale it; return the Gateway's report, and a new cluster's keeper."""
     from dask_gateway import Gateway
 
     try:
         gateway = Gateway(**server, asynchronous=True)
     except ValueError as error:
         raise ClusterError(
-            "gateway", rule="must be configured", value=error, fix="set DASK_GATEWAY__ADDRESS, or say address=..."
+            "gateway", rule="must be configured", value=error, fix="set DASK_GATEWAY__ADDRESS, or pass address=..."
         ) from error
-    ours, keeper = name is None, None
-    least, most = workers
+    is_new, keeper = name is None, None
+    min_workers, max_workers = workers
     async with gateway:
         try:
             async with asyncio.timeout(timeout):
                 if name is None:
-                    await _name_running(gateway)
-                    name = await gateway.submit(**wanted)
+                    await _warn_of_running_clusters(gateway)
+                    name = await gateway.submit(**cluster_options)
                     # It may take minutes to start, and this program may end before that.
                     keeper = Keeper(server, name)
                 while (report := await gateway.get_cluster(name)).status.name == "PENDING":
@@ -161,24 +161,24 @@ async def _cluster(
                         value=report.status.name.lower(),
                         fix=f"search the Gateway's log for {name}",
                     )
-                if ours and (least or most is None):
-                    await _within_limits(gateway.scale_cluster(name, least or 2))
-                if most is not None:
-                    await gateway.adapt_cluster(name, minimum=least, maximum=most)
+                if is_new and (min_workers or max_workers is None):
+                    await _scale_within_limits(gateway.scale_cluster(name, min_workers or 2))
+                if max_workers is not None:
+                    await gateway.adapt_cluster(name, minimum=min_workers, maximum=max_workers)
                 return report, keeper
         except BaseException as error:
-            if ours and name is not None:
+            if is_new and name is not None:
                 await gateway.stop_cluster(name)
             if keeper is not None:
                 keeper.dismiss()
             if isinstance(error, ClusterError) or not isinstance(error, Exception):
                 raise
-            # Beside OSError there are aiohttp's errors and the Gateway's own.
-            raise _refused(f"gateway {gateway.address}", error) from error
+            # In addition to OSError there are aiohttp's errors and the Gateway's own.
+            raise _gateway_error(f"gateway {gateway.address}", error) from error
 
 
-async def _within_limits(scaling: Coroutine[Any, Any, None]) -> None:
-    """Ask for workers; the Gateway would only warn that it gives fewer, and we wait for the rest in vain."""
+async def _scale_within_limits(scaling: Coroutine[Any, Any, None]) -> None:
+    """Request workers, and raise if the Gateway grants fewer: it only warns, and the client would wait in vain."""
     from dask_gateway.client import GatewayWarning
 
     with warnings.catch_warnings():
@@ -191,8 +191,8 @@ async def _within_limits(scaling: Coroutine[Any, Any, None]) -> None:
             ) from None
 
 
-async def _name_running(gateway: Any) -> None:
-    """Tell the user of clusters that run already: forgotten ones cost as much as those in use."""
+async def _warn_of_running_clusters(gateway: Any) -> None:
+    """Warn of the user's running clusters: forgotten ones cost as much as those in use."""
     running = sorted(await gateway.list_clusters(), key=lambda report: report.start_time)
     if running:
         names = ", ".join(f"{report.name} (since {report.start_time:%Y-%m-%d %H:%M})" for report in running)
@@ -200,20 +200,20 @@ async def _name_running(gateway: Any) -> None:
         log.warning(text + "dask_gateway.Gateway().stop_cluster(name) stops it", names)
 
 
-def _run(task: Coroutine[Any, Any, Any]) -> Any:
-    """Run to the end in a thread of its own: in a notebook, this one already has a loop."""
+def _run_in_thread(task: Coroutine[Any, Any, Any]) -> Any:
+    """Run a coroutine in a new thread, because in a notebook the current thread already has an event loop."""
     loop = asyncio.new_event_loop()
     main = loop.create_task(task)
     with closing(loop), ThreadPoolExecutor(1) as thread:
         try:
             return thread.submit(loop.run_until_complete, main).result()
         except BaseException:
-            # Interrupted by the user: then what was started is stopped before this returns.
+            # On an interrupt, cancel the coroutine, so that it stops its cluster before this returns.
             loop.call_soon_threadsafe(main.cancel)
             raise
 
 
-def _refused(what: str, error: Exception) -> ClusterError:
+def _gateway_error(what: str, error: Exception) -> ClusterError:
     if getattr(error, "status", None) in (401, 403):
         fix = "check user and password or token: DASK_GATEWAY__AUTH__*, or auth=..."
     elif isinstance(error, OSError):

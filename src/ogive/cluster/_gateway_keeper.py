@@ -1,20 +1,20 @@
-"""Stops the cluster of a Dask Gateway when the program that started it has ended, in whatever way.
+"""Stop a Dask Gateway cluster when the program that started it has ended, in whatever way.
 
-A program that is killed stops nothing, and one that ends may start no threads, which every request needs. So a process
-of its own waits for that: `_gateway.py` starts this file, not the module, because then waiting costs no imports.
+A killed program cannot stop its cluster, and an exiting one cannot start the threads that every request needs. So a
+separate process waits for the end. `_gateway.py` runs this file by path, not as a module, so waiting costs no imports.
 """
 
 import asyncio
 import sys
 
-PATIENCE = 60.0
+TIMEOUT_S = 60.0
 """Longest wait for the Gateway [s]."""
 
 
 def main() -> None:
-    """Read what to stop from standard input, which ends with the program; an error is one line and exit code 1."""
+    """Read the cluster from standard input, which closes with the program, and stop it; on error, exit with 1."""
     cluster = sys.stdin.buffer.read()
-    if not cluster:  # it ended before it had a cluster
+    if not cluster:  # the program ended before it had a cluster
         return
     import cloudpickle
     import dask
@@ -23,7 +23,7 @@ def main() -> None:
     settings, server, name = cloudpickle.loads(cluster)  # from the program that started this one
 
     async def stop() -> None:
-        async with asyncio.timeout(PATIENCE), Gateway(**server, asynchronous=True) as gateway:
+        async with asyncio.timeout(TIMEOUT_S), Gateway(**server, asynchronous=True) as gateway:
             await gateway.stop_cluster(name)
 
     with dask.config.set(gateway=settings):
