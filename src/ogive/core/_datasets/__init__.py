@@ -1,10 +1,10 @@
-"""The entry of every public function that takes xarray objects.
+"""Standard form for the xarray arguments of every public function.
 
 Users apply xarray between our steps. `standard_input` undoes what that does to the form of a dataset, and refuses what
 changes its meaning, so that the code behind it may take axes by position and flags as bits:
 
     axes        dimensions in the order (time, band, y, x); y descending, x and the time of a series ascending
-    variables   flags and masks as integers, and one value for each pair where `where` has spread it over the map
+    variables   flags and masks as integers, and one value for each pair where `where` has broadcast it over the map
     needs       a time axis, dates and flags where a selection has dropped them
     directions  components along the axes of the map that the cells are on
 """

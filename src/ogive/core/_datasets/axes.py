@@ -36,12 +36,12 @@ def order_dimensions(data: Data) -> Data:
 
 
 def _usual_order(variable: xr.Variable) -> tuple[Hashable, ...]:
-    known = iter(name for name in _ORDER if name in variable.dims)
-    return tuple(next(known) if name in _ORDER else name for name in variable.dims)
+    ordered = iter(name for name in _ORDER if name in variable.dims)
+    return tuple(next(ordered) if name in _ORDER else name for name in variable.dims)
 
 
 def _transpose(variable: xr.Variable) -> xr.Variable:
-    """Transpose a variable; one that was read window by window before the user transposed it is so again."""
+    """Transpose a variable; if it was read by windows before the user transposed it, restore that."""
     out = variable.transpose(*_usual_order(variable))
     lazy = out._data
     if not isinstance(lazy, indexing.LazilyVectorizedIndexedArray):
@@ -57,7 +57,7 @@ def _transpose(variable: xr.Variable) -> xr.Variable:
 def unusual_axes(data: xr.Dataset | xr.DataArray) -> dict[str, Positions]:
     """Find the axes that are not in the usual order, y descending and x ascending, and the positions that sort them.
 
-    Cells that were picked from a map in any order are no grid, and stay as they are.
+    Cells that were picked from a map in any order are not a grid, and stay as they are.
 
     Examples
     --------
@@ -80,8 +80,8 @@ def unusual_axes(data: xr.Dataset | xr.DataArray) -> dict[str, Positions]:
     return axes
 
 
-def undo(axes: Mapping[str, Positions]) -> dict[str, Positions]:
-    """Return the positions that bring sorted axes back into the order in which they came."""
+def invert_order(axes: Mapping[str, Positions]) -> dict[str, Positions]:
+    """Return the positions that restore the original order of sorted axes."""
     return {name: order if isinstance(order, slice) else np.argsort(order) for name, order in axes.items()}
 
 
@@ -103,7 +103,7 @@ def reorder(data: Data, axes: Mapping[str, Positions]) -> Data:
 
 
 def make_contiguous(dataset: xr.Dataset) -> xr.Dataset:
-    """Lay the maps in memory out row by row. numpy adds in the order of memory, which would show in the last bit."""
+    """Make the maps in memory C-contiguous: NumPy sums in memory order, which would change the last bit."""
     strided = {
         name: variable.copy(data=np.ascontiguousarray(variable.values))
         for name, variable in dataset.data_vars.variables.items()
@@ -113,7 +113,7 @@ def make_contiguous(dataset: xr.Dataset) -> xr.Dataset:
 
 
 def even_chunks(data: Data) -> Data:
-    """Cut y and x so that only the last chunk is smaller than the others, as a store needs it."""
+    """Rechunk y and x so that only the last chunk is smaller than the others, as a store requires."""
     variables = data.data_vars.variables.values() if isinstance(data, xr.Dataset) else [data.variable]
     uneven = {
         name: max(sizes)

@@ -1,6 +1,6 @@
-"""Whether `vx` and `vy` point along the axes of the map that their cells are on.
+"""Check that `vx` and `vy` point along the axes of the map that their cells are on.
 
-Libraries for rasters move cells to another map and leave their values alone. The global attribute `projection` then
+Raster libraries reproject cells and leave their values unchanged. The global attribute `projection` then
 still names the map along whose axes the components were measured.
 """
 
@@ -14,13 +14,14 @@ from odc.geo.geobox import GeoBox
 
 from ...errors import GridError
 from .. import grid
+from .._crs import get_transformer
 
 log = logging.getLogger("ogive")
 
 MAX_TURN_DEGREES = 0.1
-"""Maps whose axes differ by less are one for directions: the two halves of a UTM zone, or one zone in two datums."""
+"""Axes that differ by less count as parallel, as in the two halves of a UTM zone, or in one zone with two datums."""
 _NO_CODE = ("", "None")
-"""The attribute where the coordinate system has no EPSG code."""
+"""The values of `projection` for a coordinate system without an EPSG code."""
 _FIX = (
     "use ogive.regrid(velocity, like) or ogive.fuse([velocity], like=like) on the data as they were, which turn the "
     "vectors; if you have turned them yourself, set attrs['projection'] to the new EPSG code"
@@ -49,7 +50,7 @@ def check_directions(dataset: Any, name: str = "velocity", *, warn: bool = False
 
 
 def _describe_turn(dataset: xr.Dataset) -> str:
-    """Describe how the axes of the components differ from those of the cells; "" where they do not, or nobody knows."""
+    """Describe how the axes of the components differ from those of the cells; "" if they agree or are unknown."""
     recorded = str(dataset.attrs["projection"]).removeprefix("EPSG:").removesuffix(".0")
     if "mapping" in dataset.variables and str(dataset["mapping"].attrs.get("spatial_epsg")) == recorded:
         return ""
@@ -72,7 +73,7 @@ def _largest_turn(geobox: GeoBox, other: str) -> float:
     """Return the largest angle between the y axes of a grid and of another map, at the corners of the grid [degree]."""
     left, bottom, right, top = geobox.boundingbox.bbox
     x, y = np.array([left, left, right, right]), np.array([bottom, top, bottom, top])
-    transformer = pyproj.Transformer.from_crs(str(geobox.crs), other, always_xy=True)
+    transformer = get_transformer(str(geobox.crs), other)
     (x0, y0), (x1, y1) = (transformer.transform(x, y + step) for step in (0.0, abs(geobox.resolution.y)))
     with np.errstate(invalid="ignore"):
         angles = np.degrees(np.abs(np.arctan2(x1 - x0, y1 - y0)))

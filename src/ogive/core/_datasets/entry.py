@@ -13,12 +13,12 @@ from .._inputs.arguments import accepts_text
 from .axes import (
     Positions,
     even_chunks,
+    invert_order,
     make_contiguous,
     name_mapping,
     order_dimensions,
     reorder,
     sort_windows,
-    undo,
     unusual_axes,
 )
 from .directions import check_directions
@@ -30,7 +30,7 @@ R = TypeVar("R")
 Directions = Literal["refuse", "warn", "unused"]
 
 _GRID_ARGUMENTS = ("like", "grid")
-"""Arguments of which only the grid is used."""
+"""Arguments that only supply a grid."""
 
 
 def standard_input(
@@ -43,13 +43,13 @@ def standard_input(
     Parameters
     ----------
     directions : {"refuse", "warn", "unused"}
-        What becomes of a velocity that was reprojected without turning its vectors. "warn" is for steps that are right
-        along any axes and hand the attribute `projection` on; "unused" for those that look at speeds alone, or call
+        The treatment of a velocity that was reprojected without turning its vectors. "warn" is for steps that are valid
+        along any axes and pass the attribute `projection` on; "unused" for those that use only speeds, or call
         `check_directions` where they use more.
     north_up : bool
         Leave the result north-up, because its blocks are anchored to the north-west corner.
     **needs : Need or tuple of Need
-        What the function needs of its arguments, by their names.
+        The function's requirements, by the names of its arguments.
 
     Examples
     --------
@@ -58,7 +58,7 @@ def standard_input(
     [1, 2]
     """
 
-    wanted = {name: need if isinstance(need, tuple) else (need,) for name, need in needs.items()}
+    needs_by_argument = {name: need if isinstance(need, tuple) else (need,) for name, need in needs.items()}
 
     def decorate(function: Callable[P, R]) -> Callable[P, R]:
         parameters = inspect.signature(function).parameters
@@ -73,15 +73,17 @@ def standard_input(
             axes = _axes_of_result(arguments, names[0])
             # `when` is a position in the dataset as the user has it.
             standardise = partial(_standardise, directions=directions, sort=arguments.get("when") is None)
-            ready = {name: standardise(value, name, wanted.get(name, ())) for name, value in arguments.items()}
-            cells: Any = ready.get("where")
+            standardised = {
+                name: standardise(value, name, needs_by_argument.get(name, ())) for name, value in arguments.items()
+            }
+            cells: Any = standardised.get("where")
             if np.ndim(cells) == 2 and not isinstance(cells, xr.DataArray):
                 # A plain array has no coordinates: its rows and columns are those of the first argument.
-                ready["where"] = reorder(xr.DataArray(cells, dims=("y", "x")), axes).values
-            positional = [*(ready[name] for name in names[: len(args)]), *args[len(names) :]]
-            result = function(*positional, **{name: ready[name] for name in kwargs})
+                standardised["where"] = reorder(xr.DataArray(cells, dims=("y", "x")), axes).values
+            positional = [*(standardised[name] for name in names[: len(args)]), *args[len(names) :]]
+            result = function(*positional, **{name: standardised[name] for name in kwargs})
             if axes and not north_up and isinstance(result, xr.Dataset | xr.DataArray):
-                return even_chunks(reorder(result, undo(axes)))  # type: ignore[type-var]
+                return even_chunks(reorder(result, invert_order(axes)))  # type: ignore[type-var]
             return result
 
         return accepts_text(call)
@@ -96,7 +98,7 @@ def _assert_dataset(value: Any, name: str) -> None:
 
 
 def _standardise(value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, sort: bool) -> Any:
-    """Return an argument in standard form; the very object where nothing is to do."""
+    """Return an argument in standard form; the same object if it needs no change."""
     if isinstance(value, xr.Dataset | xr.DataArray):
         out = name_mapping(value)  # type: ignore[type-var]
         if name not in _GRID_ARGUMENTS:

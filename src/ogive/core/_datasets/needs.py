@@ -1,4 +1,4 @@
-"""What a step needs of a dataset from which the user has selected one time or some variables, or taken a mean."""
+"""Restore what a step needs after the user has selected one time or some variables, or has taken a mean."""
 
 from typing import Literal
 
@@ -15,11 +15,11 @@ Need = Literal["cells", "times", "windows", "layers", "dates", "pairs", "flags"]
 images; with their vectors, too; `v` and `flag`, which are derived where they are missing."""
 
 _VARIABLES = {"layers": ("vx", "vy"), "dates": DATES, "pairs": ("vx", "vy", *DATES)}
-_BEFORE = "take this step before a mean or resample over time"
+_BEFORE_MEAN_FIX = "take this step before a mean or resample over time"
 
 
 def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
-    """Restore what a step needs where a selection has dropped it, and refuse where it is lost.
+    """Restore what a step needs where a selection has dropped it, and raise an error where that is impossible.
 
     Raises
     ------
@@ -27,31 +27,31 @@ def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
     """
     if need in ("cells", "flags"):
         return _with_cells(dataset, name) if need == "cells" else _with_flags(dataset, name)
-    out, found = _with_time_axis(dataset), f"dimensions {dict(dataset.sizes)}"
+    out, dimensions = _with_time_axis(dataset), f"dimensions {dict(dataset.sizes)}"
     if need == "times" and not {"mid_date", "time"} & set(out.dims):
-        raise ParameterError(name, rule="must have a time dimension", value=found, fix=_BEFORE)
+        raise ParameterError(name, rule="must have a time dimension", value=dimensions, fix=_BEFORE_MEAN_FIX)
     if need == "windows" and not ("time" in out.dims and "time_bnds" in out.variables):
-        fix = f"pass what ogive.invert gives, and keep time_bnds when you select variables; {_BEFORE}"
-        raise ParameterError(name, rule="must be a series with time_bnds", value=found, fix=fix)
-    lacking = [variable for variable in _VARIABLES.get(need, ()) if variable not in out.variables]
-    if need in _VARIABLES and (lacking or "mid_date" not in out.dims):
-        rule = "needs pairs along mid_date" + (f", with {' and '.join(lacking[:2])}" if lacking else "")
-        fix = f"pass what track or open_velocity gives; {_BEFORE}, and before invert or mosaic"
-        raise ParameterError(name, rule=rule, value=found, fix=fix)
+        fix = f"pass what ogive.invert gives, and keep time_bnds when you select variables; {_BEFORE_MEAN_FIX}"
+        raise ParameterError(name, rule="must be a series with time_bnds", value=dimensions, fix=fix)
+    missing = [variable for variable in _VARIABLES.get(need, ()) if variable not in out.variables]
+    if need in _VARIABLES and (missing or "mid_date" not in out.dims):
+        rule = "needs pairs along mid_date" + (f", with {' and '.join(missing[:2])}" if missing else "")
+        fix = f"pass what track or open_velocity gives; {_BEFORE_MEAN_FIX}, and before invert or mosaic"
+        raise ParameterError(name, rule=rule, value=dimensions, fix=fix)
     return out
 
 
 def _with_cells(dataset: xr.Dataset, name: str) -> xr.Dataset:
     """Give a single row, column or cell its dimensions back."""
-    if lacking := [axis for axis in ("y", "x") if axis not in dataset.coords]:
+    if missing := [axis for axis in ("y", "x") if axis not in dataset.coords]:
         fix = "save a mean over the map with xarray, or take it with ogive.areas.mean"
-        raise GridError(name, rule=f"needs a coordinate {lacking[0]!r}", value=dict(dataset.sizes), fix=fix)
+        raise GridError(name, rule=f"needs a coordinate {missing[0]!r}", value=dict(dataset.sizes), fix=fix)
     out = dataset
     for axis in ("y", "x"):
         if out[axis].ndim == 0:
             maps = [n for n, v in out.data_vars.items() if "grid_mapping" in v.attrs or n in ("vx", "vy", "v", "flag")]
-            wide = {n: out[n].variable.set_dims([*out[n].dims, axis]) for n in (*maps, axis)}  # type: ignore[no-untyped-call]
-            out = out.drop_vars(axis).assign(wide)
+            expanded = {n: out[n].variable.set_dims([*out[n].dims, axis]) for n in (*maps, axis)}  # type: ignore[no-untyped-call]
+            out = out.drop_vars(axis).assign(expanded)
     return out
 
 
@@ -74,5 +74,5 @@ def _with_time_axis(dataset: xr.Dataset) -> xr.Dataset:
         return dataset
     labels = [n for n in dataset.coords if n in (*PAIR_ATTRIBUTES, "time", "time_bnds") or OF_PAIRS.fullmatch(str(n))]
     timed = [n for n in (*dataset.data_vars, *labels) if n != "mapping" and not OF_CELLS.fullmatch(str(n))]
-    wide = {name: dataset[name].variable.set_dims([axis, *dataset[name].dims]) for name in timed}
-    return dataset.drop_vars(timed).assign(wide).set_coords(labels)
+    expanded = {name: dataset[name].variable.set_dims([axis, *dataset[name].dims]) for name in timed}
+    return dataset.drop_vars(timed).assign(expanded).set_coords(labels)

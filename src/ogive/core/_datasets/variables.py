@@ -14,7 +14,7 @@ from ... import flags
 from .._attrs import PAIR_ATTRIBUTES, flag_attributes, labelled
 
 MASK_NO_DATA = 16
-"""`cube.quality.NO_DATA`, which lies in a higher layer."""
+"""`cube.quality.NO_DATA`, which cannot be imported from its higher layer."""
 OF_PAIRS = re.compile(
     r"v[xy]_(stable_shift\w*|registration_error|error_scale|error_floor|sun_shift)"
     r"|v_sun_drift_error|stable_(shift_flag|count_\w+)|registration_source|stack_count"
@@ -25,15 +25,15 @@ OF_CELLS = re.compile(
     r"|v[xy]?(0|_amp|_phase)(_error)?|dv[xy]?_dt(_error)?|v_drift_error|landice|floatingice"
 )
 """Variables with one value for each cell, whatever the time."""
-_SIZES = {"chip_size_width": np.uint16, "chip_size_height": np.uint16, "interp_mask": np.uint8}
-_CODES = {
+_INTEGER_MAP_DTYPES = {"chip_size_width": np.uint16, "chip_size_height": np.uint16, "interp_mask": np.uint8}
+_PAIR_CODE_DTYPES = {
     "stable_shift_flag": np.uint8,
     "stable_count_stationary": np.uint32,
     "registration_source": np.uint8,
     "stack_count": np.int32,
 }
-_BLANK = {"flag": flags.OUTSIDE | flags.NO_DATA, "mask": MASK_NO_DATA}
-"""What integers hold where there is no cell; 0 for all others."""
+_FILL_VALUES = {"flag": flags.OUTSIDE | flags.NO_DATA, "mask": MASK_NO_DATA}
+"""The values of integer variables where there is no cell; 0 for all others."""
 LABELS = "labels"
 """The global attribute in which stores name the coordinates that they keep as plain variables."""
 DATES = ("acquisition_date_img1", "acquisition_date_img2")
@@ -42,7 +42,7 @@ DATES = ("acquisition_date_img1", "acquisition_date_img2")
 def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     """Give the variables of a cube, a velocity or a series their types and dimensions back.
 
-    Maps stay lazy. Where `where` has spread the values of corrected pairs over the map, they are read once.
+    Maps stay lazy. Where `where` has broadcast the values of corrected pairs over the map, they are read once.
 
     Examples
     --------
@@ -58,26 +58,28 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
         return out
     out = _restore_cells(_restore_pairs(out) if "mid_date" in out.dims else out)
     if LABELS in out.attrs:
-        out = _as_opened(out)
+        out = _restore_store_coords(out)
     if "flag" in out and out["flag"].dtype.kind == "f":
         out = out.assign(flag=labelled(_restore_flag(out).astype(np.uint16), flag_attributes(out["flag"])))
-    sizes = {name: dtype for name, dtype in _SIZES.items() if name in out and out[name].dtype.kind == "f"}
-    whole = {name: labelled(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in sizes.items()}
-    return out.assign(whole) if whole else out
+    dtypes = {name: dtype for name, dtype in _INTEGER_MAP_DTYPES.items() if name in out and out[name].dtype.kind == "f"}
+    integers = {name: labelled(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in dtypes.items()}
+    return out.assign(integers) if integers else out
 
 
 def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
     """Replace the `_FillValue` with which rioxarray pads a new grid by NaN, or by the flags of no data."""
     blanked = {}
     for name, values in dataset.data_vars.items():
-        # Only the user knows what stands for nothing in integers of their own.
-        is_ours = name in (*_BLANK, *_SIZES, "count") or OF_CELLS.fullmatch(str(name))
-        is_known = values.dtype.kind == "f" or (values.dtype.kind in "iu" and is_ours and _has_measurements(dataset))
-        if "_FillValue" in values.attrs and is_known and {"y", "x"} <= set(values.dims):
+        # Only the user knows which value means no data in their own integer variables.
+        is_standard = name in (*_FILL_VALUES, *_INTEGER_MAP_DTYPES, "count") or OF_CELLS.fullmatch(str(name))
+        can_replace = values.dtype.kind == "f" or (
+            values.dtype.kind in "iu" and is_standard and _has_measurements(dataset)
+        )
+        if "_FillValue" in values.attrs and can_replace and {"y", "x"} <= set(values.dims):
             attrs, fill = dict(values.attrs), values.attrs["_FillValue"]
             del attrs["_FillValue"]
-            blank = values.dtype.type(np.nan if values.dtype.kind == "f" else _BLANK.get(str(name), 0))
-            # 0 is a statement in a bit field, whatever a library calls it.
+            blank = values.dtype.type(np.nan if values.dtype.kind == "f" else _FILL_VALUES.get(str(name), 0))
+            # In a bit field, 0 is a valid value even if a library declares it the fill value.
             is_same = np.isnan(fill) or (fill == 0 and values.dtype.kind != "f")
             blanked[name] = labelled(values if is_same else values.where(values != fill, blank), attrs)
     return dataset.assign(blanked) if blanked else dataset
@@ -87,7 +89,7 @@ def _has_measurements(dataset: xr.Dataset) -> bool:
     return bool({"vx", "vy", "v", "image"} & set(dataset))
 
 
-def _as_opened(store: xr.Dataset) -> xr.Dataset:
+def _restore_store_coords(store: xr.Dataset) -> xr.Dataset:
     """Give what `xarray.open_zarr` reads the coordinates of `open_velocity`; `v_error` of pairs would go stale."""
     out = store.set_coords([name for name in str(store.attrs[LABELS]).split() if name in store.data_vars])
     out = out.drop_vars("v_error", errors="ignore") if "mid_date" in out.coords else out
@@ -102,8 +104,8 @@ def _restore_mask(cube: xr.Dataset) -> xr.Dataset:
         return cube
     if "band" in mask.dims:
         mask = mask.max("band", skipna=False)
-    whole = mask.where(abs(mask - mask.round()) < 1e-3, MASK_NO_DATA).round()
-    return cube.assign(mask=labelled(whole.astype(np.uint8), cube["mask"].attrs))
+    classes = mask.where(abs(mask - mask.round()) < 1e-3, MASK_NO_DATA).round()
+    return cube.assign(mask=labelled(classes.astype(np.uint8), cube["mask"].attrs))
 
 
 def is_missing(dataset: xr.Dataset) -> xr.DataArray:
@@ -114,7 +116,7 @@ def is_missing(dataset: xr.Dataset) -> xr.DataArray:
 
 
 def _restore_flag(dataset: xr.Dataset) -> xr.DataArray:
-    """Return flags that have become floats as whole numbers that agree with the velocities."""
+    """Return flags that have become floats as integers that agree with the velocities."""
     flag = dataset["flag"]
     missing = is_missing(dataset)
     derived = missing * np.uint16(flags.GAP if "time" in dataset.coords else flags.NO_DATA)
@@ -122,14 +124,14 @@ def _restore_flag(dataset: xr.Dataset) -> xr.DataArray:
         # The mean of two bits is another bit, which would name a reason that no cell had.
         if "interp_mask" not in dataset:
             return derived
-        filled_share = dataset["interp_mask"]
-        return derived.where(missing | ~((filled_share > 0.5) & (filled_share <= 1)), flags.INTERPOLATED)
+        filled_fraction = dataset["interp_mask"]
+        return derived.where(missing | ~((filled_fraction > 0.5) & (filled_fraction <= 1)), flags.INTERPOLATED)
     bits = flag.fillna(0).clip(0, np.iinfo(np.uint16).max).astype(np.uint16)
     return bits.where((bits == flag) & (flags.invalid(bits) | ~missing), derived)
 
 
 def _is_averaged(dataset: xr.Dataset) -> bool:
-    """Whether the flags are means: `where` alone makes float32 of them, and keeps the cells and the dates."""
+    """Return whether the flags are means: `where` alone makes them float32, and keeps the cells and the dates."""
     if dataset["flag"].dtype != np.float32:
         return True
     has_dates = bool({"mid_date", "time"} & set(dataset.coords))
@@ -147,15 +149,15 @@ def _is_averaged(dataset: xr.Dataset) -> bool:
 
 
 def _restore_cells(dataset: xr.Dataset) -> xr.Dataset:
-    """Take the time out of the maps that have none."""
+    """Remove the time dimension from the maps that do not depend on time."""
     time = {"time", "mid_date"} & set(dataset.dims)
-    spread = [n for n, v in dataset.data_vars.items() if time & set(v.dims) and OF_CELLS.fullmatch(str(n))]
-    single = {name: labelled(_largest(dataset[name], time), dataset[name].attrs) for name in spread}
+    broadcast = [n for n, v in dataset.data_vars.items() if time & set(v.dims) and OF_CELLS.fullmatch(str(n))]
+    single = {name: labelled(_largest(dataset[name], time), dataset[name].attrs) for name in broadcast}
     return dataset.assign(single) if single else dataset
 
 
 def restore_labels(velocity: xr.Dataset) -> xr.Dataset:
-    """Give each pair one date and one name again; they are spread where a file held them as plain variables."""
+    """Give each pair one date and one name again; they are broadcast where a file held them as plain variables."""
     labels = [n for n in (*PAIR_ATTRIBUTES, "mapping") if n in velocity.variables and velocity[n].ndim > 1]
     if not labels or "mid_date" not in velocity.dims:
         return velocity
@@ -168,20 +170,22 @@ def _restore_pairs(velocity: xr.Dataset) -> xr.Dataset:
     """Take y and x out of the variables that have one value for each pair."""
     out = restore_labels(velocity)
     is_selected = "flag" in out and out["flag"].dtype.kind == "f"
-    spread = [n for n, v in out.data_vars.items() if v.ndim > 1 and OF_PAIRS.fullmatch(str(n))]
-    # Errors may be maps by right. Lazy matches keep them spread: to look at them would match all pairs now.
+    broadcast = [n for n, v in out.data_vars.items() if v.ndim > 1 and OF_PAIRS.fullmatch(str(n))]
+    # Errors may be true maps. Lazy matches keep them broadcast, because inspecting them would match all pairs now.
     errors = [
         n for n in ("vx_error", "vy_error") if n in out and (out[n].ndim == 2 or (is_selected and out[n].ndim > 2))
     ]
-    errors = [n for n in errors if spread or out[n].chunks is None]
-    if spread or errors:
+    errors = [n for n in errors if broadcast or out[n].chunks is None]
+    if broadcast or errors:
         cells = {"y", "x"} & set(out.dims)
-        extremes = {(n, 1): _largest(out[n], cells) for n in (*spread, *errors)}
+        extremes = {(n, 1): _largest(out[n], cells) for n in (*broadcast, *errors)}
         extremes |= {(n, -1): _largest(-out[n], cells) for n in errors}
-        read = xr.Dataset(extremes).compute()
-        spread += [n for n in errors if read[n, 1].variable.equals(-read[n, -1].variable)]  # type: ignore[no-untyped-call]
-        out = out.assign({n: labelled(read[n, 1], out[n].attrs) for n in spread})
-    codes = {n: _fill_pairs(out[n]).astype(t) for n, t in _CODES.items() if n in out and out[n].dtype.kind == "f"}
+        computed = xr.Dataset(extremes).compute()
+        broadcast += [n for n in errors if computed[n, 1].variable.equals(-computed[n, -1].variable)]  # type: ignore[no-untyped-call]
+        out = out.assign({n: labelled(computed[n, 1], out[n].attrs) for n in broadcast})
+    codes = {
+        n: _fill_pairs(out[n]).astype(t) for n, t in _PAIR_CODE_DTYPES.items() if n in out and out[n].dtype.kind == "f"
+    }
     return out.assign(codes) if codes else out
 
 
@@ -194,7 +198,7 @@ def _largest(values: xr.DataArray, dims: set[Any]) -> xr.DataArray:
 
 
 def _fill_pairs(codes: xr.DataArray) -> xr.DataArray:
-    """Give the pairs of which no cell is left the code of most others, so that they raise no alarm."""
+    """Give the pairs without any remaining cell the most common code, so that they cause no warning."""
     usual = pd.Series(codes.values.ravel()).mode()
     return labelled(codes.fillna(usual.iloc[0] if len(usual) else 1).round(), codes.attrs)
 
@@ -204,5 +208,5 @@ def _first_value(label: xr.DataArray) -> xr.Variable:
     if label.name == "mapping":
         return xr.Variable((), np.int32(0), label.attrs)
     values = label.transpose("mid_date", ...).values.reshape(label.sizes["mid_date"], -1)
-    known = pd.notna(values) & (values != "" if values.dtype.kind in "OTU" else True)
-    return xr.Variable("mid_date", values[np.arange(len(values)), known.argmax(1)], label.attrs)
+    is_valid = pd.notna(values) & (values != "" if values.dtype.kind in "OTU" else True)
+    return xr.Variable("mid_date", values[np.arange(len(values)), is_valid.argmax(1)], label.attrs)

@@ -1,7 +1,7 @@
-"""The one reader of dates: for cells of tables, tags, arguments, run files and names of files.
+"""The date parser for table cells, tags, arguments, run files and file names.
 
-A text is used whole or refused, and so is one with two readings. Times are converted to UTC; those without a zone are
-taken as UTC. A number is a year or a day (2017, 20170601), never a count of nanoseconds.
+A text is parsed completely or refused; an ambiguous one is refused too. Times are converted to UTC; those without a
+zone are taken as UTC. A number is a year or a day (2017, 20170601), never a count of nanoseconds.
 """
 
 from .names import readings, whole_reading
@@ -18,14 +18,14 @@ from .spellings import (
     tidy,
 )
 from .together import FIX, FIX_TIME, is_spelled, read_together
-from .values import EARLIEST, LATEST, Dates, as_stamps, duration, moment, span, spans, split_period, stamp, stamps
+from .values import EARLIEST_NS, LATEST_NS, Dates, as_stamps, duration, moment, span, spans, split_period, stamp, stamps
 
 __all__ = [
     "DAY",
-    "EARLIEST",
+    "EARLIEST_NS",
     "FIX",
     "FIX_TIME",
-    "LATEST",
+    "LATEST_NS",
     "Dates",
     "Day",
     "Span",

@@ -1,4 +1,4 @@
-"""The spellings of one date and of its time of day. A text is read whole, or not at all."""
+"""The spellings of one date and of its time of day. A text is parsed completely or not at all."""
 
 import datetime as dt
 import re
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-SECOND = 10**9
-DAY = 86400 * SECOND
+SECOND_NS = 10**9
+DAY = 86400 * SECOND_NS
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
 
@@ -17,18 +17,18 @@ class Day(dt.datetime):
 
 
 def has_time(when: dt.datetime) -> bool:
-    """Whether a date was given with a time of day; "2021-07-01 00:00" was, "2021-07-01" was not."""
+    """Return whether a date was specified with a time of day: "2021-07-01 00:00" was, "2021-07-01" was not."""
     return not isinstance(when, Day)
 
 
 class Span(NamedTuple):
-    """What a date names: a year, a month, a day, or an instant, which ends where it starts [ns since 1970, UTC]."""
+    """The period that a date names: a year, a month, a day, or an instant of zero length [ns since 1970, UTC]."""
 
     start: int
     end: int
 
     def to_datetime(self) -> dt.datetime:
-        """The start, in UTC; a `Day` unless it is an instant."""
+        """Return the start in UTC; a `Day` unless the span is an instant."""
         when = _EPOCH + dt.timedelta(microseconds=self.start // 1000)
         return when if self.start == self.end else Day(when.year, when.month, when.day, tzinfo=dt.UTC)
 
@@ -57,9 +57,9 @@ _WEEKDAYS = (
 
 _OFFSET = r"(?P<sign>[+-])(?P<hours>\d\d?)(?::?(?P<minutes>\d\d))?"
 _ZONE = rf"(?P<zone>(?:Z|UTC?|GMT)?\s?{_OFFSET}|Z|\(?(?:UTC?|GMT)\)?)"
-_HALF = r"(?:(?P<half>[ap])\.?\s?m\.?)"
+_AM_PM = r"(?:(?P<half>[ap])\.?\s?m\.?)"
 _CLOCKS = tuple(
-    re.compile(rf"{text}\s?(?:{_HALF}|(?P<unit>h|hrs?|uhr))?\s?{_ZONE}?", re.IGNORECASE)
+    re.compile(rf"{text}\s?(?:{_AM_PM}|(?P<unit>h|hrs?|uhr))?\s?{_ZONE}?", re.IGNORECASE)
     for text in (
         r"(?P<hour>\d\d?)(?P<mark>[:._-])(?P<minute>\d\d)(?:(?P=mark)(?P<second>\d\d(?:[.,]\d+)?))?",
         r"(?P<hour>\d\d?)(?P<mark> ?h ?)(?P<minute>\d\d)(?:m(?:in)?(?:(?P<second>\d\d(?:[.,]\d+)?)s?)?)?",
@@ -70,11 +70,11 @@ _CLOCKS = tuple(
 _HEADING_ZONE = re.compile(rf"(?:UTC|GMT)\s?{_OFFSET}", re.IGNORECASE)
 _REST = r"\.?(?P<rest>(?:[TZ ,_-].*)?)"
 _JOINT = re.compile(r"T|,? (?:at|um|à|alle|a las|kl\.?|-) |[ ,_-]+", re.IGNORECASE)
-"""What stands between a date and its time."""
+"""The separator between a date and its time."""
 _WORD = r"(?P<word>[^\W\d_]{3,})\.?"
 _NTH = r"(?P<day>\d\d?)(?:st|nd|rd|th|er|\.)?"
 _GAP = r"(?: of | del? |[ /,._-]*)"
-_CLEAR = tuple(
+_UNAMBIGUOUS = tuple(
     re.compile(text, re.IGNORECASE)
     for text in (
         rf"(?P<year>\d{{4}})(?P<mark>[-/.:_ ]) ?(?P<month>\d\d?)(?P=mark) ?(?P<day>\d\d?){_REST}",
@@ -85,12 +85,12 @@ _CLEAR = tuple(
         rf"(?P<year>\d{{4}}){_GAP}{_WORD}{_GAP}(?P<day>\d\d?){_REST}",
     )
 )
-"""Dates with one reading: the year comes first, or the month is a word."""
+"""Spellings with one interpretation: the year comes first, or the month is a word."""
 _ORDINAL = re.compile(r"(?P<year>(?:18|19|20)\d\d)[-_]?(?P<day>\d{3})(?P<rest>(?:[T ].*)?)")
 YEAR_LAST = re.compile(
     rf"(?P<a>\d\d?)(?P<mark>[-/._ ]) ?(?P<b>\d\d?)(?P=mark) ?(?P<year>\d{{4}}|\d\d){_REST}", re.IGNORECASE
 )
-"""Three numbers whose order other dates must tell."""
+"""Three numbers whose order must be inferred from other dates."""
 _MONTH_ALONE = tuple(
     re.compile(text)
     for text in (
@@ -103,7 +103,7 @@ _MONTH_ALONE = tuple(
 
 
 def tidy(text: str) -> str:
-    """A text with plain blanks and hyphens, and without a weekday before it.
+    """Normalize the blanks and hyphens of a text, and remove a leading weekday.
 
     Examples
     --------
@@ -114,32 +114,34 @@ def tidy(text: str) -> str:
         text = re.sub("[\u2010-\u2013\u2212]", "-", unicodedata.normalize("NFKC", text))
     text = " ".join(text.split())
     first = re.match(r"([^\W\d_]{2,})\.?,? ", text) if text[:1].isalpha() else None
-    if not first or f" {_plain(first[1])}" not in f" {_WEEKDAYS}":
+    if not first or f" {_fold_word(first[1])}" not in f" {_WEEKDAYS}":
         return text
     # "mar" is a Tuesday if a month follows, and else March.
     rest = text[first.end() :]
-    return text if month_named(first[1]) and not re.match(r"\d+\.? ?[^\W\d_]{3}", rest) else rest
+    return text if parse_month(first[1]) and not re.match(r"\d+\.? ?[^\W\d_]{3}", rest) else rest
 
 
-def _plain(word: str) -> str:
-    return "".join(sign for sign in unicodedata.normalize("NFD", word.lower()) if not unicodedata.combining(sign))
+def _fold_word(word: str) -> str:
+    return "".join(
+        character for character in unicodedata.normalize("NFD", word.lower()) if not unicodedata.combining(character)
+    )
 
 
 @lru_cache(1000)
-def month_named(word: str) -> int:
-    """The month that a name, or three or more of its first letters, stands for; 0 if none or several.
+def parse_month(word: str) -> int:
+    """Return the month for a name or for at least its first three letters; 0 if none or several match.
 
     Examples
     --------
-    >>> month_named("Okt"), month_named("août"), month_named("jui"), month_named("marker")
+    >>> parse_month("Okt"), parse_month("août"), parse_month("jui"), parse_month("marker")
     (10, 8, 0, 0)
     """
-    months = [k for k, names in enumerate(_MONTHS, 1) if f" {_plain(word)}" in f" {names}"]
+    months = [k for k, names in enumerate(_MONTHS, 1) if f" {_fold_word(word)}" in f" {names}"]
     return months[0] if len(months) == 1 and len(word) >= 3 else 0
 
 
 def full_year(digits: str) -> int:
-    """The year of two or four digits. Measurements are past, so two mean the latest such year up to next year.
+    """Expand a two-digit year to the latest such year up to next year, since measurements are in the past.
 
     Examples
     --------
@@ -154,15 +156,15 @@ def full_year(digits: str) -> int:
 
 @lru_cache(10_000)
 def midnight(year: int, month: int, day: int) -> int | None:
-    """The start of a day [ns since 1970]; None if there is no such day."""
+    """Return the start of a day [ns since 1970]; None if there is no such day."""
     try:
         return (dt.date(year, month, day).toordinal() - _EPOCH.toordinal()) * DAY
     except ValueError:
         return None
 
 
-def months_from(year: int, month: int, count: int) -> Span | None:
-    """Whole calendar months; None if the first one does not exist."""
+def month_span(year: int, month: int, count: int) -> Span | None:
+    """Return the span of `count` calendar months; None if the first one does not exist."""
     years, last = divmod(month + count - 2, 12)
     start = midnight(year, month, 1)
     ends = (midnight(year + years, last + 1, day) for day in (31, 30, 29, 28))
@@ -171,29 +173,29 @@ def months_from(year: int, month: int, count: int) -> Span | None:
 
 
 def heading_offset(heading: str) -> int:
-    """How far the times under a heading such as "time (UTC+2)" are ahead of UTC [ns]."""
+    """Return the UTC offset that a heading such as "time (UTC+2)" declares [ns]."""
     match = _HEADING_ZONE.search(heading)
-    return (_offset(match) or 0) if match else 0
+    return (_utc_offset(match) or 0) if match else 0
 
 
-def _offset(match: re.Match[str]) -> int | None:
+def _utc_offset(match: re.Match[str]) -> int | None:
     hours, minutes = int(match["hours"] or 0), int(match["minutes"] or 0)
     if hours > 14 or minutes not in (0, 30, 45):
         return None
-    return (-1 if match["sign"] == "-" else 1) * (hours * 3600 + minutes * 60) * SECOND
+    return (-1 if match["sign"] == "-" else 1) * (hours * 3600 + minutes * 60) * SECOND_NS
 
 
 @lru_cache(100_000)
 def read_clock(text: str, joint: str = "", offset: int = 0) -> int | None:
-    """A time of day in UTC [ns since midnight]; None if the text is none, or may be something else.
+    """Parse a time of day to UTC [ns since midnight]; None if the text is not one, or may be something else.
 
     Parameters
     ----------
     text : str
     joint : str
-        What stands between it and its date; "" if it stands alone, where 8.30 and 0830 may be any numbers.
+        The separator between the date and the time; "" for a time alone, where 8.30 and 0830 may be any numbers.
     offset : int
-        Of a time that names no zone [ns].
+        The UTC offset of a time that names no zone [ns].
 
     Examples
     --------
@@ -207,74 +209,74 @@ def read_clock(text: str, joint: str = "", offset: int = 0) -> int | None:
         return None
     hour, minute = int(match["hour"]), int(match["minute"] or 0)
     second = float((match["second"] or "0").replace(",", "."))
-    iso, half = joint.upper() == "T", (match["half"] or "").lower()
-    if not (half or match["unit"] or ":" in match["mark"] or "h" in match["mark"].lower()):
+    iso, am_pm = joint.upper() == "T", (match["half"] or "").lower()
+    if not (am_pm or match["unit"] or ":" in match["mark"] or "h" in match["mark"].lower()):
         if not match["minute"]:
-            clear = iso or (joint == " " and len(match["hour"]) == 2)
+            is_time = iso or (joint == " " and len(match["hour"]) == 2)
         elif match["mark"] == ".":
             # In ISO 8601, T08.50 is half past eight.
-            clear = bool(match["second"] or (joint and not iso))
+            is_time = bool(match["second"] or (joint and not iso))
         else:
-            clear = bool(joint)
-        if not clear:
+            is_time = bool(joint)
+        if not is_time:
             return None
-    if half == "a" and hour > 12:
+    if am_pm == "a" and hour > 12:
         return None
-    hour = hour % 12 + 12 * (half == "p") if half and hour < 24 else hour
-    since = (hour * 3600 + minute * 60) * SECOND + round(second * SECOND)
-    ahead = _offset(match) if match["zone"] else offset
-    if ahead is None or minute > 59 or second >= 61 or since > DAY + (SECOND if second >= 60 else 0):
+    hour = hour % 12 + 12 * (am_pm == "p") if am_pm and hour < 24 else hour
+    clock_ns = (hour * 3600 + minute * 60) * SECOND_NS + round(second * SECOND_NS)
+    utc_offset = _utc_offset(match) if match["zone"] else offset
+    if utc_offset is None or minute > 59 or second >= 61 or clock_ns > DAY + (SECOND_NS if second >= 60 else 0):
         return None
     # 08:30-09:00 may as well be the start and the end of a flight.
-    if (match["zone"] or "").startswith("-") and not iso and not match["second"] and -ahead > since:
+    if (match["zone"] or "").startswith("-") and not iso and not match["second"] and -utc_offset > clock_ns:
         return None
-    return since - ahead
+    return clock_ns - utc_offset
 
 
-def on_day(start: int | None, rest: str, offset: int = 0) -> Span | None:
-    """The day that begins at `start`, or the instant of it that the rest of its text names."""
+def span_on_day(start: int | None, rest: str, offset: int = 0) -> Span | None:
+    """Return the day that begins at `start`, or the instant on that day which the rest of the text names."""
     if start is None:
         return None
     if rest.strip().upper() in ("", "Z", "UTC", "GMT"):
         return Span(start, start + DAY)
     joint = _JOINT.match(rest)
-    since = read_clock(rest[joint.end() :], joint[0], offset) if joint else read_clock(rest, "T", offset)
-    return None if since is None else Span(start + since, start + since)
+    clock_ns = read_clock(rest[joint.end() :], joint[0], offset) if joint else read_clock(rest, "T", offset)
+    return None if clock_ns is None else Span(start + clock_ns, start + clock_ns)
 
 
-def read_clear(text: str, offset: int = 0) -> Span | None:
-    """A day or an instant in a spelling that has one reading.
+def read_unambiguous(text: str, offset: int = 0) -> Span | None:
+    """Parse a day or an instant in a spelling that has only one interpretation.
 
     Examples
     --------
     >>> for text in ("3. Okt 2021, 8:30", "2021:10:03 10:30:00+02:00", "20211003T0830Z", "2021-276 08:30"):
-    ...     print(read_clear(text).to_datetime())
+    ...     print(read_unambiguous(text).to_datetime())
     2021-10-03 08:30:00+00:00
     2021-10-03 08:30:00+00:00
     2021-10-03 08:30:00+00:00
     2021-10-03 08:30:00+00:00
     """
-    for pattern in _CLEAR:
+    for pattern in _UNAMBIGUOUS:
         if match := pattern.fullmatch(text):
             day = midnight(full_year(match["year"]), _month_of(match), int(match["day"]))
-            if span := on_day(day, match["rest"], offset):
+            if span := span_on_day(day, match["rest"], offset):
                 return span
-    if (match := _ORDINAL.fullmatch(text)) and (year := months_from(int(match["year"]), 1, 12)):
+    if (match := _ORDINAL.fullmatch(text)) and (year := month_span(int(match["year"]), 1, 12)):
         day = year.start + (int(match["day"]) - 1) * DAY
-        return on_day(day, match["rest"], offset) if year.start <= day < year.end else None
+        return span_on_day(day, match["rest"], offset) if year.start <= day < year.end else None
     return None
 
 
 def read_months(text: str) -> Span | None:
-    """A year, a quarter or a month: 2021, 2021-Q3, 2021-07, July 2021."""
+    """Parse a year, a quarter or a month: 2021, 2021-Q3, 2021-07, July 2021."""
     if match := re.fullmatch(r"(\d{4})(?:[- ]?Q([1-4]))?", text, re.IGNORECASE):
-        return months_from(int(match[1]), *((3 * int(match[2]) - 2, 3) if match[2] else (1, 12)))
+        return month_span(int(match[1]), *((3 * int(match[2]) - 2, 3) if match[2] else (1, 12)))
     match = next(filter(None, (pattern.fullmatch(text) for pattern in _MONTH_ALONE)), None)
-    return months_from(int(match["year"]), _month_of(match), 1) if match else None
+    return month_span(int(match["year"]), _month_of(match), 1) if match else None
 
 
 def read_days_of_year(texts: Sequence[str]) -> list[tuple[int, int, int]] | None:
-    """Month, day and time [ns] of dates without a year; None if one is no such date, or has two readings.
+    """Parse dates without a year to month, day and time [ns]; None if any is invalid or ambiguous.
 
     With a hyphen the month comes first (06-01), with a point after each number the day (01.06.). The order of 01.06 or
     1/6 is known only if one of the texts has a day above 12. A month alone stands for its first day.
@@ -287,8 +289,8 @@ def read_days_of_year(texts: Sequence[str]) -> list[tuple[int, int, int]] | None
     (None, None)
     """
     orders = ([_day_of_year(tidy(text), day_first) for text in texts] for day_first in (True, False))
-    found = {tuple(filter(None, days)) for days in orders if all(days)}
-    return list(found.pop()) if len(found) == 1 else None
+    candidates = {tuple(filter(None, days)) for days in orders if all(days)}
+    return list(candidates.pop()) if len(candidates) == 1 else None
 
 
 def _day_of_year(text: str, day_first: bool) -> tuple[int, int, int] | None:
@@ -302,12 +304,12 @@ def _day_of_year(text: str, day_first: bool) -> tuple[int, int, int] | None:
     elif match := re.fullmatch(rf"{_NTH}{_GAP}{_WORD}{_REST}", text) or re.fullmatch(
         rf"{_WORD}{_GAP}{_NTH}{_REST}", text
     ):
-        month, day = month_named(match["word"]), int(match["day"])
+        month, day = parse_month(match["word"]), int(match["day"])
     else:
-        return (month, 1, 0) if (month := month_named(text)) else None
-    span = on_day(0, match["rest"])
+        return (month, 1, 0) if (month := parse_month(text)) else None
+    span = span_on_day(0, match["rest"])
     return (month, day, span.start) if span and midnight(2000, month, day) is not None else None
 
 
 def _month_of(match: re.Match[str]) -> int:
-    return month_named(match["word"]) if "word" in match.re.groupindex else int(match["month"])
+    return parse_month(match["word"]) if "word" in match.re.groupindex else int(match["month"])

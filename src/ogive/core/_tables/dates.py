@@ -9,33 +9,35 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from ...errors import OgiveError
-from .._dates import EARLIEST, FIX, FIX_TIME, LATEST, Dates, heading_offset, read_clock, read_together, tidy
-from .numbers import texts_of
+from .._dates import EARLIEST_NS, FIX, FIX_TIME, LATEST_NS, Dates, heading_offset, read_clock, read_together, tidy
+from .numbers import cell_texts
 
-_PLAIN = re.compile(r"(?:1[7-9]|2[01])\d\d-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:Z|\+00:00)?)?")
-"""ISO 8601 in UTC, which pandas reads faster, and alike."""
-_NONE = np.iinfo(np.int64).min
-"""No date, as pandas and numpy have it."""
+_ISO_UTC = re.compile(r"(?:1[7-9]|2[01])\d\d-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:Z|\+00:00)?)?")
+"""ISO 8601 in UTC, which pandas reads faster and with the same result."""
+_NAT = np.iinfo(np.int64).min
+"""The integer that stands for NaT in pandas and NumPy."""
 
 
-def dates_of(given: Sequence[pd.Series], notes: Sequence[str], what: str, kind: type[OgiveError]) -> list[Dates]:
-    """Columns as datetime64[ns] in UTC, NaT where empty.
+def dates_of(
+    columns: Sequence[pd.Series], headings: Sequence[str], what: str, error_class: type[OgiveError]
+) -> list[Dates]:
+    """Parse columns to datetime64[ns] in UTC, with NaT for empty cells.
 
     Parameters
     ----------
-    given : sequence of pd.Series
-        All columns of dates of a table: what one of them shows holds for all.
-    notes : sequence of str
+    columns : sequence of pd.Series
+        All date columns of a table: the order of day and month that one of them reveals applies to all.
+    headings : sequence of str
         Their headings: they may hold "(dd.mm.yyyy)", "decimal year", "MJD" or "UTC+2".
     what : str
         The columns, for the error.
-    kind : type
-        Of the error.
+    error_class : type
+        The class of the error.
 
     Raises
     ------
     OgiveError
-        An entry is no date, or can be two, and nothing in the columns tells which.
+        An entry is not a date, or is ambiguous and the other entries do not resolve it.
 
     Examples
     --------
@@ -50,61 +52,63 @@ def dates_of(given: Sequence[pd.Series], notes: Sequence[str], what: str, kind: 
         ...
     ogive.errors.OgiveError: date: may be 2021-06-03 or 2021-03-06 (found '03/06/2021'). Fix: write dates as ...
     """
-    ready = [_typed(column) for column in given]
-    texts = pd.concat([_texts(c) for c, r in zip(given, ready, strict=True) if r is None] or [pd.Series([], dtype=str)])
+    typed = [_as_datetimes(column) for column in columns]
+    texts = pd.concat(
+        [_date_texts(c) for c, r in zip(columns, typed, strict=True) if r is None] or [pd.Series([], dtype=str)]
+    )
     texts = texts.reset_index(drop=True)
     stamps = pd.Series(np.datetime64("NaT", "ns"), texts.index)
-    heading = " ".join(notes)
+    heading = " ".join(headings)
     if not heading_offset(heading):
-        plain = np.fromiter((_PLAIN.fullmatch(text) is not None for text in texts), bool, len(texts))
-        parsed = pd.to_datetime(texts[plain], errors="coerce", format="ISO8601", utc=True)
-        stamps[plain] = np.asarray(parsed.dt.tz_localize(None), "M8[ns]")
-    rest = texts[stamps.isna() & (texts != "")]
-    if len(rest):
-        codes, different = pd.factorize(rest)
-        spans = read_together(different.tolist(), heading, what, kind)
-        starts = [span.start if span and EARLIEST <= span.start <= LATEST else _NONE for span in spans]
-        stamps[rest.index] = np.array(starts, "i8").view("M8[ns]")[codes]
-    wrong = texts[(texts != "") & stamps.isna()]
-    if len(wrong):
-        first = wrong.iloc[0]
-        raise kind(what, rule="must hold dates", value=repr(first), fix=FIX_TIME if ":" in first else FIX)
-    out, at = [], 0
-    for column, done in zip(given, ready, strict=True):
-        out.append(stamps.to_numpy("M8[ns]")[at : at + len(column)] if done is None else done)
-        at += len(column) if done is None else 0
-    return out
+        is_iso = np.fromiter((_ISO_UTC.fullmatch(text) is not None for text in texts), bool, len(texts))
+        parsed = pd.to_datetime(texts[is_iso], errors="coerce", format="ISO8601", utc=True)
+        stamps[is_iso] = np.asarray(parsed.dt.tz_localize(None), "M8[ns]")
+    unparsed = texts[stamps.isna() & (texts != "")]
+    if len(unparsed):
+        codes, unique_texts = pd.factorize(unparsed)
+        spans = read_together(unique_texts.tolist(), heading, what, error_class)
+        starts = [span.start if span and EARLIEST_NS <= span.start <= LATEST_NS else _NAT for span in spans]
+        stamps[unparsed.index] = np.array(starts, "i8").view("M8[ns]")[codes]
+    invalid = texts[(texts != "") & stamps.isna()]
+    if len(invalid):
+        first = invalid.iloc[0]
+        raise error_class(what, rule="must hold dates", value=repr(first), fix=FIX_TIME if ":" in first else FIX)
+    results, position = [], 0
+    for column, datetimes in zip(columns, typed, strict=True):
+        results.append(stamps.to_numpy("M8[ns]")[position : position + len(column)] if datetimes is None else datetimes)
+        position += len(column) if datetimes is None else 0
+    return results
 
 
-def clocks_of(given: pd.Series, heading: str = "") -> NDArray[np.timedelta64] | None:
-    """A column of times of day in UTC since midnight, "12:30" or 0.52 as Excel keeps it; None if it is another one.
+def parse_times_of_day(column: pd.Series, heading: str = "") -> NDArray[np.timedelta64] | None:
+    """Parse times of day, "12:30" or Excel's 0.52, to the time since midnight UTC; None for any other column.
 
     Examples
     --------
-    >>> (clocks_of(pd.Series(["12:30", "6:00 pm"])) / np.timedelta64(1, "h")).tolist()
+    >>> (parse_times_of_day(pd.Series(["12:30", "6:00 pm"])) / np.timedelta64(1, "h")).tolist()
     [12.5, 18.0]
-    >>> clocks_of(pd.Series(["2021-06-03"])) is None
+    >>> parse_times_of_day(pd.Series(["2021-06-03"])) is None
     True
     """
-    texts = pd.Series([text or "0:00" for text in texts_of(given)], dtype=object)
+    texts = pd.Series([text or "0:00" for text in cell_texts(column)], dtype=object)
     offset = heading_offset(heading)
-    clocks = list(takewhile(lambda since: since is not None, (read_clock(tidy(text), "", offset) for text in texts)))
+    clocks = list(takewhile(lambda clock: clock is not None, (read_clock(tidy(text), "", offset) for text in texts)))
     if len(clocks) == len(texts):
         return np.array(clocks, "i8").view("m8[ns]")
-    shares = pd.to_numeric(texts.replace("0:00", "0").str.replace(",", "."), errors="coerce")
-    if shares.between(0, 1, inclusive="left").all():
-        return np.asarray((shares * 86400e3).round(), "m8[ms]").astype("m8[ns]") - np.timedelta64(offset, "ns")
+    fractions = pd.to_numeric(texts.replace("0:00", "0").str.replace(",", "."), errors="coerce")
+    if fractions.between(0, 1, inclusive="left").all():
+        return np.asarray((fractions * 86400e3).round(), "m8[ms]").astype("m8[ns]") - np.timedelta64(offset, "ns")
     return None
 
 
-def _typed(column: pd.Series) -> Dates | None:
-    """Columns that are dates already."""
+def _as_datetimes(column: pd.Series) -> Dates | None:
+    """Return a column of datetime type in UTC; None for any other column."""
     if not pd.api.types.is_datetime64_any_dtype(column):
         return None
     return np.asarray(pd.to_datetime(column, utc=True).dt.tz_localize(None), "M8[ns]")
 
 
-def _texts(column: pd.Series) -> pd.Series:
-    """The cells as text, "" where empty; whole numbers of a column of floats without their ".0"."""
-    texts = pd.Series(texts_of(column), dtype=object)
+def _date_texts(column: pd.Series) -> pd.Series:
+    """Return the cells as text, "" where empty; integers in a column of floats lose their ".0"."""
+    texts = pd.Series(cell_texts(column), dtype=object)
     return texts.str.replace(r"^(\d{5,})\.0$", r"\1", regex=True) if pd.api.types.is_float_dtype(column) else texts

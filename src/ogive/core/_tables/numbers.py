@@ -1,4 +1,4 @@
-"""Numbers as people write them: decimal points or commas, signs between thousands, empty cells of many kinds."""
+"""Numbers in tables: decimal points or commas, thousands separators, and the many spellings of an empty cell."""
 
 import re
 import unicodedata
@@ -11,120 +11,132 @@ from numpy.typing import NDArray
 from ...errors import OgiveError
 
 NOTHING = frozenset(("", "nan", "na", "n/a", "none", "null", "<na>", "nat", "-", "--", "–", "—", "#n/a", "#na"))
-"""What stands in cells without a value, in lower case."""
-_SHOWN = r"[+-]?(?:\d{1,3}(?:T\d{3})+D\d*|0?D\d+|\d+D(?:\d{1,2}|\d{4,})|\d{4,}D\d+|\d{1,3}(?:T\d{3}){2,})(?:e[+-]?\d+)?"
-"""Numbers that show which sign (D) is the decimal one, and which (T) stands between thousands; 1,204 does not."""
-_SIGN = {
-    sign: re.compile(_SHOWN.replace("T", re.escape(other)).replace("D", re.escape(sign)), re.IGNORECASE)
+"""The texts of cells without a value, in lower case."""
+_UNAMBIGUOUS = (
+    r"[+-]?(?:\d{1,3}(?:T\d{3})+D\d*|0?D\d+|\d+D(?:\d{1,2}|\d{4,})|\d{4,}D\d+|\d{1,3}(?:T\d{3}){2,})(?:e[+-]?\d+)?"
+)
+"""Numbers that reveal the decimal sign (D) and the thousands separator (T); 1,204 does not."""
+_UNAMBIGUOUS_BY_SIGN = {
+    sign: re.compile(_UNAMBIGUOUS.replace("T", re.escape(other)).replace("D", re.escape(sign)), re.IGNORECASE)
     for sign, other in ((",", "."), (".", ","))
 }
-_GAPS = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
-"""What stands between thousands, apart from points and commas."""
+_THOUSANDS_GAP = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
+"""Thousands separators other than points and commas."""
 
 
-def texts_of(given: Iterable[object]) -> list[str]:
-    """Cells as text, "" where they hold no value.
+def cell_texts(cells: Iterable[object]) -> list[str]:
+    """Return cells as text, "" where they hold no value.
 
     Examples
     --------
-    >>> texts_of(pd.Series([None, "n/a", " ", "0 "])), texts_of(pd.Series([1.5, np.nan]))
+    >>> cell_texts(pd.Series([None, "n/a", " ", "0 "])), cell_texts(pd.Series([1.5, np.nan]))
     (['', '', '', '0'], ['1.5', ''])
     """
-    return ["" if (text := str(cell).strip()).lower() in NOTHING else text for cell in given]
+    return ["" if (text := str(cell).strip()).lower() in NOTHING else text for cell in cells]
 
 
-def signs_of(texts: Iterable[str]) -> set[str]:
-    """The decimal signs that these numbers show.
+def find_decimal_signs(texts: Iterable[str]) -> set[str]:
+    """Return the decimal signs that these numbers reveal.
 
     Examples
     --------
-    >>> sorted(signs_of(["46,4521", "1.204", "7"])), sorted(signs_of(["1,204.5", "8.25"]))
+    >>> sorted(find_decimal_signs(["46,4521", "1.204", "7"])), sorted(find_decimal_signs(["1,204.5", "8.25"]))
     ([','], ['.'])
     """
-    texts, shown = list(texts), set()
+    texts, signs = list(texts), set()
     for sign, other in ((",", "."), (".", ",")):
-        if any(_SIGN[sign].fullmatch(_plain(text)) for text in texts if sign in text or text.count(other) > 1):
-            shown.add(sign)
-    return shown
+        if any(
+            _UNAMBIGUOUS_BY_SIGN[sign].fullmatch(_normalize(text))
+            for text in texts
+            if sign in text or text.count(other) > 1
+        ):
+            signs.add(sign)
+    return signs
 
 
-def numbers_of(given: pd.Series, what: str, kind: type[OgiveError], *, sign: str = "") -> NDArray[np.float64]:
-    """A column as float64, NaN where empty.
+def parse_numbers(
+    column: pd.Series, what: str, error_class: type[OgiveError], *, sign: str = ""
+) -> NDArray[np.float64]:
+    """Parse a column to float64, with NaN for empty cells.
 
     Parameters
     ----------
-    given : pd.Series
+    column : pd.Series
         Numbers or texts.
     what : str
         The column, for the error.
-    kind : type
-        Of the error.
+    error_class : type
+        The class of the error.
     sign : str
-        The decimal sign of the other columns, which tells what 1,204 is; "" where they do not show it, ",." where they
-        show both.
+        The decimal sign of the other columns, which decides what 1,204 means; "" if they do not reveal it, ",." if they
+        use both.
 
     Raises
     ------
     OgiveError
-        An entry is not a number, or may be two.
+        An entry is not a number, or is ambiguous.
 
     Examples
     --------
-    >>> numbers_of(pd.Series(["1,204.0", "98.5", "n/a"]), "v", OgiveError).tolist()
+    >>> parse_numbers(pd.Series(["1,204.0", "98.5", "n/a"]), "v", OgiveError).tolist()
     [1204.0, 98.5, nan]
-    >>> numbers_of(pd.Series(["1.204", "112,5"]), "v", OgiveError).tolist()
+    >>> parse_numbers(pd.Series(["1.204", "112,5"]), "v", OgiveError).tolist()
     [1204.0, 112.5]
-    >>> numbers_of(pd.Series(["1,204"]), "v", OgiveError)
+    >>> parse_numbers(pd.Series(["1,204"]), "v", OgiveError)
     Traceback (most recent call last):
         ...
     ogive.errors.OgiveError: v: may be 1204 or 1.204 (found '1,204'). Fix: write nothing between ...
     """
-    if pd.api.types.is_numeric_dtype(given):
-        return np.asarray(given.to_numpy(np.float64, na_value=np.nan), np.float64)
-    if "," not in sign:  # what a program writes needs no second look
-        plain = np.asarray(pd.to_numeric(given, errors="coerce"), np.float64)
+    if pd.api.types.is_numeric_dtype(column):
+        return np.asarray(column.to_numpy(np.float64, na_value=np.nan), np.float64)
+    if "," not in sign:  # the fast path, for numbers that a program has written
+        plain = np.asarray(pd.to_numeric(column, errors="coerce"), np.float64)
         if np.isfinite(plain).all():
             return plain
-    texts = texts_of(given)
-    shown = signs_of(texts) if "," in sign or any("," in text for text in texts) else set()
-    if len(shown) > 1:
-        examples = " and ".join(next(t for t in texts if _SIGN[s].fullmatch(_plain(t))) for s in sorted(shown))
-        raise kind(what, rule="mixes decimal points and decimal commas", value=examples, fix="use points only")
-    sign = next(iter(shown), sign)
+    texts = cell_texts(column)
+    signs = find_decimal_signs(texts) if "," in sign or any("," in text for text in texts) else set()
+    if len(signs) > 1:
+        examples = " and ".join(
+            next(t for t in texts if _UNAMBIGUOUS_BY_SIGN[s].fullmatch(_normalize(t))) for s in sorted(signs)
+        )
+        raise error_class(what, rule="mixes decimal points and decimal commas", value=examples, fix="use points only")
+    sign = next(iter(signs), sign)
     if sign in ("", ",."):
-        unclear = re.compile(rf"[+-]?\d{{1,3}}[{sign or ','}]\d{{3}}")
-        if one := next((text for text in texts if unclear.fullmatch(text)), ""):
-            rule = f"may be {re.sub('[.,]', '', one)} or {one.replace(',', '.')}"
-            raise kind(what, rule=rule, value=repr(one), fix="write nothing between thousands, and points for decimals")
+        ambiguous = re.compile(rf"[+-]?\d{{1,3}}[{sign or ','}]\d{{3}}")
+        if example := next((text for text in texts if ambiguous.fullmatch(text)), ""):
+            rule = f"may be {re.sub('[.,]', '', example)} or {example.replace(',', '.')}"
+            raise error_class(
+                what, rule=rule, value=repr(example), fix="write nothing between thousands, and points for decimals"
+            )
         sign = ""
-    pointed = pd.Series([_pointed(text, sign) if text else "nan" for text in texts], dtype=object)
-    values = np.asarray(pd.to_numeric(pointed, errors="coerce"), np.float64)
-    wrong = next((text for text, value in zip(texts, values, strict=True) if text and not np.isfinite(value)), "")
-    if wrong:
+    normalized = pd.Series([_with_decimal_point(text, sign) if text else "nan" for text in texts], dtype=object)
+    values = np.asarray(pd.to_numeric(normalized, errors="coerce"), np.float64)
+    invalid = next((text for text, value in zip(texts, values, strict=True) if text and not np.isfinite(value)), "")
+    if invalid:
         rule = "must hold numbers, with a decimal point or, in the whole column, a decimal comma"
-        raise kind(what, rule=rule, value=repr(wrong))
+        raise error_class(what, rule=rule, value=repr(invalid))
     return values
 
 
-def _plain(text: str) -> str:
-    """Without spaces between thousands, and with the usual digits and signs."""
+def _normalize(text: str) -> str:
+    """Remove blanks and apostrophes between thousands, and convert digits and signs to ASCII."""
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("−", "-").strip()
-    return _GAPS.sub("", text) if " " in text or "'" in text or "’" in text else text
+    return _THOUSANDS_GAP.sub("", text) if " " in text or "'" in text or "’" in text else text
 
 
-def _pointed(text: str, sign: str) -> str:
-    """The number as Python writes it; "" where its thousands are not where they belong.
+def _with_decimal_point(text: str, sign: str) -> str:
+    """Return a number in Python's notation; "" if its thousands separators are misplaced.
 
     Examples
     --------
-    >>> _pointed("1.204,5", ","), _pointed("1 204,5", ","), _pointed("8,0312", "."), _pointed("−3", "")
-    ('1204.5', '1204.5', '', '-3')
+    >>> [_with_decimal_point(*pair) for pair in (("1.204,5", ","), ("1 204,5", ","), ("8,0312", "."), ("−3", ""))]
+    ['1204.5', '1204.5', '', '-3']
     """
-    text, other = _plain(text), "." if sign == "," else ","
+    text, other = _normalize(text), "." if sign == "," else ","
     if other in text:
-        whole, mark, fraction = text.partition(sign or ".")
-        if not re.fullmatch(rf"[+-]?\d{{1,3}}(?:{re.escape(other)}\d{{3}})+", whole) or other in fraction:
+        integer, mark, fraction = text.partition(sign or ".")
+        if not re.fullmatch(rf"[+-]?\d{{1,3}}(?:{re.escape(other)}\d{{3}})+", integer) or other in fraction:
             return ""
-        text = whole.replace(other, "") + mark + fraction
+        text = integer.replace(other, "") + mark + fraction
     return text.replace(",", ".")

@@ -1,4 +1,4 @@
-"""Tables as editors, spreadsheets and instruments save them → headings and cells of text."""
+"""Read tables from editors, spreadsheets and instruments into headings and cells of text."""
 
 import csv
 import datetime as dt
@@ -20,63 +20,65 @@ from .._files import expand_home
 from .._inputs.text import decoded
 from .._inputs.untrusted import understood, without_secrets
 from .._runtime.extras import assert_installed
-from .._storage.objects import is_url, folder_or_bucket
+from .._storage.objects import folder_or_bucket, is_url
 
-Known = Callable[[str], bool]
-"""Whether a cell is a heading that somebody asks for."""
-_HEAD = 100
-"""Lines among which the headings stand: above them are titles and notes."""
+IsHeading = Callable[[str], bool]
+"""A test whether a cell is the heading of a requested column."""
+_MAX_HEADER_LINES = 100
+"""Number of lines that are searched for the headings, which may follow titles and notes."""
 _SEPARATORS = (",", ";", "\t", "|", r"\s+")
 _SEP_LINE = re.compile(r'\s*"?sep=(.)"?[;,\t ]*\n', re.IGNORECASE)
-"""The first line with which Excel is told the separator."""
+"""The first line that declares the separator to Excel."""
 _OLD_EXCEL = b"\xd0\xcf\x11\xe0"
 _OPEN_QUOTE_FIX = "look for a quote without its end"
 
 
 class Sheet(NamedTuple):
-    """A table whose cells are text, "" where nothing stands."""
+    """A table whose cells are text, "" where empty."""
 
     headings: list[str]
     cells: pd.DataFrame
-    """Columns 0, 1, ... as the headings: those that are known."""
+    """The requested columns, labelled by their positions in `headings`."""
     separator: str
-    """What separates the cells in the file; "" in a workbook."""
-    commas: bool
-    """Whether cells can have commas in them."""
+    """The separator of cells in the file; "" for a workbook."""
+    has_commas: bool
+    """True if cells can contain commas."""
 
 
-def read_sheet(path: str | Path, known: Known, kind: type[OgiveError]) -> Sheet:
-    """Read a text file or a workbook of Excel; what it is, its content says.
+def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveError]) -> Sheet:
+    """Read a text file or an Excel workbook; the format is detected from the content.
 
     Parameters
     ----------
     path : path or URL
-    known : callable
-        Tells headings: the row with most of them has the names of the columns.
-    kind : type
-        Of the errors.
+    is_heading : callable
+        Recognises headings: the row with the most of them holds the names of the columns.
+    error_class : type
+        The class of the errors.
 
     Raises
     ------
     OgiveError
-        The file cannot be read, or is larger than `ogive.limits` says.
+        The file cannot be read, or is larger than `ogive.limits` allows.
     """
     path = expand_home(path)
     what = without_secrets(str(path))
-    data = _read_bytes(path, what, kind)
-    with understood(what, kind):
+    data = _read_bytes(path, what, error_class)
+    with understood(what, error_class):
         try:
             if data.startswith(b"PK\x03\x04"):
-                return _workbook(data, what, known, kind)
+                return _parse_workbook(data, what, is_heading, error_class)
             if data.startswith(_OLD_EXCEL):
-                raise kind(what, rule="is a workbook of Excel 2003 or older", fix="save it as .xlsx or as CSV UTF-8")
-            text = decoded(data, what, kind)
+                raise error_class(
+                    what, rule="is a workbook of Excel 2003 or older", fix="save it as .xlsx or as CSV UTF-8"
+                )
+            text = decoded(data, what, error_class)
             del data
-            return _text(text, what, known, kind)
+            return _parse_text(text, what, is_heading, error_class)
         except zipfile.BadZipFile as error:
-            raise kind(what, rule="cannot be read as a workbook", value=error, fix="save it again") from error
+            raise error_class(what, rule="cannot be read as a workbook", value=error, fix="save it again") from error
         except csv.Error as error:
-            raise kind(what, rule="cannot be read as a table", value=error, fix=_OPEN_QUOTE_FIX) from error
+            raise error_class(what, rule="cannot be read as a table", value=error, fix=_OPEN_QUOTE_FIX) from error
 
 
 def read_rows(path: str | Path, error_class: type[OgiveError]) -> list[list[str]]:
@@ -110,7 +112,7 @@ def read_rows(path: str | Path, error_class: type[OgiveError]) -> list[list[str]
     return [row + [""] * (width - len(row)) for row in rows]
 
 
-def _read_bytes(path: str | Path, what: str, kind: type[OgiveError]) -> bytes:
+def _read_bytes(path: str | Path, what: str, error_class: type[OgiveError]) -> bytes:
     """Read a local or remote file within the size limit of tables."""
     try:
         if is_url(path):
@@ -120,40 +122,40 @@ def _read_bytes(path: str | Path, what: str, kind: type[OgiveError]) -> bytes:
             limits.TABLE_BYTES.check(Path(path).stat().st_size, what)
             data = Path(path).read_bytes()
     except FileNotFoundError as error:
-        raise kind(what, rule="does not exist", fix="choose another path") from error
+        raise error_class(what, rule="does not exist", fix="choose another path") from error
     except OSError as error:
-        raise kind(what, rule=f"cannot be read: {error}") from error
+        raise error_class(what, rule=f"cannot be read: {error}") from error
     limits.TABLE_BYTES.check(len(data), what)
     return data
 
 
-def _text(text: str, path: str, known: Known, kind: type[OgiveError]) -> Sheet:
-    given = _SEP_LINE.match(text)
-    start = given.end() if given else 0
-    _assert_lines(text, path)
-    most, separator, end = (0, 0), ",", start
+def _parse_text(text: str, path: str, is_heading: IsHeading, error_class: type[OgiveError]) -> Sheet:
+    declared = _SEP_LINE.match(text)
+    start = declared.end() if declared else 0
+    _check_line_lengths(text, path)
+    best_score, separator, end = (0, 0), ",", start
     headings: list[str] = []
-    for candidate in [str(given[1])] if given else _SEPARATORS:
-        if candidate == r"\s+" and most[0] > 1:
-            break  # blanks are letters of names
-        for k, (after, row) in enumerate(_rows(text, start, candidate, path)):
-            # Where no heading is known, the first line has them.
-            score = (sum(map(known, row)), 0 if k else len(row))
-            if score > most:
-                most, separator, end, headings = score, candidate, after, row
+    for candidate in [str(declared[1])] if declared else _SEPARATORS:
+        if candidate == r"\s+" and best_score[0] > 1:
+            break  # the blanks are parts of headings
+        for k, (row_end, row) in enumerate(_first_rows(text, start, candidate, path)):
+            # If no heading is recognised, the first line holds the headings.
+            score = (sum(map(is_heading, row)), 0 if k else len(row))
+            if score > best_score:
+                best_score, separator, end, headings = score, candidate, row_end, row
     while headings and not headings[-1].strip():
         headings = headings[:-1]
     if not headings:
-        raise kind(path, rule="has no table", fix="choose another file")
-    if _are_numbered(list(islice(_rows(text, end, separator, path), _HEAD)), len(headings)):
+        raise error_class(path, rule="has no table", fix="choose another file")
+    if _are_numbered(list(islice(_first_rows(text, end, separator, path), _MAX_HEADER_LINES)), len(headings)):
         headings = ["", *headings]
-    # One column more than there are headings, for separators at the ends of rows; a first row makes it.
+    # One column more than there are headings, for trailing separators; a padding row sets that width.
     width = len(headings) + 1
-    first = (" " if separator == r"\s+" else separator).join(["_"] * width)
-    body = f"{first}\n{text[end:]}".encode()
-    commas = (b'"' if separator == "," else b",") in body
+    padding_row = (" " if separator == r"\s+" else separator).join(["_"] * width)
+    body = f"{padding_row}\n{text[end:]}".encode()
+    has_commas = (b'"' if separator == "," else b",") in body
     del text
-    used = [k for k, heading in enumerate(headings) if known(heading)]
+    used = [k for k, heading in enumerate(headings) if is_heading(heading)]
     cells = (
         pd.read_csv(
             io.BytesIO(body),
@@ -173,16 +175,16 @@ def _text(text: str, path: str, known: Known, kind: type[OgiveError]) -> Sheet:
         .iloc[1:]
         .fillna("")
     )
-    wide = ~_are_blank(cells[width - 1])
-    if wide.any():
-        shown = " ".join(cells[wide].iloc[0])
+    too_wide = ~_are_blank(cells[width - 1])
+    if too_wide.any():
+        example = " ".join(cells[too_wide].iloc[0])
         fix = "name every column; put numbers with decimal commas in quotes, or separate cells by semicolons"
-        raise kind(path, rule="a row has more cells than there are headings", value=shown, fix=fix)
-    return Sheet(headings, _filled(cells[used]), separator, commas)
+        raise error_class(path, rule="a row has more cells than there are headings", value=example, fix=fix)
+    return Sheet(headings, _drop_empty_rows(cells[used]), separator, has_commas)
 
 
-def _rows(text: str, start: int, separator: str, path: str) -> Iterator[tuple[int, list[str]]]:
-    """The first rows, each with the place in the text where it ends."""
+def _first_rows(text: str, start: int, separator: str, path: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the first rows, each with the position in the text where it ends."""
     ends = [start]
 
     def lines() -> Iterator[str]:
@@ -193,70 +195,70 @@ def _rows(text: str, start: int, separator: str, path: str) -> Iterator[tuple[in
             yield line
 
     if separator == r"\s+":
-        for line in islice(lines(), _HEAD):
+        for line in islice(lines(), _MAX_HEADER_LINES):
             yield ends[-1], line.split()
         return
-    for row in islice(csv.reader(lines(), delimiter=separator, skipinitialspace=True), _HEAD):
+    for row in islice(csv.reader(lines(), delimiter=separator, skipinitialspace=True), _MAX_HEADER_LINES):
         if any(cell.strip() for cell in row):
             yield ends[-1], row
 
 
 def _are_numbered(rows: list[tuple[int, list[str]]], width: int) -> bool:
-    """Whether rows begin with their number, which has no heading: so R writes them."""
+    """Return whether each row begins with its number, in a column without a heading, as R writes them."""
     numbered = all(len(row) == width + 1 and row[0] == str(k) for k, (_, row) in enumerate(rows, 1))
     return numbered and any(row[-1].strip() for _, row in rows)
 
 
-def _assert_lines(text: str, path: str) -> None:
-    """Refuse endless lines, before anything looks at their cells."""
-    most, at = limits.TABLE_LINE.most, 0
-    while len(text) - at > most:
-        end = text.rfind("\n", at, at + most + 1)
+def _check_line_lengths(text: str, path: str) -> None:
+    """Refuse overlong lines before their cells are parsed."""
+    max_length, position = limits.TABLE_LINE.most, 0
+    while len(text) - position > max_length:
+        end = text.rfind("\n", position, position + max_length + 1)
         if end < 0:
-            end = text.find("\n", at)
-            limits.TABLE_LINE.check((len(text) if end < 0 else end) - at, path)
-        at = end + 1
+            end = text.find("\n", position)
+            limits.TABLE_LINE.check((len(text) if end < 0 else end) - position, path)
+        position = end + 1
 
 
-def _workbook(data: bytes, path: str, known: Known, kind: type[OgiveError]) -> Sheet:
-    """The sheet of a workbook that has the headings."""
+def _parse_workbook(data: bytes, path: str, is_heading: IsHeading, error_class: type[OgiveError]) -> Sheet:
+    """Read the sheet of a workbook that has the requested headings."""
     with zipfile.ZipFile(io.BytesIO(data)) as parts:
         if "xl/workbook.xml" not in parts.namelist():
-            raise kind(path, rule="is no table but an archive", fix="save it as .xlsx or as CSV UTF-8")
+            raise error_class(path, rule="is no table but an archive", fix="save it as .xlsx or as CSV UTF-8")
         limits.TABLE_BYTES.check(sum(part.file_size for part in parts.infolist()), f"{path}, unpacked")
-    assert_installed(path, "openpyxl", extra="excel", error=kind)
+    assert_installed(path, "openpyxl", extra="excel", error=error_class)
     import openpyxl
 
     book = openpyxl.load_workbook(io.BytesIO(data), read_only=True, data_only=True)
     sheets: dict[str, tuple[int, list[list[str]]]] = {}
     for sheet in book.worksheets:
         sheet.reset_dimensions()  # some programs write wrong ones
-        rows = [_trimmed(map(_written, row)) for row in sheet.iter_rows(values_only=True)]
-        scores = [sum(map(known, row)) for row in rows[:_HEAD]]
+        rows = [_trim_row(map(_format_cell, row)) for row in sheet.iter_rows(values_only=True)]
+        scores = [sum(map(is_heading, row)) for row in rows[:_MAX_HEADER_LINES]]
         best = max(scores, default=0)
         if best or (rows and not sheets):
             sheets[sheet.title] = (best, rows[scores.index(best) :])
-    most = max((score for score, _ in sheets.values()), default=0)
-    same = [title for title, (score, _) in sheets.items() if score == most]
-    if len(same) > 1:
+    best_score = max((score for score, _ in sheets.values()), default=0)
+    best_titles = [title for title, (score, _) in sheets.items() if score == best_score]
+    if len(best_titles) > 1:
         fix = "save the one wanted as CSV"
-        raise kind(path, rule="must have one sheet with these columns", value=listed(same), fix=fix)
-    if not same or not sheets[same[0]][1][0]:
-        raise kind(path, rule="has no table", fix="choose another file")
-    headings, body = sheets[same[0]][1][0], sheets[same[0]][1][1:]
+        raise error_class(path, rule="must have one sheet with these columns", value=listed(best_titles), fix=fix)
+    if not best_titles or not sheets[best_titles[0]][1][0]:
+        raise error_class(path, rule="has no table", fix="choose another file")
+    headings, body = sheets[best_titles[0]][1][0], sheets[best_titles[0]][1][1:]
     limits.TABLE_COLUMNS.check(len(headings), path)
-    used = [k for k, heading in enumerate(headings) if known(heading)]
+    used = [k for k, heading in enumerate(headings) if is_heading(heading)]
     cells = pd.DataFrame([[row[k] if k < len(row) else "" for k in used] for row in body], columns=used, dtype=object)
-    return Sheet(headings, _filled(cells), "", True)
+    return Sheet(headings, _drop_empty_rows(cells), "", True)
 
 
-def _written(cell: Any) -> str:
-    """A cell of a workbook as text.
+def _format_cell(cell: Any) -> str:
+    """Return a cell of a workbook as text.
 
     Examples
     --------
-    >>> _written(dt.datetime(2021, 6, 3)), _written(2.0), _written("01"), _written(None), _written(dt.time(12, 30))
-    ('2021-06-03T00:00:00', '2', '01', '', '12:30:00')
+    >>> [_format_cell(cell) for cell in (dt.datetime(2021, 6, 3), 2.0, "01", None, dt.time(12, 30))]
+    ['2021-06-03T00:00:00', '2', '01', '', '12:30:00']
     """
     if isinstance(cell, dt.datetime | dt.date | dt.time):
         return cell.isoformat()
@@ -265,15 +267,15 @@ def _written(cell: Any) -> str:
     return "" if cell is None else str(cell)
 
 
-def _trimmed(row: Iterable[str]) -> list[str]:
+def _trim_row(row: Iterable[str]) -> list[str]:
     cells = list(row)
     while cells and not cells[-1].strip():
         cells.pop()
     return cells
 
 
-def _filled(cells: pd.DataFrame) -> pd.DataFrame:
-    """Without the rows in which nothing stands."""
+def _drop_empty_rows(cells: pd.DataFrame) -> pd.DataFrame:
+    """Drop the rows in which all cells are blank."""
     empty = np.ones(len(cells), bool)
     for _, column in cells.items():
         empty[empty] = _are_blank(column[empty])
