@@ -1,4 +1,4 @@
-"""Messages quote what was given in part, and keep their fix whole."""
+"""Messages shorten long input, never their fix, and keep their parts."""
 
 import pickle
 import shlex
@@ -21,17 +21,17 @@ PASTED = "8.00001 46.40000 " * 3000
 )
 def test_a_message_quotes_200_characters(value: Any) -> None:
     """Of a text, of the entries of a list, and of what another library says."""
-    told = str(OgiveError("aoi", rule="must be an area", value=value))
-    assert told.startswith("aoi: must be an area (found ")
-    assert len(told) <= len("aoi: must be an area (found )") + 200
+    message = str(OgiveError("aoi", rule="must be an area", value=value))
+    assert message.startswith("aoi: must be an area (found ")
+    assert len(message) <= len("aoi: must be an area (found )") + 200
 
 
 def test_a_thing_that_is_its_own_text_is_cut_as_well() -> None:
     """Its beginning and its end stay, so that a path still names its file."""
-    told = str(OgiveError(f"file /data/{PASTED}/run.yaml", rule="must exist"))
-    assert told.startswith("file /data/8.00001")
-    assert told.endswith("/run.yaml: must exist")
-    assert len(told) <= 200 + len(": must exist")
+    message = str(OgiveError(f"file /data/{PASTED}/run.yaml", rule="must exist"))
+    assert message.startswith("file /data/8.00001")
+    assert message.endswith("/run.yaml: must exist")
+    assert len(message) <= 200 + len(": must exist")
 
 
 def test_a_list_has_five_entries() -> None:
@@ -59,16 +59,16 @@ def test_folders_do_not_crowd_out_what_a_library_says(tmp_path, depth) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "kept"),
+    ("path", "shortened"),
     [
         ("https://archive.org" + "/tiles" * 40 + "/B08.tif", "https://archive.org/.../B08.tif"),
         ("C:" + r"\My Documents" * 20 + r"\B08.tif", r"C:/...\B08.tif"),
         ("/data/tiles/32/B08.tif", "/data/tiles/32/B08.tif"),
     ],
 )
-def test_host_and_file_stay_of_a_long_path(path, kept) -> None:
+def test_host_and_file_stay_of_a_long_path(path, shortened) -> None:
     error = OgiveError("scene", value=OSError(f"{path} is not {path}"))
-    assert str(error) == f"scene (found {kept} is not {kept})"
+    assert str(error) == f"scene (found {shortened} is not {shortened})"
 
 
 def test_a_reason_that_rasterio_leaves_to_the_traceback_is_told(tmp_path) -> None:
@@ -93,7 +93,7 @@ def test_a_fix_is_never_cut() -> None:
 
 
 def test_an_error_comes_back_from_a_worker_unchanged() -> None:
-    """With its attributes; pickling makes it anew from its message."""
+    """With its attributes; unpickling does not shorten the message again."""
     sent = ReadError("scene " + "a" * 180, scene="a", permanent=True, rule="must be readable " * 10, value=[1] * 9)
     back = pickle.loads(pickle.dumps(sent))
     assert (type(back), str(back), back.scene, back.permanent) == (ReadError, str(sent), "a", True)

@@ -28,9 +28,8 @@ _SEE_CAUSE = " See previous exception for details."
 _FOLDERS = re.compile(r"""(?<!/)(?:[/\\][^/\\'":\n]*[^/\\'":\s]){2,}(?=[/\\])""")
 _short_repr = reprlib.Repr()
 _short_repr.maxstring = _short_repr.maxother = _short_repr.maxlong = QUOTED
-_short_repr.maxlist = _short_repr.maxtuple = _short_repr.maxset = _short_repr.maxfrozenset = _short_repr.maxdict = (
-    ENTRIES
-)
+_short_repr.maxlist = _short_repr.maxtuple = _short_repr.maxdict = ENTRIES
+_short_repr.maxset = _short_repr.maxfrozenset = ENTRIES
 
 
 class Quoted(str):

@@ -1,7 +1,7 @@
 """Why a pixel is or is not valid: one bit for each reason, the same bits from the kernel to the series.
 
 `flag` is a CF bit field (`flag_masks`, `flag_meanings`), uint16. 0 means valid and measured. Bits in `WARNINGS`
-leave the value standing; any other bit means that the value is NaN. A block that was never computed reads
+keep the value; any other bit means that the value is NaN. A block that was never computed reads
 `NOT_COMPUTED`, because that is the fill value of the variable in the store: "no match" and "not done" never look alike.
 """
 
@@ -17,8 +17,8 @@ NO_DATA = 2
 FLAT = 4
 """The chip has no texture."""
 RIM = 8
-"""The correlation peak lies on the rim of the search window, or beside displacements that the masks forbid: the true
-motion may lie beyond."""
+"""The correlation peak lies on the edge of the search window, or next to displacements that the masks forbid: the true
+motion may be larger."""
 LOW_CORRELATION = 16
 AMBIGUOUS = 32
 """The second peak is almost as high as the first."""
@@ -43,11 +43,11 @@ SCREENED = 16384
 NOT_COMPUTED = 32768
 """The block was never computed; the fill value of `flag`."""
 UNREADABLE = NO_DATA | NOT_COMPUTED
-"""A scene of the pair cannot be read, for good. All sixteen bits are taken, and these two never meet otherwise: whoever
-reads them one by one learns that nothing was computed for want of data."""
+"""A scene of the pair is permanently unreadable. All sixteen bits are taken, and these two never occur together
+otherwise. Read separately, they still mean that nothing was computed for lack of data."""
 RANDOM_MATCHES = GAP | OUTLIER
-"""Inversion: the matches of this time are random, as on open water. These two bits never meet otherwise either; read
-one by one, they mean a gap that outliers have left."""
+"""Inversion: the matches of this time are random, as on open water. These two bits never occur together
+otherwise; read separately, they mean a gap left by outliers."""
 _COMBINED = (UNREADABLE, RANDOM_MATCHES)
 
 MEANINGS: dict[int, str] = {
@@ -74,7 +74,7 @@ WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 
 
 def attributes() -> dict[str, Any]:
-    """CF attributes of a `flag` variable.
+    """Return the CF attributes of a `flag` variable.
 
     Examples
     --------
@@ -92,7 +92,7 @@ def attributes() -> dict[str, Any]:
 
 
 def has(flag: Any, reason: int) -> Any:
-    """True where a flag gives this reason.
+    """Test where a flag includes this reason.
 
     Parameters
     ----------
@@ -111,7 +111,7 @@ def has(flag: Any, reason: int) -> Any:
 
 
 def explain(value: int) -> list[str]:
-    """The reasons in one flag value.
+    """List the reasons in one flag value.
 
     Examples
     --------
@@ -122,7 +122,7 @@ def explain(value: int) -> list[str]:
 
 
 def tally(flag: Any) -> dict[str, int]:
-    """How often each reason is set in an array of flags, in plain words, most frequent first.
+    """Count each reason in an array of flags, by its name in plain words, most frequent first.
 
     Examples
     --------
@@ -134,7 +134,7 @@ def tally(flag: Any) -> dict[str, int]:
 
 
 def invalid(flag: Any) -> Any:
-    """True where the flag says that the value is not valid: any bit that is not a warning, unless it was filled.
+    """Test where a value is invalid: a bit other than a warning is set, and the cell was not filled.
 
     Parameters
     ----------
@@ -149,7 +149,7 @@ def invalid(flag: Any) -> Any:
 
 
 def failed(flag: Any) -> Any:
-    """True where a cell was matched and the match was rejected; not where it is masked, outside or without texture.
+    """Test where a match was rejected; cells that are masked, outside or without texture were never matched.
 
     Parameters
     ----------
@@ -166,9 +166,9 @@ def failed(flag: Any) -> Any:
 
 
 def first_reason(flag: Any) -> NDArray[np.uint16]:
-    """The lowest bit that makes a pixel invalid: the first test in the chain that it failed; 0 = valid.
+    """Return the lowest bit that makes a pixel invalid, which is the first test that it failed; 0 = valid.
 
-    Reasons of two bits, such as a scene that cannot be read, come before all of them.
+    Reasons of two bits, such as an unreadable scene, take precedence.
 
     Examples
     --------

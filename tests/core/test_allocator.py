@@ -60,11 +60,11 @@ def test_freed_memory_is_kept_while_blocks_follow_each_other(tuning, is_kept, mo
 def test_the_option_keeps_matching_away_from_the_allocator(is_on, moving, tmp_path, monkeypatch) -> None:
     monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)
     heap = Mock()
-    monkeypatch.setattr(allocator, "_HEAP_OF_PROCESS", heap)
+    monkeypatch.setattr(allocator, "_retention", heap)
     cube, _ = moving(vy=0.5, vx=-0.6)
     velocity = og.track(cube, og.make_pairs(cube).iloc[:1], og.NCC())
     for run in (velocity.compute, lambda: og.write(velocity, tmp_path / "v.zarr", progress=False)):
         heap.reset_mock()
         with options.using(tune_allocator=is_on):
             run()
-        assert heap.keep.called == is_on
+        assert heap.acquire.called == is_on

@@ -21,18 +21,18 @@ def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: p
     expected = map_at(velocity, ["vx", "vy", "v"])
     lazy = velocity.chunk(mid_date=7, y=10, x=8)
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
-    most = 4 * velocity.sizes["mid_date"] * 9  # nine cells
-    monkeypatch.setattr(_chunks, "BLOCK_BYTES", most)
-    monkeypatch.setattr(_chunks, "AT_ONCE", 2 * most)
+    max_bytes = 4 * velocity.sizes["mid_date"] * 9  # nine cells
+    monkeypatch.setattr(_chunks, "BLOCK_BYTES", max_bytes)
+    monkeypatch.setattr(_chunks, "AT_ONCE", 2 * max_bytes)
     sizes, median = [], median_map.median_valid
 
-    def noted(values: np.ndarray) -> np.ndarray:
+    def recording_median(values: np.ndarray) -> np.ndarray:
         sizes.append(values.nbytes)
         return median(values)
 
-    monkeypatch.setattr(median_map, "median_valid", noted)
+    monkeypatch.setattr(median_map, "median_valid", recording_median)
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
-    assert 0 < max(sizes) <= most
+    assert 0 < max(sizes) <= max_bytes
     assert sum(sizes) == 2 * velocity["vx"].nbytes
 
 

@@ -1,4 +1,4 @@
-"""How much of everything is taken, and what is said of more."""
+"""Input beyond a limit ends in a short error, and the manual lists all limits."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ def test_the_documentation_has_the_table() -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_more_is_refused_soon_and_in_little_memory(name: str, tmp_path: Path) -> None:
     assert set(PAST) == set(NAMES)
-    said = programs.run(PROGRAM, name, tmp_path)
-    most = 100 if name == "FOLDER" else getattr(limits, name).most
-    assert f"{most:,} " in said + " "
-    assert len(said) < 1000
+    message = programs.run(PROGRAM, name, tmp_path)
+    maximum = 100 if name == "FOLDER" else getattr(limits, name).most
+    assert f"{maximum:,} " in message + " "
+    assert len(message) < 1000

@@ -25,9 +25,9 @@ SOURCES: dict[str, Any] = {
 
 @pytest.mark.parametrize("name", SOURCES)
 def test_every_parameter_has_a_help_of_its_own(name: str) -> None:
-    found = parameters(SOURCES[name])
-    assert found
-    for parameter in found:
+    parsed = parameters(SOURCES[name])
+    assert parsed
+    for parameter in parsed:
         assert len(parameter.help) > 10, parameter.name
         assert "As for" not in parameter.help
         assert "As in" not in parameter.help
@@ -36,19 +36,19 @@ def test_every_parameter_has_a_help_of_its_own(name: str) -> None:
 @pytest.mark.parametrize("name", KERNELS)
 def test_defaults_and_choices_are_those_of_the_class(name: str) -> None:
     kind: Any = KERNELS[name]
-    found = {p.name: p for p in parameters(kind)}
-    assert kind(**{p.name: p.default for p in found.values()}) == kind()
-    for parameter in found.values():
+    parsed = {p.name: p for p in parameters(kind)}
+    assert kind(**{p.name: p.default for p in parsed.values()}) == kind()
+    for parameter in parsed.values():
         # These two have rules of their own with the other defaults, or the machine.
         for choice in () if parameter.name in ("refine", "backend") else parameter.choices:
             assert getattr(kind(**{parameter.name: choice}), parameter.name) == choice
 
 
 def test_units_and_kinds() -> None:
-    found = {p.name: p for p in parameters(og.NCC)}
-    assert (found["search"].unit, found["search"].kind) == ("px", int)
-    assert found["min_correlation"].unit == ""  # [1] is none
-    assert "orientation" in found["enhance"].choices
+    parsed = {p.name: p for p in parameters(og.NCC)}
+    assert (parsed["search"].unit, parsed["search"].kind) == ("px", int)
+    assert parsed["min_correlation"].unit == ""  # [1] is none
+    assert "orientation" in parsed["enhance"].choices
     assert {p.name: p.unit for p in parameters(og.PairRules)}["max_sun_difference"] == "degrees"
 
 

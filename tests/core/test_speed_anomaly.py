@@ -46,15 +46,15 @@ def clouded(series: xr.Dataset) -> xr.Dataset:
 
 def steps(ratio: np.ndarray) -> np.ndarray:
     """Differences between neighbours."""
-    found = np.concatenate([np.diff(ratio, axis=axis).ravel() for axis in (0, 1)])
-    return np.abs(found[np.isfinite(found)])
+    steps = np.concatenate([np.diff(ratio, axis=axis).ravel() for axis in (0, 1)])
+    return np.abs(steps[np.isfinite(steps)])
 
 
 @pytest.mark.parametrize("sample", [2**22, 5000], ids=["whole", "thinned"])
 @pytest.mark.parametrize("time", ["time", "mid_date"])
 def test_gaps_make_no_steps_in_a_map_over_time(year, time: str, sample: int, monkeypatch) -> None:
     """On the demo's glacier, of a series and of pairs."""
-    monkeypatch.setitem(median_map._SAMPLE, time, sample)
+    monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, time, sample)
     series, true, fast = year
     gappy = clouded(series)
     plain = np.hypot(*(np.nanmedian(gappy[name].values, axis=0) for name in ("vx", "vy")))
@@ -101,7 +101,7 @@ def test_stray_vectors_of_clouded_pairs_do_not_speed_up_the_map(year) -> None:
 
 
 def test_thinned_pairs_give_the_same_map_in_any_blocks(year, monkeypatch) -> None:
-    monkeypatch.setitem(median_map._SAMPLE, "mid_date", 5000)
+    monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, "mid_date", 5000)
     monkeypatch.setattr(_chunks, "AT_ONCE", 50_000)
     pairs = clouded(year[0]).rename(time="mid_date")
     whole, lazy = (map_at(cube, ["v"], adjust_pairs=True) for cube in (pairs, pairs.chunk(mid_date=8, y=25, x=31)))
@@ -114,7 +114,7 @@ def test_median_and_profile_never_hold_the_whole_cube(time: str, monkeypatch) ->
     box = GeoBox.from_bbox((5e5, 5e6, 5e5 + 12_800, 5e6 + 12_800), "EPSG:32632", resolution=100)
     component = (time, "y", "x"), dask.array.ones((400, 128, 128), dtype=np.float32, chunks=(400, 16, 128))
     cube = xr.Dataset({"vx": component, "vy": component}, grid.georeference(box))
-    monkeypatch.setitem(median_map._SAMPLE, time, 2**16)
+    monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, time, 2**16)
     profile = view.speed_profile  # imported before memory is counted
     tracemalloc.start()
     try:

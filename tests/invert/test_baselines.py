@@ -113,7 +113,7 @@ def test_chunks_and_selections_do_not_matter():
 @pytest.mark.parametrize("adjust", [False, True])
 @pytest.mark.parametrize("sample", [2**22, 2000])
 def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample, monkeypatch):
-    monkeypatch.setitem(median_map._SAMPLE, "mid_date", sample)
+    monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, "mid_date", sample)
     velocity = velocity_of(900.0, success=0.2)
     velocity = velocity.isel(mid_date=(velocity["days"] > 100) | (velocity["days"] == 50))
     assert (velocity["vx"].median("mid_date") < 700).mean() > 0.9

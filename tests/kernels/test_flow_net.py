@@ -236,14 +236,14 @@ def test_a_store_says_which_weights_made_it(moving) -> None:
 @pytest.mark.parametrize(
     ("spoiled", "message"),
     [
-        ("{", "holds what cannot be understood"),
-        ("[]", "holds what cannot be understood"),
-        ('{"kernel": "flow_net"}', "holds what cannot be understood"),
+        ("{", "has content that cannot be parsed"),
+        ("[]", "has content that cannot be parsed"),
+        ('{"kernel": "flow_net"}', "has content that cannot be parsed"),
         ('{"kernel": "oracle"}', "must be those of flow_net"),
         ({"passes": 1000000}, "figures up to 100"),
         ({"spread": float("nan")}, "figures up to 100"),
-        ({"reach": "far"}, "holds what cannot be understood"),
-        ({"sha256": {}}, "holds what cannot be understood"),
+        ({"reach": "far"}, "has content that cannot be parsed"),
+        ({"sha256": {}}, "has content that cannot be parsed"),
     ],
 )
 def test_a_spoiled_card_is_refused(tmp_path, spoiled, message) -> None:

@@ -1,4 +1,4 @@
-"""Affine transforms applied and joined: old releases of `affine` know `*` only, later ones will know `@` only."""
+"""Affine transforms without operators: old releases of `affine` have only `*`, future ones will have only `@`."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ from affine import Affine
 
 
 def placed(transform: Affine, x: Any, y: Any) -> tuple[Any, Any]:
-    """Where a transform puts a point, or arrays of them.
+    """Apply an affine transform to scalar or array coordinates.
 
     Examples
     --------
@@ -16,14 +16,14 @@ def placed(transform: Affine, x: Any, y: Any) -> tuple[Any, Any]:
     return transform.a * x + transform.b * y + transform.c, transform.d * x + transform.e * y + transform.f
 
 
-def joined(last: Affine, first: Affine) -> Affine:
-    """One transform that does what two do, one after the other.
+def joined(outer: Affine, inner: Affine) -> Affine:
+    """Return the transform that applies `inner`, then `outer`.
 
     Examples
     --------
     >>> joined(Affine.scale(10), Affine.translation(3, 2))[:6]
     (10.0, 0.0, 30.0, 0.0, 10.0, 20.0)
     """
-    c, f = placed(last, first.c, first.f)
-    rows = ((last.a, last.b, c), (last.d, last.e, f))
-    return Affine(*(v for a, b, shift in rows for v in (a * first.a + b * first.d, a * first.b + b * first.e, shift)))
+    c, f = placed(outer, inner.c, inner.f)
+    rows = ((outer.a, outer.b, c), (outer.d, outer.e, f))
+    return Affine(*(v for a, b, shift in rows for v in (a * inner.a + b * inner.d, a * inner.b + b * inner.e, shift)))

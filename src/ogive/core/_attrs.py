@@ -1,7 +1,7 @@
-"""Attributes of results.
+"""CF attributes of results.
 
-Arithmetic in xarray hands on those of all its operands: a flag that came from a speed is in metres a year. So each step
-that computes a variable says itself what the variable is.
+Arithmetic in xarray propagates the attributes of all operands, so a flag derived from a speed would be in metres a
+year. Each step therefore sets the attributes of the variables that it computes.
 """
 
 from collections.abc import Mapping
@@ -13,11 +13,11 @@ import xarray as xr
 from .. import flags
 
 RATE = {"units": "meter/year", "grid_mapping": "mapping"}
-"""Of a map of velocities or of their errors."""
+"""Attributes of a map of velocities or of their errors."""
 TIME = {"standard_name": "time", "axis": "T"}
-"""Of the one coordinate that is the time of a dataset. Readers of the CF conventions refuse two of them."""
+"""Attributes of a dataset's time coordinate. CF readers refuse a dataset with two such coordinates."""
 UTC = {"units_metadata": "leap_seconds: utc"}
-"""Of dates in netCDF, which may count seconds that no clock has shown."""
+"""Attributes of dates in netCDF, which declare how leap seconds are counted."""
 ATTRIBUTES: dict[str, dict[str, Any]] = {
     "vx": {"units": "meter/year", "standard_name": "land_ice_surface_x_velocity", "long_name": "velocity along x"},
     "vy": {"units": "meter/year", "standard_name": "land_ice_surface_y_velocity", "long_name": "velocity along y"},
@@ -65,7 +65,7 @@ ATTRIBUTES: dict[str, dict[str, Any]] = {
         "description": "as vx_error, for vy",
     },
 }
-"""Of the variables of a velocity; that of `flag` is in `flags.attributes`."""
+"""Attributes of the variables of a velocity; those of `flag` come from `flags.attributes`."""
 PAIR_ATTRIBUTES: dict[str, dict[str, Any]] = {
     "mid_date": {"long_name": "middle of the pair plus the date of image 1 as YYMMDD microseconds; not unique", **TIME},
     "date_center": {"long_name": "middle of the pair"},
@@ -85,13 +85,13 @@ PAIR_ATTRIBUTES: dict[str, dict[str, Any]] = {
         for k in (1, 2)
     },
 }
-"""Of the coordinates of a velocity along `mid_date`."""
+"""Attributes of the coordinates of a velocity along `mid_date`."""
 ORBITS = ("orbit_img1", "orbit_img2")
 """Coordinates that the first stores of schema 3, and all older ones, lack."""
 
 
 def of_map(name: str) -> dict[str, Any]:
-    """What a variable of a velocity says of itself where it is a map.
+    """Return the attributes of a velocity variable, with its grid mapping.
 
     Examples
     --------
@@ -102,7 +102,7 @@ def of_map(name: str) -> dict[str, Any]:
 
 
 def labelled(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
-    """An xr.DataArray, or what a function of numpy has made of one, with these attributes and no others.
+    """Return a shallow copy of a DataArray with exactly these attributes; typed to accept the result of a ufunc.
 
     Examples
     --------
@@ -116,7 +116,7 @@ def labelled(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
 
 
 def flag_attributes(flag: xr.DataArray) -> dict[str, Any]:
-    """What an array of flags says, whatever a store of an earlier version says of it; its coordinate system stays.
+    """Return the current attributes of a flag variable. Of those in an older store, only the grid mapping is retained.
 
     Examples
     --------

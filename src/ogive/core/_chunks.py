@@ -1,4 +1,4 @@
-"""Blocks that hold all pairs, or all times, of a few cells: a median, a mosaic or an inversion needs them together."""
+"""Chunking for reductions over time: a median, a mosaic or an inversion needs all pairs of a cell in one block."""
 
 from collections.abc import Callable, Mapping
 from itertools import accumulate, product
@@ -10,15 +10,15 @@ import numpy as np
 import xarray as xr
 
 AT_ONCE = 2**27
-"""Most memory for all pairs of the blocks that are computed together, of one variable."""
+"""Maximum size of one variable in a batch of blocks that are computed together [bytes]."""
 Array = TypeVar("Array", xr.DataArray, xr.Variable)
 BLOCK_BYTES = 2**27
-"""Most memory for all pairs of the cells of a block, of one variable. Several variables and their copies take ten times
-as much. Smaller blocks decode the same chunks more often."""
+"""Maximum size of one variable in a block with all pairs. Several variables and their copies take ten times as much.
+Smaller blocks decode the same chunks more often."""
 
 
 def uncut(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Array:
-    """A lazy array in blocks that are not cut along time; one in memory as it is.
+    """Rechunk a lazy array to a single chunk along time. An array in memory is returned unchanged.
 
     Parameters
     ----------
@@ -26,7 +26,7 @@ def uncut(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Ar
     time : str
         `mid_date` or `time`.
     cells : mapping, optional
-        Chunks along `y` and `x`; by default they stay, cut evenly where a block would be larger than `BLOCK_BYTES`.
+        Chunks along `y` and `x`; by default the current ones, split evenly where a block would exceed `BLOCK_BYTES`.
 
     Examples
     --------
@@ -42,28 +42,28 @@ def uncut(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Ar
     return array.chunk({time: -1, **cells})
 
 
-def few_cells(chunks: Mapping[str, tuple[int, ...]], pairs: int) -> dict[str, tuple[int, ...]]:
-    """Chunks along `y` and `x`, cut evenly until all pairs of a block fit into `BLOCK_BYTES`.
+def few_cells(chunks: Mapping[str, tuple[int, ...]], n_pairs: int) -> dict[str, tuple[int, ...]]:
+    """Split chunks along `y` and `x` evenly until a block with all pairs fits into `BLOCK_BYTES`.
 
-    All are of one size but the last, as those of a store must be.
+    All chunks but the last have the same size, as Zarr requires.
 
     Examples
     --------
     >>> few_cells({"y": (128, 60), "x": (128,)}, 2000), few_cells({"y": (128, 116), "x": (128,)}, 8000)
     ({'y': (128, 60), 'x': (128,)}, {'y': (64, 64, 64, 52), 'x': (64, 64)})
     """
-    side = side_of_blocks(pairs, BLOCK_BYTES)
-    return {name: sizes if max(sizes) <= side else _evenly(sizes, side) for name, sizes in chunks.items()}
+    side = side_of_blocks(n_pairs, BLOCK_BYTES)
+    return {name: sizes if max(sizes) <= side else _split_evenly(sizes, side) for name, sizes in chunks.items()}
 
 
-def _evenly(sizes: tuple[int, ...], most: int) -> tuple[int, ...]:
-    """The largest chunk in equal parts, and all of the axis in parts of that size."""
-    part, length = ceil(max(sizes) / ceil(max(sizes) / most)), sum(sizes)
-    return tuple(min(part, length - start) for start in range(0, length, part))
+def _split_evenly(sizes: tuple[int, ...], max_size: int) -> tuple[int, ...]:
+    """Split the largest chunk into equal parts, and chunk the entire axis by that size."""
+    size, length = ceil(max(sizes) / ceil(max(sizes) / max_size)), sum(sizes)
+    return tuple(min(size, length - start) for start in range(0, length, size))
 
 
-def in_memory(dataset: xr.Dataset, time: str, maps: Callable[[xr.Dataset], xr.Dataset]) -> xr.Dataset:
-    """Maps that need all pairs of their cells, computed: some blocks of cells at a time, whose memory is free again.
+def in_memory(dataset: xr.Dataset, time: str, reduce: Callable[[xr.Dataset], xr.Dataset]) -> xr.Dataset:
+    """Compute a reduction over time, one batch of blocks after another, so that memory stays bounded.
 
     Parameters
     ----------
@@ -71,8 +71,8 @@ def in_memory(dataset: xr.Dataset, time: str, maps: Callable[[xr.Dataset], xr.Da
         dims (time, y, x), lazy or not.
     time : str
         `mid_date` or `time`.
-    maps : callable
-        Makes lazy variables on (y, x) of a dataset; each cell must depend on itself alone.
+    reduce : callable
+        Turns a dataset into lazy variables on (y, x); no cell may depend on another one.
 
     Examples
     --------
@@ -80,65 +80,65 @@ def in_memory(dataset: xr.Dataset, time: str, maps: Callable[[xr.Dataset], xr.Da
     >>> in_memory(cube, "time", lambda ds: ds.max("time"))["v"].values.tolist()
     [[8.0, 9.0], [10.0, 11.0]]
     """
-    whole = maps(dataset)
-    blocks = _places(dataset, time)
-    cells = max(prod(part.stop - part.start for part in place.values()) for place in blocks)
-    at_once = max(1, AT_ONCE // (4 * cells * dataset.sizes[time]))
-    if len(blocks) <= at_once:
-        return whole.compute()
-    filled = {name: np.empty(variable.shape, variable.dtype) for name, variable in whole.data_vars.items()}
-    for k in range(0, len(blocks), at_once):
-        places = blocks[k : k + at_once]
-        parts = [maps(dataset.isel(place)) for place in places]
-        # As arrays: of several datasets together, dask forgets steps that are results, too.
-        done = iter(dask.base.compute(*(part[name].data for part in parts for name in filled)))
-        for place in places:
-            for name, values in filled.items():
-                values[tuple(place.get(str(d), slice(None)) for d in whole[name].dims)] = next(done)
-    return whole.copy(data=filled)
+    template = reduce(dataset)
+    blocks = _block_indexers(dataset, time)
+    cells_per_block = max(prod(span.stop - span.start for span in block.values()) for block in blocks)
+    batch_size = max(1, AT_ONCE // (4 * cells_per_block * dataset.sizes[time]))
+    if len(blocks) <= batch_size:
+        return template.compute()
+    outputs = {name: np.empty(variable.shape, variable.dtype) for name, variable in template.data_vars.items()}
+    for start in range(0, len(blocks), batch_size):
+        batch = blocks[start : start + batch_size]
+        reduced = [reduce(dataset.isel(block)) for block in batch]
+        # Pass arrays: with several datasets, Dask drops results that are also intermediates of others.
+        computed = iter(dask.base.compute(*(maps[name].data for maps in reduced for name in outputs)))
+        for block in batch:
+            for name, values in outputs.items():
+                values[tuple(block.get(str(dim), slice(None)) for dim in template[name].dims)] = next(computed)
+    return template.copy(data=outputs)
 
 
-def _places(dataset: xr.Dataset, time: str) -> list[dict[str, slice]]:
-    """Where the blocks of `few_cells` lie; one for what is in memory."""
-    lazy = next(
+def _block_indexers(dataset: xr.Dataset, time: str) -> list[dict[str, slice]]:
+    """Return an `isel` indexer for each block of `few_cells`; a dataset in memory is one block."""
+    chunksizes = next(
         (v.chunksizes for v in dataset.data_vars.variables.values() if time in v.dims and v.chunks is not None), {}
     )
-    chunks = {str(d): n for d, n in lazy.items() if d in ("y", "x")}
-    steps = []
-    for name, sizes in few_cells(chunks, dataset.sizes[time]).items():
+    spatial_chunks = {str(dim): sizes for dim, sizes in chunksizes.items() if dim in ("y", "x")}
+    slices_by_axis = []
+    for dim, sizes in few_cells(spatial_chunks, dataset.sizes[time]).items():
         ends = list(accumulate(sizes))
-        steps.append([(name, slice(end - size, end)) for size, end in zip(sizes, ends, strict=True)])
-    return [*map(dict, product(*steps))]
+        slices_by_axis.append([(dim, slice(end - size, end)) for size, end in zip(sizes, ends, strict=True)])
+    return [*map(dict, product(*slices_by_axis))]
 
 
-def spans(array: xr.DataArray, time: str, *, most: int = AT_ONCE) -> list[slice]:
-    """Pairs to be read together, whole maps of them: the chunks along time, so that each is decoded once.
+def spans(array: xr.DataArray, time: str, *, max_bytes: int = AT_ONCE) -> list[slice]:
+    """Split time into slices of full maps to be read together. They follow the chunks, so each is decoded once.
 
-    Several chunks where they fit into `most` bytes, and parts of one only where it does not.
+    A slice holds as many chunks as fit into `max_bytes`; a chunk is split only if it is larger than that.
 
     Examples
     --------
     >>> lazy = xr.DataArray(np.zeros((7, 10, 10)), dims=("time", "y", "x")).chunk(time=3)
-    >>> [(span.start, span.stop) for span in spans(lazy, "time", most=5000)]
+    >>> [(span.start, span.stop) for span in spans(lazy, "time", max_bytes=5000)]
     [(0, 6), (6, 7)]
     """
     size = array.sizes[time]
-    fit = max(1, most * size // max(array.nbytes, 1))
+    max_length = max(1, max_bytes * size // max(array.nbytes, 1))
     ends = list(accumulate(array.variable.chunksizes.get(time, (size,))))
     slices, start = list[slice](), 0
     while start < size:
-        stop = max((end for end in ends if start < end <= start + fit), default=min(start + fit, size))
+        stop = max((end for end in ends if start < end <= start + max_length), default=min(start + max_length, size))
         slices.append(slice(start, stop))
         start = stop
     return slices
 
 
-def side_of_blocks(pairs: int, size: int) -> int:
-    """Cells along the side of a block that holds all pairs, so that one float32 variable takes `size` bytes at most.
+def side_of_blocks(n_pairs: int, max_bytes: int) -> int:
+    """Return the side [cells] of the largest square block with all pairs whose float32 values fit into `max_bytes`.
 
     Examples
     --------
     >>> side_of_blocks(100, 2**20)
     51
     """
-    return max(1, int((size / (4 * max(pairs, 1))) ** 0.5))
+    return max(1, int((max_bytes / (4 * max(n_pairs, 1))) ** 0.5))

@@ -1,7 +1,7 @@
-"""Paths that users give, and files that appear whole or not at all.
+"""Paths from users, and atomic writes.
 
-Every file for users is written through `replacing`: in a hidden folder beside its target, and renamed when it is
-complete. What a library puts beside the file (journals, overviews) is removed with that folder.
+Every output file is written through `replacing`: into a hidden folder next to its target, then renamed when it is
+complete. Sidecar files that a library creates (journals, overviews) are removed with that folder.
 """
 
 import errno
@@ -20,47 +20,47 @@ from ..errors import OgiveError, StoreError, WriteError
 T = TypeVar("T")
 
 WINDOWS = os.name == "nt"
-"""Whether an open file can be neither replaced nor removed, and its folder not renamed."""
+"""On Windows, an open file can be neither replaced nor removed, and its folder cannot be renamed."""
 BUSY_TIMEOUT = 5.0
-"""How long to wait until another program has closed a file [s]."""
+"""Longest wait for another program to close a file [s]."""
 CLOSE_IT = "close it in other programs"
 
-_NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_NO_ROOM_TEXT = re.compile(r"no space left|quota exceeded|file too large|disk is full", re.IGNORECASE)
-"""Libraries in C and Rust give the reason in words only."""
+_DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+_DISK_FULL_MESSAGE = re.compile(r"no space left|quota exceeded|file too large|disk is full", re.IGNORECASE)
+"""C and Rust libraries report a full disk in their message only, without an errno."""
 
 
 def expand_home(path: T) -> T:
-    """Replace a leading `~` or `~user` by the home folder; a text stays a text.
+    """Replace a leading `~` or `~user` by the home folder; a string stays a string.
 
-    All else is returned as it is: tables, addresses, and a path that exists as it is written.
+    Anything else is returned unchanged: tables, URLs, and a path that exists with a literal `~`.
 
     Examples
     --------
     >>> expand_home("~/a.tif") == str(Path.home() / "a.tif"), expand_home("a/~b.tif"), expand_home(None)
     (True, 'a/~b.tif', None)
     """
-    given: object = path
-    text = os.fspath(given) if isinstance(given, str | os.PathLike) else None
+    argument: object = path
+    text = os.fspath(argument) if isinstance(argument, str | os.PathLike) else None
     if not isinstance(text, str) or not text.startswith("~") or os.path.lexists(text):
         return path
-    full = os.path.expanduser(text)  # noqa: PTH111  # that of Path raises where the name is no user's
-    if WINDOWS and full != text:
+    expanded = os.path.expanduser(text)  # noqa: PTH111  # Path.expanduser raises for unknown users
+    if WINDOWS and expanded != text:
         user = re.split(r"[/\\]", text)[0]
-        if user != "~" and not Path(os.path.expanduser(user)).is_dir():  # noqa: PTH111  # Windows takes any name for a user's
+        if user != "~" and not Path(os.path.expanduser(user)).is_dir():  # noqa: PTH111  # Windows expands any name
             return path
-        full = str(Path(full))
-    return cast(T, full if isinstance(path, str) else Path(full))
+        expanded = str(Path(expanded))
+    return cast(T, expanded if isinstance(path, str) else Path(expanded))
 
 
 def retry_while_open(action: Callable[..., T], *arguments: object) -> T:
-    """Call a function of files, and again while Windows denies it: readers and virus scanners soon close theirs."""
-    end, pause = time.monotonic() + BUSY_TIMEOUT, 0.001
+    """Retry a file operation while Windows denies it: readers and virus scanners soon close their handles."""
+    deadline, pause = time.monotonic() + BUSY_TIMEOUT, 0.001
     while True:
         try:
             return action(*arguments)
         except PermissionError:
-            if not WINDOWS or time.monotonic() > end:
+            if not WINDOWS or time.monotonic() > deadline:
                 raise
         time.sleep(pause)
         pause = min(2 * pause, 0.05)
@@ -68,14 +68,14 @@ def retry_while_open(action: Callable[..., T], *arguments: object) -> T:
 
 @contextmanager
 def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
-    """Give a temporary path for a file or a folder; put it in place at the end, or remove it if the block fails.
+    """Yield a temporary path for a file or a folder; rename it to `path` at the end, or remove it after an error.
 
     Raises
     ------
     StoreError
         `path` exists and `overwrite` is False.
     WriteError
-        Its folder does not exist or cannot be written, or the disk is full. What was at `path` stays.
+        Its folder does not exist or cannot be written, or the disk is full. An existing file is unchanged.
     """
     target = Path(expand_home(path))
     if not target.parent.is_dir():
@@ -85,36 +85,36 @@ def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
     if target.exists() and not (target.is_file() or target.is_dir()):  # a pipe or a device must not be replaced
         yield target
         return
-    place = target.resolve() if target.is_file() else target  # a link to a file stays a link
-    folder = place.parent / f".{place.name[:40]}-{uuid4().hex[:8]}.part"
+    destination = target.resolve() if target.is_file() else target  # a link to a file stays a link
+    folder = destination.parent / f".{destination.name[:40]}-{uuid4().hex[:8]}.part"
     try:
         folder.mkdir()
         yield folder / target.name
-        _put_in_place(folder / target.name, place)
+        _move_into_place(folder / target.name, destination)
     except OgiveError:
         raise
     except Exception as error:
-        if (explained := _explain(error, target, folder)) is None:
+        if (write_error := _to_write_error(error, target, folder)) is None:
             raise
-        raise explained from error
+        raise write_error from error
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def write_file(path: str | Path, content: str | bytes, *, overwrite: bool = True) -> Path:
-    """Write bytes, or a text as UTF-8, whole or not at all; errors as of `replacing`."""
-    with replacing(path, overwrite=overwrite) as part:
-        part.write_bytes(content.encode("utf-8") if isinstance(content, str) else content)
+    """Write bytes, or text as UTF-8, atomically. Raises the errors of `replacing`."""
+    with replacing(path, overwrite=overwrite) as draft:
+        draft.write_bytes(content.encode("utf-8") if isinstance(content, str) else content)
     return Path(expand_home(path))
 
 
-def _put_in_place(part: Path, target: Path) -> None:
-    if part.is_dir():
-        old = part.with_name(part.name + ".old")  # a folder cannot be renamed over another one
+def _move_into_place(draft: Path, target: Path) -> None:
+    if draft.is_dir():
+        old = draft.with_name(draft.name + ".old")  # a folder cannot be renamed over another one
         if target.exists():
             retry_while_open(target.rename, old)
         try:
-            retry_while_open(part.rename, target)
+            retry_while_open(draft.rename, target)
         except BaseException:
             if os.path.lexists(old):
                 retry_while_open(old.rename, target)
@@ -122,20 +122,20 @@ def _put_in_place(part: Path, target: Path) -> None:
         return
     if target.is_dir():
         raise WriteError(str(target), rule="is a folder", fix="choose another path")
-    with part.open("r+b") as file:
-        os.fsync(file.fileno())  # network disks report a lack of room only now
+    with draft.open("r+b") as file:
+        os.fsync(file.fileno())  # network disks report a full disk only now
     with suppress(OSError):
-        shutil.copymode(target, part)
-    retry_while_open(part.replace, target)
+        shutil.copymode(target, draft)
+    retry_while_open(draft.replace, target)
 
 
-def _explain(error: Exception, target: Path, folder: Path) -> WriteError | None:
-    """The error for a failure to write; None for any other, such as one in reading or computing the values."""
+def _to_write_error(error: Exception, target: Path, folder: Path) -> WriteError | None:
+    """Translate a failure to write; return None for other failures, such as those of reading or computing."""
     cause: BaseException | None = error
     while cause is not None:
-        number, words = getattr(cause, "errno", None), _NO_ROOM_TEXT.search(str(cause))
-        if number in _NO_ROOM or words:
-            reason = words[0] if words else os.strerror(cast(int, number))
+        code, match = getattr(cause, "errno", None), _DISK_FULL_MESSAGE.search(str(cause))
+        if code in _DISK_FULL_ERRNOS or match:
+            reason = match[0] if match else os.strerror(cast(int, code))
             rule = "cannot be written, because the disk or the quota is full; what was there is unchanged"
             return WriteError(str(target), rule=rule, value=reason, fix="make room, or choose another disk")
         cause = cause.__cause__ or cause.__context__

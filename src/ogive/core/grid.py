@@ -26,7 +26,7 @@ SCHEMA_VERSION = 3
 
 
 def coarsen(geobox: GeoBox, step: int) -> GeoBox:
-    """The grid of step x step pixel cells, anchored to the first pixel; incomplete cells are left out.
+    """Return the grid of step x step pixel cells, anchored to the first pixel; incomplete cells are left out.
 
     Examples
     --------
@@ -39,14 +39,14 @@ def coarsen(geobox: GeoBox, step: int) -> GeoBox:
 
 
 def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on: str, made_by: str) -> None:
-    """Refuse a mask that is not boolean, or lies on another grid than the velocity.
+    """Refuse a mask that is not boolean, or not on the grid of the velocity.
 
     Parameters
     ----------
     mask : xr.DataArray
     velocity : xr.Dataset
     name, true_on, made_by : str
-        For the error: the argument, what it is True on, and the call that makes one.
+        Words for the error: the argument's name, the surface where it is True, and the call that makes such a mask.
 
     Raises
     ------
@@ -65,7 +65,7 @@ def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on:
 
 
 def coordinates(geobox: GeoBox) -> dict[str, xr.Variable]:
-    """`y` and `x` variables, pixel centres, with CF attributes that name their unit.
+    """Return the `y` and `x` variables of the pixel centres, with CF attributes that name their unit.
 
     Examples
     --------
@@ -79,36 +79,38 @@ def coordinates(geobox: GeoBox) -> dict[str, xr.Variable]:
         raise GridError("grid", rule="must not be rotated", value=tuple(a)[:6], fix="use a north-up grid")
     y = a.f + a.e * (np.arange(height) + 0.5)
     x = a.c + a.a * (np.arange(width) + 0.5)
-    named = _axes(str(geobox.crs)) if geobox.crs else _METRES
-    return {"y": xr.Variable("y", y, named["Y"]), "x": xr.Variable("x", x, named["X"])}
+    axis_attrs = _axis_attributes(str(geobox.crs)) if geobox.crs else _METRIC_AXES
+    return {"y": xr.Variable("y", y, axis_attrs["Y"]), "x": xr.Variable("x", x, axis_attrs["X"])}
 
 
-_METRES = {
+_METRIC_AXES = {
     a: {"units": "metre", "axis": a, "standard_name": f"projection_{a.lower()}_coordinate", "long_name": name}
     for a, name in (("Y", "Northing"), ("X", "Easting"))
 }
 
 
 @cache
-def _axes(crs: str) -> dict[str, dict[str, str]]:
-    """CF attributes of both axes: metres, feet or degrees."""
-    axes = {axis["axis"]: axis for axis in pyproj.CRS.from_user_input(crs).cs_to_cf() if axis.get("axis") in _METRES}
-    return {a: {name: axes.get(a, _METRES[a])[name] for name in _METRES[a]} for a in _METRES}
+def _axis_attributes(crs: str) -> dict[str, dict[str, str]]:
+    """Return the CF attributes of both axes: metres, feet or degrees."""
+    axes = {
+        axis["axis"]: axis for axis in pyproj.CRS.from_user_input(crs).cs_to_cf() if axis.get("axis") in _METRIC_AXES
+    }
+    return {a: {name: axes.get(a, _METRIC_AXES[a])[name] for name in _METRIC_AXES[a]} for a in _METRIC_AXES}
 
 
 def mapping(geobox: GeoBox) -> xr.Variable:
-    """The CF grid mapping variable, with the extra attributes that ITS_LIVE, TICOI and GDAL read.
+    """Build the CF grid mapping variable, with the extra attributes that ITS_LIVE, TICOI and GDAL read.
 
-    Written anew after every spatial operation, because clipping through other libraries drops half of it.
+    It is rebuilt after every spatial operation, because clipping through other libraries drops half of it.
     """
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
-    # With `crs_wkt` in version 2 of WKT, as the conventions have it.
+    # `crs_wkt` is WKT 2, as the CF conventions require.
     attrs: dict[str, Any] = {k: v for k, v in crs.to_cf().items() if isinstance(v, str | int | float)}
     a = geobox.affine
     attrs |= {
         "long_name": "coordinate system of the map",
         "spatial_ref": crs.to_wkt("WKT1_GDAL"),
-        "proj4text": _proj4(crs),
+        "proj4text": _to_proj4(crs),
         "GeoTransform": f"{a.c!r} {a.a!r} {a.b!r} {a.f!r} {a.d!r} {a.e!r}",
     }
     if crs.to_epsg():
@@ -119,18 +121,18 @@ def mapping(geobox: GeoBox) -> xr.Variable:
 
 
 def georeference(geobox: GeoBox) -> dict[str, xr.Variable]:
-    """The coordinates `y`, `x` and `mapping`: what makes arrays (..., y, x) maps on a grid."""
+    """Return the coordinates `y`, `x` and `mapping`, which georeference arrays with dims (..., y, x)."""
     return {**coordinates(geobox), "mapping": mapping(geobox)}
 
 
-def _proj4(crs: pyproj.CRS) -> str:
+def _to_proj4(crs: pyproj.CRS) -> str:
     with warnings.catch_warnings():  # pyproj warns that PROJ.4 strings lose detail; TICOI reads nothing else
         warnings.simplefilter("ignore", UserWarning)
         return crs.to_proj4()
 
 
 def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
-    """The grid of a cube, a velocity, a series or a mask, from its own coordinates and grid mapping; a grid as it is.
+    """Derive the grid of a cube, velocity, series or mask from its coordinates; a GeoBox is returned unchanged.
 
     Raises
     ------
@@ -142,26 +144,26 @@ def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
     for name in ("y", "x"):
         if name not in obj.coords or obj[name].dims not in ((name,), ()) or obj[name].size < 1:
             raise GridError("dataset", rule=f"needs a coordinate {name!r}", fix="open it with ogive.open_velocity")
-    # 1. The coordinate system; the mapping may be a coordinate or, as others write it, a variable.
-    places = (obj.coords, obj.data_vars if isinstance(obj, xr.Dataset) else {})
-    attrs = next((place[n].attrs for place in places for n in ("mapping", "spatial_ref") if n in place), {})
-    # The one that stores of every version have alike.
+    # 1. The coordinate system; the mapping may be a coordinate or, in files of other software, a data variable.
+    groups = (obj.coords, obj.data_vars if isinstance(obj, xr.Dataset) else {})
+    attrs = next((group[n].attrs for group in groups for n in ("mapping", "spatial_ref") if n in group), {})
+    # Prefer `spatial_ref`, which is identical in stores of every version.
     wkt = attrs.get("spatial_ref") or attrs.get("crs_wkt")
     if not wkt:
         raise GridError("dataset", rule="needs a grid mapping variable with crs_wkt", fix="add ogive.grid.mapping(...)")
     epsg = attrs.get("spatial_epsg")
     crs = f"EPSG:{int(epsg)}" if epsg else wkt
-    # 2. Pixel sizes and corner, from the centres of the pixels; those of GeoTransform where they differ by rounding.
+    # 2. Pixel sizes and corner, from the pixel centres; GeoTransform wins where the two differ only by rounding.
     text = str(attrs.get("GeoTransform", ""))
     c, a, _, f, _, e = (float(t) for t in text.split()) if text else (np.nan,) * 6
     steps = {}
-    for name, given in (("y", e), ("x", a)):
+    for name, declared_step in (("y", e), ("x", a)):
         values = obj[name].values.astype(float)
-        step = float(values[-1] - values[0]) / (values.size - 1) if values.size > 1 else given
+        step = float(values[-1] - values[0]) / (values.size - 1) if values.size > 1 else declared_step
         if values.size > 1 and np.abs(np.diff(values) - step).max() > 1e-6 * abs(step):
             raise GridError(f"coordinate {name!r}", rule="must be evenly spaced", fix="select whole slices only")
         # Keep the exact figure of the file: a spacing recovered by subtraction carries rounding noise.
-        steps[name] = given if np.isclose(step, given, rtol=1e-9) else step
+        steps[name] = declared_step if np.isclose(step, declared_step, rtol=1e-9) else step
     left, top = float(obj["x"][0]) - steps["x"] / 2, float(obj["y"][0]) - steps["y"] / 2
     left = c if np.isclose(left, c, rtol=0, atol=1e-6) else left
     top = f if np.isclose(top, f, rtol=0, atol=1e-6) else top
@@ -169,7 +171,7 @@ def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
 
 
 def points_on(points: Mapping[str, tuple[float, float]], own: GeoBox, other: GeoBox) -> dict[str, tuple[float, float]]:
-    """Named points of one grid in the coordinate system of another.
+    """Transform named points from the coordinate system of the grid `own` to that of `other`.
 
     Examples
     --------
@@ -180,12 +182,12 @@ def points_on(points: Mapping[str, tuple[float, float]], own: GeoBox, other: Geo
     """
     if own.crs == other.crs:
         return dict(points)
-    turn = get_transformer(str(own.crs), str(other.crs))
-    return {name: tuple(map(float, turn.transform(*point))) for name, point in points.items()}  # type: ignore[misc]
+    transformer = get_transformer(str(own.crs), str(other.crs))
+    return {name: tuple(map(float, transformer.transform(*point))) for name, point in points.items()}  # type: ignore[misc]
 
 
 def pair_days(velocity: xr.Dataset) -> xr.DataArray:
-    """Days that a displacement took, on mid_date: between the images, or the mean of the pairs of a stack.
+    """Return the time baseline of each pair [days], on mid_date; for a stack, the mean over its pairs.
 
     Examples
     --------

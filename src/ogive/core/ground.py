@@ -1,20 +1,20 @@
 """Metres on the ground: how long a step on the map really is.
 
 A map projection stretches. One unit of a UTM grid is a metre within .1 %, one of a polar stereographic grid within 4 %
-over the ice sheets; of Web Mercator at 60 degrees north it is half a metre, of a grid in feet a foot. Whatever turns
-pixels or map coordinates into metres, or back, asks here:
+over the ice sheets; of Web Mercator at 60 degrees north it is half a metre, of a grid in feet a foot. All conversions
+between pixels or map coordinates and metres go through this module:
 
-    a measurement (velocity, distance)          `stretch` or `stretch_at`, then `to_ground` or `to_map`
-    a size that is asked for or only compared   `pixel_size` and `on_map`: a map that is nearly true counts as true
+    a measurement (velocity, distance)      `stretch` or `stretch_at`, then `to_ground` or `to_map`
+    a requested size, or one to compare     `pixel_size` and `on_map`, which ignore small scale errors
 
 A small displacement (dx, dy) on the map is S (dx, dy) on the ground, where the symmetric matrix S is the square root of
 the projection's metric on the ellipsoid. Lengths are then right in every direction, and components stay along the axes
-of the map as far as the projection keeps angles; where it keeps all of them, S is one number.
+of the map as far as the projection preserves angles; in a conformal projection, S is a scalar.
 """
 
 import math
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyproj
@@ -30,33 +30,33 @@ from .grid import coordinates
 Float = NDArray[np.float64]
 
 LENGTHS, GROUND, MAP = "lengths", "ground", "map"
-"""The attribute of a velocity that says whether its metres are those of the ground or of the map, and what it says.
-Stores without it were matched before it was there, and hold metres of the map."""
-_STEP = 100.0
-"""Half the way over which a projection is differenced [m]: what its curvature and rounding add stays below 1e-9."""
-_SPACING = 4096.0
-"""Distance of the places between which S is interpolated [m on the map]; that is off by less than 1e-7."""
+"""Name and values of the attribute that declares whether a velocity is in metres on the ground or on the map.
+Stores without it predate it, and hold metres of the map."""
+_DIFFERENCE_STEP_M = 100.0
+"""Half the interval of the central differences; errors from curvature and rounding stay below 1e-9."""
+_NODE_SPACING_M = 4096.0
+"""Distance on the map between the nodes at which S is evaluated; interpolation errs by less than 1e-7."""
 TRUE = 0.002
-"""Along lines a map that is as true as this counts as true, so that distances stay round; UTM is true within .001."""
+"""Scale error that is ignored along lines, so that distances stay round numbers; that of UTM is within .001."""
 NOMINAL = 0.05
-"""Sizes follow the ground only on maps that are further off than this: those made for the ice sheets are not, and a
-pixel of 30 m stays one there."""
+"""Scale error that is ignored in sizes. The polar stereographic maps of the ice sheets stay below it, so a pixel of
+30 m counts as 30 m there."""
 
 
 def stretch(geobox: GeoBox, rows: slice = slice(None), columns: slice = slice(None)) -> Float:
-    """S at the centres of cells, the same bits whichever part of a grid is asked for.
+    """Compute S at the cell centres. The result is bit-identical for any window of the grid.
 
     Parameters
     ----------
     geobox : GeoBox
-        The whole grid.
+        The full grid.
     rows, columns : slice
-        The part of it.
+        The window.
 
     Returns
     -------
     (3, y, x) float64
-        S_xx, S_xy, S_yy [metre per unit of the map]; NaN where the projection knows no ground.
+        S_xx, S_xy, S_yy [metre per unit of the map]; NaN outside the projection's domain.
 
     Raises
     ------
@@ -72,26 +72,27 @@ def stretch(geobox: GeoBox, rows: slice = slice(None), columns: slice = slice(No
     """
     crs, axes = str(geobox.crs), coordinates(geobox)
     y, x = axes["y"].values[rows], axes["x"].values[columns]
-    spacing = _SPACING / _system(crs)[1]
+    spacing = _NODE_SPACING_M / _load_projection(crs).unit_m
     if max(abs(geobox.resolution.x), abs(geobox.resolution.y)) >= spacing:
         return stretch_at(crs, *np.meshgrid(x, y))
     # Nodes are multiples of the spacing, so that neither blocks nor the corner of the grid move them.
-    (above, down, rows_of), (left, right, columns_of) = (_nodes(values / spacing) for values in (y, x))
-    nodes = stretch_at(crs, *np.meshgrid(spacing * columns_of, spacing * rows_of))
-    # `take` keeps the order in memory, which indexing would turn round for all that follows.
+    above, down, node_rows = _locate_between_nodes(y / spacing)
+    left, right, node_columns = _locate_between_nodes(x / spacing)
+    nodes = stretch_at(crs, *np.meshgrid(spacing * node_columns, spacing * node_rows))
+    # `take` preserves the memory order; fancy indexing would transpose it for all later steps.
     along = nodes.take(left, 2) * (1 - right) + nodes.take(left + 1, 2) * right
     return np.asarray(along.take(above, 1) * (1 - down)[:, None] + along.take(above + 1, 1) * down[:, None])
 
 
-def _nodes(places: Float) -> tuple[NDArray[np.int64], Float, Float]:
-    """For each place the number of the node before it and the way past that node; and the nodes."""
-    before = np.floor(places)
+def _locate_between_nodes(positions: Float) -> tuple[NDArray[np.int64], Float, Float]:
+    """Return the index of the node before each position, the fraction past that node, and the nodes."""
+    before = np.floor(positions)
     nodes = np.arange(before.min(), before.max() + 2)
-    return (before - nodes[0]).astype(np.int64), places - before, nodes
+    return (before - nodes[0]).astype(np.int64), positions - before, nodes
 
 
 def stretch_at(crs: str, x: ArrayLike, y: ArrayLike) -> Float:
-    """S at places on the map, (3, ...): S_xx, S_xy, S_yy [metre per unit of the map].
+    """Compute S at points on the map, (3, ...): S_xx, S_xy, S_yy [metre per unit of the map].
 
     Examples
     --------
@@ -99,33 +100,33 @@ def stretch_at(crs: str, x: ArrayLike, y: ArrayLike) -> Float:
     [1.0287, 0.0, 1.0287]
     """
     x, y = np.asarray(x, np.float64), np.asarray(y, np.float64)
-    step = _STEP / _system(crs)[1]
-    with np.errstate(invalid="ignore"):  # places beyond the projection are infinitely far away
-        around = _space(crs, np.stack([x + step, x - step, x, x]), np.stack([y, y, y + step, y - step]))
+    step = _DIFFERENCE_STEP_M / _load_projection(crs).unit_m
+    with np.errstate(invalid="ignore"):  # points outside the projection are infinitely far away
+        around = _to_geocentric(crs, np.stack([x + step, x - step, x, x]), np.stack([y, y, y + step, y - step]))
         along_x, along_y = (around[:, 0] - around[:, 1]) / (2 * step), (around[:, 2] - around[:, 3]) / (2 * step)
         xx, xy, yy = (along_x**2).sum(0), (along_x * along_y).sum(0), (along_y**2).sum(0)
         area = np.sqrt(xx * yy - xy**2)
         root = np.sqrt(xx + yy + 2 * area)
-        # Rounding is no shear.
+        # Do not mistake rounding errors for shear.
         xy = np.where(np.abs(xy) < 1e-9 * area, 0.0, xy)
-        found: Float = np.stack([xx + area, xy, yy + area]) / root
-        return found
+        matrix: Float = np.stack([xx + area, xy, yy + area]) / root
+        return matrix
 
 
 def rounded(at: NDArray[Any], crs: Any, tolerance: float = TRUE) -> Float:
-    """S where numbers are to stay round: a map that is as true as `tolerance` counts as true.
+    """Replace S by the nominal scale wherever it differs by less than `tolerance`, so that numbers stay round.
 
     Examples
     --------
     >>> rounded(np.array([0.9996, 0.0, 0.9996]), "EPSG:32632").tolist()
     [1.0, 0.0, 1.0]
     """
-    true = map_unit(crs) * np.array([1.0, 0.0, 1.0]).reshape(3, *[1] * (at.ndim - 1))
-    return np.where((np.abs(at - true) < tolerance * map_unit(crs)).all(0), true, at)
+    nominal = map_unit(crs) * np.array([1.0, 0.0, 1.0]).reshape(3, *[1] * (at.ndim - 1))
+    return np.where((np.abs(at - nominal) < tolerance * map_unit(crs)).all(0), nominal, at)
 
 
 def to_ground(at: Any, dx: Any, dy: Any) -> tuple[Any, Any]:
-    """Displacements or velocities on the map, in units of the map, as metres on the ground; `at` is S at their places.
+    """Convert displacements or velocities from map units to metres on the ground; `at` is S at their positions.
 
     Examples
     --------
@@ -137,13 +138,13 @@ def to_ground(at: Any, dx: Any, dy: Any) -> tuple[Any, Any]:
 
 
 def to_map(at: Any, vx: Any, vy: Any) -> tuple[Any, Any]:
-    """The way back from `to_ground`."""
+    """Convert metres on the ground to map units; the inverse of `to_ground`."""
     area = at[0] * at[2] - at[1] ** 2
     return (at[2] * vx - at[1] * vy) / area, (at[0] * vy - at[1] * vx) / area
 
 
 def pixel_size(geobox: GeoBox) -> float:
-    """Side of a pixel, or cell, on the ground in the middle of a grid [m], the mean of all directions.
+    """Return the side of a pixel or cell on the ground [m] at the grid's centre, averaged over all directions.
 
     Examples
     --------
@@ -156,7 +157,7 @@ def pixel_size(geobox: GeoBox) -> float:
 
 
 def on_map(length: float, geobox: GeoBox) -> float:
-    """A length that is asked for [m], such as a margin, in units of the map.
+    """Convert a requested length [m], such as a margin, to map units.
 
     Examples
     --------
@@ -169,7 +170,7 @@ def on_map(length: float, geobox: GeoBox) -> float:
 
 
 def metres_per_unit(geobox: GeoBox, tolerance: float = NOMINAL) -> float:
-    """Metres on the ground per unit of the map in the middle of a grid; by definition on a map as true as `tolerance`.
+    """Return metres on the ground per map unit at the grid's centre; the nominal value if within `tolerance`.
 
     Examples
     --------
@@ -177,12 +178,12 @@ def metres_per_unit(geobox: GeoBox, tolerance: float = NOMINAL) -> float:
     >>> metres_per_unit(GeoBox((10, 10), Affine(10, 0, 600000, 0, -10, 8400000), "EPSG:32632"))
     1.0
     """
-    scale, unit = _scale(geobox), map_unit(geobox.crs)
+    scale, unit = _scale_at_centre(geobox), map_unit(geobox.crs)
     return unit if abs(scale / unit - 1) < tolerance else scale
 
 
-def _scale(geobox: GeoBox) -> float:
-    """Metres on the ground per unit of the map in the middle of a grid, the mean of all directions."""
+def _scale_at_centre(geobox: GeoBox) -> float:
+    """Return metres on the ground per map unit at the grid's centre, averaged over all directions."""
     assert_map(geobox)
     x, y = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     xx, xy, yy = stretch_at(str(geobox.crs), x, y)
@@ -190,7 +191,7 @@ def _scale(geobox: GeoBox) -> float:
 
 
 def places_along(line: shapely.LineString, spacing: float, geobox: GeoBox) -> tuple[Float, Float, Float, float]:
-    """Places on a line of the map, evenly spaced on the ground.
+    """Sample a line of the map at points that are evenly spaced on the ground.
 
     Parameters
     ----------
@@ -203,9 +204,9 @@ def places_along(line: shapely.LineString, spacing: float, geobox: GeoBox) -> tu
     Returns
     -------
     distance, x, y : (n,) float64
-        Distance from the start [m], and the places.
+        Distance from the start [m], and the map coordinates.
     length : float
-        Of the whole line [m].
+        Length of the line [m].
 
     Examples
     --------
@@ -217,38 +218,38 @@ def places_along(line: shapely.LineString, spacing: float, geobox: GeoBox) -> tu
     """
     unit = map_unit(geobox.crs)
     corners = shapely.get_coordinates(line)
-    # As finely as the scale may change; corners are not cut.
-    fine = np.linspace(0, line.length, 2 + int(line.length * unit / _SPACING))
+    # Sample as finely as the scale may change, and at every vertex.
+    fine = np.linspace(0, line.length, 2 + int(line.length * unit / _NODE_SPACING_M))
     on_line = np.union1d(fine, np.cumsum(np.hypot(*np.diff(corners, axis=0).T))[:-1])
-    at = shapely.get_coordinates(shapely.line_interpolate_point(line, on_line))
-    middles = (at[1:] + at[:-1]) / 2
-    steps = to_ground(stretch_at(str(geobox.crs), *middles.T), *np.diff(at, axis=0).T)
+    points = shapely.get_coordinates(shapely.line_interpolate_point(line, on_line))
+    middles = (points[1:] + points[:-1]) / 2
+    steps = to_ground(stretch_at(str(geobox.crs), *middles.T), *np.diff(points, axis=0).T)
     on_ground = np.concatenate([[0.0], np.cumsum(np.hypot(*steps))])
-    true = abs(on_ground[-1] / (unit * line.length) - 1) < TRUE
-    length = unit * line.length if true else float(on_ground[-1])
-    # A whole number of steps, forgiving the rounding of a line that ends on one.
+    is_true_to_scale = abs(on_ground[-1] / (unit * line.length) - 1) < TRUE
+    length = unit * line.length if is_true_to_scale else float(on_ground[-1])
+    # The tolerance retains the last point of a line whose length is a multiple of the spacing.
     distance: Float = spacing * np.arange(int(length / spacing + 1e-6) + 1, dtype=np.float64)
-    places = distance / unit if true else np.interp(distance, on_ground, on_line)
-    x, y = shapely.get_coordinates(shapely.line_interpolate_point(line, places)).T
+    map_distance = distance / unit if is_true_to_scale else np.interp(distance, on_ground, on_line)
+    x, y = shapely.get_coordinates(shapely.line_interpolate_point(line, map_distance)).T
     return distance, x, y, length
 
 
 def is_map(geobox: GeoBox) -> bool:
-    """Whether a grid lies on a map, and not in degrees."""
+    """Test whether a grid is projected, rather than in degrees."""
     return bool(pyproj.CRS.from_user_input(str(geobox.crs)).is_projected)
 
 
 def assert_map(geobox: GeoBox) -> None:
-    """Refuse a grid in degrees, where pixels are no squares on the ground and a chip has another shape everywhere.
+    """Refuse a grid in degrees, where pixels are not square on the ground and a chip's shape varies with latitude.
 
     Raises
     ------
     GridError
-        Says how to open the scenes on a map.
+        Explains how to open the scenes on a projected grid.
     """
     if is_map(geobox):
         return
-    crs = _map_for(geobox)
+    crs = _choose_projection(geobox)
     raise GridError(
         "grid",
         rule="must lie on a map in metres or feet, because degrees are no lengths",
@@ -259,25 +260,25 @@ def assert_map(geobox: GeoBox) -> None:
 
 
 def assert_nearly_true(geobox: GeoBox) -> None:
-    """Refuse to take units of a map for metres where they are something else.
+    """Refuse a grid whose map units are not close to metres on the ground.
 
     Raises
     ------
     GridError
-        One is more than 5 % off.
+        A map unit differs from a metre by more than 5 %.
     """
-    scale = _scale(geobox)
+    scale = _scale_at_centre(geobox)
     if abs(scale - 1) >= NOMINAL:
         raise GridError(
             "grid",
             rule="velocities in metres of the map are wrong where these are no metres on the ground",
             value=f"{geobox.crs}, on which one is {scale:.3f} m",
-            fix="match anew, into another folder or with overwrite=True: velocities then are metres on the ground",
+            fix="match again, into another folder or with overwrite=True: velocities then are metres on the ground",
         )
 
 
-def _map_for(geobox: GeoBox) -> str:
-    """The UTM zone of a grid in degrees; near the poles the maps of the ice sheets."""
+def _choose_projection(geobox: GeoBox) -> str:
+    """Choose a projection for a grid in degrees: its UTM zone, or polar stereographic near the poles."""
     lon, lat = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     if not -80 <= lat <= 84:
         return "EPSG:3413" if lat > 0 else "EPSG:3031"
@@ -285,28 +286,35 @@ def _map_for(geobox: GeoBox) -> str:
 
 
 def map_unit(crs: Any) -> float:
-    """Metres in a unit of a map projection, by definition.
+    """Return the nominal length of a projection's unit [m].
 
     Examples
     --------
     >>> map_unit("EPSG:32632"), round(map_unit("EPSG:2263"), 6)
     (1.0, 0.304801)
     """
-    return _system(str(crs))[1]
+    return _load_projection(str(crs)).unit_m
 
 
-def _space(crs: str, x: Float, y: Float) -> Float:
-    """Places on the map as points in space, (3, ...) [m]: neither the poles nor 180 degrees are special there."""
-    to_degrees, _, to_space = _system(crs)
-    return np.stack(to_space.transform(*to_degrees.transform(x, y), np.zeros(x.shape)))
+def _to_geocentric(crs: str, x: Float, y: Float) -> Float:
+    """Convert map coordinates to geocentric ones, (3, ...) [m], which are smooth at the poles and at 180 degrees."""
+    projection = _load_projection(crs)
+    return np.stack(projection.to_geocentric.transform(*projection.to_degrees.transform(x, y), np.zeros(x.shape)))
+
+
+class _Projection(NamedTuple):
+    """A projected coordinate system: its unit, and the two steps from map to geocentric coordinates."""
+
+    to_degrees: pyproj.Transformer
+    unit_m: float
+    to_geocentric: pyproj.Transformer
 
 
 @cache
-def _system(crs: str) -> tuple[pyproj.Transformer, float, pyproj.Transformer]:
-    """The way from the map to longitude and latitude, metres in a unit of the map, and the way on into space."""
+def _load_projection(crs: str) -> _Projection:
     system = pyproj.CRS.from_user_input(crs)
-    globe, geodetic = system.get_geod(), system.geodetic_crs
-    if not system.is_projected or globe is None or geodetic is None:
+    ellipsoid, geodetic = system.get_geod(), system.geodetic_crs
+    if not system.is_projected or ellipsoid is None or geodetic is None:
         raise GridError(
             "coordinate system",
             rule="must be that of a map, because degrees are no lengths",
@@ -314,9 +322,9 @@ def _system(crs: str) -> tuple[pyproj.Transformer, float, pyproj.Transformer]:
             fix="use the UTM zone of the place, for example EPSG:32632",
         )
     angles = f"+proj=unitconvert +xy_in={geodetic.axis_info[0].unit_conversion_factor!r} +xy_out=rad"
-    to_space = f"+proj=pipeline +step {angles} +step +proj=cart +a={globe.a!r} +b={globe.b!r}"
-    return (
-        get_transformer(system, geodetic),
-        float(system.axis_info[0].unit_conversion_factor),
-        pyproj.Transformer.from_pipeline(to_space),
+    pipeline = f"+proj=pipeline +step {angles} +step +proj=cart +a={ellipsoid.a!r} +b={ellipsoid.b!r}"
+    return _Projection(
+        to_degrees=get_transformer(system, geodetic),
+        unit_m=float(system.axis_info[0].unit_conversion_factor),
+        to_geocentric=pyproj.Transformer.from_pipeline(pipeline),
     )

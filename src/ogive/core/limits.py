@@ -1,7 +1,7 @@
-"""How much of everything ogive takes. `docs/operators.md` has the table: `python -m ogive.limits` prints it.
+"""Size limits of all inputs. `python -m ogive.limits` prints the table that is in `docs/operators.md`.
 
-A limit lies well above what people bring. It is there so that a file or a server that is larger than any memory ends in
-a sentence, within seconds, and not in a process that the system kills.
+Each limit is well above realistic input. With it, a file or a response that exceeds any memory ends in an error within
+seconds, and not in a process that the system kills.
 """
 
 import sys
@@ -12,19 +12,20 @@ from ..errors import MaskError, OgiveError, PairError, ParameterError, SearchErr
 
 @dataclass(frozen=True)
 class Limit:
-    """The most of one thing, and what to do with more.
+    """The maximum size of one kind of input, and the fix for exceeding it.
 
     Parameters
     ----------
     given : str
-        What is given, as the table says it.
+        The input, as the table names it.
     most : int
+        The maximum.
     unit : str
-        What is counted.
+        The unit of `most`.
     fix : str
-        What the user can do instead.
+        Advice for a user whose input is larger.
     kind : type
-        The error that is raised.
+        The class of the error that is raised.
     """
 
     given: str
@@ -34,12 +35,12 @@ class Limit:
     kind: type[OgiveError] = field(default=ParameterError, repr=False)
 
     def check(self, size: int, what: str) -> None:
-        """Refuse more than this.
+        """Refuse a size above the limit.
 
         Raises
         ------
         OgiveError
-            Of the kind of this limit.
+            An instance of `kind`.
 
         Examples
         --------
@@ -58,13 +59,17 @@ ITEMS = Limit(
 ITEM_FILE = Limit("File of STAC items", 1_000_000_000, "bytes", "save them by area or by year", SearchError)
 FOUND = Limit("Search in a STAC API", 50_000, "scenes", "search a smaller area or fewer years", SearchError)
 UNBOUNDED = Limit(
-    "Search in a STAC API without area and dates", 1_000, "scenes", "say an area (aoi) or dates (datetime)", SearchError
+    "Search in a STAC API without area and dates",
+    1_000,
+    "scenes",
+    "give an area (aoi) or dates (datetime)",
+    SearchError,
 )
 COLLECTIONS = Limit(
     "Collections of a STAC API or catalog", 20_000, "collections", "name the address of one of them", SearchError
 )
 ANSWER = Limit(
-    "One answer of a STAC server", 100_000_000, "bytes", "save the file here, and name it as the source", SearchError
+    "One response of a STAC server", 100_000_000, "bytes", "save the file here, and name it as the source", SearchError
 )
 TABLE_BYTES = Limit(
     "Tables of stakes, positions or points, a file", 100_000_000, "bytes", "split it by station or year"
@@ -82,10 +87,10 @@ AREA_VERTICES = Limit(
     "Files of outlines", 20_000_000, "vertices", "save only the glaciers that are needed", SearchError
 )
 PAIRS = Limit(
-    "Pairs of scenes", 2_000_000, "pairs", "shorten days, say max_per_scene, or make pairs of each area", PairError
+    "Pairs of scenes", 2_000_000, "pairs", "shorten days, set max_per_scene, or make pairs of each area", PairError
 )
 FOLDER = Limit("Folder of scenes", 500_000, "files", "name the folder that the scenes are in", SearchError)
-DOCUMENT = Limit("Metadata beside images, a file", 100_000_000, "bytes", "leave it out, and say dates=", SearchError)
+DOCUMENT = Limit("Metadata beside images, a file", 100_000_000, "bytes", "leave it out, and pass dates=", SearchError)
 ELEVATIONS = Limit(
     "Elevations below a grid",
     5_000_000_000,
@@ -122,13 +127,13 @@ LIMITS = (
     ELEVATIONS,
     DRAWN,
 )
-"""All of them, in the order of the table."""
+"""All limits, in the order of the table."""
 
 
 def table() -> str:
-    """The limits as a table in Markdown."""
+    """Format the limits as a Markdown table."""
     rows = [f"| {limit.given} | {limit.most:,} {limit.unit} | {limit.fix} |" for limit in LIMITS]
-    return "\n".join(["| given | at most | with more |", "|---|---:|---|", *rows])
+    return "\n".join(["| input | at most | if there is more |", "|---|---:|---|", *rows])
 
 
 if __name__ == "__main__":

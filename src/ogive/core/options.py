@@ -1,4 +1,4 @@
-"""Settings of the whole package: how to read, how often to try again, whether to tune the allocator.
+"""Settings of the whole package: how to read, how often to retry, whether to tune the allocator.
 
 One frozen value, read where it is needed, changed for a block of code with `using(...)`. Everything that changes a
 *result* is a parameter of a function instead, so that it ends up in the store's provenance.
@@ -12,20 +12,19 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True)
 class Options:
-    """How ogive behaves towards the outside world.
+    """Settings for retries, timeouts and the allocator.
 
     Parameters
     ----------
     attempts : int
-        How often a read or a request is tried in all.
+        Total number of attempts of a read or a request.
     backoff : float
         Pause before the second attempt [s]; doubles each time.
     timeout : float
-        Longest wait for one answer of a server or a worker [s]. Pixels that keep coming are waited for longer, up to
-        ten times; a server that says nothing for 15 s is asked again first.
+        Longest wait for one response of a server or a worker [s]. A download that makes progress may take ten times as
+        long; a request that gets no response for 15 s is repeated first.
     patience : float
-        How long a run on a cluster waits for a first or another worker, and for a word of the scheduler, before it
-        gives up [s].
+        Longest wait of a run on a cluster for a first or a replacement worker, or for a response of the scheduler [s].
     tune_allocator : bool
         On Linux, have glibc keep the memory that one block of NCC has freed for the next one, which saves about a
         tenth of the time. That acts on the whole process, and two of glibc's thresholds stay fixed afterwards.
@@ -42,7 +41,7 @@ _current: ContextVar[Options | None] = ContextVar("ogive_options", default=None)
 
 
 def current() -> Options:
-    """The options in force.
+    """Return the options in force.
 
     Examples
     --------

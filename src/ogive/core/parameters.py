@@ -1,4 +1,4 @@
-"""What can be set, and what it means: the fields of parameter classes, from their own docstrings.
+"""Names, defaults and help of parameters, parsed from the docstrings of their classes and functions.
 
 The documentation of a parameter is written once, in the docstring of its dataclass or function. Forms read it here.
 """
@@ -25,11 +25,11 @@ class Parameter:
     kind : Any
         Its type.
     help : str
-        What it means; one paragraph.
+        Its description; one paragraph.
     unit : str
-        As the help gives it in brackets; "" where it has none.
+        The unit that the help has in brackets; "" if there is none.
     choices : tuple of str
-        What it may be, where that is a list of names; else empty.
+        The allowed names; empty if the parameter is not a choice.
     """
 
     name: str
@@ -41,12 +41,12 @@ class Parameter:
 
 
 def parameters(what: Any) -> list[Parameter]:
-    """The parameters of a dataclass, a function or a section of the run file.
+    """List the parameters of a dataclass, a function or a section of the run file.
 
     Parameters
     ----------
     what : type or callable
-        With a docstring in the style of numpy, or a pydantic model with descriptions.
+        With a docstring in NumPy style, or a pydantic model with descriptions.
 
     Examples
     --------
@@ -59,32 +59,35 @@ def parameters(what: Any) -> list[Parameter]:
     """
     if inspect.isclass(what) and issubclass(what, BaseModel):
         return [
-            _parameter(name, info.get_default(call_default_factory=True), info.annotation, "", info.description or "")
+            _build_parameter(
+                name, info.get_default(call_default_factory=True), info.annotation, "", info.description or ""
+            )
             for name, info in what.model_fields.items()
         ]
-    docs, kinds = _docs(what), get_type_hints(what)
+    docs, annotations = _collect_docs(what), get_type_hints(what)
     return [
-        _parameter(name, default, kinds.get(name, Any), *docs.get(name, ("", "")))
-        for name, default in _defaults(what).items()
+        _build_parameter(name, default, annotations.get(name, Any), *docs.get(name, ("", "")))
+        for name, default in _read_defaults(what).items()
     ]
 
 
-def _docs(what: Any) -> dict[str, tuple[str, str]]:
-    """Type and help of every parameter, those included that are only "as in" another class or function."""
-    # A subclass says only what it changes.
+def _collect_docs(what: Any) -> dict[str, tuple[str, str]]:
+    """Return type and help of every parameter, following references such as "as in `NCC`"."""
+    # A subclass documents only what it changes.
     family = reversed(what.__mro__) if inspect.isclass(what) else (what,)
     docs: dict[str, tuple[str, str]] = {}
     for member in family:
         docs |= documented(inspect.cleandoc(member.__doc__ or ""))
-    for name, (kind, about) in docs.items():
-        other = re.search(r"[Aa]s (?:for|in) `(\w+)`\.?$", about)
-        if other:
-            kind, about_other = _docs(getattr(sys.modules[what.__module__], other[1])).get(name, (kind, ""))
-            docs[name] = kind, f"{about[: other.start()].rstrip(' ,')} {about_other}".strip()
+    for name, (type_text, help_text) in docs.items():
+        reference = re.search(r"[Aa]s (?:for|in) `(\w+)`\.?$", help_text)
+        if reference:
+            referenced = _collect_docs(getattr(sys.modules[what.__module__], reference[1]))
+            type_text, referenced_help = referenced.get(name, (type_text, ""))
+            docs[name] = type_text, f"{help_text[: reference.start()].rstrip(' ,')} {referenced_help}".strip()
     return docs
 
 
-def _defaults(what: Any) -> dict[str, Any]:
+def _read_defaults(what: Any) -> dict[str, Any]:
     empty = inspect.Parameter.empty
     if is_dataclass(what):
         return {f.name: empty if f.default is MISSING else f.default for f in fields(what)}
@@ -92,37 +95,38 @@ def _defaults(what: Any) -> dict[str, Any]:
 
 
 def documented(text: str) -> dict[str, tuple[str, str]]:
-    """Type and help of every parameter in a docstring.
+    """Parse the type and help of every parameter in a docstring.
 
     Parameters
     ----------
     text : str
-        A docstring in the style of numpy.
+        A docstring in NumPy style.
 
     Examples
     --------
     >>> documented(inspect.getdoc(documented))
-    {'text': ('str', 'A docstring in the style of numpy.')}
+    {'text': ('str', 'A docstring in NumPy style.')}
     """
     section = re.search(r"^Parameters\n-+\n(.*?)(?=^\S[^\n]*\n-{3,}$|\Z)", text, re.MULTILINE | re.DOTALL)
     entries = section[1] + "\n" if section else ""
-    out: dict[str, tuple[str, str]] = {}
+    docs: dict[str, tuple[str, str]] = {}
     for entry in re.finditer(r"^(\S[^\n]*)\n((?:[ \t]+[^\n]*\n?|\n(?=[ \t]))*)", entries, re.MULTILINE):
-        names, _, kind = entry[1].partition(" : ")
-        about = re.sub(r"\s+", " ", entry[2]).strip()
-        out |= {name.strip().lstrip("*"): (kind.strip(), about) for name in names.split(",")}
-    return out
+        names, _, type_text = entry[1].partition(" : ")
+        help_text = re.sub(r"\s+", " ", entry[2]).strip()
+        docs |= {name.strip().lstrip("*"): (type_text.strip(), help_text) for name in names.split(",")}
+    return docs
 
 
-def _parameter(name: str, default: Any, kind: Any, type_text: str, about: str) -> Parameter:
-    unit = re.search(r"\[([^\][]{1,20})\]", about)
-    return Parameter(name, default, kind, about, unit[1] if unit and unit[1] != "1" else "", _choices(type_text, about))
+def _build_parameter(name: str, default: Any, annotation: Any, type_text: str, help_text: str) -> Parameter:
+    brackets = re.search(r"\[([^\][]{1,20})\]", help_text)
+    unit = brackets[1] if brackets and brackets[1] != "1" else ""
+    return Parameter(name, default, annotation, help_text, unit, _parse_choices(type_text, help_text))
 
 
-def _choices(type_text: str, about: str) -> tuple[str, ...]:
-    """Names in braces, or the keys of the registry that the help points to."""
+def _parse_choices(type_text: str, help_text: str) -> tuple[str, ...]:
+    """Return the names in braces, or the keys of the registry that the help points to."""
     braces = re.search(r"\{([^}]*)\}", type_text)
     if braces:
         return tuple(part.strip().strip("\"'") for part in braces[1].split(","))
-    registry = re.search(r"a name in `(ogive[\w.]*)\.(\w+)`", about)
+    registry = re.search(r"a name in `(ogive[\w.]*)\.(\w+)`", help_text)
     return tuple(getattr(import_module(registry[1]), registry[2])) if registry else ()

@@ -1,4 +1,4 @@
-"""What was done to a dataset, in its attribute `provenance` (JSON): it travels with the data and identifies a store.
+"""The processing history of a dataset, as JSON in its attribute `provenance`. It also identifies a store.
 
 `write` compares it, so a step that changes values must record itself: two thresholds must never look like one store.
 """
@@ -17,7 +17,7 @@ _STABLE_GROUND = "correct.stable_ground"
 
 
 def read(ds: xr.Dataset) -> dict[str, Any]:
-    """The provenance of a dataset; empty if it has none.
+    """Return the provenance of a dataset; empty if it has none.
 
     Examples
     --------
@@ -28,13 +28,13 @@ def read(ds: xr.Dataset) -> dict[str, Any]:
 
 
 def of(attrs: Mapping[Any, Any]) -> dict[str, Any]:
-    """The provenance in the global attributes of a dataset; empty if there is none."""
+    """Parse the provenance in the global attributes of a dataset; empty if there is none."""
     provenance: dict[str, Any] = json.loads(attrs.get("provenance", "{}"))
     return provenance
 
 
 def without_versions(attrs: Mapping[Any, Any]) -> dict[Any, Any]:
-    """Global attributes, whatever versions of packages have made the dataset.
+    """Return global attributes with the provenance parsed, and without its package versions.
 
     Examples
     --------
@@ -43,13 +43,13 @@ def without_versions(attrs: Mapping[Any, Any]) -> dict[Any, Any]:
     """
     try:
         steps = {name: value for name, value in of(attrs).items() if name != "versions"}
-    except (ValueError, AttributeError):  # somebody else's
+    except (ValueError, AttributeError):  # free text from other software
         steps = {"text": attrs["provenance"]}
     return {name: steps if name == "provenance" else value for name, value in attrs.items()}
 
 
 def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
-    """The same dataset with one more step at the end of its provenance.
+    """Return the dataset with a step appended to its provenance.
 
     Parameters
     ----------
@@ -57,7 +57,7 @@ def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
     step : str
         Name of the function.
     **parameters
-        Whatever changes its result; anything that JSON cannot hold is stored as text.
+        All that affect its result; anything that JSON cannot hold is stored as text.
 
     Examples
     --------
@@ -69,20 +69,20 @@ def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
 
 
 def pixel_size(ds: xr.Dataset) -> float | None:
-    """Side of a pixel of the images that were matched [units of the map]; None for products of others."""
-    size = _origin(ds).get("cube", {}).get("pixel_size")
+    """Return the pixel size of the matched images [map units]; None for third-party products."""
+    size = _read_leniently(ds).get("cube", {}).get("pixel_size")
     return float(size) if size else None
 
 
 class Correction(NamedTuple):
-    """Whether the pairs of a dataset, or those behind it, are corrected by stable ground.
+    """State of the stable-ground correction of a dataset's pairs, or of the pairs that it was made from.
 
     Attributes
     ----------
     state : {"none", "some", "all", "unknown"}
-        Which pairs are corrected. Unknown for products of others, who correct in their own way.
+        The pairs that are corrected. Unknown for third-party products, which use other corrections.
     uncorrected, pairs : int
-        How many are uncorrected, of how many; both 0 where they were not counted.
+        Number of uncorrected pairs and of all pairs; both 0 if they were not counted.
     """
 
     state: Literal["none", "some", "all", "unknown"]
@@ -97,18 +97,18 @@ class Correction(NamedTuple):
 
     @property
     def sentence(self) -> str:
-        """The same for a log or a report, with its consequence."""
+        """The label and its consequence, for a log or a report."""
         return self.label and f"{self.label}: the offset between the scenes of a pair remains and looks like flow"
 
 
 def correction(ds: xr.Dataset, when: int | None = None) -> Correction:
-    """Whether none, some or all pairs of a velocity, a series or a mosaic are corrected by stable ground.
+    """Determine whether none, some or all pairs of a velocity, a series or a mosaic are corrected by stable ground.
 
     Parameters
     ----------
     ds : xr.Dataset
     when : int, optional
-        Position of the only pair of a velocity that counts.
+        Position of a single pair to examine; all pairs by default.
 
     Examples
     --------
@@ -119,28 +119,28 @@ def correction(ds: xr.Dataset, when: int | None = None) -> Correction:
     >>> correction(xr.Dataset()).state
     'unknown'
     """
-    origin = _origin(ds)
+    history = _read_leniently(ds)
     pairs = ds.sizes.get("mid_date", int("mid_date" in ds.coords))
-    # 1. The flags of our own correction. Pairs of ITS_LIVE come corrected, whatever ours made of them.
-    if "stable_shift_flag" in ds.variables and any(step.get("step") == _STABLE_GROUND for step in _steps(origin)):
+    # 1. The flags of `correct.stable_ground`. ITS_LIVE pairs are already corrected, regardless of these flags.
+    if "stable_shift_flag" in ds.variables and any(step.get("step") == _STABLE_GROUND for step in _list_steps(history)):
         if "source" in ds.coords and (ds["source"].values == "ITS_LIVE").any():
             return Correction("unknown")
         flag = np.atleast_1d(ds["stable_shift_flag"].values)
         flag = flag[[when]] if when is not None and "mid_date" in ds.dims else flag
-        return _counted(int((flag == 0).sum()), flag.size)
+        return _from_counts(int((flag == 0).sum()), flag.size)
     # 2. The count that a product took from its pairs; it does not hold for a selection of them.
     count = re.fullmatch(r"(\d+) of (\d+)", str(ds.attrs.get(UNCORRECTED_PAIRS, "")))
     if count and (not pairs or (pairs == int(count[2]) and when is None)):
-        return _counted(int(count[1]), int(count[2]))
+        return _from_counts(int(count[1]), int(count[2]))
     # 3. The steps alone.
-    if not _never_corrected(origin):
+    if not _never_corrected(history):
         return Correction("unknown")
     pairs = min(pairs, 1) if when is not None else pairs
     return Correction("none", pairs, pairs)
 
 
 def correction_attributes(ds: xr.Dataset, when: int | None = None) -> dict[str, str]:
-    """Global attributes that carry `correction` into a product without pairs; empty where it is unknown.
+    """Return global attributes that carry `correction` into a product without pairs; empty if it is unknown.
 
     Examples
     --------
@@ -151,24 +151,24 @@ def correction_attributes(ds: xr.Dataset, when: int | None = None) -> dict[str, 
     return {} if state == "unknown" else {UNCORRECTED_PAIRS: f"{uncorrected} of {pairs}" if pairs else "all"}
 
 
-def _counted(uncorrected: int, pairs: int) -> Correction:
+def _from_counts(uncorrected: int, pairs: int) -> Correction:
     return Correction("all" if not uncorrected else "none" if uncorrected == pairs else "some", uncorrected, pairs)
 
 
-def _never_corrected(origin: Mapping[str, Any]) -> bool:
-    """Whether all pairs were matched by this package, and no stable ground was applied to them since."""
-    steps = _steps(origin)
+def _never_corrected(history: Mapping[str, Any]) -> bool:
+    """Test whether ogive matched all pairs, and none was corrected on stable ground since."""
+    steps = _list_steps(history)
     if any(step.get("step") == _STABLE_GROUND for step in steps):
         return False
     sources = [source for step in steps for source in step.get("sources", [])]
-    return "kernel" in origin or (bool(sources) and all(map(_never_corrected, sources)))
+    return "kernel" in history or (bool(sources) and all(map(_never_corrected, sources)))
 
 
-def _origin(ds: xr.Dataset) -> dict[str, Any]:
-    """The provenance, also of a file whose attribute of that name is somebody else's text."""
-    origin: dict[str, Any] = without_versions(ds.attrs).get("provenance", {})
-    return origin
+def _read_leniently(ds: xr.Dataset) -> dict[str, Any]:
+    """Return the provenance, tolerating files in which that attribute is free text."""
+    history: dict[str, Any] = without_versions(ds.attrs).get("provenance", {})
+    return history
 
 
-def _steps(origin: Mapping[str, Any]) -> list[dict[str, Any]]:
-    return [step for step in origin.get("steps", []) if isinstance(step, dict)]
+def _list_steps(history: Mapping[str, Any]) -> list[dict[str, Any]]:
+    return [step for step in history.get("steps", []) if isinstance(step, dict)]

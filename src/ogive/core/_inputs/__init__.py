@@ -1,1 +1,1 @@
-"""Input from users and from other people's documents: arguments, text files, URLs and points."""
+"""Input from users and from third-party documents: arguments, text files, URLs and points."""

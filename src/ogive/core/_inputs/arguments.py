@@ -1,7 +1,7 @@
-"""Arguments that arrive as text: numbers, truth values and lists in quotes, and paths that begin with `~`.
+"""Arguments that arrive as text: quoted numbers, booleans and lists, and paths that begin with `~`.
 
-Run files, forms, tables and `sys.argv` give `"32"` for 32, and YAML reads `1e3` as text. Such a text is taken for its
-value where the annotation of the parameter allows no text; one that has no such value is refused.
+Run files, forms, tables and `sys.argv` give `"32"` for 32, and YAML reads `1e3` as text. Such a string is converted
+if the parameter's annotation allows no strings, and refused if it spells no value of that type.
 """
 
 import inspect
@@ -19,27 +19,13 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 PATH_NAMES = frozenset(
-    {
-        *(
-            "path",
-            "folder",
-            "output",
-            "source",
-            "files",
-            "config",
-            "archive",
-            "weights",
-            "table",
-            "stakes",
-            "positions",
-        ),
-        *("aoi", "outlines", "places", "ice", "rock", "water", "dem", "background", "dates"),
-    }
+    {"path", "folder", "output", "source", "files", "config", "archive", "weights", "table", "stakes", "positions"}
+    | {"aoi", "outlines", "places", "ice", "rock", "water", "dem", "background", "dates"}
 )
 """Parameters that may name a file."""
 _NUMBER = re.compile(r"[-+]?((\d+\.?\d*|\.\d+)(e[-+]?\d+)?|inf)", re.IGNORECASE)
-_TRUTH = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
-_LISTS = (tuple, list, Sequence)
+_BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+_SEQUENCE_TYPES = (tuple, list, Sequence)
 
 
 def accepts_text(function: Callable[P, R]) -> Callable[P, R]:
@@ -54,52 +40,52 @@ def accepts_text(function: Callable[P, R]) -> Callable[P, R]:
 
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> R:
-        first: Any = (*map(read, by_position, args), *args[len(by_position) :])
-        named: Any = {name: read(name, value) for name, value in kwargs.items()}
-        return function(*first, **named)
+        positional: Any = (*map(read, by_position, args), *args[len(by_position) :])
+        keywords: Any = {name: read(name, value) for name, value in kwargs.items()}
+        return function(*positional, **keywords)
 
     return call
 
 
 def read_fields(options: Any) -> None:
-    """Pass the fields of a dataclass through `read_argument`; the first line of its `__post_init__`."""
+    """Pass the fields of a dataclass through `read_argument`. Call it first in `__post_init__`."""
     for field in fields(options):
-        given = getattr(options, field.name, None)
-        if (value := read_argument(field.name, given, field.type)) is not given:
+        original = getattr(options, field.name, None)
+        if (value := read_argument(field.name, original, field.type)) is not original:
             object.__setattr__(options, field.name, value)
 
 
-def read_argument(name: str, value: Any, kind: Any) -> Any:
-    """Read a text, or a list with texts, given for a parameter of numbers or truth values; all else stays as it is.
+def read_argument(name: str, value: Any, annotation: Any) -> Any:
+    """Convert a string, or a list with strings, for a numeric or boolean parameter; leave anything else unchanged.
 
     Raises
     ------
     ParameterError
-        The text is no value of this kind.
+        The string spells no value of the annotated type.
 
     Examples
     --------
     >>> read_argument("chip", "[16, 32]", int | tuple[int, ...]), read_argument("title", "32", str | None)
     ((16, 32), '32')
     """
-    if not _has_text(value) or not (leaves := _leaves(kind)) <= {int, float, bool, NoneType}:
+    if not _has_text(value) or not (types := _scalar_types(annotation)) <= {int, float, bool, NoneType}:
         return value
-    read = read_text(value)
-    if leaves <= {bool, NoneType} and read in (0, 1):
-        return bool(read)
-    if not _fits(read, kind):
-        wanted = "true or false" if bool in leaves else "a number" if float in leaves else "a whole number"
-        if not _fits(1, kind) and bool not in leaves:
-            wanted = "a list of numbers"
-        example = "True" if bool in leaves else "[10, 60]" if "list" in wanted else "2.5" if float in leaves else "32"
-        found = f"the text {value!r}" if isinstance(value, str) else f"text in {value!r}"
+    parsed = read_text(value)
+    if types <= {bool, NoneType} and parsed in (0, 1):
+        return bool(parsed)
+    if not _matches(parsed, annotation):
+        expected = "true or false" if bool in types else "a number" if float in types else "a whole number"
+        if not _matches(1, annotation) and bool not in types:
+            expected = "a list of numbers"
+        example = "True" if bool in types else "[10, 60]" if "list" in expected else "2.5" if float in types else "32"
+        shown = f"the text {value!r}" if isinstance(value, str) else f"text in {value!r}"
         fix = f"write the value alone, without quotes or a unit, as in {name}={example}"
-        raise ParameterError(name, rule=f"must be {wanted}", value=found, fix=fix)
-    return float(read) if isinstance(read, int) and int not in leaves and float in leaves else read
+        raise ParameterError(name, rule=f"must be {expected}", value=shown, fix=fix)
+    return float(parsed) if isinstance(parsed, int) and int not in types and float in types else parsed
 
 
 def read_text(value: Any) -> Any:
-    """Read the number, truth value or list of numbers that a text spells; any other text stays as it is.
+    """Parse the number, boolean or list of numbers that a string spells; leave any other string unchanged.
 
     Examples
     --------
@@ -114,8 +100,8 @@ def read_text(value: Any) -> Any:
     if _NUMBER.fullmatch(text):
         number = float(text)
         return int(number) if number.is_integer() and ("." not in text or "e" in text) else number
-    if text in _TRUTH:
-        return _TRUTH[text]
+    if text in _BOOLEANS:
+        return _BOOLEANS[text]
     inner = text[1:-1] if text[:1] + text[-1:] in ("[]", "()") else text
     parts = re.findall(r"[\[(][^\[\]()]*[\])]|[^,\s][^,]*", inner)
     if (inner == text and "," not in text) or parts == [text] or not parts or len(text) > 200:
@@ -128,23 +114,23 @@ def _has_text(value: Any) -> bool:
     return isinstance(value, str) or (isinstance(value, list | tuple) and any(map(_has_text, value)))
 
 
-def _leaves(kind: Any) -> set[Any]:
-    """The types of single values in an annotation."""
-    if get_origin(kind) in (Union, UnionType, *_LISTS):
-        return {leaf for part in get_args(kind) if part is not ... for leaf in _leaves(part)}
-    return {kind if isinstance(kind, type) else object}
+def _scalar_types(annotation: Any) -> set[Any]:
+    """Return the scalar types in an annotation, looking inside unions and sequences."""
+    if get_origin(annotation) in (Union, UnionType, *_SEQUENCE_TYPES):
+        return {scalar for part in get_args(annotation) if part is not ... for scalar in _scalar_types(part)}
+    return {annotation if isinstance(annotation, type) else object}
 
 
-def _fits(value: Any, kind: Any) -> bool:
-    """Whether a value is of the kind that an annotation names; its range is the function's concern."""
-    origin, parts = get_origin(kind), get_args(kind)
+def _matches(value: Any, annotation: Any) -> bool:
+    """Test whether a value has the annotated type. The called function checks its range."""
+    origin, parts = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType):
-        return any(_fits(value, part) for part in parts)
-    if origin in _LISTS:
+        return any(_matches(value, part) for part in parts)
+    if origin in _SEQUENCE_TYPES:
         if not isinstance(value, list | tuple):
             return False
-        kinds = parts if origin is tuple and ... not in parts else parts[:1] * len(value)
-        return len(kinds) == len(value) and all(map(_fits, value, kinds))
+        entry_types = parts if origin is tuple and ... not in parts else parts[:1] * len(value)
+        return len(entry_types) == len(value) and all(map(_matches, value, entry_types))
     if isinstance(value, bool):
-        return kind is bool
-    return isinstance(value, int | float if kind is float else kind)
+        return annotation is bool
+    return isinstance(value, int | float if annotation is float else annotation)

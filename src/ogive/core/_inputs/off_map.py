@@ -1,4 +1,4 @@
-"""Points that lie off a map, and the usual slips that put them there."""
+"""Points that lie off a map, and the common mistakes that put them there."""
 
 from collections.abc import Iterator
 
@@ -11,21 +11,21 @@ from .._affine import placed
 from .._crs import get_transformer
 
 Float = NDArray[np.float64]
-_NEAR = 50_000
-"""A point this near to the map is no slip [m]: in the Caucasus, swapping longitude and latitude moves it little."""
-_FALSE_NORTHING = 10_000_000
-"""What southern UTM zones add to the northing [m]."""
+_MARGIN_M = 50_000
+"""No mistake is suspected this close to the map: in the Caucasus, swapping longitude and latitude moves little."""
+_FALSE_NORTHING_M = 10_000_000
+"""False northing of southern UTM zones."""
 
 
 def on_map(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> NDArray[np.bool_]:
-    """Tell which points lie in a cell of the grid; none that is not finite does."""
+    """Test which points fall into a cell of the grid; non-finite points never do."""
     x, y = (np.where(np.isfinite(a), a, np.nan) for a in (np.asarray(x, np.float64), np.asarray(y, np.float64)))
     column, row = placed(~geobox.affine, x, y)
     return np.asarray((row >= 0) & (row < geobox.shape.y) & (column >= 0) & (column < geobox.shape.x))
 
 
 def find_slip(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
-    """Name the slip whose correction puts one of these points, all off the map, on it; "" if there is none.
+    """Name the mistake whose correction puts one of these points, all off the map, on it; "" if there is none.
 
     Examples
     --------
@@ -34,27 +34,27 @@ def find_slip(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
     ('x and y seem to be swapped', '')
     """
     x, y = np.asarray(x, np.float64), np.asarray(y, np.float64)
-    left, bottom, right, top = geobox.boundingbox.buffered(_NEAR).bbox
+    left, bottom, right, top = geobox.boundingbox.buffered(_MARGIN_M).bbox
     far = (x < left) | (x > right) | (y < bottom) | (y > top)
-    readings = _readings(pyproj.CRS(str(geobox.crs)), x[far], y[far])
-    return next((slip for slip, points in readings if on_map(geobox, *points).any()), "")
+    corrections = _try_corrections(pyproj.CRS(str(geobox.crs)), x[far], y[far])
+    return next((mistake for mistake, points in corrections if on_map(geobox, *points).any()), "")
 
 
 def advise(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
-    """Say how to put points on the map: their slip if there is one, its coordinate system and its bounds."""
+    """Suggest a fix for points off the map: the likely mistake, if any, and the map's coordinate system and bounds."""
     box = tuple(round(float(v), 1) for v in geobox.boundingbox.bbox)
-    slip = find_slip(geobox, x, y)
-    return f"{slip}{'; ' if slip else ''}use {geobox.crs} coordinates inside left, bottom, right, top = {box}"
+    mistake = find_slip(geobox, x, y)
+    return f"{mistake}{'; ' if mistake else ''}use {geobox.crs} coordinates inside left, bottom, right, top = {box}"
 
 
-def _readings(crs: pyproj.CRS, x: Float, y: Float) -> Iterator[tuple[str, tuple[Float, Float]]]:
-    """Each slip, and where the points would lie without it."""
+def _try_corrections(crs: pyproj.CRS, x: Float, y: Float) -> Iterator[tuple[str, tuple[Float, Float]]]:
+    """Yield each common mistake with the coordinates that correct it."""
     yield "x and y seem to be swapped", (y, x)
     if crs.utm_zone:
         south = "northings seem to be those of a southern UTM zone, and the map has negative ones, as Landsat does"
-        yield f"{south}: subtract {_FALSE_NORTHING:,} m", (x, y - _FALSE_NORTHING)
+        yield f"{south}: subtract {_FALSE_NORTHING_M:,} m", (x, y - _FALSE_NORTHING_M)
         north = "northings seem to be negative as on Landsat maps, and the map has a southern UTM zone"
-        yield f"{north}: add {_FALSE_NORTHING:,} m", (x, y + _FALSE_NORTHING)
+        yield f"{north}: add {_FALSE_NORTHING_M:,} m", (x, y + _FALSE_NORTHING_M)
     yield "x and y seem to be kilometres", (x * 1000, y * 1000)
     project = get_transformer(4326, crs).transform
     yield "x and y seem to be longitude and latitude in degrees", project(x, y)

@@ -1,4 +1,4 @@
-"""Files that people write or save: their bytes as text, and YAML as data."""
+"""Text files from users: detect the encoding, and load YAML safely."""
 
 import codecs
 import re
@@ -10,23 +10,25 @@ import yaml
 from ...errors import OgiveError, ParameterError
 from .. import limits
 
-_MARKS = {
+_BYTE_ORDER_MARKS = {
     codecs.BOM_UTF8: "utf-8-sig",
     codecs.BOM_UTF32_LE: "utf-32",
     codecs.BOM_UTF32_BE: "utf-32",
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-"""Byte-order marks, the longer ones first where one begins another."""
-_SIGNS = frozenset("°²³±µ·–—’‘“”„…´§×ØøÆæŒœßªº½¼¾€\xa0«»™®©‰")
-"""Of code page 1252, beside letters with accents."""
-_FOREIGN = re.compile(r"[^\W\d_a-zA-Z]{3}|[ÃÂ][\x80-\xbf]")
-"""Three letters with accents in a row, or UTF-8 read as code page 1252."""
-_BACKSLASH = "leave out the quotes, or write the path with /; a backslash in double quotes begins a special character"
+"""Byte-order marks, longer ones first where one is a prefix of another."""
+_CP1252_SYMBOLS = frozenset("°²³±µ·–—’‘“”„…´§×ØøÆæŒœßªº½¼¾€\xa0«»™®©‰")
+"""Characters of code page 1252 that are plausible in text, in addition to accented letters."""
+_MOJIBAKE = re.compile(r"[^\W\d_a-zA-Z]{3}|[ÃÂ][\x80-\xbf]")
+"""Signs of another encoding: three accented letters in a row, or UTF-8 decoded as code page 1252."""
+_BACKSLASH_FIX = (
+    "leave out the quotes, or write the path with /; a backslash in double quotes begins a special character"
+)
 
 
 class YamlError(ValueError):
-    """What is no plain YAML, with what to do about it.
+    """A document is not plain YAML; `fix` is the remedy, if one is known.
 
     Parameters
     ----------
@@ -38,13 +40,13 @@ class YamlError(ValueError):
         self.fix = fix
 
 
-def decoded(data: bytes, name: str, kind: type[OgiveError] = ParameterError) -> str:
-    """The text of a file: UTF-8, what its byte-order mark says, or code page 1252 of Windows; lines end in a line feed.
+def decoded(data: bytes, name: str, error_class: type[OgiveError] = ParameterError) -> str:
+    """Decode a file by its byte-order mark, as UTF-8, or as Windows code page 1252; lines end in a line feed.
 
     Raises
     ------
     OgiveError
-        Another code page.
+        The file uses another code page.
 
     Examples
     --------
@@ -55,45 +57,47 @@ def decoded(data: bytes, name: str, kind: type[OgiveError] = ParameterError) -> 
         ...
     ogive.errors.ParameterError: a.txt: must be text in UTF-8, or in code page 1252 (found line 1). Fix: ...
     """
-    encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "")
+    encoding = next((name for mark, name in _BYTE_ORDER_MARKS.items() if data.startswith(mark)), "")
     if not encoding and b"\0" in data[:1000]:
-        # Without a mark: half of the bytes of western text are zero, the first or the second of each two.
-        first, second = (data[start:1000:2].count(0) for start in (0, 1))
-        encoding = "utf-16-be" if first > 4 * second + 4 else "utf-16-le" if second > 4 * first + 4 else ""
+        # UTF-16 without a mark: in western text, either the even or the odd bytes are zero.
+        even, odd = (data[start:1000:2].count(0) for start in (0, 1))
+        encoding = "utf-16-be" if even > 4 * odd + 4 else "utf-16-le" if odd > 4 * even + 4 else ""
     try:
         text = data.decode(encoding or "utf-8")
     except UnicodeDecodeError as error:
         text = "" if encoding else data.decode("cp1252", errors="replace")
-        strange = {c for c in set(text) if ord(c) > 127 and not (c.isalpha() and ord(c) < 384) and c not in _SIGNS}
-        if not text or strange or _FOREIGN.search(text):
+        implausible = {
+            c for c in set(text) if ord(c) > 127 and not (c.isalpha() and ord(c) < 384) and c not in _CP1252_SYMBOLS
+        }
+        if not text or implausible or _MOJIBAKE.search(text):
             rule, line = "must be text in UTF-8, or in code page 1252", data[: error.start].count(b"\n") + 1
-            raise kind(name, rule=rule, value=f"line {line}", fix="save it as UTF-8") from None
+            raise error_class(name, rule=rule, value=f"line {line}", fix="save it as UTF-8") from None
     return text.replace("\0", "").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def read_yaml_file(path: Path) -> str:
-    """The text of a run file or a catalog.
+    """Read the text of a run file or a catalog.
 
     Raises
     ------
     OSError
         It cannot be read.
     ParameterError
-        It is larger than `limits` says, or in an unknown code page.
+        It exceeds `limits.YAML_FILE`, or uses an unknown code page.
     """
     limits.YAML_FILE.check(path.stat().st_size, str(path))
     text = decoded(path.read_bytes(), str(path))
-    # Copied from a web page, spaces are no-break spaces, which YAML takes for letters.
+    # Text copied from a web page has no-break spaces, which YAML treats as letters.
     return re.sub(r"(?m)^[ \xa0]+|(?<=:)\xa0+", lambda spaces: " " * len(spaces[0]), text)
 
 
 def plain_yaml(text: str) -> Any:
-    """YAML as data: no tags that make objects, no aliases, which multiply a few lines to more than memory holds.
+    """Load YAML as plain data: no tags, which build objects, and no aliases, which can expand beyond any memory.
 
     Raises
     ------
     YamlError
-        Not YAML, more than that, nested too deeply, or a key stands twice in a section.
+        The text is not YAML, has tags or aliases, is nested too deeply, or repeats a key in a section.
 
     Examples
     --------
@@ -102,44 +106,44 @@ def plain_yaml(text: str) -> Any:
     >>> plain_yaml("a: 1\\nb: 2\\na: 3")
     Traceback (most recent call last):
         ...
-    ogive.core._inputs.text.YamlError: 'a' stands in line 1 and again in line 3
+    ogive.core._inputs.text.YamlError: 'a' appears in line 1 and again in line 3
     """
-    return _load(text, _Data)
+    return _load(text, _TypedLoader)
 
 
 def written_yaml(text: str) -> Any:
-    """The same as it was written: every key and every single value is a text, "" where nothing stands.
+    """Load YAML like `plain_yaml`, but with every key and scalar as the string that was written; "" if it is empty.
 
     Examples
     --------
     >>> written_yaml("title: 2022\\ndatetime: 2022-05-01\\naoi:")
     {'title': '2022', 'datetime': '2022-05-01', 'aoi': ''}
     """
-    return _load(text, _Written)
+    return _load(text, _StringLoader)
 
 
-class _OnceEach:
-    """Refuses a key that stands twice; of two sections of one name, YAML would forget the first."""
+class _UniqueKeys:
+    """Loader mixin that refuses duplicate keys, where PyYAML would silently drop the first."""
 
     def construct_mapping(self, node: Any, deep: bool = False) -> Any:
-        """The section, if none of its keys stands twice."""
+        """Build a mapping, or raise if a key appears twice."""
         lines: dict[str, int] = {}
         for key, _ in node.value:
             line, name = key.start_mark.line + 1, str(key.value)
             if name in lines:
                 fix = "put what belongs together under one of them, and delete the other"
-                raise YamlError(f"{name!r:.80} stands in line {lines[name]} and again in line {line}", fix)
+                raise YamlError(f"{name!r:.80} appears in line {lines[name]} and again in line {line}", fix)
             lines[name] = line
         return super().construct_mapping(node, deep)  # type: ignore[misc]
 
 
 # Libyaml reads ten times as fast; wheels of PyYAML have it.
-class _Data(_OnceEach, getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-    """Values of the types that YAML gives them."""
+class _TypedLoader(_UniqueKeys, getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
+    """Loader that converts scalars to their YAML types."""
 
 
-class _Written(_OnceEach, getattr(yaml, "CBaseLoader", yaml.BaseLoader)):  # type: ignore[misc]
-    """Texts only."""
+class _StringLoader(_UniqueKeys, getattr(yaml, "CBaseLoader", yaml.BaseLoader)):  # type: ignore[misc]
+    """Loader that leaves scalars as strings."""
 
 
 def _load(text: str, loader: type) -> Any:
@@ -151,11 +155,11 @@ def _load(text: str, loader: type) -> Any:
         finally:
             reader.dispose()
     except yaml.YAMLError as error:
-        raise _explained(error, text) from None
+        raise _to_yaml_error(error, text) from None
 
 
 def _assert_plain(text: str, loader: type) -> None:
-    """Look at the outline of a document before anything is made of it."""
+    """Refuse aliases and deep nesting from the parser's events, before any object is built."""
     depth = 0
     for event in yaml.parse(text, Loader=loader):
         if isinstance(event, yaml.AliasEvent):
@@ -168,8 +172,8 @@ def _assert_plain(text: str, loader: type) -> None:
             depth -= 1
 
 
-def _explained(error: yaml.YAMLError, text: str) -> YamlError:
-    """What a line has that is no YAML, and the cure for the usual slips."""
+def _to_yaml_error(error: yaml.YAMLError, text: str) -> YamlError:
+    """Translate a PyYAML error: its line, its problem, and the fix for common mistakes."""
     mark = getattr(error, "problem_mark", None)
     if mark is None:
         return YamlError(" ".join(str(error).split()), "")
@@ -177,7 +181,7 @@ def _explained(error: yaml.YAMLError, text: str) -> YamlError:
     line = (text.split("\n")[mark.line : mark.line + 1] or [""])[0]
     fix = ""
     if re.search(r'"[^"]*\\', line):
-        fix = _BACKSLASH
+        fix = _BACKSLASH_FIX
     elif line[: len(line) - len(line.lstrip())].count("\t"):
         fix = "indent with spaces, not with tabs"
     elif line.count(": ") > 1:

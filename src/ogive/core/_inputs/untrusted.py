@@ -1,8 +1,8 @@
-"""What comes from others: which addresses an item may name, what YAML may hold, and texts without their secrets.
+"""Checks of untrusted input: the URLs that an item may name, the codecs of a store, and malformed documents.
 
-SECURITY.md says who is trusted with what; these are the few rules that several modules share. `rasterio` reads far more
-than images of scenes: archives inside archives, addresses of other services, documents that name other files. So an
-address is a plain path, `file:`, `http(s):`, `s3:` or `gs:`, and a scene is opened as a GeoTIFF or JPEG 2000 only.
+SECURITY.md states who is trusted with what; these are the rules that several modules share. `rasterio` opens far more
+than images: nested archives, URLs of other services, documents that name other files. So an href must be a plain path,
+`file:`, `http(s):`, `s3:` or `gs:`, and a scene is opened only as a GeoTIFF or JPEG 2000.
 """
 
 import re
@@ -53,8 +53,8 @@ CODECS = frozenset(
         "zstd",
     ]
 )
-"""Zarr codecs that turn bytes into numbers or texts; others unpickle, or are whatever happens to be installed."""
-_STUMBLES = (
+"""Zarr codecs that turn bytes into numbers or strings; others unpickle, or are whatever happens to be installed."""
+_PARSE_ERRORS = (
     TypeError,
     ValueError,
     LookupError,
@@ -66,28 +66,28 @@ _STUMBLES = (
     NotImplementedError,
     struct.error,
 )
-_STUMBLES_OF = (
+_LIBRARY_PARSE_ERRORS = (
     ("pystac", "STACError"),
     ("pystac", "STACTypeError"),
     ("pyproj.exceptions", "ProjError"),
     ("shapely.errors", "ShapelyError"),
 )
-_opened: set[str] = set()
-"""Addresses, without queries, of the scenes that are known to be images."""
+_verified_images: set[str] = set()
+"""URLs, without queries, of the scenes that have been verified to be images."""
 
 
-def stumbles(*more: type[Exception]) -> tuple[type[Exception], ...]:
-    """What code raises that takes a document for what it should be, and more; only packages that are loaded can."""
+def stumbles(*extra: type[Exception]) -> tuple[type[Exception], ...]:
+    """Return the exceptions that a malformed document can cause, plus `extra`. No library is imported for this."""
     return (
-        *more,
-        *_STUMBLES,
-        *(getattr(sys.modules[name], kind) for name, kind in _STUMBLES_OF if name in sys.modules),
+        *extra,
+        *_PARSE_ERRORS,
+        *(getattr(sys.modules[name], error) for name, error in _LIBRARY_PARSE_ERRORS if name in sys.modules),
     )
 
 
 @contextmanager
-def understood(what: str, kind: type[OgiveError] = ItemError) -> Iterator[None]:
-    """Turn whatever a document of others makes the code stumble over into a clear error: the document is at fault.
+def understood(what: str, error_class: type[OgiveError] = ItemError) -> Iterator[None]:
+    """Turn the exceptions that a malformed third-party document causes into an error that names the document.
 
     Examples
     --------
@@ -95,7 +95,7 @@ def understood(what: str, kind: type[OgiveError] = ItemError) -> Iterator[None]:
     ...     float("many")
     Traceback (most recent call last):
         ...
-    ogive.errors.ItemError: item 'S2A_1': holds what cannot be understood (found ValueError: could not convert ...
+    ogive.errors.ItemError: item 'S2A_1': has content that cannot be parsed (found ValueError: could not ...
     """
     try:
         yield
@@ -104,25 +104,25 @@ def understood(what: str, kind: type[OgiveError] = ItemError) -> Iterator[None]:
     except stumbles() as error:
         if "requests" in sys.modules and isinstance(error, sys.modules["requests"].RequestException):
             raise
-        if isinstance(error.__cause__, OgiveError):  # pystac puts a refusal of ours into words of its own
+        if isinstance(error.__cause__, OgiveError):  # pystac wraps ogive's errors
             raise error.__cause__ from None
         text = f"{type(error).__name__}: {error}"
-        shown = without_secrets(text)
-        raise kind(
+        redacted = without_secrets(text)
+        raise error_class(
             what,
-            rule="holds what cannot be understood",
-            value=" ".join(shown.split()),
+            rule="has content that cannot be parsed",
+            value=" ".join(redacted.split()),
             fix="correct what is named, or leave it out",
-        ) from (error if shown == text else None)
+        ) from (error if redacted == text else None)
 
 
 def check_href(href: Any, what: str) -> str:
-    """Refuse an address that GDAL would take for more than a file or an object.
+    """Refuse an href that GDAL would interpret as anything but a file or an object.
 
     Raises
     ------
     ItemError
-        Another scheme, a driver prefix, a `/vsi` chain, a document instead of an address, or a password in it.
+        Another scheme, a driver prefix, a `/vsi` chain, an inline document, or a password in the URL.
 
     Examples
     --------
@@ -137,12 +137,12 @@ def check_href(href: Any, what: str) -> str:
     plain = bool(text) and not re.search(r"[\x00-\x1f<>\"]", text) and not re.match(r"[/\\]+vsi", text, re.IGNORECASE)
     if plain and is_web(text):
         try:
-            address = urlsplit(text)
-            plain = bool(address.hostname)
-            password = "@" in address.netloc
+            url = urlsplit(text)
+            plain = bool(url.hostname)
+            has_password = "@" in url.netloc
         except ValueError:
-            plain = password = False
-        if password:
+            plain = has_password = False
+        if has_password:
             raise ItemError(
                 what,
                 rule="its address must not hold a user or a password",
@@ -162,10 +162,9 @@ def check_href(href: Any, what: str) -> str:
 
 
 def driver_of_scene(href: str) -> str:
-    """GDAL's driver for a scene: no other may open what is found under its name.
+    """Return the only GDAL driver that may open a scene.
 
-    Whatever GDAL finds inside decides what it does, not the name: a virtual dataset called `.tif` would fetch other
-    files and addresses.
+    GDAL chooses its driver by content, not by name: a virtual dataset called `.tif` would fetch other files and URLs.
 
     Examples
     --------
@@ -176,7 +175,7 @@ def driver_of_scene(href: str) -> str:
 
 
 def assert_image(href: str) -> None:
-    """Open a scene as GeoTIFF or JPEG 2000, once in a process, so that nothing else is opened under its name.
+    """Verify, once per process, that a scene is a GeoTIFF or JPEG 2000 and not another format under that name.
 
     Raises
     ------
@@ -186,9 +185,9 @@ def assert_image(href: str) -> None:
     import rasterio
 
     url = href.partition("?")[0]
-    if url not in _opened:
+    if url not in _verified_images:
         with rasterio.open(href, driver=driver_of_scene(href)):
-            _opened.add(url)
+            _verified_images.add(url)
 
 
 def assert_codecs(group: "zarr.Group", name: str) -> None:
@@ -200,10 +199,10 @@ def assert_codecs(group: "zarr.Group", name: str) -> None:
         Names the array and the codec.
     """
     for key, array in group.arrays():
-        # Of version 3 the codecs alone: all metadata together would warn of types that zarr calls unstable.
+        # In Zarr 3, serialise only the codecs: the full metadata would warn of dtypes that zarr calls unstable.
         codecs = getattr(array.metadata, "codecs", None)
         parts = array.metadata.to_dict() if codecs is None else {"codecs": [codec.to_dict() for codec in codecs]}
-        for codec in _names([parts.get("codecs"), parts.get("filters"), parts.get("compressor")]):
+        for codec in _codec_names([parts.get("codecs"), parts.get("filters"), parts.get("compressor")]):
             if codec.removeprefix("numcodecs.") not in CODECS:
                 raise StoreError(
                     f"{name}/{key}",
@@ -213,14 +212,14 @@ def assert_codecs(group: "zarr.Group", name: str) -> None:
                 )
 
 
-def _names(node: Any) -> Iterator[str]:
-    """The codecs of an array, those inside of others included."""
+def _codec_names(node: Any) -> Iterator[str]:
+    """Yield the names of an array's codecs, including nested ones."""
     if isinstance(node, list | tuple):
         for part in node:
-            yield from _names(part)
+            yield from _codec_names(part)
     elif isinstance(node, dict):
         yield str(node.get("id") or node.get("name"))
         configuration = node.get("configuration") or {}
-        yield from _names([configuration.get("codecs"), configuration.get("index_codecs")])
+        yield from _codec_names([configuration.get("codecs"), configuration.get("index_codecs")])
     elif node is not None:
         yield str(node.codec_id if hasattr(node, "codec_id") else node)

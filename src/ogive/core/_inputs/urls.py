@@ -1,4 +1,4 @@
-"""Addresses: whether they lie elsewhere, and texts without the secrets in them."""
+"""URLs and paths: classify and normalise them, and strip their secrets from messages and logs."""
 
 import logging
 import os
@@ -7,9 +7,9 @@ from pathlib import Path, PureWindowsPath
 from urllib.parse import unquote, urlsplit
 
 WEB = ("http", "https", "s3", "gs")
-"""Schemes of addresses elsewhere."""
+"""Schemes of remote URLs."""
 _DRIVE = re.compile(r"^[A-Za-z]:(?=[/\\])")
-# Of S3, Google Cloud, CloudFront and Azure, and the usual names of keys.
+# Query parameters that sign a URL for S3, Google Cloud, CloudFront and Azure, and common names of API keys.
 _SIGNATURE = re.compile(
     r"x-(?:amz|goog)-.*|sig(?:nature)?|s[epvrt]|sk(?:oid|tid|[test]|v)|expires|policy|key-pair-id|awsaccesskeyid|"
     r"googleaccessid|(?:access_?|auth_?)?token|api_?key|(?:subscription-)?key|password",
@@ -18,10 +18,10 @@ _SIGNATURE = re.compile(
 _SECRETS = (
     (re.compile(r"(\w://)[^/\s'\"@]*@"), r"\1"),  # user:password@
     (re.compile(r"((?:https?|s3|gs)://[^\s'\"<>?]*)\?[^\s'\"<>]*"), r"\1"),
-    (re.compile(r"\?[\w.~%+-]+=[^\s'\"<>]*"), ""),  # libraries print the path of an address without its host
+    (re.compile(r"\?[\w.~%+-]+=[^\s'\"<>]*"), ""),  # libraries print the path of a URL without its host
     (re.compile(r"(authorization\W+)(?:(?:basic|bearer)\s+)?[^\s'\",}]+", re.IGNORECASE), r"\1..."),
 )
-_TALKATIVE = (
+_URL_LOGGERS = (
     "urllib3.connectionpool",
     "urllib3.util.retry",
     "pystac_client.stac_api_io",
@@ -29,45 +29,45 @@ _TALKATIVE = (
     "stackstac.timer",
     *(f"rasterio.{part}" for part in ("_base", "_env", "_err", "_io", "_warp")),
 )
-"""Loggers of libraries that print every address that they ask for, and one of them the headers, too."""
+"""Loggers of libraries that log every URL they request; one of them logs the headers too."""
 
 
 def without_secrets(text: str) -> str:
-    """A text whose addresses have lost their queries, users and passwords, to be shown or kept.
+    """Remove queries, users and passwords from the URLs in a text, so that it can be shown or stored.
 
     Examples
     --------
     >>> without_secrets("GET https://me:pw@host.org/a.tif?sig=abc failed (url: /a.tif?sig=abc)")
     'GET https://host.org/a.tif failed (url: /a.tif'
     """
-    for pattern, shown in _SECRETS:
-        text = pattern.sub(shown, text)
+    for pattern, replacement in _SECRETS:
+        text = pattern.sub(replacement, text)
     return text
 
 
 def unsigned(href: str) -> str:
-    """An address without user, password and the parameters of a signature; it can be signed again.
+    """Remove the user, password and signature parameters from a URL, so that it can be signed again.
 
     Examples
     --------
     >>> unsigned("https://host.org/get?id=5&X-Amz-Signature=abc&X-Amz-Expires=60")
     'https://host.org/get?id=5'
     """
-    address, question, query = href.partition("?")
+    base, separator, query = href.partition("?")
     if is_web(href):
-        address = _SECRETS[0][0].sub(_SECRETS[0][1], address)
-    kept = "&".join(part for part in query.split("&") if not _SIGNATURE.fullmatch(part.partition("=")[0]))
-    return address + (question and kept and "?") + kept
+        base = _SECRETS[0][0].sub(_SECRETS[0][1], base)
+    other_parameters = "&".join(part for part in query.split("&") if not _SIGNATURE.fullmatch(part.partition("=")[0]))
+    return base + (separator and other_parameters and "?") + other_parameters
 
 
 def redact(record: logging.LogRecord) -> bool:
-    """A filter for the loggers of libraries that print the addresses they ask."""
+    """Strip secrets from a log record; a filter for `_URL_LOGGERS`."""
     record.msg, record.args = without_secrets(record.getMessage()), None
     return True
 
 
 def is_http(href: str) -> bool:
-    """Whether an address is one of a web server, which takes no keys of a cloud.
+    """Test for an HTTP(S) URL, which is read without cloud credentials.
 
     Examples
     --------
@@ -78,7 +78,7 @@ def is_http(href: str) -> bool:
 
 
 def is_web(href: str) -> bool:
-    """Whether an address lies elsewhere and not on this machine.
+    """Test for a remote URL, as opposed to a local path or a `file:` URL.
 
     Examples
     --------
@@ -89,19 +89,19 @@ def is_web(href: str) -> bool:
 
 
 def scheme_of(href: str) -> str:
-    """The scheme of an address or the prefix of a GDAL driver, in lower case; "" for a path, also with a drive.
+    """Return the scheme of a URL or the prefix of a GDAL driver, in lower case; "" for a path, even with a drive.
 
     Examples
     --------
     >>> [scheme_of(href) for href in ("S3://bucket/a.tif", "NETCDF:a.nc", "C:/a.tif", "C://a.tif", "a/b:c.tif")]
     ['s3', 'netcdf', '', '', '']
     """
-    found = re.match(r"([^/\\:]{2,}):", href)
-    return found[1].lower() if found else ""
+    match = re.match(r"([^/\\:]{2,}):", href)
+    return match[1].lower() if match else ""
 
 
 def is_url(path: str | Path) -> bool:
-    """Whether something is an address, or holds one as GDAL's chains do, rather than a path.
+    """Test for a URL, or a GDAL chain that contains one, as opposed to a path.
 
     Examples
     --------
@@ -112,12 +112,12 @@ def is_url(path: str | Path) -> bool:
 
 
 def is_rooted(href: str) -> bool:
-    """Whether a path begins at a root, a drive or a network share, on whichever system it was written."""
+    """Test whether a path begins at a root, a drive or a network share, on whichever system it was written."""
     return href.startswith(("/", "\\")) or _DRIVE.match(href) is not None
 
 
 def plain_href(href: str, windows: bool = os.name == "nt") -> str:
-    """An address in the one spelling that is checked and read: a path for `file:`, and with slashes only.
+    """Normalise an href to the form that is checked and read: `file:` URLs become paths, with forward slashes.
 
     Examples
     --------
@@ -138,22 +138,22 @@ def plain_href(href: str, windows: bool = os.name == "nt") -> str:
 
 
 def local_path(href: str) -> Path:
-    """The path that an address on this machine names."""
+    """Return the path of a local href."""
     return Path(plain_href(href))
 
 
 def lies_in(href: str, folder: Path) -> bool:
-    """Whether an address names something in a folder of this machine; links are followed."""
+    """Test whether an href points into a local folder; symbolic links are followed."""
     if scheme_of(href) not in ("", "file"):
         return False
-    path, home = local_path(href), folder.resolve()
+    path, root = local_path(href), folder.resolve()
     if _DRIVE.match(href) and not path.drive:  # written on Windows, read elsewhere
         return False
-    # Merely to resolve a path on another's share, Windows would log in there as the user.
-    if path.drive.startswith("\\") and path.drive.lower() not in (home.drive.lower(), folder.drive.lower()):
+    # To resolve a path on an untrusted network share, Windows would log in there with the user's credentials.
+    if path.drive.startswith("\\") and path.drive.lower() not in (root.drive.lower(), folder.drive.lower()):
         return False
-    return path.resolve().is_relative_to(home)
+    return path.resolve().is_relative_to(root)
 
 
-for _name in _TALKATIVE:
+for _name in _URL_LOGGERS:
     logging.getLogger(_name).addFilter(redact)

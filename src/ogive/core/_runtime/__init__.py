@@ -1,1 +1,1 @@
-"""The running process: allocator, optional packages, progress, and the record of unreadable scenes."""
+"""The running process: allocator, optional packages, lazy imports, progress, and the record of unreadable scenes."""

@@ -1,8 +1,8 @@
-"""Memory that one task has freed stays with the process for the next one.
+"""Tuning of glibc's allocator, so that the next task reuses the memory that one task has freed.
 
-The allocator of glibc gives a thread's memory back to the system in heaps of 64 MB as soon as they are empty, which is
-after every block. The next block takes it again, page by page, each one cleared: a tenth of the time of matching. Dask
-has its workers give back every array at once, which takes a third of their time.
+glibc returns a thread's memory to the system in heaps of 64 MB as soon as they are empty, which is after every block.
+The next block faults it in again, one zeroed page at a time: a tenth of the matching time. Dask configures its workers
+to return every array immediately, which takes a third of their time.
 """
 
 import ctypes
@@ -17,85 +17,85 @@ from .. import options
 
 _TRIM_THRESHOLD, _TOP_PAD, _MMAP_THRESHOLD, _MMAP_MAX = -1, -2, -3, -4
 """Parameters of `mallopt`."""
-_HEAP, _SMALL = 64 * 2**20, 128 * 2**10
-_KEEPING = {_MMAP_THRESHOLD: _HEAP // 2, _TRIM_THRESHOLD: _HEAP, _TOP_PAD: _HEAP, _MMAP_MAX: 0}
-"""Any setting stops glibc from raising the two thresholds by itself: they get the values at which it would end."""
-_USUAL = {_TOP_PAD: _SMALL, _MMAP_MAX: 65536}
-_OF_DASK = {"MALLOC_TRIM_THRESHOLD_": "65536"}
-"""What a nanny puts into the environment of its worker."""
-_USUAL_IN_DASK = _USUAL | {_TRIM_THRESHOLD: 65536, _MMAP_THRESHOLD: _SMALL}
+_HEAP_BYTES, _DEFAULT_THRESHOLD_BYTES = 64 * 2**20, 128 * 2**10
+_RETAINING = {_MMAP_THRESHOLD: _HEAP_BYTES // 2, _TRIM_THRESHOLD: _HEAP_BYTES, _TOP_PAD: _HEAP_BYTES, _MMAP_MAX: 0}
+"""Any `mallopt` call stops glibc from raising the two thresholds dynamically, so they are set to their upper limits."""
+_GLIBC_DEFAULTS = {_TOP_PAD: _DEFAULT_THRESHOLD_BYTES, _MMAP_MAX: 65536}
+_NANNY_ENVIRONMENT = {"MALLOC_TRIM_THRESHOLD_": "65536"}
+"""Environment that a Dask nanny sets for its worker."""
+_DASK_DEFAULTS = _GLIBC_DEFAULTS | {_TRIM_THRESHOLD: 65536, _MMAP_THRESHOLD: _DEFAULT_THRESHOLD_BYTES}
 
 
-class _Heap:
-    """Who wants freed memory kept, and what is set again when nobody does."""
+class _Retention:
+    """Reference count of the tasks that retain freed memory, and the settings to restore after the last one."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._users = 0
-        self._usual: Mapping[int, int] | None = None
+        self._n_tasks = 0
+        self._defaults: Mapping[int, int] | None = None
         self._timer: threading.Timer | None = None
 
-    def keep(self, usual: Mapping[int, int]) -> None:
-        """Count one more who wants it kept; `usual` is set again after the last."""
+    def acquire(self, defaults: Mapping[int, int]) -> None:
+        """Start retaining memory for one more task; `defaults` are restored after the last one."""
         with self._lock:
-            self._users += 1
+            self._n_tasks += 1
             if self._timer is not None:
                 self._timer.cancel()
-            if self._usual is None:
-                self._usual = usual
-                _set(_KEEPING)
+            if self._defaults is None:
+                self._defaults = defaults
+                _mallopt(_RETAINING)
 
-    def release(self, after: float) -> None:
-        """Count one less; the last gives the memory back, after so many seconds."""
+    def release(self, delay_s: float) -> None:
+        """Stop retaining memory for one task; the last one returns it to the system after a delay."""
         with self._lock:
-            self._users -= 1
-            if after and not self._users:
-                self._timer = threading.Timer(after, self._give_back)
+            self._n_tasks -= 1
+            if delay_s and not self._n_tasks:
+                self._timer = threading.Timer(delay_s, self._trim)
                 self._timer.daemon = True
                 self._timer.start()
                 return
-        self._give_back()
+        self._trim()
 
-    def _give_back(self) -> None:
+    def _trim(self) -> None:
         with self._lock:
-            if not self._users and self._usual is not None:
-                _set(self._usual)
-                self._usual = None
+            if not self._n_tasks and self._defaults is not None:
+                _mallopt(self._defaults)
+                self._defaults = None
                 ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
 
 
-_HEAP_OF_PROCESS = _Heap()
+_retention = _Retention()
 
 
 @cache
 def _has_glibc() -> bool:
-    """Asked once: with another library, Python searches its own program for the answer."""
+    """Detect glibc. Cached, because with another C library Python scans its executable."""
     return platform.system() == "Linux" and platform.libc_ver()[0] == "glibc"
 
 
-def _set(parameters: Mapping[int, int]) -> None:
+def _mallopt(parameters: Mapping[int, int]) -> None:
     libc = ctypes.CDLL(None)
     for parameter, value in parameters.items():
         libc.mallopt(parameter, value)
 
 
 @contextmanager
-def memory_reused(linger: float = 0.0) -> Iterator[None]:
-    """Keep freed memory meanwhile, and give it back at the end.
+def memory_reused(linger_s: float = 0.0) -> Iterator[None]:
+    """Retain freed memory within this context, and return it to the system at the end.
 
-    The allocator is left alone if its user has tuned it, or has turned the option `tune_allocator` off.
+    Nothing changes if the user has tuned the allocator, or has turned the option `tune_allocator` off.
 
     Parameters
     ----------
-    linger : float
-        How long after the end it is still kept, for a task that may follow [s].
+    linger_s : float
+        Delay before the memory is returned, in case another task follows [s].
     """
     tuning = {name: os.environ[name] for name in os.environ if name.startswith("MALLOC_") or name == "GLIBC_TUNABLES"}
-    if not options.current().tune_allocator or tuning not in ({}, _OF_DASK) or not _has_glibc():
+    if not options.current().tune_allocator or tuning not in ({}, _NANNY_ENVIRONMENT) or not _has_glibc():
         yield
         return
-    _HEAP_OF_PROCESS.keep(_USUAL_IN_DASK if tuning else _USUAL)
+    _retention.acquire(_DASK_DEFAULTS if tuning else _GLIBC_DEFAULTS)
     try:
         yield
     finally:
-        _HEAP_OF_PROCESS.release(linger)
+        _retention.release(linger_s)

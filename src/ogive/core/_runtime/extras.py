@@ -1,4 +1,4 @@
-"""Packages that a plain installation lacks: asked for where they are needed, with the line that installs them."""
+"""Optional dependencies: checked where they are needed, with the command that installs them."""
 
 import re
 import sys
@@ -10,15 +10,15 @@ from ...errors import OgiveError
 
 
 def assert_installed(what: str, *packages: str, extra: str, error: type[OgiveError] = OgiveError) -> None:
-    """Refuse what needs packages that are not there.
+    """Raise if a feature needs packages that are not installed.
 
     Parameters
     ----------
     what : str
-        What needs them.
+        The feature, as the error names it.
     *packages : str
     extra : str
-        Which of ogive's extras brings them.
+        The extra of ogive that installs them.
     error : type, optional
 
     Raises
@@ -33,25 +33,25 @@ def assert_installed(what: str, *packages: str, extra: str, error: type[OgiveErr
         ...
     ogive.errors.OgiveError: a table: needs no_such_package, of the extra ogive[search]. Fix: ...pip install ...
     """
-    absent = [name for name in packages if find_spec(name) is None]
-    if absent:
-        raise error(what, rule=f"needs {', '.join(absent)}, of the extra ogive[{extra}]", fix=install_command(extra))
+    missing = [name for name in packages if find_spec(name) is None]
+    if missing:
+        raise error(what, rule=f"needs {', '.join(missing)}, of the extra ogive[{extra}]", fix=install_command(extra))
 
 
 def install_command(extra: str) -> str:
-    """The command that installs the packages of an extra for the running Python, from any folder.
+    """Return the command that installs the packages of an extra for the running Python, from any folder.
 
-    It does not name ogive: that is not on PyPI, and the checkout that it came from may be gone.
+    It lists the packages rather than `ogive[extra]`: ogive is not on PyPI, and its checkout may be gone.
     """
-    # Double quotes, which the shells of Windows understand too.
+    # Double quotes, which Windows shells accept too.
     python = sys.executable if re.fullmatch(r"[\w./\\:-]+", sys.executable) else f'"{sys.executable}"'
     # Environments that uv makes have no pip.
     installer = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
-    return " ".join([installer, *(f'"{requirement}"' for requirement in _requirements(extra))])
+    return " ".join([installer, *(f'"{requirement}"' for requirement in _list_requirements(extra))])
 
 
-def _requirements(extra: str) -> list[str]:
-    """What the installed package lists for an extra; of a source tree that was never installed, the tree itself."""
+def _list_requirements(extra: str) -> list[str]:
+    """List the requirements of an extra; for a source tree that was never installed, name the tree itself."""
     try:
         lines = metadata.requires("ogive") or []
     except metadata.PackageNotFoundError:

@@ -1,4 +1,4 @@
-"""Scenes that cannot be read, on record: in the rows of the blocks that lack them, and once in the log."""
+"""Records of unreadable scenes: in the ledger rows of the affected blocks, and once in the log."""
 
 import logging
 from collections.abc import Iterator
@@ -10,41 +10,41 @@ from ...errors import ReadError
 log = logging.getLogger("ogive")
 
 IN_ROW = "in_row"
-"""Marks records of the log that the row of a block tells, too."""
-_notes: ContextVar[list[dict[str, str]] | None] = ContextVar("ogive_notes", default=None)
-_warned: set[str] = set()
+"""Attribute that marks log records whose content is also in a block's ledger row."""
+_records: ContextVar[list[dict[str, str]] | None] = ContextVar("ogive_unreadable_scenes", default=None)
+_logged_urls: set[str] = set()
 
 
 @contextmanager
 def noting() -> Iterator[list[dict[str, str]]]:
-    """Collect what `note` is told in this context.
+    """Collect the records that `note` makes in this context.
 
     Examples
     --------
-    >>> with noting() as notes:
+    >>> with noting() as records:
     ...     note(ReadError("scene a", scene="a", url="a.tif", permanent=True))
-    >>> notes
+    >>> records
     [{'scene': 'a', 'url': 'a.tif', 'window': '', 'error': 'scene a'}]
     """
-    notes: list[dict[str, str]] = []
-    token = _notes.set(notes)
+    records: list[dict[str, str]] = []
+    token = _records.set(records)
     try:
-        yield notes
+        yield records
     finally:
-        _notes.reset(token)
+        _records.reset(token)
 
 
 def note(error: ReadError) -> None:
-    """Put an unreadable scene on record: in the notes of `noting`, and once per scene in the log."""
-    lost = {"scene": error.scene, "url": error.url, "window": error.window, "error": str(error)}
-    if (notes := _notes.get()) is not None:
-        notes.append(lost)
-    warn_of(lost)
+    """Record an unreadable scene: in the list of the enclosing `noting`, and once per scene in the log."""
+    record = {"scene": error.scene, "url": error.url, "window": error.window, "error": str(error)}
+    if (records := _records.get()) is not None:
+        records.append(record)
+    warn_of(record)
 
 
-def warn_of(lost: dict[str, str]) -> None:
-    """Put what `noting` has collected, here or on a worker, into the log of this process: once per scene."""
-    if lost["url"] not in _warned:
-        _warned.add(lost["url"])
+def warn_of(record: dict[str, str]) -> None:
+    """Log a record that `noting` has collected, here or on a worker; each process logs a scene once."""
+    if record["url"] not in _logged_urls:
+        _logged_urls.add(record["url"])
         text = "scene %s is unreadable, its pairs are flagged: %s"
-        log.warning(text, lost["scene"], lost["error"], extra={IN_ROW: True})
+        log.warning(text, record["scene"], record["error"], extra={IN_ROW: True})

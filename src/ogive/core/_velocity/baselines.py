@@ -1,10 +1,10 @@
-"""Pairs whose baseline the surface does not outlast, cell by cell.
+"""Find, cell by cell, the pairs whose time baseline is so long that the surface has decorrelated.
 
-Where nearly all matches of a baseline fail, the few that pass are chance, and long pairs claim the smallest errors.
-So a baseline is in doubt at a cell if it matches less than half as often there as shorter ones. Masked cells do not
-count. Cloud and snow that no mask knows lower that share, too, so a vector in doubt stays if other pairs confirm it.
+Where nearly all matches of a baseline fail, the few that pass are random, yet long pairs state the smallest errors. So
+a baseline is suspect at a cell if it matches less than half as often there as shorter ones. Masked cells do not count.
+Unmasked cloud and snow lower the success rate too, so a suspect vector is retained if other pairs confirm it.
 
-A cell depends on its own pairs alone: a map, any chunks of it and a single cell have the same answer.
+A cell depends only on its own pairs: the result is the same for a map, any chunks of it, and a single cell.
 """
 
 from typing import Any, NamedTuple
@@ -17,30 +17,32 @@ from ... import flags
 from .. import grid, provenance
 from .._chunks import uncut
 
-SHARE = 0.5
-"""A baseline is in doubt below this part of the valid share of shorter ones. Chance gives a fifth before any filter."""
-ALIKE, SEASONAL = 0.2, 0.5
-"""Part of the speed within which a vector is confirmed by shorter pairs: alone, and with two more of its baseline that
-agree with it. An annual mean may lie that far below the speed of summer."""
-FAILURES, FEW = 10, 8
-"""After so many failures of pairs that are no longer, and twice as many as successes, a cell's few vectors need
-a second that agrees. More than FEW are left to medians and robust weights."""
-_AT_ONCE = 2**20
-"""Vectors whose copies are in memory together."""
+MIN_RELATIVE_SUCCESS = 0.5
+"""A baseline is suspect below this fraction of the success rate of shorter ones. Chance gives 0.2 before any filter."""
+AGREEMENT_FRACTION = 0.2
+"""Shorter pairs confirm a vector that differs from them by less than this fraction of the speed."""
+SEASONAL_FRACTION = 0.5
+"""The same tolerance if two more vectors of its baseline agree: an annual mean may be that far below summer speed."""
+MIN_FAILURES = 10
+"""A vector needs a second that agrees if pairs up to its length fail this often, and twice as often as they match."""
+MAX_SPARSE_VECTORS = 8
+"""That rule applies to cells with at most this many vectors; others are left to medians and robust weights."""
+_BATCH_VECTORS = 2**20
+"""Number of vectors that are processed together, to bound the memory of their copies."""
 
 Mask = NDArray[np.bool_]
 
 
 class Baselines(NamedTuple):
-    """Of the pairs of a velocity."""
+    """Time baselines of the pairs of a velocity, and the pixel size of their images."""
 
     days: NDArray[np.float64]
     pixel: float
-    """Of their images [m], 10 where it is not on record. Displacements that differ by less agree."""
+    """Pixel size [m], 10 if it is not recorded. Displacements that differ by less agree."""
 
 
 def outlasted(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines: Baselines) -> Mask:
-    """The vectors to leave out.
+    """Return a mask of the vectors to drop because the surface has decorrelated.
 
     Parameters
     ----------
@@ -61,93 +63,98 @@ def outlasted(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines:
     # Classes of half an octave; pairs of a class and the two next to it are peers.
     classes = np.rint(2 * np.log2(np.fmax(days, 1e-3))).astype(np.int64)
     precision = (pixel * grid.YEAR_DAYS / np.fmax(days, 1e-3)).astype(np.float32)
-    count = max(1, _AT_ONCE // max(len(days), 1))
-    for start in range(0, len(vx), count):
-        part = slice(start, start + count)
-        failed = flags.failed(flag[part])
+    batch_cells = max(1, _BATCH_VECTORS // max(len(days), 1))
+    for start in range(0, len(vx), batch_cells):
+        batch = slice(start, start + batch_cells)
+        failed = flags.failed(flag[batch])
         cells = start + np.flatnonzero(np.count_nonzero(failed, axis=1) >= 2)
         if cells.size:
             vectors = np.empty((cells.size, len(days)), np.complex64)
             vectors.real, vectors.imag = vx[cells], vy[cells]
-            dropped[cells] = _unconfirmed(vectors, failed[cells - start], classes, precision)
+            dropped[cells] = _find_unconfirmed(vectors, failed[cells - start], classes, precision)
     return dropped.reshape(shape)
 
 
-def _unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]) -> Mask:
-    """`outlasted` of some cells, with vectors as complex numbers and the velocity of one pixel for each pair."""
-    # A filled vector can be dropped, but is no witness.
+def _find_unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]) -> Mask:
+    """Apply `outlasted` to some cells. Vectors are complex; `precision` is each pair's velocity of one pixel."""
+    # A filled vector can be dropped, but confirms no other.
     present = np.isfinite(vectors)
     valid = present & ~failed
-    names, number = np.unique(classes, return_inverse=True)
-    good, bad = (np.stack([a[:, classes == name].sum(1) for name in names], 1) for a in (valid, failed))
+    labels, class_index = np.unique(classes, return_inverse=True)
+    successes, failures = (np.stack([a[:, classes == label].sum(1) for label in labels], 1) for a in (valid, failed))
 
-    # 1. From short to long: classes that match much less often than the sound ones below them. Each is counted with
-    # both classes next to it, for numbers, and with the longer one alone, in case the surface lasts just until it.
-    doubted = np.zeros(good.shape, np.bool_)
-    for k, name in enumerate(names):
-        for first in (name - 1, name):
-            sound, peers = ~doubted & (names < first), (names >= first) & (names <= name + 1)
-            short_good, short_bad = (good * sound).sum(1), (bad * sound).sum(1)
-            own_good, own_bad = good[:, peers].sum(1), bad[:, peers].sum(1)
-            rare = own_good * (short_good + short_bad) < SHARE * short_good * (own_good + own_bad)
-            doubted[:, k] |= rare & (own_bad >= 2) & (short_good >= 2)
-    dropped = present & doubted[:, number]
+    # 1. From short to long: classes that match much less often than the reliable shorter ones. Each is pooled with both
+    # neighbouring classes, for a larger sample, and with only the longer one, in case decorrelation begins just there.
+    suspect = np.zeros(successes.shape, np.bool_)
+    for k, label in enumerate(labels):
+        for first in (label - 1, label):
+            reliable, peers = ~suspect & (labels < first), (labels >= first) & (labels <= label + 1)
+            shorter_successes, shorter_failures = (successes * reliable).sum(1), (failures * reliable).sum(1)
+            peer_successes, peer_failures = successes[:, peers].sum(1), failures[:, peers].sum(1)
+            n_shorter, n_peers = shorter_successes + shorter_failures, peer_successes + peer_failures
+            rare = peer_successes * n_shorter < MIN_RELATIVE_SUCCESS * shorter_successes * n_peers
+            suspect[:, k] |= rare & (peer_failures >= 2) & (shorter_successes >= 2)
+    dropped = present & suspect[:, class_index]
 
-    # 2. Their vectors stay if they agree with the shorter pairs.
+    # 2. Their vectors are retained if they agree with the shorter pairs.
     cells = np.flatnonzero(dropped.any(1))
-    shorter = valid[cells] & (number < doubted[cells].argmax(1)[:, None])
-    dropped[cells] &= ~_confirmed(vectors[cells], shorter, dropped[cells], classes, precision)
+    shorter = valid[cells] & (class_index < suspect[cells].argmax(1)[:, None])
+    dropped[cells] &= ~_find_confirmed(vectors[cells], shorter, dropped[cells], classes, precision)
 
-    # 3. Where even the shortest pairs fail, as on the sea, a vector needs a second.
-    up_to = (names[:, None] <= names + 1).astype(np.int64)
-    hopeless = (bad @ up_to >= np.maximum(FAILURES, 2 * (good @ up_to)))[:, number] & present
-    cells = np.flatnonzero(hopeless.any(1) & (good.sum(1) <= FEW))
-    dropped[cells] |= hopeless[cells] & _alone(vectors[cells], valid[cells], precision)
+    # 3. Where even the shortest pairs fail, as on the sea, a vector needs a second one that agrees.
+    up_to = (labels[:, None] <= labels + 1).astype(np.int64)
+    mostly_failing = (failures @ up_to >= np.maximum(MIN_FAILURES, 2 * (successes @ up_to)))[:, class_index] & present
+    cells = np.flatnonzero(mostly_failing.any(1) & (successes.sum(1) <= MAX_SPARSE_VECTORS))
+    dropped[cells] |= mostly_failing[cells] & _find_isolated(vectors[cells], valid[cells], precision)
     return np.asarray(dropped)
 
 
-def _confirmed(
-    vectors: NDArray[Any], shorter: Mask, doubted: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
+def _find_confirmed(
+    vectors: NDArray[Any], shorter: Mask, suspect: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
 ) -> Mask:
-    """Vectors near the median of the shorter pairs; less near if most of their peers, three at least, agree."""
-    flow = _median(vectors, shorter)
-    off, speed = abs(vectors - flow), abs(flow)
+    """Find vectors near the median of the shorter pairs. The tolerance is wider if most peers, at least 3, agree."""
+    flow = _masked_median(vectors, shorter)
+    deviation, speed = abs(vectors - flow), abs(flow)
     # Three standard errors of the median; errors that pairs share leave half their scatter, however many they are.
-    unsure = _median(off, shorter) * np.maximum(3 / np.sqrt(shorter.sum(1, keepdims=True)), 0.5) + precision
-    confirmed, plausible = off <= ALIKE * speed + unsure, doubted & (off <= SEASONAL * speed + unsure)
-    for name in np.unique(classes[(plausible & ~confirmed).any(0)]):
-        own, near = classes == name, abs(classes - name) <= 1
-        peers = doubted[:, near]
-        centre = _median(vectors[:, near], peers)
-        agree = abs(vectors[:, near] - centre) <= ALIKE * abs(centre) + precision[near]
+    scatter = _masked_median(deviation, shorter)
+    uncertainty = scatter * np.maximum(3 / np.sqrt(shorter.sum(1, keepdims=True)), 0.5) + precision
+    confirmed = deviation <= AGREEMENT_FRACTION * speed + uncertainty
+    plausible = suspect & (deviation <= SEASONAL_FRACTION * speed + uncertainty)
+    for label in np.unique(classes[(plausible & ~confirmed).any(0)]):
+        in_class, near = classes == label, abs(classes - label) <= 1
+        peers = suspect[:, near]
+        centre = _masked_median(vectors[:, near], peers)
+        agree = abs(vectors[:, near] - centre) <= AGREEMENT_FRACTION * abs(centre) + precision[near]
         count = (agree & peers).sum(1, keepdims=True)
         enough = (count >= 3) & (2 * count > peers.sum(1, keepdims=True))
-        confirmed[:, own] |= plausible[:, own] & agree[:, own[near]] & enough
+        confirmed[:, in_class] |= plausible[:, in_class] & agree[:, in_class[near]] & enough
     return np.asarray(confirmed)
 
 
-def _alone(vectors: NDArray[Any], valid: Mask, precision: NDArray[Any]) -> Mask:
-    """Vectors with which no other agrees, in cells of at most FEW."""
-    order = np.argsort(~valid, axis=1, kind="stable")[:, :FEW]
-    few = np.take_along_axis(np.where(valid, vectors, np.nan), order, 1)
-    limit = ALIKE * abs(few) + precision[order]
-    agreeing = (abs(few[:, :, None] - few[:, None]) <= (limit[:, :, None] + limit[:, None]) / 2).sum(2)
-    alone = np.ones(valid.shape, np.bool_)
-    np.put_along_axis(alone, order, agreeing < 2, 1)
-    return alone
+def _find_isolated(vectors: NDArray[Any], valid: Mask, precision: NDArray[Any]) -> Mask:
+    """Find vectors with which no other agrees, in cells with at most `MAX_SPARSE_VECTORS`."""
+    order = np.argsort(~valid, axis=1, kind="stable")[:, :MAX_SPARSE_VECTORS]
+    sparse = np.take_along_axis(np.where(valid, vectors, np.nan), order, 1)
+    limit = AGREEMENT_FRACTION * abs(sparse) + precision[order]
+    agreeing = (abs(sparse[:, :, None] - sparse[:, None]) <= (limit[:, :, None] + limit[:, None]) / 2).sum(2)
+    isolated = np.ones(valid.shape, np.bool_)
+    np.put_along_axis(isolated, order, agreeing < 2, 1)
+    return isolated
 
 
-def _median(values: NDArray[Any], chosen: Mask) -> NDArray[Any]:
-    """Of the chosen values of each row, (rows, 1); of complex ones part by part. NaN where none is chosen."""
+def _masked_median(values: NDArray[Any], selected: Mask) -> NDArray[Any]:
+    """Return the median of each row's selected values, (rows, 1), or NaN; real and imaginary parts separately."""
     if np.iscomplexobj(values):
-        return np.asarray(_median(values.real, chosen) + np.complex64(1j) * _median(values.imag, chosen))
-    ordered, count = np.sort(np.where(chosen, values, np.nan), axis=1), chosen.sum(1, keepdims=True)
+        return np.asarray(
+            _masked_median(values.real, selected) + np.complex64(1j) * _masked_median(values.imag, selected)
+        )
+    ordered, count = np.sort(np.where(selected, values, np.nan), axis=1), selected.sum(1, keepdims=True)
     low, high = (np.take_along_axis(ordered, k, 1) for k in (np.maximum(count - 1, 0) // 2, count // 2))
     return np.asarray((low + high) / 2)
 
 
 def baselines_of(velocity: xr.Dataset) -> Baselines | None:
-    """What `outlasted` needs of a velocity; None if it has no dates of pairs, or no flag for every vector."""
+    """Return the baselines of a velocity; None if it lacks the dates of its pairs, or a flag for every vector."""
     flag, dates = velocity.get("flag"), [velocity.get(f"acquisition_date_img{k}") for k in (1, 2)]
     if flag is None or not {"vx", "vy"} <= set(velocity.variables) or set(flag.dims) != set(velocity["vx"].dims):
         return None
@@ -157,7 +164,7 @@ def baselines_of(velocity: xr.Dataset) -> Baselines | None:
 
 
 def outlasted_pairs(velocity: xr.Dataset, baselines: Baselines, time: str = "mid_date") -> xr.DataArray:
-    """`outlasted` of a velocity; lazy if it is, in blocks with all pairs."""
+    """Apply `outlasted` to a velocity; a lazy one stays lazy, in blocks with all pairs."""
     arrays = [uncut(velocity[name].transpose(..., time), time) for name in ("vx", "vy", "flag")]
     dropped: xr.DataArray = xr.apply_ufunc(
         outlasted,

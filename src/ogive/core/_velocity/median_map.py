@@ -1,4 +1,4 @@
-"""One map of a cube: at a time, or the median of all valid ones."""
+"""Reduce a cube to one map: a single time, or the median of all valid values."""
 
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -17,24 +17,26 @@ from .._attrs import ATTRIBUTES
 from .._chunks import in_memory, uncut
 from .._inputs.off_map import advise, on_map
 from .baselines import Baselines, baselines_of, outlasted_pairs
-from .speed_anomaly import at_cells, pace
+from .speed_anomaly import fit_relative_speed, interpolate_tiles
 
-_LOADED = 2**22
-"""Values of a component that are read once and kept while the pace is fitted: 16 MB."""
-_SAMPLE = {"mid_date": _LOADED, "time": 2**28}
-"""Most values that the pace is fitted to; of a larger cube every n-th row and column. Reading pairs is the main cost of
-their map, so their sample is kept. That of a series only has to keep the table of paces at 16 MB."""
-_LEAST_PAIRS = 5
+_MAX_LOADED_VALUES = 2**22
+"""Values of a component that are read once and stay in memory while relative speeds are fitted: 16 MB."""
+_MAX_SAMPLE_VALUES = {"mid_date": _MAX_LOADED_VALUES, "time": 2**28}
+"""Maximum number of values to fit relative speeds to; a larger cube is thinned to every n-th row and column.
+
+Reading is the main cost for pairs, so their sample stays in memory. For a series, the limit only holds the table of
+relative speeds to 16 MB."""
+_MIN_PAIRS = 5
 """Fewer pairs do not show how much a cell scatters."""
 
 
 def time_dimension(dataset: xr.Dataset) -> str | None:
-    """`mid_date` of a velocity, `time` of a series, None for a single map."""
+    """Return `mid_date` for a velocity, `time` for a series, and None for a single map."""
     return next((str(d) for d in ("mid_date", "time") if d in dataset.dims), None)
 
 
 def median_valid(values: NDArray[Any]) -> NDArray[Any]:
-    """Median along the last axis of the values that are not NaN; NaN where there is none.
+    """Return the median along the last axis, ignoring NaN; NaN where there is no value.
 
     Examples
     --------
@@ -52,12 +54,12 @@ def median_valid(values: NDArray[Any]) -> NDArray[Any]:
 def map_at(
     dataset: xr.Dataset, names: Sequence[str], *, when: int | None = None, adjust_pairs: bool = False
 ) -> xr.Dataset:
-    """Single maps of a velocity or a series, in memory: one position in time, or the median.
+    """Compute single maps of a velocity or a series: at one position in time, or the median.
 
-    Velocities of a series are measured by the pace of the ice about them (`_pace`), so that cells with gaps at other
-    times can be compared. Speed is the norm of the components, and of their medians if `when` is None: the median or
-    mean of magnitudes is biased high by noise. Values with an invalid flag are NaN. A median of pairs leaves out those
-    whose baseline the surface does not outlast (`_baselines`).
+    Velocities of a series are divided by the relative speed of the surrounding ice (`speed_anomaly`), so that cells
+    with gaps at different times are comparable. Speed is the norm of the components, or of their medians if `when` is
+    None: noise biases the median or mean of magnitudes high. Values with an invalid flag are NaN. A median of pairs
+    omits those in which the surface has decorrelated (`baselines`).
 
     Parameters
     ----------
@@ -91,16 +93,16 @@ def map_at(
 
     sources = [source for name in names for source in (("vx", "vy") if name == "v" and "vx" in dataset else (name,))]
     adjusted = xr.Dataset()
-    moving = {"vx", "vy"} & set(sources) and {"vx", "vy", "y", "x"} <= set(dataset.variables)
-    if moving and time and (time == "time" or (adjust_pairs and size >= _LEAST_PAIRS)):
-        adjusted = _without_gaps(dataset, time)
-    plain = [source for source in sources if source not in adjusted.data_vars]
+    needs_velocity = {"vx", "vy"} & set(sources) and {"vx", "vy", "y", "x"} <= set(dataset.variables)
+    if needs_velocity and time and (time == "time" or (adjust_pairs and size >= _MIN_PAIRS)):
+        adjusted = _gap_adjusted_medians(dataset, time)
+    unadjusted = [source for source in sources if source not in adjusted.data_vars]
 
     def maps(part: xr.Dataset) -> xr.Dataset:
-        part = _lasting(part, time, baselines_of(part)) if time and {"vx", "vy"} & set(plain) else part
-        return xr.Dataset({source: _one_map(part, source, time) for source in plain})
+        part = _mask_decorrelated(part, time, baselines_of(part)) if time and {"vx", "vy"} & set(unadjusted) else part
+        return xr.Dataset({source: _reduce_variable(part, source, time) for source in unadjusted})
 
-    computed = in_memory(dataset, time, maps) if time and plain else maps(dataset).compute()
+    computed = in_memory(dataset, time, maps) if time and unadjusted else maps(dataset).compute()
     computed = computed.assign(adjusted)
     if "v" in names and "vx" in dataset:
         speed = np.hypot(computed["vx"].values, computed["vy"].values)
@@ -114,46 +116,46 @@ def map_at(
     return out.drop_vars([c for c in out.coords if c not in ("y", "x")]).assign_coords(mapping=grid.mapping(geobox))
 
 
-def _without_gaps(dataset: xr.Dataset, time: str) -> xr.Dataset:
-    """Medians of the components as if no cell had gaps."""
+def _gap_adjusted_medians(dataset: xr.Dataset, time: str) -> xr.Dataset:
+    """Estimate the medians that the components would have if no cell had gaps."""
     cube = dataset[[name for name in ("vx", "vy", "flag") if name in dataset]].reset_coords(drop=True)
     cube = cube.drop_vars(time, errors="ignore").transpose(time, "y", "x")
     pairs, baselines = time != "time", baselines_of(dataset)
     cube = cube.rename_dims({time: "time"}) if pairs else cube
-    stride = ceil(sqrt(cube["vx"].size / _SAMPLE[time]))
+    stride = ceil(sqrt(cube["vx"].size / _MAX_SAMPLE_VALUES[time]))
     cube = cube.assign_coords(
         row=("y", np.arange(cube.sizes["y"]) / stride), column=("x", np.arange(cube.sizes["x"]) / stride)
     )
     sample = cube.thin(y=stride, x=stride)
-    if pairs or sample["vx"].size <= _LOADED:
+    if pairs or sample["vx"].size <= _MAX_LOADED_VALUES:
         sample = sample.compute()
-    sample = _lasting(sample, "time", baselines)
-    sample = xr.Dataset({name: _valid(sample, name) for name in ("vx", "vy")})
-    level = in_memory(sample, "time", lambda part: part.map(_median, time="time"))
-    trusted = _above_noise(sample, level) if pairs else True
-    # The first round makes medians comparable, by which the second knows the pace; a third changes nothing.
+    sample = _mask_decorrelated(sample, "time", baselines)
+    sample = xr.Dataset({name: _mask_invalid(sample, name) for name in ("vx", "vy")})
+    medians = in_memory(sample, "time", lambda part: part.map(_median, time="time"))
+    trusted = _find_above_noise(sample, medians) if pairs else True
+    # The first round makes the medians comparable, the second fits relative speeds to them; a third changes nothing.
     for cells in (sample, sample if stride == 1 else cube):
-        tiles = pace(sample, level.where(trusted), pairs=pairs)
-        measured = partial(_measured, tiles=tiles, baselines=None if cells is sample else baselines)
-        level = in_memory(cells, "time", measured)
-    return xr.Dataset({name: level[name].assign_attrs(dataset[name].attrs) for name in ("vx", "vy")})
+        tiles = fit_relative_speed(sample, medians.where(trusted), pairs=pairs)
+        reduce = partial(_reduce_adjusted, tiles=tiles, baselines=None if cells is sample else baselines)
+        medians = in_memory(cells, "time", reduce)
+    return xr.Dataset({name: medians[name].assign_attrs(dataset[name].attrs) for name in ("vx", "vy")})
 
 
-def _above_noise(pairs: xr.Dataset, level: xr.Dataset) -> xr.DataArray:
-    """Cells that move twice as fast as their pairs scatter. In others the noise of short pairs would pass for pace."""
-    off = pairs - level
-    scatter = _median(off["vx"] ** 2 + off["vy"] ** 2, "time")
-    return (level["vx"] ** 2 + level["vy"] ** 2 > 4 * scatter) & (pairs["vx"].count("time") >= _LEAST_PAIRS)
+def _find_above_noise(pairs: xr.Dataset, medians: xr.Dataset) -> xr.DataArray:
+    """Find cells faster than twice their scatter. Elsewhere, noise of short pairs would pass for a speed anomaly."""
+    residuals = pairs - medians
+    scatter = _median(residuals["vx"] ** 2 + residuals["vy"] ** 2, "time")
+    return (medians["vx"] ** 2 + medians["vy"] ** 2 > 4 * scatter) & (pairs["vx"].count("time") >= _MIN_PAIRS)
 
 
-def _measured(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines | None) -> xr.Dataset:
-    """Medians of velocities in units of the pace about them."""
-    part = _lasting(part, "time", baselines)
+def _reduce_adjusted(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines | None) -> xr.Dataset:
+    """Return the medians of velocities divided by the relative speed of their surroundings."""
+    part = _mask_decorrelated(part, "time", baselines)
     return xr.Dataset(
         {
             name: xr.apply_ufunc(
-                _paced_median,
-                _time_last(_valid(part, name), "time"),
+                _adjusted_median,
+                _time_last(_mask_invalid(part, name), "time"),
                 part["row"],
                 part["column"],
                 kwargs={"tiles": tiles},
@@ -166,35 +168,38 @@ def _measured(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Baselines
     )
 
 
-def _paced_median(
+def _adjusted_median(
     values: NDArray[Any], rows: NDArray[Any], columns: NDArray[Any], tiles: NDArray[np.float32]
 ) -> NDArray[np.float32]:
-    """Of a block (y, x, time), row by row, so that the paces of all its cells are never in memory together."""
+    """Compute the adjusted median of a block (y, x, time), row by row to bound the memory of the relative speeds."""
     medians = np.full(values.shape[:2], np.nan, np.float32)
     for k, row in enumerate(rows.reshape(-1, 1)):
-        seen = np.isfinite(values[k]).any(0)  # many pairs see only cloud
-        if seen.any():
-            paces = at_cells(at_cells(tiles, row)[0].compress(seen, -1), columns.ravel())
-            medians[k] = median_valid(values[k].compress(seen, -1) / paces)
+        has_data = np.isfinite(values[k]).any(0)  # many pairs see only cloud
+        if has_data.any():
+            relative_speed = interpolate_tiles(interpolate_tiles(tiles, row)[0].compress(has_data, -1), columns.ravel())
+            medians[k] = median_valid(values[k].compress(has_data, -1) / relative_speed)
     return medians
 
 
+_paced_median = _adjusted_median  # the name in pickled tasks of earlier releases
+
+
 def _time_last(values: xr.DataArray, time: str) -> xr.DataArray:
-    """Blocks with all times of a cell side by side in memory, where sorting is fastest."""
+    """Make all times of a cell contiguous in memory, where sorting is fastest."""
     return uncut(values.transpose(..., time), time)
 
 
-def _lasting(dataset: xr.Dataset, time: str, baselines: Baselines | None) -> xr.Dataset:
-    """Pairs without the vectors whose baseline the surface does not outlast; a series as it is."""
+def _mask_decorrelated(dataset: xr.Dataset, time: str, baselines: Baselines | None) -> xr.Dataset:
+    """Mask the vectors of pairs in which the surface has decorrelated; a series is returned unchanged."""
     if baselines is None:
         return dataset
     cube = dataset.assign({name: uncut(dataset[name], time) for name in ("vx", "vy", "flag")})
-    kept = ~outlasted_pairs(cube, baselines, time)
-    return cube.assign({name: cube[name].where(kept) for name in ("vx", "vy")})
+    correlated = ~outlasted_pairs(cube, baselines, time)
+    return cube.assign({name: cube[name].where(correlated) for name in ("vx", "vy")})
 
 
-def _valid(dataset: xr.Dataset, name: str) -> xr.DataArray:
-    """A variable without values that its flag calls invalid."""
+def _mask_invalid(dataset: xr.Dataset, name: str) -> xr.DataArray:
+    """Return a variable with NaN where the flag marks it as invalid."""
     values = dataset[name]
     if "flag" in dataset and name != "flag" and dataset["flag"].dims == values.dims:
         values = values.where(~flags.invalid(dataset["flag"]))
@@ -212,14 +217,14 @@ def _median(values: xr.DataArray, time: str) -> xr.DataArray:
     return cast("xr.DataArray", median)
 
 
-def _one_map(dataset: xr.Dataset, name: str, time: str | None) -> xr.DataArray:
+def _reduce_variable(dataset: xr.Dataset, name: str, time: str | None) -> xr.DataArray:
     if name not in dataset or not {"y", "x"} <= set(dataset[name].dims):
         maps = [str(n) for n in dataset.data_vars if {"y", "x"} <= set(dataset[n].dims)]
         raise ParameterError(f"variable {name!r}", rule="must be a map (y, x) of the dataset", fix=f"choose of {maps}")
     if others := [str(dim) for dim in dataset[name].dims if dim not in (time, "y", "x")]:
         rule, fix = "must be one map for each time", f"select one with isel({others[0]}=0), or take a mean"
         raise ParameterError(f"variable {name!r}", rule=rule, value=f"dimensions {dataset[name].dims}", fix=fix)
-    values = _valid(dataset, name)
+    values = _mask_invalid(dataset, name)
     if time is None or time not in values.dims:
         return values
     if name == "flag":
@@ -228,7 +233,7 @@ def _one_map(dataset: xr.Dataset, name: str, time: str | None) -> xr.DataArray:
 
 
 def locate(dataset: xr.Dataset, points: Mapping[str, tuple[float, float]]) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Rows and columns of the cells that hold named points (x, y) [m, map coordinates].
+    """Return the rows and columns of the cells that contain named points (x, y) [m, map coordinates].
 
     Raises
     ------
@@ -238,12 +243,12 @@ def locate(dataset: xr.Dataset, points: Mapping[str, tuple[float, float]]) -> tu
     if not points:
         raise ParameterError("points", rule="needs at least one", fix="pass {'name': (x, y)}")
     geobox = grid.geobox_of(dataset)
-    places = []
+    cells = []
     for name, (x, y) in points.items():
         if not on_map(geobox, x, y):
             fix = advise(geobox, [x], [y])
             raise ParameterError(f"point {name!r}", rule="must lie on the grid", value=(x, y), fix=fix)
         column, row = (int(np.floor(v)) for v in placed(~geobox.affine, x, y))
-        places.append((row, column))
-    rows, columns = np.array(places).T
+        cells.append((row, column))
+    rows, columns = np.array(cells).T
     return rows, columns

@@ -1,8 +1,8 @@
-"""How fast the ice was at each time beside its usual speed, so that a median over time compares like with like.
+"""Speed at each time relative to the median speed, which makes medians over time comparable between cells.
 
-Cells have gaps at other times than their neighbours: one lacks the winter, the next the summer, and the medians of what
-is there differ by the season. The ice round a cell knows the season: each time is measured by the pace of all cells
-about it, which is the factor that fits their velocities to their medians best, and medians are taken of what is left.
+Neighbouring cells have gaps at different times: one lacks the winter, the next the summer, so their medians differ by
+the seasonal cycle. The surrounding ice shows that cycle. Its relative speed at a time is the factor that best fits the
+medians of its cells to their velocities. Velocities are divided by this factor before their median is taken.
 """
 
 from typing import Any
@@ -13,73 +13,73 @@ from numpy.typing import NDArray
 
 from .._chunks import spans
 
-_TILE = 8
-"""Cells along a side of a tile that has a pace of its own."""
-_CELLS = 16.0
-"""As much as so many fast cells says what all of the ice does at that time, where a tile has few."""
-_FACTORS = 0.1, 10.0
-"""A cell that is further off its median than this says nothing of the pace."""
+_TILE_SIDE_CELLS = 8
+"""Side of the tiles for which a relative speed is fitted."""
+_PRIOR_WEIGHT_CELLS = 16.0
+"""Weight of the relative speed of all ice, in fast cells; it dominates in tiles with few valid cells."""
+_MIN_FACTOR, _MAX_FACTOR = 0.1, 10.0
+"""Cells whose velocity differs from their median by a factor outside this range are ignored."""
 
 
-def pace(series: xr.Dataset, level: xr.Dataset, *, pairs: bool = False) -> NDArray[np.float32]:
-    """The pace of each tile at each time: 1 is that of the middle time.
+def fit_relative_speed(series: xr.Dataset, medians: xr.Dataset, *, pairs: bool = False) -> NDArray[np.float32]:
+    """Fit the relative speed of each tile at each time, normalised to a median of 1 over time.
 
     Parameters
     ----------
     series : xr.Dataset
         `vx` and `vy`, dims (time, y, x), NaN where not valid.
-    level : xr.Dataset
-        `vx` and `vy`, dims (y, x): their medians, NaN in cells that shall not count.
+    medians : xr.Dataset
+        `vx` and `vy`, dims (y, x): their medians over time, NaN in cells to ignore.
     pairs : bool
-        The times are image pairs. Each counts for the middle by how much of the ice it sees, because the few vectors
-        of a clouded pair are often wrong.
+        True if the times are image pairs. The normalisation then weights each by the ice that it covers, because the
+        few vectors of a cloudy pair are often wrong.
 
     Returns
     -------
     array (tile_y, tile_x, time)
         1 at times without any value.
     """
-    shape = tuple(-(-level.sizes[d] // _TILE) for d in ("y", "x"))
-    usual = np.stack([level[name].values for name in ("vx", "vy")])
-    size = (usual**2).sum(0)
+    shape = tuple(-(-medians.sizes[d] // _TILE_SIDE_CELLS) for d in ("y", "x"))
+    median_vector = np.stack([medians[name].values for name in ("vx", "vy")])
+    speed_squared = (median_vector**2).sum(0)
     fits, weights = (np.zeros((series.sizes["time"], *shape)) for _ in range(2))
     for span in spans(series["vx"], "time"):
         part = series[["vx", "vy"]].isel(time=span).transpose("time", "y", "x").compute()
-        along = part["vx"].values * usual[0] + part["vy"].values * usual[1]
+        along = part["vx"].values * median_vector[0] + part["vy"].values * median_vector[1]
         with np.errstate(invalid="ignore", divide="ignore"):
-            factor = along / size
-            known = (factor > _FACTORS[0]) & (factor < _FACTORS[1])
-        fits[span] = _tiles(np.where(known, along, 0.0), shape)
-        weights[span] = _tiles(np.where(known, size, 0.0), shape)
-    paces = np.ones((*shape, len(fits)), np.float32)
-    seen = weights.any((1, 2))
-    if not seen.any():
-        return paces
-    # 1. Where few cells say something, what the tiles about them say, and all of the ice.
-    fits, weights = _spread(fits[seen]), _spread(weights[seen])
+            factor = along / speed_squared
+            usable = (factor > _MIN_FACTOR) & (factor < _MAX_FACTOR)
+        fits[span] = _sum_tiles(np.where(usable, along, 0.0), shape)
+        weights[span] = _sum_tiles(np.where(usable, speed_squared, 0.0), shape)
+    relative_speed = np.ones((*shape, len(fits)), np.float32)
+    has_data = weights.any((1, 2))
+    if not has_data.any():
+        return relative_speed
+    # 1. Regularise each tile with its neighbours, and with the relative speed of all ice.
+    fits, weights = _add_neighbours(fits[has_data]), _add_neighbours(weights[has_data])
     total = weights.sum((1, 2), keepdims=True)
-    everywhere = fits.sum((1, 2), keepdims=True) / total
-    fast = _CELLS * float(np.nanquantile(size, 0.9) or np.nanmax(size))
-    fitted = (fits + fast * everywhere) / (weights + fast)
-    # 2. 1 at the middle time: where nothing is missing the median stays what it is.
+    overall = fits.sum((1, 2), keepdims=True) / total
+    prior_weight = _PRIOR_WEIGHT_CELLS * float(np.nanquantile(speed_squared, 0.9) or np.nanmax(speed_squared))
+    fitted = (fits + prior_weight * overall) / (weights + prior_weight)
+    # 2. Normalise to a median of 1, so that the median of a cell without gaps is unchanged.
     if pairs:
         halves = np.quantile(fitted, [0.4999, 0.5001], axis=0, weights=total.ravel(), method="inverted_cdf")
         middle = halves.mean(0)
     else:
         middle = np.median(fitted, axis=0)
-    paces[..., seen] = np.moveaxis(fitted / middle, 0, -1)
-    return paces
+    relative_speed[..., has_data] = np.moveaxis(fitted / middle, 0, -1)
+    return relative_speed
 
 
-def _tiles(values: NDArray[Any], shape: tuple[int, ...]) -> NDArray[Any]:
-    """Sums over the cells of each tile."""
-    rest = [(0, n * _TILE - size) for n, size in zip(shape, values.shape[1:], strict=True)]
-    whole = np.pad(values, [(0, 0), *rest])
-    return np.asarray(whole.reshape(len(values), shape[0], _TILE, shape[1], _TILE).sum((2, 4)))
+def _sum_tiles(values: NDArray[Any], shape: tuple[int, ...]) -> NDArray[Any]:
+    """Sum over the cells of each tile."""
+    padding = [(0, n * _TILE_SIDE_CELLS - size) for n, size in zip(shape, values.shape[1:], strict=True)]
+    padded = np.pad(values, [(0, 0), *padding])
+    return np.asarray(padded.reshape(len(values), shape[0], _TILE_SIDE_CELLS, shape[1], _TILE_SIDE_CELLS).sum((2, 4)))
 
 
-def _spread(values: NDArray[Any]) -> NDArray[Any]:
-    """Each tile with its neighbours, which count half."""
+def _add_neighbours(values: NDArray[Any]) -> NDArray[Any]:
+    """Add its neighbours to each tile, with half the weight."""
     for axis in (1, 2):
         padded = np.pad(values, [(1, 1) if k == axis else (0, 0) for k in range(3)])
         before, after = (np.take(padded, np.arange(values.shape[axis]) + k, axis) for k in (0, 2))
@@ -87,17 +87,17 @@ def _spread(values: NDArray[Any]) -> NDArray[Any]:
     return values
 
 
-def at_cells(tiles: NDArray[np.float32], cells: NDArray[Any]) -> NDArray[np.float32]:
-    """The pace at positions [cells] along the first axis of `tiles`, linear between the middles of tiles.
+def interpolate_tiles(tiles: NDArray[np.float32], cells: NDArray[Any]) -> NDArray[np.float32]:
+    """Interpolate linearly between tile centres, at positions [cells] along the first axis of `tiles`.
 
     Examples
     --------
-    >>> at_cells(np.array([1, 2], np.float32), np.array([0, 7.5, 11.5])).tolist()
+    >>> interpolate_tiles(np.array([1, 2], np.float32), np.array([0, 7.5, 11.5])).tolist()
     [1.0, 1.5, 2.0]
     """
-    place = np.clip((cells + 0.5) / _TILE - 0.5, 0, len(tiles) - 1)
-    before = place.astype(int)
-    share = (place - before).astype(np.float32).reshape(-1, *[1] * (tiles.ndim - 1))
-    paces: NDArray[np.float32] = tiles[before]
-    paces += share * (tiles[np.minimum(before + 1, len(tiles) - 1)] - paces)
-    return paces
+    position = np.clip((cells + 0.5) / _TILE_SIDE_CELLS - 0.5, 0, len(tiles) - 1)
+    before = position.astype(int)
+    fraction = (position - before).astype(np.float32).reshape(-1, *[1] * (tiles.ndim - 1))
+    relative_speed: NDArray[np.float32] = tiles[before]
+    relative_speed += fraction * (tiles[np.minimum(before + 1, len(tiles) - 1)] - relative_speed)
+    return relative_speed

@@ -1,10 +1,10 @@
-"""The whole error of a vector, for pairs from anywhere: raw matches, corrected ones, older stores, products of others.
+"""The total error of a vector, for any pairs: raw matches, corrected ones, older stores, third-party products.
 
-A kernel knows only how well a chip matched. How far the two images lie apart is common to all cells of a pair and is
-often ten times as large. The corrections put it into the errors; where none has, the sensor's figure is added here.
+A kernel estimates only how well a chip matched. The misregistration of the two images is common to all cells of a pair,
+and often ten times as large. Corrections include it in the errors; for other pairs the sensor's typical value is added.
 """
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import xarray as xr
@@ -16,17 +16,30 @@ from .. import grid, ground, provenance
 SENTINEL2_REFINED = np.datetime64("2021-08-23")
 """From this day on Sentinel-2 scenes are fitted to a global reference image."""
 SENTINEL2_METRES = (4.9, 2.0)
-"""Before and since: ESA states 12 m and 5 m at 95 % between two scenes, and a circle of 2.45 sigma holds 95 %."""
+"""Registration error before and since that day. ESA states 12 m and 5 m at 95 % between two scenes, and a
+circle of 2.45 sigma holds 95 %."""
 LANDSAT_METRES = (5.6, 3.0)
-"""Landsat 4 to 7: Tier 1 is within 12 m at 90 %, or 2.15 sigma. Landsat 8 and 9: a fifth of a panchromatic pixel."""
+"""Registration error of Landsat 4 to 7 (Tier 1 is within 12 m at 90 %, or 2.15 sigma), and of Landsat 8 and 9 (a fifth
+of a panchromatic pixel)."""
 RADAR_PIXELS, OTHER_PIXELS = 0.2, 0.5
-"""Radar is placed by its orbit. Of other images nothing is known but that they were put on one grid."""
+"""Registration error of radar, which is geolocated by its orbit, and of other images, which merely share a grid."""
 
 _RADARS = ("S1", "N1")
 
 
+class ErrorParts(NamedTuple):
+    """Components of `total_error`. If a velocity has only one type of error, `vector` and `pair` are one object."""
+
+    vector: xr.DataArray
+    """Error of each vector."""
+    pair: xr.DataArray
+    """Error of each pair, for vectors that have none."""
+    missing_registration: xr.DataArray | None
+    """Registration error that `vector` lacks, if any."""
+
+
 def total_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """1 sigma of each vector, registration included [meter/year]; that of its pair where it has none of its own.
+    """Return 1 sigma of each vector, registration included [meter/year]; the pair's error where a vector has none.
 
     Parameters
     ----------
@@ -46,34 +59,31 @@ def total_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
     >>> total_error(velocity, "vx").equals(velocity["vx_error"])
     True
     """
-    own, pair, missing = error_parts(velocity, name)
-    if own is pair:
+    vector, pair, missing = error_parts(velocity, name)
+    if vector is pair:
         return pair
-    whole = own if missing is None else (own * own + missing * missing) ** 0.5
-    return whole.where(own.notnull(), pair.astype(own.dtype))
+    total = vector if missing is None else (vector * vector + missing * missing) ** 0.5
+    return total.where(vector.notnull(), pair.astype(vector.dtype))
 
 
-def error_parts(velocity: xr.Dataset, name: str) -> tuple[xr.DataArray, xr.DataArray, xr.DataArray | None]:
-    """The errors of the vectors, those of the pairs for vectors without one, and what the former lack, if anything.
-
-    Parameters and errors as of `total_error`. Where there is only one kind of error, the first two are one object.
-    """
-    own, pair = (velocity.get(f"{name}_error{kind}") for kind in ("_px", ""))
-    if pair is None and own is None:
+def error_parts(velocity: xr.Dataset, name: str) -> ErrorParts:
+    """Return the components of `total_error`, which documents the parameters and errors."""
+    vector, pair = (velocity.get(f"{name}_error{suffix}") for suffix in ("_px", ""))
+    if pair is None and vector is None:
         fix = "pass what track or open_velocity gives"
         raise ParameterError("velocity", rule=f"needs {name}_error or {name}_error_px", fix=fix)
     pair = velocity[f"{name}_error_px"] if pair is None else pair
     if not _lacks_registration(velocity, name):
-        return pair if own is None else own, pair, None
+        return ErrorParts(pair if vector is None else vector, pair, None)
     missing = sensor_error(velocity).where(~is_corrected(velocity), np.float32(0.0))
     pair = xr.DataArray(np.fmax(pair, missing))
-    return (pair, pair, None) if own is None else (own, pair, missing)
+    return ErrorParts(pair, pair, None) if vector is None else ErrorParts(vector, pair, missing)
 
 
 def registration_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """The part of `total_error` that all cells of a pair share, on mid_date [meter/year].
+    """Return the part of `total_error` that all cells of a pair share, on mid_date [meter/year].
 
-    Others do not state it: for their products it is the sensor's figure, but at most the error of the pair.
+    Third-party products do not state it: they get the sensor's typical value, capped at the error of the pair.
     """
     if f"{name}_registration_error" in velocity:
         return velocity[f"{name}_registration_error"]
@@ -87,7 +97,7 @@ def registration_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
 
 
 def sensor_error(velocity: xr.Dataset) -> xr.DataArray:
-    """How far the images of each pair lie apart as a rule, 1 sigma of a component, on mid_date [meter/year].
+    """Return the typical misregistration of each pair, 1 sigma of a component, on mid_date [meter/year].
 
     Examples
     --------
@@ -99,16 +109,16 @@ def sensor_error(velocity: xr.Dataset) -> xr.DataArray:
     >>> sensor_error(pairs).values.round(1).tolist()
     [24.5, 10.0, 15.0]
     """
-    days, pixel = grid.pair_days(velocity), _pixel(velocity)
-    # The figures are those of two images of one kind.
-    variance = sum(_misplacement(velocity, k, pixel) ** 2 for k in (1, 2)) / 2
+    days, pixel = grid.pair_days(velocity), _pixel_size_m(velocity)
+    # The constants describe pairs of two images of one sensor.
+    variance = sum(_typical_error_m(velocity, k, pixel) ** 2 for k in (1, 2)) / 2
     if "stack_count" in velocity:
         variance = variance / velocity["stack_count"].values
     return xr.DataArray((np.sqrt(variance) * grid.YEAR_DAYS / days.values).astype(np.float32), dims=days.dims)
 
 
 def is_corrected(velocity: xr.Dataset) -> xr.DataArray:
-    """Whether `correct.stable_ground` has taken the shift out of each pair."""
+    """Test for each pair whether `correct.stable_ground` has removed its shift."""
     dates = velocity["acquisition_date_img1"]
     if "vx_stable_shift_error" not in velocity or "stable_shift_flag" not in velocity:
         return xr.DataArray(np.zeros(dates.shape, bool), dims=dates.dims)
@@ -116,46 +126,46 @@ def is_corrected(velocity: xr.Dataset) -> xr.DataArray:
 
 
 def has_bare_errors(velocity: xr.Dataset) -> bool:
-    """Whether the errors come straight from a matcher. Others state the scatter of their product, which is a total."""
-    origin = _origin(velocity)
-    return "kernel" in origin or any(step.get("layout") == "NISAR GOFF" for step in origin.get("steps", []))
+    """Test whether the errors come straight from a matcher. Other products state their scatter, which is a total."""
+    history = _read_provenance(velocity)
+    return "kernel" in history or any(step.get("layout") == "NISAR GOFF" for step in history.get("steps", []))
 
 
 def _lacks_registration(velocity: xr.Dataset, name: str) -> bool:
     dated = all(f"acquisition_date_img{k}" in velocity.variables for k in (1, 2))
     if not dated or f"{name}_registration_error" in velocity or not has_bare_errors(velocity):
         return False
-    # A selection of variables may have left out what tells of a correction.
-    steps = {step.get("step") for step in _origin(velocity).get("steps", [])}
+    # A selection of variables may have dropped those that record a correction.
+    steps = {step.get("step") for step in _read_provenance(velocity).get("steps", [])}
     if "correct.add_registration_error" in steps:
         return False
     return "correct.stable_ground" not in steps or {"stable_shift_flag", "vx_stable_shift_error"} <= set(velocity)
 
 
-def _origin(velocity: xr.Dataset) -> dict[str, Any]:
-    origin: dict[str, Any] = provenance.without_versions(velocity.attrs).get("provenance", {})
-    return origin
+def _read_provenance(velocity: xr.Dataset) -> dict[str, Any]:
+    history: dict[str, Any] = provenance.without_versions(velocity.attrs).get("provenance", {})
+    return history
 
 
-def _misplacement(velocity: xr.Dataset, k: int, pixel: float) -> NDArray[np.float64]:
-    """The figure [m] for the kind of image k of each pair."""
+def _typical_error_m(velocity: xr.Dataset, k: int, pixel: float) -> NDArray[np.float64]:
+    """Return the typical registration error [m] for the sensor of image k of each pair."""
     dates = velocity[f"acquisition_date_img{k}"].values
     mission, satellite = (
         velocity[name].values.astype(str) if name in velocity.variables else np.full(dates.shape, "")
         for name in (f"mission_img{k}", f"satellite_img{k}")
     )
-    kind = np.char.add(mission, satellite.astype("U1"))
-    figures = (
-        (kind == "S2", np.where(dates < SENTINEL2_REFINED, *SENTINEL2_METRES)),
-        (np.isin(kind, ("L4", "L5", "L7")), LANDSAT_METRES[0]),
-        (np.isin(kind, ("L8", "L9")), LANDSAT_METRES[1]),
-        (np.isin(kind, _RADARS), RADAR_PIXELS * pixel),
+    platform = np.char.add(mission, satellite.astype("U1"))
+    errors_m = (
+        (platform == "S2", np.where(dates < SENTINEL2_REFINED, *SENTINEL2_METRES)),
+        (np.isin(platform, ("L4", "L5", "L7")), LANDSAT_METRES[0]),
+        (np.isin(platform, ("L8", "L9")), LANDSAT_METRES[1]),
+        (np.isin(platform, _RADARS), RADAR_PIXELS * pixel),
     )
-    return np.select([where for where, _ in figures], [metres for _, metres in figures], OTHER_PIXELS * pixel)
+    return np.select([where for where, _ in errors_m], [metres for _, metres in errors_m], OTHER_PIXELS * pixel)
 
 
-def _pixel(velocity: xr.Dataset) -> float:
-    """Side of a pixel of the images [m], the same for any selection of cells; 10 m where it is not recorded."""
+def _pixel_size_m(velocity: xr.Dataset) -> float:
+    """Return the pixel size of the images [m], the same for any selection of cells; 10 m if it is not recorded."""
     size = provenance.pixel_size(velocity)
     wkt = velocity["mapping"].attrs.get("crs_wkt") if "mapping" in velocity.variables else None
     return 10.0 if size is None else size * (ground.map_unit(wkt) if wkt else 1.0)
