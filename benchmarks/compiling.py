@@ -21,8 +21,8 @@ from ogive.clean import filters
 from ogive.core._jit.cache import PACKAGE
 from ogive.invert import invert
 from ogive.kernels import NCC
-from ogive.store.explain import compile_kernel
 from ogive.testing.velocity_cubes import velocity_cube
+from ogive.track.blocks import compile_kernel
 
 SECONDS = "CPU-s"
 report.FORMATS[SECONDS] = ".1f"

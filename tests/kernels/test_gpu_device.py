@@ -20,7 +20,7 @@ from ogive.kernels._correlation.geometry import Pass
 from ogive.kernels._gpu import device, ncc
 from ogive.kernels._gpu.device import GpuError
 from ogive.kernels._gpu.scenes import SHELF
-from ogive.store._gpu import needs
+from ogive.store._preflight.workers import resources_of
 from support.cuda import Cpu
 from support.cupy_on_cpu import CuPy, install
 from support.items import GRID
@@ -85,7 +85,7 @@ def test_a_worker_with_one_card_takes_a_block_for_each_thread_and_is_tried_first
     lazy = og.track(cube, og.make_pairs(cube), KERNEL)
     options = {"n_workers": 1, "threads_per_worker": 4, "host": "127.0.0.1", "dashboard_address": "127.0.0.1:0"}
     with LocalCluster(**options, resources={"GPU": 1}) as cluster, Client(cluster) as client:
-        assert list(Dispatch(abs, client, needs(lazy))._slots.values()) == [4]
+        assert list(Dispatch(abs, client, resources_of(lazy))._slots.values()) == [4]
         client.run(install, None)
         with pytest.raises(GpuError, match="needs CuPy"):
             og.write(lazy, tmp_path / "v.zarr", client=client, progress=False)
@@ -102,7 +102,7 @@ def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(m
         og.write(og.track(cube, pairs, kernel, batch=32), path, progress=False)
     stored = og.open_velocity(og.write(og.track(cube, pairs, kernel), path, progress=False))
     assert stored["vx"].chunks[0] == (32, 4)
-    assert needs(stored) == {}
+    assert resources_of(stored) == {}
 
 
 def test_auto_leaves_chips_of_many_blocks_to_the_cpu() -> None:

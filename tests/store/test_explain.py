@@ -277,7 +277,7 @@ def test_nothing_is_begun_on_workers_too_small_for_a_block(lazy, tmp_path) -> No
 
 def test_what_is_not_lazy_is_refused(lazy) -> None:
     velocity, _ = lazy()
-    for ds in (velocity.isel(mid_date=[0], y=[0], x=[0]).compute(), xr.Dataset(), velocity.drop_vars("vx")):
+    for ds in (velocity.isel(mid_date=[0], y=[0], x=[0]).compute(), xr.Dataset(), velocity[["vx_error"]].chunk()):
         with pytest.raises(ParameterError, match="lazy result of track"):
             og.explain(ds)
 

@@ -10,6 +10,7 @@ from ogive.cube._unreadable import innermost
 from ogive.store import _graph
 from ogive.store._schema import completed
 from ogive.store._tasks import BlockGrid
+from ogive.track.blocks import MatchJob
 from support.items import GRID
 
 
@@ -25,9 +26,9 @@ def test_a_task_carries_its_own_scenes_also_of_a_selection(moving, monkeypatch) 
     assert len(tasks) == 4
     for pair, (_, (_, packed, _)) in enumerate(tasks):
         graph, keys = cloudpickle.loads(packed)
-        (windows,) = (task.kwargs["source"] for task in graph.values() if "source" in getattr(task, "kwargs", ()))
+        (windows,) = (task.func.source for task in graph.values() if isinstance(getattr(task, "func", 0), MatchJob))
         assert len(innermost(windows.image).scenes) == len(innermost(windows.mask).scenes) == 2 + 8
-        np.testing.assert_array_equal(_graph.values_of(graph, [keys["vx"]])[0][0], expected[pair])
+        np.testing.assert_array_equal(_graph.compute_keys(graph, [keys["vx"]])[0][0], expected[pair])
 
 
 @pytest.mark.slow

@@ -221,6 +221,7 @@ _FORMER_NAMES = {
     "testing.render.items": "testing.items",
     "testing.render.sky": "testing.sky",
     "testing.render.surface": "testing.surface",
+    "track._gpu": "store._gpu",
     "track._metres": "_metres",
     "track.blocks": "blocks",
     "track.pairs": "pairs",

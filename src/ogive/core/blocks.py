@@ -18,7 +18,7 @@ Examples
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -34,8 +34,8 @@ Chunks = dict[str, tuple[int, ...]]
 """Block sizes by dimension."""
 BlockIndex = tuple[int, ...]
 """Position of a block along each dimension."""
-Execute = Callable[..., Iterator[tuple[str, Any]]]
-"""`execute(function, [(name, arguments), ...])` calls a function where blocks are computed; yields (name, result)."""
+Execute = Callable[[Sequence[Callable[[], Any]]], list[Any]]
+"""Calls picklable functions where the blocks are computed, and returns their results or errors in any order."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -176,22 +176,20 @@ class JobContext:
     job : BlockJob
     name : str
         Dask's name of the job's step.
+    array : dask array
+        The largest lazy variable of the result that depends on the job; of equals, the first.
+    dims : tuple of str
+        Its dimensions.
     dataset : xr.Dataset
-        The result. The user may have sliced, renamed or combined what the job returns.
-    variable : str
-        The first of its largest variables that depend on the job.
+        The result: the user may have sliced, renamed or combined what the job returns. In `identity` it is empty, and
+        so is `dims`.
     """
 
     job: BlockJob
     name: str
-    dataset: xr.Dataset
-    variable: str
-
-    @property
-    def array(self) -> da.Array:
-        """The Dask array of `variable`."""
-        array: da.Array = self.dataset.variables[self.variable].data
-        return array
+    array: da.Array
+    dims: tuple[str, ...] = ()
+    dataset: xr.Dataset = field(default_factory=xr.Dataset)
 
     @property
     def graph(self) -> HighLevelGraph:
@@ -219,13 +217,13 @@ class JobContext:
 
 
 def find_jobs(ds: xr.Dataset) -> list[JobContext]:
-    """Return the block jobs behind the lazy variables of a dataset, in the order of their variables."""
-    lazy = {str(name): variable for name, variable in ds.variables.items() if isinstance(variable.chunks, tuple)}
+    """Return the block jobs behind the lazy variables of a dataset, those of the largest variables first."""
+    lazy = [variable for variable in ds.variables.values() if variable.chunks is not None]
     contexts: dict[str, JobContext] = {}
-    for variable in sorted(lazy, key=lambda name: -math.prod(lazy[name].shape)):
-        for name, layer in lazy[variable].data.dask.layers.items():
+    for variable in sorted(lazy, key=lambda variable: -math.prod(variable.shape)):
+        for name, layer in variable.data.dask.layers.items():
             if name not in contexts and (job := job_of_layer(layer)) is not None:
-                contexts[name] = JobContext(job, name, ds, variable)
+                contexts[name] = JobContext(job, name, variable.data, tuple(map(str, variable.dims)), ds)
     return list(contexts.values())
 
 

@@ -1,4 +1,4 @@
-"""The halo of a cube that lives in Dask chunks: tiles get it from their neighbours."""
+"""The halo of a cube in Dask chunks, which tiles get from their neighbours."""
 
 from itertools import accumulate, pairwise
 
@@ -6,8 +6,17 @@ import dask.array as da
 from dask.array.overlap import overlap
 
 
-def overlapped(array: da.Array, tiles: tuple[tuple[int, ...], ...], halo: int, outside: float) -> da.Array:
-    """An array (..., y, x) cut into tiles of these heights and widths, each with `halo` pixels on every side.
+def overlapped(
+    array: da.Array,
+    tiles: tuple[tuple[int, ...], ...],
+    halo: int,
+    outside: float,
+    *,
+    leading: tuple[int, ...] | None = None,
+) -> da.Array:
+    """Cut an array (..., y, x) into tiles of these heights and widths, each with `halo` pixels on every side.
+
+    `leading` gives the chunk sizes along the other axes; by default each is one chunk.
 
     Examples
     --------
@@ -15,7 +24,7 @@ def overlapped(array: da.Array, tiles: tuple[tuple[int, ...], ...], halo: int, o
     ((3,), (13,), (12, 5))
     """
     other_axes = array.ndim - 2
-    array = array.rechunk((-1,) * other_axes + tiles)
+    array = array.rechunk((leading or (-1,) * other_axes) + tiles)
     depth = dict.fromkeys(range(array.ndim), 0)
     for axis, sizes in enumerate(tiles, other_axes):
         if len(sizes) > 1 and min(sizes) >= halo:
@@ -27,5 +36,5 @@ def overlapped(array: da.Array, tiles: tuple[tuple[int, ...], ...], halo: int, o
         spans = [slice(first, last + 2 * halo) for first, last in pairwise(accumulate(sizes, initial=0))]
         array = da.concatenate([padded[(slice(None),) * axis + (span,)].rechunk({axis: -1}) for span in spans], axis)
     boundary = {axis: outside if depth[axis] else "none" for axis in range(array.ndim)}
-    whole: da.Array = overlap(array, depth=depth, boundary=boundary, allow_rechunk=False)
-    return whole
+    result: da.Array = overlap(array, depth=depth, boundary=boundary, allow_rechunk=False)
+    return result

@@ -9,15 +9,14 @@ import math
 from collections.abc import Sequence
 
 import numpy as np
+import xarray as xr
 from numpy.typing import NDArray
 
 from ..core.blocks import Regions
 from ._io.rasters import OwnReader
 from ._io.read import OdcReader
 from ._io.tile_cache import PIECE
-from ._open import SceneStack
-from ._unreadable import innermost
-from ._window_reader import Blocks, Windows, read_bytes
+from ._window_reader import Blocks, Windows, read_bytes, stack_behind
 
 FILE_PIXEL_BYTES = 2.25
 """Size of a pixel as files store it: uint16 of each band, and uint8 of a mask at half the resolution."""
@@ -26,21 +25,21 @@ _CACHE_OVERHEAD = 1.1
 
 
 def plan_regions(
-    source: Windows | None, groups: Sequence[NDArray[np.int64]], blocks: Blocks, max_bytes: int
+    source: Windows | xr.Variable | None, groups: Sequence[NDArray[np.int64]], blocks: Blocks, max_bytes: int
 ) -> Regions | None:
     """Plan the largest regions that a cache allows; None if not even one block fits, or no files are read.
 
     Parameters
     ----------
-    source : Windows or None
+    source : Windows, lazily indexed xr.Variable, or None
     groups : sequence of int64 arrays
         Positions of the scenes that each layer of the output reads.
     blocks : Blocks
     max_bytes : int
         Size of the cache.
     """
-    stack = innermost(source.image) if isinstance(source, Windows) else None
-    reader = stack.reader if isinstance(stack, SceneStack) else None
+    stack = stack_behind(source)
+    reader = None if stack is None else stack.reader
     if not isinstance(reader.loader if isinstance(reader, OwnReader) else reader, OdcReader):
         return None
     scenes = count_cached_scenes(groups, blocks)

@@ -1,6 +1,6 @@
 """Reading a cube block by block: the layout of blocks, and the window of a scene that each one reads with its halo."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,10 +10,13 @@ from numpy.typing import NDArray
 
 from ..core._inputs.urls import is_url
 from ..core._runtime.unreadable import note
+from ..core._tokenize.bytecode import state
 from ..errors import ReadError
 from . import quality
 from ._io import cache_policy
-from ._open import SceneStack
+from ._io.cache_policy import Margins
+from ._stack import Scene, SceneStack, prefetch
+from ._subset import with_only
 from ._unreadable import assert_reached, innermost
 
 Span = tuple[int, int]
@@ -109,30 +112,55 @@ class Windows:
 
     def is_remote(self) -> bool:
         """Return True if any scene is read over the network."""
-        stack = innermost(self.image)
-        return isinstance(stack, SceneStack) and any(is_url(scene.bands[0].asset.href) for scene in stack.scenes)
+        return is_remote(self)
 
-    def ahead(self, scenes: Iterable[int], y: Span, x: Span) -> None:
-        """Have other threads prefetch the region around a window, scene after scene, where that saves waiting."""
+    def ahead(self, scenes: Iterable[int], y: Span, x: Span, margins: Margins = cache_policy.NO_MARGINS) -> None:
+        """Have other threads prefetch a window and its margins, scene after scene, where that saves waiting."""
         inside = self._clip(y, x)
         for scene in scenes:
             for variable in (self.image, self.mask):
-                _ = variable[(scene, ..., *inside)].values
+                prefetch(variable[(scene, ..., *inside)], margins)
+
+    def scenes(self) -> list[Scene] | None:
+        """Return the scenes in the order of the cube; None unless image and mask are read from the same files."""
+        image_scenes, mask_scenes = _selected_scenes(self.image), _selected_scenes(self.mask)
+        return image_scenes if image_scenes == mask_scenes else None
 
     def _clip(self, y: Span, x: Span) -> tuple[slice, slice]:
         height, width = self.image.shape[-2:]
         return slice(max(0, y[0]), min(height, y[1])), slice(max(0, x[0]), min(width, x[1]))
 
 
+def variables_of(source: Any) -> tuple[Any, ...]:
+    """Return the variables of a job's source: image and mask of `Windows`, or the source itself."""
+    return (source.image, source.mask) if isinstance(source, Windows) else (source,)
+
+
+def stack_behind(source: Any) -> SceneStack | None:
+    """Return the files that a job's source reads its images from; None if it is in memory."""
+    stack = innermost(variables_of(source)[0])
+    return stack if isinstance(stack, SceneStack) else None
+
+
+def is_remote(source: Any) -> bool:
+    """Return True if a job's source reads any scene over the network."""
+    stack = stack_behind(source)
+    return stack is not None and any(is_url(scene.bands[0].asset.href) for scene in stack.scenes)
+
+
+def restrict_to_scenes(source: Windows | xr.Variable, scenes: Collection[int]) -> Windows | xr.Variable:
+    """Return a job's source in a form that is smaller to pickle, and can read only the scenes at these positions."""
+    variables = [with_only(variable, scenes) for variable in variables_of(source)]
+    return Windows(*variables) if isinstance(source, Windows) else variables[0]
+
+
 def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x: int) -> None:
     """Have other threads prefetch the region of tile (y, x) from scenes on the network."""
-    _, policy = cache_policy.kept()
-    if isinstance(source, Windows) and policy.most and source.is_remote():
+    if isinstance(source, Windows) and cache_policy.current_policy().max_bytes and source.is_remote():
         ys, xs = blocks.window(0, y), blocks.window(1, x)
         (up, down), (left, right) = _region_margins(blocks, y, x)
         # A region is identified by its corner. Windows end with the image, so the margins must, too.
-        with cache_policy.around(((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)), ahead=True):
-            source.ahead(scenes, ys, xs)
+        source.ahead(scenes, ys, xs, ((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)))
 
 
 def read_window(
@@ -144,7 +172,7 @@ def read_window(
     """
     # Without other batches, only the neighbours need any of these pixels again: those under the halos of both.
     shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
-    with cache_policy.around(_region_margins(blocks, y, x), shared=shared):
+    with cache_policy.region_scope(_region_margins(blocks, y, x), shared_border_px=shared):
         try:
             return source(scene, blocks.window(0, y), blocks.window(1, x))
         except ReadError as error:
@@ -161,6 +189,17 @@ def read_bytes(bands: int) -> int:
     return 4 * bands + 1
 
 
-def _region_margins(blocks: Blocks, y: int, x: int) -> cache_policy.Margins:
-    _, policy = cache_policy.kept()
-    return blocks.beyond(0, y, policy.side), blocks.beyond(1, x, policy.side)
+def _region_margins(blocks: Blocks, y: int, x: int) -> Margins:
+    side = cache_policy.current_policy().region_side_blocks
+    return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
+
+
+def _selected_scenes(variable: xr.Variable) -> list[Scene] | None:
+    """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
+    lazy = state(variable)["_data"]  # `.data` would read the pixels
+    while not isinstance(getattr(lazy, "array", None), SceneStack):
+        if not hasattr(lazy, "array"):
+            return None
+        lazy = lazy.array
+    positions = np.arange(len(lazy.array.scenes))[lazy.key.tuple[0]]
+    return [lazy.array.scenes[k] for k in np.atleast_1d(positions)]

@@ -2,8 +2,8 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, replace
-from typing import Any, Literal, cast
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Literal, NamedTuple, cast
 
 import dask.array as da
 import numpy as np
@@ -18,6 +18,7 @@ from ..core._attrs import TIME
 from ..core._chunks import few_cells
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of
+from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes
 from ..errors import ParameterError, enough_memory
@@ -51,13 +52,13 @@ def invert(
     screening: Screening | Literal["default"] | None = "default",
     guide: xr.Dataset | None = None,
 ) -> xr.Dataset:
-    """Time series from the velocities of image pairs.
+    """Estimate time series from the velocities of image pairs.
 
     Parameters
     ----------
     velocity : xr.Dataset
         dims (mid_date, y, x): `vx`, `vy` [meter/year], NaN where invalid; `vx_error`, `vy_error` on mid_date or on
-        (mid_date, y, x), and where they are there `vx_error_px`, `vy_error_px` instead; the acquisition dates. From
+        (mid_date, y, x), and if present `vx_error_px`, `vy_error_px` instead; the acquisition dates. From
         `open_velocity`, or several of them from `fuse`.
     method : str
         A key of `METHODS`.
@@ -69,9 +70,9 @@ def invert(
     start, end : date, optional
         First and last edge; default the whole days around the first and the last image.
     options : dataclass, optional
-        Of the method; default its own, e.g. `AdaptiveOptions()`.
+        Options of the method; by default its own, such as `AdaptiveOptions()`.
     screening : Screening, "default" or None
-        Which pairs may enter at a pixel. "default": `Screening()`, or what belongs to the method; None lets all enter.
+        Rules for the pairs that enter at a pixel. "default": `Screening()`, or the method's own; None lets all enter.
         By default, pairs whose baseline mostly fails at a pixel stay out unless other pairs confirm them.
     guide : xr.Dataset, optional
         Series of a first pass on the same grid, for a second one in which each cell takes its smoothness and the phase
@@ -80,9 +81,9 @@ def invert(
     Returns
     -------
     xr.Dataset
-        The series, dims (time, y, x); lazy if the input is. A window that reaches beyond the data, or that no
+        The series, dims (time, y, x); lazy if the input is. A window that extends beyond the data, or that no
         accepted pair overlaps, is NaN with flag GAP; a pixel with too few pairs is NaN with flag TOO_FEW_PAIRS, or
-        SCREENED where it had enough before screening. Of ogive's own matches, `vx_smoothing_error` and
+        SCREENED where it had enough before screening. For ogive's own matches, `vx_smoothing_error` and
         `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow, alike in all pairs.
 
     Raises
@@ -101,20 +102,20 @@ def invert(
     """
     if method not in METHODS:
         raise ParameterError("method", rule=f"must be one of {', '.join(sorted(METHODS))}", value=repr(method))
-    chosen = METHODS[method]
-    options = chosen.options() if options is None else options
-    if type(options) is not type(chosen.options()):
-        rule = f"must be {type(chosen.options()).__name__} for method {method!r}"
+    estimator = METHODS[method]
+    options = estimator.options() if options is None else options
+    if type(options) is not type(estimator.options()):
+        rule = f"must be {type(estimator.options()).__name__} for method {method!r}"
         raise ParameterError("options", rule=rule, value=options)
     if screening == "default":
-        screening = chosen.screening(options)
+        screening = estimator.screening(options)
     elif not isinstance(screening, Screening | None):
         raise ParameterError("screening", rule='must be a Screening, "default" or None', value=screening)
-    if guide is not None and not chosen.guided:
+    if guide is not None and not estimator.guided:
         raise ParameterError("guide", rule=f"method {method!r} takes none", fix="use method 'adaptive'")
     pairs, t1, t2 = pairs_of(velocity)
     check_groups(screening, pairs["groups"])
-    every = chosen.every if every is None else every
+    every = estimator.every if every is None else every
     bounds = windows(t1, t2, every=every, length=length, start=start, end=end)
     # Raw matches and older stores lack it.
     velocity = add_smoothing_error(velocity)
@@ -128,22 +129,19 @@ def invert(
         arrays += guided(guide, velocity)
     if smoothing := _smoothing.smoothing_of(velocity):
         arrays += smoothing
-        chosen = replace(chosen, variables={**chosen.variables, **_smoothing.VARIABLES})
-    fixed = (chosen, pairs, days_of(bounds), options, screening)
-    if lazy:
-        data: dict[str, Any] = _lazy_block(arrays, fixed, baselines)
-    else:
-        data = _block(*(a.values for a in arrays), fixed=fixed, baselines=baselines)
+        estimator = replace(estimator, variables={**estimator.variables, **_smoothing.VARIABLES})
+    job = InversionJob(InversionSetup(estimator, pairs, days_of(bounds), options, screening), baselines)
+    data: dict[str, Any] = _map_blocks(job, arrays) if lazy else job(*(array.values for array in arrays))
     spatial = ("y", "x")
     centre = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
-    named = {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}
+    time_attrs = {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}
     series = xr.Dataset(
         {
             name: (("time", *spatial) if dims else spatial, data[name], dict(attrs))
-            for name, (dims, _, attrs) in chosen.variables.items()
+            for name, (dims, _, attrs) in estimator.variables.items()
         },
         {
-            "time": ("time", centre, named),
+            "time": ("time", centre, time_attrs),
             "time_bnds": (("time", "bnds"), bounds),
             **{name: velocity[name] for name in ("y", "x", "mapping") if name in velocity.variables},
         },
@@ -173,27 +171,78 @@ def invert(
     return series
 
 
+class InversionSetup(NamedTuple):
+    """Inputs that all blocks of an inversion share."""
+
+    method: Method
+    pairs: dict[str, Any]
+    """The arguments of `Observations` that are the same for all pixels."""
+    window_edges: NDArray[np.float64]
+    options: Any
+    screening: Screening | None
+
+    @property
+    def n_pairs(self) -> int:
+        """Number of pairs."""
+        return len(self.pairs["t1"])
+
+
+@dataclass(frozen=True, eq=False)
+class InversionJob(BlockJob):
+    """The job behind `invert`: one call of the estimator fills all variables of a block."""
+
+    setup: InversionSetup
+    baselines: Baselines | None = None
+    block_cells: int = 1
+    """Cells of the largest block."""
+
+    def __call__(self, *blocks: Any) -> dict[str, NDArray[Any]]:
+        """Invert a block; the arguments are those of `_block`."""
+        return _block(*blocks, fixed=self.setup, baselines=self.baselines)
+
+    def cost(self, context: JobContext) -> BlockCost:
+        """Count the velocities that the cells of the result read, and the memory of its largest block."""
+        chunks = dict(zip(context.dims, context.array.chunks, strict=True))
+        rows, columns = (chunks.get(dim, (1,)) for dim in ("y", "x"))
+        # Velocities and the errors of single vectors have four bytes; flags, read only with baselines, have two.
+        vector_bytes = 4 * sum(array.ndim == 3 for array in context.inputs) - 2 * (self.baselines is not None)
+        pixel_bytes = self.setup.n_pairs * vector_bytes
+        cells = max(rows) * max(columns) if {"y", "x"} <= chunks.keys() else self.block_cells
+        return BlockCost(
+            memory_bytes=cells * memory(self.setup, pixel_bytes),
+            read_bytes=sum(rows) * sum(columns) * pixel_bytes,
+            blocks=context.array.npartitions,
+            pairs=self.setup.n_pairs,
+        )
+
+    def warm_up(self, context: JobContext) -> None:
+        """Compile the estimator by inverting noise."""
+        noise = np.random.default_rng(0).standard_normal((self.setup.n_pairs, 1, 2), np.float32)
+        _block(noise, noise, np.ones_like(noise), np.ones_like(noise), fixed=self.setup)
+
+
 def _block(
     vx: NDArray[Any],
     vy: NDArray[Any],
     ex: NDArray[Any],
     ey: NDArray[Any],
-    *more: Any,
+    *optional: Any,
     fixed: tuple[Any, ...],
     baselines: Baselines | None = None,
 ) -> dict[str, NDArray[Any]]:
-    """All variables of one block, from (N, y, x) velocities.
+    """Compute all variables of one block from (N, y, x) velocities and their errors.
 
-    `more`: their flags if there are `baselines`, then (y, x) kappa and season if there is a guide, then the four
-    of `smoothing_of` if the pairs have them.
+    `optional` holds their flags if there are `baselines`, then (y, x) kappa and season if there is a guide, then the
+    four arrays of `smoothing_of` if the pairs have them. Pickled tasks of earlier releases call this function, with a
+    plain tuple for the `InversionSetup`.
     """
-    method, pairs, edges, options, screening = fixed
+    method, pairs, edges, options, screening = InversionSetup(*fixed)
     height, width = vx.shape[1:]
-    near = more if baselines is None else more[1:]
-    near, smoothing = (near[:-4], [by_pixel(part) for part in near[-4:]]) if len(near) >= 4 else (near, [])
-    guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, near), strict=False))
+    maps = optional if baselines is None else optional[1:]
+    maps, smoothing = (maps[:-4], [by_pixel(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
+    guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
-    dropped = np.zeros(0, np.bool_) if baselines is None else drop_outlasted(velocities, more[0], baselines)
+    dropped = np.zeros(0, np.bool_) if baselines is None else drop_outlasted(velocities, optional[0], baselines)
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
     observations = Observations(**velocities, **pairs, **guide)
@@ -201,7 +250,7 @@ def _block(
     if smoothing:
         out = _smoothing.with_smoothing(out, observations, smoothing, edges)
     if baselines is not None and dropped.any():
-        out |= _as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
+        out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()
@@ -209,68 +258,68 @@ def _block(
     }
 
 
-def _as_screened(
-    out: dict[str, NDArray[Any]], dropped: NDArray[np.bool_], kept: NDArray[np.bool_], days: NDArray[np.float64]
+def _count_as_screened(
+    out: dict[str, NDArray[Any]], dropped: NDArray[np.bool_], valid: NDArray[np.bool_], days: NDArray[np.float64]
 ) -> dict[str, NDArray[Any]]:
-    """Counts, flags and `dt_max` of an answer, with the pairs (N, P) that were dropped before the estimator ran."""
+    """Add the pairs (N, P) that were dropped before the estimator ran to its counts, flags and `dt_max`."""
     count, cells = dropped.sum(0), dropped.any(0)
     too_few = cells & (out["flag"] & flags.TOO_FEW_PAIRS != 0) & (out["n_pairs"] < ENOUGH)
     flag = np.where(too_few, out["flag"] ^ flags.TOO_FEW_PAIRS | flags.SCREENED, out["flag"])
-    # There is a longest baseline only where none as long as the dropped ones has stayed.
-    whole = np.broadcast_to(np.rint(days)[:, None], dropped.shape)
-    longest, first = whole.max(0, where=kept, initial=0.0), whole.min(0, where=dropped, initial=np.inf)
-    dt_max = np.where(cells & (longest > 0) & (longest < first), np.fmin(longest, out["dt_max"]), out["dt_max"])
+    # There is a longest baseline only where none as long as the dropped ones remains.
+    baselines = np.broadcast_to(np.rint(days)[:, None], dropped.shape)
+    longest, shortest_dropped = (
+        baselines.max(0, where=valid, initial=0.0),
+        baselines.min(0, where=dropped, initial=np.inf),
+    )
+    dt_max = np.where(
+        cells & (longest > 0) & (longest < shortest_dropped), np.fmin(longest, out["dt_max"]), out["dt_max"]
+    )
     return {"n_pairs": out["n_pairs"] + count, "n_screened": out["n_screened"] + count, "flag": flag, "dt_max": dt_max}
 
 
 def memory(fixed: tuple[Any, ...], read: int) -> int:
-    """Upper bound of the memory of a block for each of its pixels [bytes], of which `read` are velocities and errors.
+    """Return an upper bound of the memory of a block per pixel [bytes].
 
-    These are there as they are read and once more, all pairs together; answers in double and single precision, and as
-    they are written. `fixed` as in `_block`.
+    The velocities and errors of all pairs, `read` bytes, are held twice. The outputs are held in double and in single
+    precision, and as they are written. `fixed` is an `InversionSetup`, or a tuple of its fields.
     """
     method, _, edges = fixed[:3]
-    answers = sum(
+    output_bytes = sum(
         (len(edges) if dims else 1) * np.dtype(dtype).itemsize for dims, dtype, _ in method.variables.values()
     )
-    return int(2 * read + 4 * answers)
+    return int(2 * read + 4 * output_bytes)
 
 
-def _lazy_block(arrays: list[xr.DataArray], fixed: tuple[Any, ...], baselines: Baselines | None) -> dict[str, da.Array]:
-    """One `_block` task for some cells, then one cheap task per variable and block that picks its array."""
-    chunks = {
-        str(name): sizes for name, sizes in (arrays[0].variable.chunksizes or arrays[1].variable.chunksizes).items()
-    }
-    chunks = few_cells({name: chunks[name] for name in ("y", "x")}, len(arrays[0]))
+def _map_blocks(job: InversionJob, arrays: list[xr.DataArray]) -> dict[str, da.Array]:
+    """Apply the job lazily: one task for each tile of cells, then a cheap task per variable that picks its array."""
+    input_chunks = arrays[0].variable.chunksizes or arrays[1].variable.chunksizes
+    chunks = few_cells({dim: input_chunks[dim] for dim in ("y", "x")}, len(arrays[0]))
     blocks = da.blockwise(
-        _block,
+        replace(job, block_cells=max(chunks["y"]) * max(chunks["x"])),
         "yx",
         *operands(arrays, chunks),
-        fixed=fixed,
-        baselines=baselines,
+        token="invert",
         dtype=object,
         concatenate=True,
         meta=np.empty((0, 0), object),
     )
-    times = len(fixed[2])
     return {
         name: cast(
             da.Array,
             da.blockwise(
-                _pick,
+                get_output,
                 dims + "yx",
                 blocks,
                 "yx",
                 name,
                 None,
-                new_axes={"t": times} if dims else {},
+                new_axes={"t": len(job.setup.window_edges)} if dims else {},
                 dtype=dtype,
                 meta=np.empty((0,) * (2 + len(dims)), dtype),
             ),
         )
-        for name, (dims, dtype, _) in fixed[0].variables.items()
+        for name, (dims, dtype, _) in job.setup.method.variables.items()
     }
 
 
-def _pick(block: dict[str, NDArray[Any]], name: str) -> NDArray[Any]:
-    return block[name]
+_pick = get_output  # in pickled tasks of earlier releases

@@ -22,8 +22,8 @@ from ..core._jit.cache import PACKAGE
 from ..errors import OgiveError
 from ..invert import METHODS, AnnualOptions, Screening, invert
 from ..kernels import KERNELS, NCC
-from ..store.explain import compile_kernel
 from ..testing.velocity_cubes import velocity_cube
+from ..track.blocks import compile_kernel
 
 log = logging.getLogger("ogive")
 

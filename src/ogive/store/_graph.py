@@ -1,4 +1,4 @@
-"""The graph of one block, computed in the thread of its task."""
+"""A minimal scheduler that computes the graph of one block in the thread of its task."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -9,26 +9,28 @@ from dask.core import iskey
 from dask.local import get_sync
 from dask.task_spec import Alias, DataNode, Task
 
-_FEW = 48
-"""Tasks whose order does not matter for memory. A block of matches has some 30, and Dask's scheduler takes longer to
-order them than all but the matching take to run."""
+_MAX_UNORDERED_TASKS = 48
+"""In a graph this small the order does not matter for memory. A block of matches has some 30 tasks, and Dask's
+scheduler takes longer to order them than all but the matching take to run."""
 
 
-def values_of(graph: Mapping[Any, Any], keys: Sequence[Any]) -> list[Any]:
-    """What a graph gives for these keys.
+def compute_keys(graph: Mapping[Any, Any], keys: Sequence[Any]) -> list[Any]:
+    """Compute these keys of a graph.
 
     Examples
     --------
     >>> from dask.task_spec import TaskRef
     >>> graph = {"a": np.arange(3), "b": Task("b", len, TaskRef("a")), "c": Task("c", pow, TaskRef("b"), 2)}
-    >>> values_of(graph, ["c", "b"]), values_of({"a": -2, "b": (abs, "a")}, ["b"])
+    >>> compute_keys(graph, ["c", "b"]), compute_keys({"a": -2, "b": (abs, "a")}, ["b"])
     ([9, 3], [2])
     """
     graph = {key: Alias(key, node) if iskey(node) and node in graph else node for key, node in graph.items()}
     values = {key: node for key, node in graph.items() if not isinstance(node, Task | Alias | DataNode)}
-    if len(graph) > _FEW or not all(isinstance(value, np.ndarray) for value in values.values()):
+    if len(graph) > _MAX_UNORDERED_TASKS or not all(isinstance(value, np.ndarray) for value in values.values()):
         return list(get_sync(graph, list(keys)))
-    readers = Counter([*keys, *(source for key in graph.keys() - values.keys() for source in graph[key].dependencies)])
+    remaining_uses = Counter(
+        [*keys, *(source for key in graph.keys() - values.keys() for source in graph[key].dependencies)]
+    )
     waiting = list(keys)
     while waiting:
         key = waiting.pop()
@@ -39,8 +41,8 @@ def values_of(graph: Mapping[Any, Any], keys: Sequence[Any]) -> list[Any]:
             waiting += [key, missing[0]]
             continue
         values[key] = graph[key](values)
-        readers.subtract(sources)
+        remaining_uses.subtract(sources)
         for source in sources:
-            if not readers[source]:
+            if not remaining_uses[source]:
                 del values[source]
     return [values[key] for key in keys]

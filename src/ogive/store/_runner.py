@@ -1,13 +1,14 @@
-"""Running the blocks of a dataset: where they are computed, who sees them end, and what becomes of those that fail."""
+"""Running the blocks of a dataset: dispatching them, reporting their progress, and collecting those that fail."""
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 from uuid import uuid4
 
+import cloudpickle
 import xarray as xr
 
 from ..cluster._affinity import Rows, Task
@@ -18,42 +19,43 @@ from ..core._runtime.progress import on_compiling
 from ..core._runtime.unreadable import warn_of
 from ..core._storage._ledger import Books, Plan, accepted, key_of
 from ..core._storage.objects import Storage, UnwritableError
-from ..cube._io.cache_policy import Kept, of_run
+from ..core.blocks import BlockIndex, ResultCheck, find_jobs
+from ..cube._io.cache_policy import TileCachePolicy, run_scope
 from ..cube._io.prefetch import end
 from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
-from ._gpu import assert_card, needs
-from ._overrun import RangeCheck
 from ._preflight.archives import assert_readable
 from ._preflight.shared_files import files_for
-from ._tasks import BlockGrid, failed, run_block
+from ._preflight.workers import check_workers, resources_of
+from ._tasks import BlockGrid, describe_failure, run_block, run_packed
+from ._warning import record_warning
 from .explain import Explanation, read_first_pair
 
 log = logging.getLogger("ogive")
 Watch = Callable[[dict[str, Any] | None], None]
-"""Sees the blocks of a run as they end, and may stop it."""
+"""A callback that gets the row of each block as it ends, and may stop the run by raising."""
 
 
 class Runner:
-    """Computes the blocks of a dataset where its user wants them.
+    """The driver of one run, which computes the blocks of a dataset in threads or on a cluster.
 
     Parameters
     ----------
     ds : xr.Dataset
-        What is to be written.
+        The dataset to be written.
     target : Storage
-        Where to.
+        The store.
     client, workers, resources, progress, watch
         As in `write`.
     cost : Explanation, optional
-        What is known of it: in which regions its blocks share pixels.
+        It gives the regions within which blocks share pixels.
 
     Attributes
     ----------
     block : callable
-        `run_block` with the settings of now.
+        `run_block` with the current options.
     spread : callable
-        `execute`, knowing where.
+        `execute` with the threads or the cluster of this run.
     """
 
     def __init__(
@@ -71,20 +73,20 @@ class Runner:
         self.progress, self.watch = progress, watch
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
-        self._is_here = client is None
+        self._is_local = client is None
         self._run = uuid4().hex
-        self._check: RangeCheck | None = None
-        self._suspects: dict[tuple[int, ...], list[dict[str, Any]]] = {}
-        self._kept = None if cost is None or not cost.region else Kept(int(1e9 * cost.kept_gigabytes), self._side)
-        self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._kept)
+        self._check: ResultCheck | None = None
+        self._suspects: dict[BlockIndex, list[dict[str, Any]]] = {}
+        self._cache = TileCachePolicy(int(1e9 * cost.kept_gigabytes), cost.region) if cost and cost.region else None
+        self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._cache)
         self.spread = partial(
             execute,
             client=client,
             workers=workers,
-            resources=needs(ds) if resources is None else resources,
+            resources=resources_of(ds) if resources is None else resources,
             files=partial(files_for, ds, target),
         )
-        assert_card(ds, partial(self.spread, files=list))  # the store is not there yet
+        check_workers(ds, partial(self.spread, files=list))  # the store is not there yet
 
     def compute(
         self,
@@ -98,27 +100,28 @@ class Runner:
         first: int = 0,
         rows: list[dict[str, Any]] | None = None,
     ) -> list[dict[str, Any]]:
-        """Run `body` on the blocks that are not done; the rows of those that failed.
+        """Run `body` on the blocks that are not done, and return the rows of those that failed.
 
         Parameters
         ----------
         still_ours : callable
             Raises if the lock of the store was lost.
         take : callable
-            Makes a row of what a task returns.
+            Converts the result of a task to a row.
         first : int
             Blocks along the first dimension that the store has before the first one of the grid.
         rows : list of dict, optional
-            The ledger, where it was read already.
+            The ledger's rows, if they were read already.
         """
-        # 1. What is left to do.
+        # 1. The blocks that remain.
         rows = books.rows() if rows is None else rows
         done, name = books.done(plan, rows), books.target.name
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
             log.info("%s: %d of %d blocks are done, %d to go", name, len(done), plan.count, len(todo))
-        self._check = RangeCheck.of(grid)
+        checks = (context.job.result_check(context) for context in find_jobs(grid.ds))
+        self._check = next(filter(None, checks), None)
         earlier = done & keys.keys()
         self._suspects = {keys[row["block"]]: row.get("suspects", []) for row in rows if row["block"] in earlier}
         # 2. The blocks, in the order in which they end.
@@ -130,12 +133,12 @@ class Runner:
         ):
             for key, result in results:
                 still_ours()
-                row = _died(books, key, result) if isinstance(result, BaseException) else take(result)
+                row = _record_death(books, key, result) if isinstance(result, BaseException) else take(result)
                 if row["status"] == "unwritable":
                     raise UnwritableError(row["error"])
                 advance()
-                for lost in row.get("unreadable", ()):
-                    warn_of(lost)
+                for unreadable in row.get("unreadable", ()):
+                    warn_of(unreadable)
                 if row["status"] != "done":
                     failures.append(row)
                 self._suspects[keys[key]] = row.get("suspects", [])
@@ -144,20 +147,30 @@ class Runner:
         return failures
 
     def check_range(self, books: Books) -> None:
-        """After `compute`: warn if the ice has left the search range of the matches. Never raises."""
-        if self._check is not None:
-            self._check.warn(self._suspects, books, self.spread)
+        """Finish the job's result check after `compute`, and record its warning. Never raises."""
+        if self._check is None:
+            return
+        try:
+            if text := self._check.warning(self._suspects, self._call_on_workers, books.target.name):
+                record_warning(books, text)
+        except Exception as error:  # the result is written, and advice must not undo that
+            log.info("%s: the result was not checked: %s", books.target.name, error)
+
+    def _call_on_workers(self, functions: Sequence[Callable[[], Any]]) -> list[Any]:
+        settings = asdict(options.current())
+        tasks = ((f"check.{k}", (cloudpickle.dumps(function), settings)) for k, function in enumerate(functions))
+        return [outcome for _, outcome in self.spread(run_packed, tasks)] if functions else []
 
     @contextmanager
-    def _reading(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]]) -> Iterator[None]:
-        """While blocks read scenes, which must be within reach; afterwards this process reads and keeps none."""
-        keeps_here = self._is_here and self._kept is not None
-        with memory_reused() if keeps_here else nullcontext():
+    def _reading(self, grid: BlockGrid, todo: dict[str, BlockIndex]) -> Iterator[None]:
+        """Check that the scenes can be read; afterwards stop this process's prefetching and free its pixel cache."""
+        cache = self._cache if self._is_local else None
+        with nullcontext() if cache is None else memory_reused():
             try:
-                if todo and self._is_here and self._kept is not None:
-                    # To ask whether the archive answers takes as many round trips as to get the first pixels.
+                if todo and cache is not None:
+                    # Checking the archive takes as many round trips as fetching the first pixels, so both overlap.
                     first = todo[order_by_region(todo, self._side, 1)[0][0]]
-                    with of_run(self._run, replace(self._kept, is_awaited=True)):
+                    with run_scope(self._run, replace(cache, is_awaited=True)):
                         read_first_pair(grid.ds, dict(zip(grid.dims, first, strict=True)))
                 if todo:
                     assert_readable(grid.ds, self.spread)
@@ -167,19 +180,19 @@ class Runner:
             finally:
                 end(self._run)
 
-    def _tasks(self, grid: BlockGrid, todo: dict[str, tuple[int, ...]], plan: Plan) -> Iterator[Task] | Rows:
-        """In the order of the ledger, or where blocks share pixels, region by region."""
+    def _tasks(self, grid: BlockGrid, todo: dict[str, BlockIndex], plan: Plan) -> Iterator[Task] | Rows:
+        """Return the tasks in the order of the ledger or, if blocks share pixels, region by region."""
         rows = order_by_region(todo, self._side, self._processes) if self._side else [list(todo)]
-        of_block = grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans())
+        pack = grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans())
 
         def arguments(key: str) -> tuple[Any, ...]:
-            return of_block(key) if self._check is None else (*of_block(key), self._check.limits(todo[key]))
+            return pack(key) if self._check is None else (*pack(key), self._check.inspector(todo[key]))
 
         return Rows(rows, arguments) if self._side else ((key, arguments(key)) for key in todo)
 
 
 def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: str) -> StoreError:
-    """The error of a run of which some blocks failed; `left` says what became of the others."""
+    """Return the error for a run in which blocks failed; `left` describes what became of the others."""
     first = failures[0]["error"]
     return StoreError(
         name,
@@ -189,11 +202,11 @@ def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: s
     )
 
 
-def _died(books: Books, key: str, error: BaseException) -> dict[str, Any]:
-    """The row of a block that killed its workers, and so left none."""
-    row = {"block": key, "span": {}, "job": "", **failed(error), "seconds": 0.0}
-    kept = accepted(books.row(key) or {})
-    books.put_row(row | ({"kept": kept} if kept else {}))
+def _record_death(books: Books, key: str, error: BaseException) -> dict[str, Any]:
+    """Write and return the row of a block that killed its workers, and so left none."""
+    row = {"block": key, "span": {}, "job": "", **describe_failure(error), "seconds": 0.0}
+    checksums = accepted(books.row(key) or {})
+    books.put_row(row | ({"kept": checksums} if checksums else {}))
     return row
 
 
@@ -204,7 +217,7 @@ def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
         return
     from rich import progress as rich
 
-    # Seconds per block measured over the whole run: blocks take long and differ, a short window would swing.
+    # Seconds per block measured over the entire run: blocks take long and differ, a short window would swing.
     columns = (
         rich.TextColumn("{task.description}"),
         rich.BarColumn(),
@@ -220,4 +233,4 @@ def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
             with on_compiling(lambda: bar.update(task, description=f"{name} (compiling, first run only)")):
                 yield lambda: bar.update(task, advance=1, description=name)
         finally:
-            bar.refresh()  # the last picture: in a notebook rich draws none at the end
+            bar.refresh()  # the last frame: in a notebook rich draws none at the end

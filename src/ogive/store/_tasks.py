@@ -1,4 +1,4 @@
-"""The blocks of a dataset, and the one task that computes a block, writes it, and then its row."""
+"""The blocks of a dataset, and the task that computes a block, writes it, and then writes its ledger row."""
 
 import io
 import sys
@@ -25,25 +25,22 @@ from ..core._storage import storage_of
 from ..core._storage._ledger import NEXT, PRESENT, Blocks, Books, Plan, accepted, digests, key_of
 from ..core._storage.lock import block_lock
 from ..core._storage.objects import Storage, UnwritableError, is_url, put_all
-from ..cube import SceneStack
+from ..core.blocks import BlockJob
 from ..cube._io import cache_policy
-from ..cube._subset import with_only
-from ..cube._unreadable import innermost
+from ..cube._window_reader import restrict_to_scenes, stack_behind
 from ..errors import StoreError
-from ..track.blocks import Windows
 from ._append_state import grown
-from ._graph import values_of
-from ._suspects import Limits, find_suspects
+from ._graph import compute_keys
 from ._template import encoded
 
-_CULLED_TOGETHER = 16
-"""Blocks whose tasks are taken out of the whole graph at once: most of that time goes to its layers, not to tasks."""
+_BLOCKS_PER_CULL = 16
+"""Blocks whose tasks are culled from the full graph at once: most of that time goes to its layers, not to tasks."""
 
 
 class BlockGrid(Blocks):
     """The blocks of a dataset: one per combination of chunks of its Dask variables.
 
-    Chunks must be even, as those of a Zarr store are, unless they continue one.
+    Chunks must be even, as those of a Zarr store are, unless they continue a store.
     """
 
     def __init__(self, ds: xr.Dataset, *, even: bool = True) -> None:
@@ -52,7 +49,7 @@ class BlockGrid(Blocks):
             ds = ds.assign_coords(labels)
         for name, variable in ds.data_vars.variables.items():
             if variable.chunks is not None:
-                data: Any = variable.values if variable.dtype == object else alone(variable.data)
+                data: Any = variable.values if variable.dtype == object else without_p2p(variable.data)
                 ds = ds if data is variable.data else ds.assign({name: variable.copy(data=data)})
         self.ds = ds
         lazy = {str(n): v for n, v in ds.data_vars.variables.items() if v.chunks is not None}
@@ -80,7 +77,7 @@ class BlockGrid(Blocks):
         self.chunks = tuple(tuple(map(int, by_dim[d])) for d in self.dims)
 
     def keys(self, index: tuple[int, ...]) -> dict[str, tuple[Any, ...]]:
-        """The Dask key of each variable's block; one that lacks a dimension belongs to that dimension's first block."""
+        """Return the Dask key of each variable's block; a variable that lacks a dimension is in its first block."""
         at = dict(zip(self.dims, index, strict=True))
         return {
             name: (self._dask_names[name], *(at[str(d)] for d in variable.dims))
@@ -91,7 +88,7 @@ class BlockGrid(Blocks):
     def tasks(
         self, todo: Mapping[str, tuple[int, ...]] | None = None, where: Mapping[str, dict[str, list[int]]] | None = None
     ) -> Iterator[Task]:
-        """One task per block of the ledger: its key, and its `arguments`."""
+        """Yield one task per block: its key in the ledger, and its `arguments`."""
         todo = {key_of(index): index for index in self} if todo is None else todo
         arguments = self.arguments(todo, self.spans() if where is None else where)
         for key in todo:
@@ -100,84 +97,86 @@ class BlockGrid(Blocks):
     def arguments(
         self, todo: Mapping[str, tuple[int, ...]], where: Mapping[str, dict[str, list[int]]]
     ) -> Callable[[str], tuple[Any, ...]]:
-        """What the task of a block is given: its key, its graph, and where it lies; best in the order of `todo`."""
-        # Culled but not optimised: `dask.optimize` would give each variable a copy of what they share, the matching.
-        graph = HighLevelGraph.merge(*(variable.data.dask for variable in self.lazy.values()))
-        scenes, run = dict[Any, bytes](), uuid4().hex
-        order = list(todo)
-        places = {key: place for place, key in enumerate(order)}
-        ready: dict[str, dict[Any, Any]] = {}
+        """Return a function from a block's key to its task's arguments: key, packed graph and span.
 
-        def of(key: str) -> tuple[Any, ...]:
-            if key not in ready:
-                first = places[key] // _CULLED_TOGETHER * _CULLED_TOGETHER
-                group = order[first : first + _CULLED_TOGETHER]
-                wanted = {name for block in group for name in self.keys(todo[block]).values()}
-                ready.update(dict.fromkeys(group, graph.cull(wanted).to_dict()))
+        It is fastest if called in the order of `todo`.
+        """
+        # Culled but not optimised: `dask.optimize` would give each variable a copy of the job that they share.
+        graph = HighLevelGraph.merge(*(variable.data.dask for variable in self.lazy.values()))
+        packed_sources, run = dict[Any, bytes](), uuid4().hex
+        order = list(todo)
+        positions = {key: position for position, key in enumerate(order)}
+        culled: dict[str, dict[Any, Any]] = {}
+
+        def pack(key: str) -> tuple[Any, ...]:
+            if key not in culled:
+                first = positions[key] // _BLOCKS_PER_CULL * _BLOCKS_PER_CULL
+                group = order[first : first + _BLOCKS_PER_CULL]
+                group_keys = {name for block in group for name in self.keys(todo[block]).values()}
+                culled.update(dict.fromkeys(group, graph.cull(group_keys).to_dict()))
             keys = self.keys(todo[key])
             file = io.BytesIO()
-            own = cull(ready.pop(key), list(keys.values()))[0]
-            _Packer(file, scenes, run, _scenes_read(own)).dump((own, keys))
+            block_graph = cull(culled.pop(key), list(keys.values()))[0]
+            _Packer(file, packed_sources, run, _find_scenes_read(block_graph)).dump((block_graph, keys))
             return key, file.getvalue(), where[key]
 
-        return of
+        return pack
 
 
-def _scenes_read(graph: Mapping[Any, Any]) -> dict[int, frozenset[int]]:
-    """Positions of the scenes that a block's graph matches, by the place of their `Windows` in memory."""
-    times: dict[int, frozenset[int]] = {}
+def _find_scenes_read(graph: Mapping[Any, Any]) -> dict[int, frozenset[int] | None]:
+    """Map the `id` of each source of files in a block's graph to the positions of the scenes read; None for all."""
+    scenes: dict[int, frozenset[int] | None] = {}
     for task in graph.values():
-        if isinstance(source := getattr(task, "kwargs", {}).get("source"), Windows):
-            batch = graph.get(getattr(task.args[0], "key", None))
-            if not isinstance(batch, np.ndarray):  # the user has had Dask rearrange the graph
-                return {}
-            times[id(source)] = times.get(id(source), frozenset()).union(np.concatenate(batch).ravel().tolist())
-    return times
+        if not isinstance(job := getattr(task, "func", None), BlockJob):
+            continue
+        inputs = (graph.get(getattr(argument, "key", None)) for argument in task.args)
+        positions = job.scenes_read(*(block if isinstance(block, np.ndarray) else None for block in inputs))
+        read = None if positions is None else frozenset(map(int, positions))
+        for source in filter(stack_behind, job.sources()):
+            earlier = scenes.get(id(source), frozenset())
+            scenes[id(source)] = None if read is None or earlier is None else earlier | read
+    return scenes
 
 
 class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
-    """Packs the scenes of a batch once for all its blocks: that takes longer than the rest of a task.
+    """A pickler that packs the scenes of a batch once for all its blocks: that takes longer than the rest of a task.
 
-    A process unpacks a store in a bucket once per run, because each copy would connect and log in anew.
+    A process unpacks a store in a bucket once per run, because each copy would connect and log in again.
 
     Parameters
     ----------
     file : binary file
-    packed : dict
-        What was packed before.
+    cache : dict
+        Sources that were packed for earlier blocks.
     run : str
-        What all blocks have in common.
-    times : dict
-        From `_scenes_read`; of other cubes all scenes are packed.
+        Identifier of the run.
+    scenes : dict
+        From `_find_scenes_read`.
     """
 
-    def __init__(self, file: io.BytesIO, packed: dict[Any, bytes], run: str, times: dict[int, frozenset[int]]) -> None:
+    def __init__(
+        self, file: io.BytesIO, cache: dict[Any, bytes], run: str, scenes: dict[int, frozenset[int] | None]
+    ) -> None:
         super().__init__(file)
-        self._packed, self._run, self._times = packed, run, times
+        self._cache, self._run, self._scenes = cache, run, scenes
 
     def reducer_override(self, value: Any) -> Any:
-        """How something is packed that is no plain value."""
+        """Reduce stores and the sources of jobs to calls that are cached in the worker."""
         if isinstance(value, ObjectStore):
             return _unpacked_store, (cloudpickle.dumps(value), self._run)
-        if not isinstance(value, Windows) or not isinstance(innermost(value.image), SceneStack):
+        if id(value) not in self._scenes:
             return super().reducer_override(value)
-        times = self._times.get(id(value))
-        if (id(value), times) not in self._packed:
-            own = Windows(with_only(value.image, times), with_only(value.mask, times)) if times else value
-            self._packed[id(value), times] = zlib.compress(cloudpickle.dumps(own))
-        return unpacked_scenes, (self._packed[id(value), times], self._run)
-
-
-def unpacked(blob: bytes) -> Any:
-    """What this very run has packed for one of its tasks."""
-    return cloudpickle.loads(blob)
+        scenes = self._scenes[id(value)]
+        if (id(value), scenes) not in self._cache:
+            source = restrict_to_scenes(value, scenes) if scenes else value
+            self._cache[id(value), scenes] = zlib.compress(cloudpickle.dumps(source))
+        return unpacked_scenes, (self._cache[id(value), scenes], self._run)
 
 
 @lru_cache(4)
-def unpacked_scenes(data: bytes, run: str) -> Windows:
-    """The scenes of a batch, the same object for all its blocks that a process computes."""
-    scenes: Windows = cloudpickle.loads(zlib.decompress(data))
-    return scenes
+def unpacked_scenes(data: bytes, run: str) -> Any:
+    """Unpack the source of a batch, as the same object for all its blocks that a process computes."""
+    return cloudpickle.loads(zlib.decompress(data))
 
 
 @lru_cache(16)
@@ -185,23 +184,32 @@ def _unpacked_store(data: bytes, run: str) -> Any:
     return cloudpickle.loads(data)
 
 
-def _books(path: str | Storage, run: str) -> Books:
+def run_packed(blob: bytes, settings: dict[str, float]) -> Any:
+    """Call a function that this run has pickled, with the driver's options; return its result or its error."""
+    try:
+        with options.using(**settings):
+            return cloudpickle.loads(blob)()
+    except Exception as error:  # a task must not raise, and the error itself may not be picklable
+        return RuntimeError(f"{type(error).__name__}: {error}")
+
+
+def _open_ledger(path: str | Storage, run: str) -> Books:
     if run and isinstance(path, str) and is_url(path):
-        return _books_in_bucket(path, run)
+        return _open_ledger_in_bucket(path, run)
     return Books(storage_of(path))
 
 
 @lru_cache(4)
-def _books_in_bucket(url: str, run: str) -> Books:
-    """The blocks of a run share their connections and their login; the next run reads the environment again."""
+def _open_ledger_in_bucket(url: str, run: str) -> Books:
+    """Open a ledger once per run: its blocks share connections and login; the next run rereads the environment."""
     return Books(storage_of(url))
 
 
-def alone(array: da.Array) -> da.Array:
-    """An array whose blocks one worker can compute by itself.
+def without_p2p(array: da.Array) -> da.Array:
+    """Return an array whose blocks one worker can compute by itself.
 
-    With a client open Dask lets workers exchange what is cut into other chunks ("p2p"), and that only its scheduler can
-    direct. Here it becomes the tasks that Dask makes without a client.
+    With a client open, Dask rechunks by exchanges between workers ("p2p"), which only its scheduler can direct. They
+    are replaced by the tasks that Dask makes without a client.
     """
     exchanges = {n: layer for n, layer in array.dask.layers.items() if type(layer).__name__ == "P2PRechunkLayer"}
     if not exchanges:
@@ -209,12 +217,14 @@ def alone(array: da.Array) -> da.Array:
     layers: dict[str, Any] = dict(array.dask.layers)
     dependencies = {name: set(others) for name, others in array.dask.dependencies.items()}
     for name, layer in exchanges.items():
-        given = da.Array({}, layer.name_input, layer.chunks_input, dtype=array.dtype)
-        cut = given.rechunk(layer.chunks, method="tasks")
-        layers |= {step: tasks for step, tasks in cut.dask.layers.items() if step != given.name}
-        dependencies |= {step: set(others) for step, others in cut.dask.dependencies.items() if step != given.name}
-        layers[name] = {(name, *at): (cut.name, *at) for at in np.ndindex(*cut.numblocks)}
-        dependencies[name] = {cut.name}
+        source = da.Array({}, layer.name_input, layer.chunks_input, dtype=array.dtype)
+        rechunked = source.rechunk(layer.chunks, method="tasks")
+        layers |= {step: tasks for step, tasks in rechunked.dask.layers.items() if step != source.name}
+        dependencies |= {
+            step: set(others) for step, others in rechunked.dask.dependencies.items() if step != source.name
+        }
+        layers[name] = {(name, *at): (rechunked.name, *at) for at in np.ndindex(*rechunked.numblocks)}
+        dependencies[name] = {rechunked.name}
     return da.Array(HighLevelGraph(layers, dependencies), array.name, array.chunks, meta=array)
 
 
@@ -222,39 +232,39 @@ def run_block(
     key: str,
     blob: bytes,
     span: dict[str, list[int]],
-    limits: Limits | None = None,
+    inspector: Callable[[dict[str, Any]], list[dict[str, Any]]] | None = None,
     *,
     path: str | Storage,
     job: str,
     settings: dict[str, float],
     kept: int = 0,
     run: str = "",
-    pixels: cache_policy.Kept | None = None,
+    pixels: cache_policy.TileCachePolicy | None = None,
 ) -> dict[str, Any]:
     """Compute one block, write all its variables, then its ledger row: the body of a task.
 
     Parameters
     ----------
     key : str
-        Of the block in the ledger.
+        Name of the block in the ledger.
     blob : bytes
         The graph of the block and its keys by variable, pickled.
     span : dict
-        Where the block lies along each dimension: start and stop.
-    limits : Limits, optional
-        Of the search behind a block of matches; its row then says where the ice may have left them.
+        Start and stop of the block along each dimension.
+    inspector : callable, optional
+        From the job's `ResultCheck`; the suspects that it finds go into the row.
     path : str or Storage
         The store.
     job : str
-        Fingerprint of the job that made it.
+        Fingerprint of the job that created the store.
     settings : dict
-        Options of this package, as the driver has them.
+        The driver's options of this package.
     kept : int
-        Pairs that the store had before it was extended.
+        Length of the store's first dimension before it was extended.
     run : str
-        What the tasks of one run have in common; they share a memory of scenes, and connections.
-    pixels : Kept, optional
-        How many decoded pixels may stay in it.
+        Identifier of the run; its tasks share cached scenes and connections.
+    pixels : TileCachePolicy, optional
+        Limits of the cache of decoded pixels.
     """
     start = time.perf_counter()
     row: dict[str, Any] = {"block": key, "span": span, "job": job, "status": "done"}
@@ -262,50 +272,50 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        with options.using(**settings), cache_policy.of_run(run, pixels), noting() as notes:
-            values = dict(zip(keys, values_of(graph, list(keys.values())), strict=True))
-        # Scenes that can never be read: their pairs are flagged, and the row says why.
+        with options.using(**settings), cache_policy.run_scope(run, pixels), noting() as notes:
+            values = dict(zip(keys, compute_keys(graph, list(keys.values())), strict=True))
+        # Scenes that can never be read: their pairs are flagged, and the row records why.
         row |= {"unreadable": notes} if notes else {}
-        if limits is not None and (suspects := find_suspects(values, limits)):
+        if inspector is not None and (suspects := inspector(values)):
             row["suspects"] = suspects
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
-        row |= failed(error)
+        row |= describe_failure(error)
     try:
-        books = _books(path, run)
+        books = _open_ledger(path, run)
         with block_lock(books.place):
-            plan = _plan_of(books, job, kept)
-            # 2. The last block of a store that is extended has old pairs, too: they are read back.
-            fills_up = span[plan.dims[0]][0] < kept
-            if fills_up:
+            plan = _read_current_plan(books, job, kept)
+            # 2. The last block of a store that is extended has old layers, too: they are read back.
+            has_old_layers = span[plan.dims[0]][0] < kept
+            if has_old_layers:
                 row["kept"] = accepted(books.row(key) or {})
             if values:
                 stored: dict[str, str] = {}
-                if fills_up:
+                if has_old_layers:
                     values, stored = grown(books, plan, row, values, kept)
                 objects = encoded(plan.metadata, values, span)
                 checksums = digests(objects)
-                if fills_up:
+                if has_old_layers:
                     # Until its objects are there, each may be the old or the new one.
                     either = {name: [stored[name], checksum] for name, checksum in checksums.items()}
                     books.put_row(row | {"status": "growing", "kept": either})
                     del row["kept"]
-                # 3. The objects, and then the row that says so.
+                # 3. The objects, and then the row that records them.
                 put_all(books.target, objects)
                 row["objects"] = checksums
             elif row["status"] == "done":
-                row["objects"] = {}  # variables of fewer dimensions lie in the first blocks alone
+                row["objects"] = {}  # variables of fewer dimensions are stored in the first blocks only
             row |= {"seconds": round(time.perf_counter() - start, 3), "peak_mb": _peak_mb()}
-            _plan_of(books, job, kept)
+            _read_current_plan(books, job, kept)
             books.put_row(row)
     except UnwritableError as error:
         return {"block": key, "status": "unwritable", "error": str(error)}
     except StoreError as error:  # it could not be read for a moment
-        return row | failed(error)
+        return row | describe_failure(error)
     return row
 
 
-def _plan_of(books: Books, job: str, kept: int) -> Plan:
-    """The plan, if it is still that of our job: a driver may be gone, and its tasks go on."""
+def _read_current_plan(books: Books, job: str, kept: int) -> Plan:
+    """Read the plan, and refuse it unless it is still this job's: tasks may outlive their driver."""
     plan = books.plan(NEXT if kept else PRESENT)
     if plan is None and not books.target.exists():
         raise UnwritableError(books.target.name, rule="is not there, or this worker does not see it", fix=SHARED)
@@ -314,14 +324,14 @@ def _plan_of(books: Books, job: str, kept: int) -> Plan:
     return plan
 
 
-def failed(error: BaseException) -> dict[str, Any]:
-    """What a row says of a failure; a read that failed names its scene, address and window."""
-    where = {name: getattr(error, name) for name in ("scene", "url", "window") if hasattr(error, name)}
-    return {"status": "failed", "error": f"{type(error).__name__}: {error}", **where}
+def describe_failure(error: BaseException) -> dict[str, Any]:
+    """Return the entries of a failed block's row; for a failed read they name scene, address and window."""
+    location = {name: getattr(error, name) for name in ("scene", "url", "window") if hasattr(error, name)}
+    return {"status": "failed", "error": f"{type(error).__name__}: {error}", **location}
 
 
 def _peak_mb() -> int | None:
-    """Most memory that this process has held so far."""
+    """Return the peak memory of this process so far."""
     try:
         import resource
     except ImportError:  # Windows

@@ -1,6 +1,7 @@
-"""One layer of a block: a pair or a stack is matched, and a pair gives up the cells that an earlier one measures."""
+"""Matching one layer of a block: a pair or a stack, less the cells that an earlier pair has measured."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -10,29 +11,55 @@ from .. import flags
 from ..kernels import Kernel
 
 Measured = dict[tuple[int, int, int | None], NDArray[np.bool_]]
-"""Cells of a block in which a pair has found a vector, by its scenes and its search range."""
+"""Cells of a block in which a pair has found a vector, by its two scenes and its search range."""
+_WARM_UP_CELLS = 4
+"""Cells along a side of the block that `compile_kernel` matches."""
+
+
+@dataclass(frozen=True)
+class Prior:
+    """Velocities to search around, as displacements of each pair.
+
+    Parameters
+    ----------
+    rate : (2, ny + 2 margin, nx + 2 margin) float32
+        (y, x) displacement [px] in a unit of time, NaN where unknown.
+    factors : (pairs,) float64
+        Units of time between the images of each pair.
+    margin : int
+        Cells beyond the output that the kernel's neighbour tests use.
+    """
+
+    rate: NDArray[np.float32]
+    factors: NDArray[np.float64]
+    margin: int
+
+    def window(self, pair: int, y: int, x: int, shape: tuple[int, ...]) -> NDArray[np.float32]:
+        """Return the displacements of one pair for the cells from (y, x) on, with the margin [px]."""
+        rows, columns = (slice(k, k + n + 2 * self.margin) for k, n in zip((y, x), shape, strict=True))
+        return np.asarray(self.rate[:, rows, columns] * self.factors[pair], np.float32)
 
 
 def match(kernel: Kernel, pairs: Sequence[tuple[Any, Any]], guide: Any) -> Mapping[str, Any] | None:
-    """What a kernel finds in a pair of prepared scenes, or in a stack of them; None if a scene is unreadable.
+    """Match a pair of prepared scenes, or a stack of pairs; None if a scene is unreadable.
 
     Parameters
     ----------
     kernel : Kernel
     pairs : sequence of two prepared scenes
     guide : array, int or None
-        Displacements to search round, or the range of `Multipass` [px].
+        Displacements to search around, or the search range of `Multipass` [px].
     """
     if any(scene is None for pair in pairs for scene in pair):
         return None
     if len(pairs) == 1 and guide is None:
         return kernel.match(*pairs[0])
-    guided: Any = kernel  # `track` has asked whether it knows stacks and priors
-    found: Mapping[str, Any] = guided.match_stack(pairs) if len(pairs) > 1 else guided.match(*pairs[0], guide)
-    return found
+    guided: Any = kernel  # `track` has checked that it supports stacks and priors
+    result: Mapping[str, Any] = guided.match_stack(pairs) if len(pairs) > 1 else guided.match(*pairs[0], guide)
+    return result
 
 
-def leave_to_earlier(
+def drop_measured_cells(
     layer: dict[str, NDArray[Any]],
     row: NDArray[np.int64],
     kernel: Kernel,
@@ -40,34 +67,56 @@ def leave_to_earlier(
     guide: Any,
     measured: Measured,
 ) -> None:
-    """Turn the cells of a layer into no data in which an earlier pair of the same two overpasses finds a vector.
+    """Set the cells of a layer to no data in which an earlier pair of the same two overpasses finds a vector.
 
-    Footprints do not tell where a scene has usable pixels, so the earlier pair itself is asked. One that lies in
-    another batch is matched again, which keeps blocks independent.
+    Footprints do not show where a scene has usable pixels, so the earlier pair's own result decides. If that pair is in
+    another batch it is matched again, which keeps blocks independent.
 
     Parameters
     ----------
     layer : dict of (ny, nx) arrays
-        What the kernel has found for the pair; changed in place.
+        The kernel's outputs for the pair; changed in place.
     row : (1, 2 n) int64
-        The scenes of the pair, then those of the earlier ones.
+        The scenes of the pair, then those of the earlier pairs.
     kernel, guide
         As in `match`.
     prepared : mapping
-        The scenes, by their positions.
+        The prepared scenes, by their positions.
     measured : Measured
-        Of the block so far; it grows.
+        The block's cache; this function adds to it.
     """
-    own, *earlier = dict.fromkeys((i, j) for i, j in row.reshape(-1, 2).tolist())
-    # A prior differs from pair to pair, so what was found with one is not used again.
-    known, reach = ({}, None) if isinstance(guide, np.ndarray) else (measured, guide)
-    known[*own, reach] = np.isfinite(layer["dx"])
-    for i, j in earlier:
+    pair, *earlier_pairs = dict.fromkeys((i, j) for i, j in row.reshape(-1, 2).tolist())
+    # A prior differs from pair to pair, so results with a prior are not cached.
+    cache, search = ({}, None) if isinstance(guide, np.ndarray) else (measured, guide)
+    cache[*pair, search] = np.isfinite(layer["dx"])
+    for i, j in earlier_pairs:
         if not np.isfinite(layer["dx"]).any():
             return
-        if (i, j, reach) not in known:
-            found = match(kernel, [(prepared[i], prepared[j])], guide)
-            known[i, j, reach] = np.zeros(layer["dx"].shape, bool) if found is None else np.isfinite(found["dx"])
-        taken = known[i, j, reach] & np.isfinite(layer["dx"])
+        if (i, j, search) not in cache:
+            result = match(kernel, [(prepared[i], prepared[j])], guide)
+            cache[i, j, search] = np.zeros(layer["dx"].shape, bool) if result is None else np.isfinite(result["dx"])
+        duplicates = cache[i, j, search] & np.isfinite(layer["dx"])
         for name, values in layer.items():
-            values[taken] = {"flag": flags.NO_DATA, "chip": 0}.get(name, np.nan)
+            values[duplicates] = {"flag": flags.NO_DATA, "chip": 0}.get(name, np.nan)
+
+
+def compile_kernel(kernel: Any, *, bands: int = 1, stacked: bool = False, guided: bool = False) -> None:
+    """Compile a kernel by matching noise with itself: as pairs, as stacks, or around a prior.
+
+    It matches once without and once with a masked pixel. The matches succeed, because a kernel skips steps such as the
+    refinement where it finds nothing.
+    """
+    noise = np.random.default_rng(0).standard_normal
+    side = _WARM_UP_CELLS * kernel.step + 2 * kernel.halo()
+    valid = np.ones((side, side), np.bool_)
+    image = noise((bands, side, side) if bands > 1 else (side, side), np.float32)
+    for _ in range(2):
+        pair = [kernel.prepare(image, valid) for _ in range(2)]
+        if stacked:
+            kernel.match_stack([pair, pair])
+        elif guided:
+            kernel.match(*pair, np.zeros((2, *[_WARM_UP_CELLS + 2 * kernel.margin] * 2), np.float32))
+        else:
+            kernel.match(*pair)
+        valid = valid.copy()
+        valid[side // 2, side // 2] = False

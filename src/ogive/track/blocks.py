@@ -1,20 +1,20 @@
-"""The Dask layer: one output chunk = one task.
+"""The Dask layer of `track`: one output chunk = one task.
 
-A block is a batch of pairs x a tile of cells. Its function reads each scene window it needs once, with the kernel's
-halo around it, prepares each scene once, and runs every pair of the batch:
+A block is a batch of pairs x a tile of cells. `MatchJob` reads each scene window that the block needs once, with the
+kernel's halo around it, prepares each scene once, and matches every pair of the batch:
 
     cube (lazily indexed) ──window + halo──► prepare (once per scene) ──► match (once per pair) ──► {name: array}
 
-On a cube that reads windows the overlap is a *read window*: one task per block, nothing is exchanged. On a cube that
-already lives in Dask chunks the same function gets its window from Dask's own overlap exchange. Both paths, and every
-tiling, give the same bits (tests/track/test_blocks.py).
+If the cube is read window by window, the halo is just a larger read, and blocks exchange nothing. If it is already in
+Dask chunks, the same job gets its window from Dask's overlap exchange. Both paths, and every tiling, give the same bits
+(tests/track/test_blocks.py).
 """
 
+import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
-from functools import wraps
 from typing import Any
 from uuid import uuid4
 
@@ -25,19 +25,27 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._runtime.allocator import memory_reused
-from ..core.blocks import get_output
+from ..core.blocks import BlockCost, BlockJob, Chunks, JobContext, Regions, ResultCheck, find_jobs, get_output
 from ..core.blocks import pick as pick
 from ..cube import quality
 from ..cube._overlap import overlapped
+from ..cube._regions import pixels_read, plan_regions
 from ..cube._window_reader import Blocks as Blocks
+from ..cube._window_reader import Window, read_window
 from ..cube._window_reader import Windows as Windows
 from ..cube._window_reader import begin_reading as begin_reading
 from ..cube._window_reader import read_bytes as read_bytes
-from ..cube._window_reader import read_window
 from ..errors import ParameterError
-from ..kernels import NCC, Kernel, Multiband, Multipass
-from ..kernels.ncc import Prepared
-from ._matching import Measured, leave_to_earlier, match
+from ..kernels import NCC, Kernel, KernelBase, Multiband, Multipass
+from ._gpu import CARD_FRACTION, why_no_card
+from ._gpu import on_gpu as on_gpu
+from ._matching import Measured, drop_measured_cells, match
+from ._matching import Prior as Prior
+from ._matching import compile_kernel as compile_kernel
+from ._search_range.check import RangeCheck
+from ._search_range.limits import search_range
+
+log = logging.getLogger("ogive")
 
 OUTPUTS: dict[str, Any] = {
     "dy": np.float32,
@@ -51,68 +59,46 @@ OUTPUTS: dict[str, Any] = {
     "chip": np.uint16,
     "flag": np.uint16,
 }
-"""What every kernel returns for each pair, and its type; a kernel's `extras` are float32."""
+"""Names and types of the arrays that every kernel returns for a pair; a kernel's `extras` are float32."""
 
 BATCH = 32
 """Pairs in a block. More would save reads, fewer would save memory; 32 pairs of 1024 px take about 0.2 GB."""
 GPU_BATCH = 512
-"""On a GPU, where a pair takes less time than a scene does to get there. Their answers take about 0.9 GB."""
+"""Pairs in a block on a GPU, where matching a pair is faster than uploading a scene; about 0.9 GB of outputs."""
 _TILE_PIXELS = 1024
 """Pixels along a tile's side: read amplification 1.2 with a halo of 50, a few seconds of matching."""
-_WIDE_TILE_PIXELS, _LEAST_WIDE_TILES = {1: 1920, 4: 1536}, 9
-"""For at most so many pairs. Planning and writing a block cost the same for one pair as for a batch, so NCC gives few
-pairs wider tiles, which take about the memory of a batch, where enough are left for the cores of a machine."""
-_MULTIPASS_TILE_PIXELS, _MULTIPASS_WIDE_TILE_PIXELS = 1536, 2048
-"""For `Multipass`, whose halo is ten times as wide, and which keeps a fifth as much of each pixel of a scene. The wide
-ones are for up to four pairs."""
-_NEXT_BLOCK = 1.0
-"""How long freed memory is kept for another block [s]; a worker that Dask has paused for its memory then goes on."""
-
-
-@dataclass(frozen=True)
-class Prior:
-    """Velocities to search round, as displacements of each pair.
-
-    Parameters
-    ----------
-    rate : (2, ny + 2 margin, nx + 2 margin) float32
-        (y, x) displacement [px] in a unit of time, NaN where unknown.
-    factors : (pairs,) float64
-        Units of time between the images of each pair.
-    margin : int
-        Cells beyond the output that the kernel's neighbour tests look at.
-    """
-
-    rate: NDArray[np.float32]
-    factors: NDArray[np.float64]
-    margin: int
-
-    def window(self, pair: int, y: int, x: int, shape: tuple[int, ...]) -> NDArray[np.float32]:
-        """Displacements of one pair for the cells from (y, x) on, with the margin [px]."""
-        rows, columns = (slice(k, k + n + 2 * self.margin) for k, n in zip((y, x), shape, strict=True))
-        return np.asarray(self.rate[:, rows, columns] * self.factors[pair], np.float32)
-
-
-def on_gpu(kernel: Kernel | None) -> bool:
-    """Whether a kernel was told to match on a GPU."""
-    return isinstance(kernel, NCC | Multipass) and kernel.backend == "cupy"
+_WIDE_TILE_PIXELS = {1: 1920, 4: 1536}
+"""Pixels along a tile's side for jobs of at most so many pairs. Planning and writing a block cost the same for one pair
+as for a batch, so NCC gives few pairs wider tiles, which take about the memory of a batch."""
+_LEAST_WIDE_TILES = 9
+"""Tiles are widened only if this many remain, enough for the cores of a machine."""
+_MULTIPASS_TILE_PIXELS = 1536
+"""Tiles of `Multipass`, whose halo is ten times as wide, and which holds a fifth as much per pixel of a scene."""
+_MULTIPASS_WIDE_TILE_PIXELS = 2048
+"""The same for up to four pairs."""
+_MEMORY_HOLD_S = 1.0
+"""Time for which freed memory is held for the next block; then a worker that Dask has paused for its memory goes on."""
+_UNREADABLE = {"chip": np.uint16(0), "flag": np.uint16(flags.UNREADABLE)}
+"""Outputs of a pair with an unreadable scene; the others are NaN."""
+_COPIES_WHILE_WRITING = 3.0
+"""Memory per output of a block: the outputs, the variables that `track` makes of them, and one compressed variable."""
 
 
 def default_tile(cells: tuple[int, int], step: int, pairs: int = BATCH) -> int:
-    """Cells along a block's side where nobody names them, for so many pairs of NCC.
+    """Return the default number of cells along a block's side, for so many pairs of NCC.
 
     Examples
     --------
     >>> [default_tile((915, 915), 12, pairs) for pairs in (1, 2, 5)], default_tile((200, 200), 12, 1)
     ([160, 128, 64], 64)
     """
-    widths = [*(pixels for most, pixels in _WIDE_TILE_PIXELS.items() if pairs <= most), _TILE_PIXELS]
+    widths = [*(pixels for max_pairs, pixels in _WIDE_TILE_PIXELS.items() if pairs <= max_pairs), _TILE_PIXELS]
     *wide, usual = (max(32, pixels // step // 32 * 32) for pixels in widths)
     return next((tile for tile in wide if math.prod(-(-n // tile) for n in cells) >= _LEAST_WIDE_TILES), usual)
 
 
 def default_tiles(cells: tuple[int, int], step: int) -> set[int]:
-    """Those of any number of pairs."""
+    """Return the default tiles for all numbers of pairs."""
     return {default_tile(cells, step, pairs) for pairs in (*_WIDE_TILE_PIXELS, BATCH)}
 
 
@@ -134,8 +120,7 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
             fix="choose one band, or hs_robust or flow_net",
         )
     cells = (height // kernel.step, width // kernel.step)
-    least = max(np.max(kernel.chip), kernel.step)
-    if min(height, width) < least:
+    if min(height, width) < max(np.max(kernel.chip), kernel.step):
         raise ParameterError(
             "chip",
             rule=f"must fit into the image of {height} x {width} px",
@@ -164,7 +149,7 @@ def map_overlapping(
     unreadable: str = "flag",
     ranges: NDArray[np.int64] | None = None,
 ) -> dict[str, da.Array]:
-    """Apply a matching kernel to every pair, or stack of pairs, and tile, lazily.
+    """Apply a matching kernel lazily to every tile of every pair, or stack of pairs.
 
     Parameters
     ----------
@@ -173,184 +158,275 @@ def map_overlapping(
         or in Dask chunks.
     groups : sequence of (n, 2) int64 arrays
         Positions of scenes in the cube's time: one pair, or the pairs of one stack, for each layer of the output. A
-        pair may go on with the scenes of earlier pairs, (1, 2 n), to which it leaves the cells that they measure.
+        pair may be followed by the scenes of earlier pairs, (1, 2 n); it then omits the cells that these measure.
     kernel : Kernel
     blocks : Blocks
         From `plan`.
     prior : Prior, optional
-        Displacements to search round.
+        Displacements to search around.
     unreadable : {"flag", "fail"}
-        What a scene does to the block that can never be read: flag its pairs, or end the block with the error.
+        Treatment of a scene that can never be read: flag its pairs, or end the block with the error.
     ranges : (groups,) int64, optional
-        How far `Multipass` searches each pair [px]; by default as far as it can.
+        Search range of `Multipass` for each pair [px]; by default its largest.
 
     Returns
     -------
     dict of dask arrays
-        `OUTPUTS` and the kernel's `extras`, each (groups, ny, nx), one task per block behind all of them.
+        `OUTPUTS` and the kernel's `extras`, each (groups, ny, nx), with one task per block behind all of them.
     """
-    numbers = [da.from_array(np.arange(len(c)), chunks=1) for c in blocks.chunks]
-    # Cut into batches here: a task that carried the pairs of all blocks would grow with the job.
-    rows = np.fromiter(groups, object, len(groups))
-    batches = da.from_array(rows, chunks=(blocks.chunks[0],), name=f"pairs-{uuid4().hex}")
-    # Pixels beyond the last whole cell belong to no cell: leave them out, so that both paths see the same image.
+    batch, y, x = (da.from_array(np.arange(len(sizes)), chunks=1) for sizes in blocks.chunks)
+    # The pairs are an input in batches: a task that carried those of all blocks would grow with the job.
+    rows = da.from_array(np.fromiter(groups, object, len(groups)), (blocks.chunks[0],), name=f"pairs-{uuid4().hex}")
+    inputs: list[Any] = [rows, "b", batch, "b", y, "y", x, "x"]
+    # Pixels beyond the last complete cell belong to no cell: leave them out, so that both paths see the same image.
     height, width = (n * blocks.step for n in blocks.cells)
     image, mask = (cube[name].variable[..., :height, :width] for name in ("image", "mask"))
-    arguments: list[Any] = [batches, "b", numbers[0], "b", numbers[1], "y", numbers[2], "x"]
-    source: Any = Windows(image, mask)
-    if image.chunks is not None:  # asking for .data would read a lazily indexed cube
-        source, tiles = None, tuple(tuple(n * blocks.step for n in cells) for cells in blocks.chunks[1:])
+    source = Windows(image, mask) if image.chunks is None else None  # `.data` would read a lazily indexed cube
+    if source is None:
+        tiles = tuple(tuple(n * blocks.step for n in cells) for cells in blocks.chunks[1:])
         for variable, outside in ((image, np.nan), (mask, quality.NO_DATA)):
-            arguments += [
-                overlapped(variable.data, tiles, blocks.halo, outside),
-                "tcyx" if variable.ndim == 4 else "tyx",
-            ]
-    base = da.blockwise(
-        # Dask would make a name from all pixels of a cube in memory.
-        _block,
+            inputs += [overlapped(variable.data, tiles, blocks.halo, outside), "tcyx" if variable.ndim == 4 else "tyx"]
+    matches = da.blockwise(
+        MatchJob(source=source, kernel=kernel, blocks=blocks, prior=prior, unreadable=unreadable, ranges=ranges),
         "byx",
-        *arguments,
-        name=f"match-{uuid4().hex}",
+        *inputs,
+        name=f"match-{uuid4().hex}",  # Dask would derive a name from all pixels of a cube in memory
         dtype=object,
         concatenate=True,
         align_arrays=False,
         adjust_chunks=dict(zip("byx", blocks.chunks, strict=True)),
         meta=np.empty((0, 0, 0), object),
-        source=source,
-        kernel=kernel,
-        blocks=blocks,
-        prior=prior,
-        unreadable=unreadable,
-        ranges=ranges,
     )
-    return {name: pick(base, name, dtype) for name, dtype in outputs(kernel).items()}
+    return {name: pick(matches, name, dtype) for name, dtype in outputs(kernel).items()}
 
 
 def outputs(kernel: Kernel) -> dict[str, Any]:
-    """Names and types of what a kernel returns."""
+    """Return the names and types of a kernel's outputs."""
     return OUTPUTS | dict.fromkeys(kernel.extras, np.float32)
 
 
-def _reusing_memory(block: Callable[..., dict[str, NDArray[Any]]]) -> Callable[..., dict[str, NDArray[Any]]]:
-    """For NCC alone: the arrays of phase correlation fit badly into kept memory, and outgrow what `memory` says."""
+@dataclass(frozen=True, kw_only=True, eq=False)
+class MatchJob(BlockJob):
+    """The job behind `track`: it matches all pairs of one block.
 
-    @wraps(block)
-    def run(*operands: Any, kernel: Kernel, **job: Any) -> dict[str, NDArray[Any]]:
-        with memory_reused(_NEXT_BLOCK) if isinstance(kernel, NCC | Multipass) else nullcontext():
-            return block(*operands, kernel=kernel, **job)
+    `source` is None for a cube in Dask chunks; the other fields are the arguments of `map_overlapping`.
+    """
 
-    return run
+    source: Windows | None
+    kernel: Kernel
+    blocks: Blocks
+    prior: Prior | None
+    unreadable: str
+    ranges: NDArray[np.int64] | None = None
+
+    def __call__(self, *inputs: Any) -> dict[str, NDArray[Any]]:
+        """Match a block, given its groups, its indices along the three axes, and without `source` image and mask."""
+        groups, batch, y, x, *pixels = inputs
+        with memory_reused(_MEMORY_HOLD_S) if getattr(self.kernel, "reuses_memory", False) else nullcontext():
+            return self._match_block(groups, int(batch[0]), int(y[0]), int(x[0]), pixels)
+
+    def _match_block(
+        self, groups: NDArray[np.object_], batch: int, y: int, x: int, pixels: Sequence[NDArray[Any]]
+    ) -> dict[str, NDArray[Any]]:
+        kernel, blocks = self.kernel, self.blocks
+        last_use = _last_uses(groups)
+        cells = (blocks.chunks[1][y], blocks.chunks[2][x])
+        out = {name: np.empty((len(groups), *cells), dtype) for name, dtype in outputs(kernel).items()}
+        near_edge = _find_edge_cells(blocks, y, x, _kernel_method(kernel, "edge_distance")())
+        begin_reading(self.source, last_use, blocks, y, x)
+        prepared: dict[int, Any] = {}
+        measured: Measured = {}
+        for k, group in enumerate(groups):
+            # 1. Read and prepare the scenes that no earlier pair has used.
+            for scene in map(int, group.flat):
+                if scene not in prepared:
+                    prepared[scene] = self._prepare(scene, y, x, pixels)
+                if last_use[scene] == k and hasattr(prepared[scene], "before_last_pair"):
+                    prepared[scene].before_last_pair()
+            # 2. Match the pair, or the stack of pairs.
+            layer = blocks.rows(batch).start + k
+            guide: Any = None if self.ranges is None else int(self.ranges[layer])
+            if self.prior is not None:
+                guide = self.prior.window(layer, y * blocks.tile, x * blocks.tile, cells)
+            result = match(kernel, [(prepared[int(i)], prepared[int(j)]) for i, j in group[:, :2]], guide)
+            # 3. Store the outputs, and free the scenes that no later pair needs.
+            for name, values in out.items():
+                values[k] = _UNREADABLE.get(name, np.nan) if result is None else result[name]
+            if group.shape[1] > 2:
+                views = {name: values[k] for name, values in out.items()}
+                drop_measured_cells(views, group, kernel, prepared, guide, measured)
+            out["flag"][k][near_edge & flags.has(out["flag"][k], flags.NO_DATA)] |= flags.OUTSIDE
+            for scene in {int(scene) for scene in group.flat if last_use[int(scene)] == k}:
+                del prepared[scene]
+        return out
+
+    def _prepare(self, scene: int, y: int, x: int, pixels: Sequence[NDArray[Any]]) -> Any:
+        """Read a scene's window of tile (y, x) and prepare it for matching; None if it is unreadable."""
+        window: Window | None
+        if self.source is None:
+            window = pixels[0][scene], pixels[1][scene]
+        elif (window := read_window(self.source, scene, self.blocks, y, x, self.unreadable)) is None:
+            return None
+        origin = self.blocks.window(0, y)[0], self.blocks.window(1, x)[0]
+        return _kernel_method(self.kernel, "prepare_at")(window[0], quality.usable(window[1]), origin)
+
+    def groups(self, context: JobContext) -> list[NDArray[np.int64]]:
+        """Return the positions of the scenes behind each layer, as `map_overlapping` got them."""
+        batches = context.input_blocks(0, np.ndindex(len(self.blocks.chunks[0])))
+        return [group for batch in batches for group in batch]
+
+    def cost(self, context: JobContext) -> BlockCost:
+        """Count pairs, scenes, pixels and memory; state the precision and the fastest measurable speed."""
+        blocks, groups = self.blocks, self.groups(context)
+        windows = sum(np.unique(np.concatenate(groups[blocks.rows(b)])).size for b in range(len(blocks.chunks[0])))
+        pixels = pixels_read(blocks, 1)
+        return BlockCost(
+            memory_bytes=memory(blocks, groups, self.kernel),
+            read_bytes=read_bytes(blocks.bands) * windows * pixels,
+            pairs=sum(len(group) for group in groups),
+            scenes=np.unique(np.concatenate(groups)).size,
+            amplification=pixels / (blocks.cells[0] * blocks.cells[1] * blocks.step**2),
+            details={"has_prior": self.prior is not None, **_extreme_pairs(context.dataset, self.kernel)},
+        )
+
+    def identity(self, context: JobContext) -> Sequence[Any] | None:
+        """Identify matches of files by their scenes, not by the positions of these in a cube, nor by the tiling."""
+        scenes = None if self.source is None else self.source.scenes()
+        if not scenes:
+            return None
+        pairs = [[scenes[scene] for scene in group.flat] for group in self.groups(context)]
+        return pairs, self.kernel, self.prior, self.unreadable
+
+    def sources(self) -> Iterable[Any]:
+        """Return the cube, unless it comes through Dask."""
+        return () if self.source is None else (self.source,)
+
+    def scenes_read(self, *blocks: NDArray[Any] | None) -> Iterable[int] | None:
+        """Return the scenes of a block's pairs."""
+        return None if blocks[0] is None else _last_uses(blocks[0])
+
+    def resources(self) -> dict[str, float]:
+        """Reserve a small part of a GPU if the kernel uses one."""
+        return {"GPU": CARD_FRACTION} if on_gpu(self.kernel) else {}
+
+    def worker_check(self) -> Callable[[], Exception | None] | None:
+        """Try the GPU if the kernel uses one."""
+        return why_no_card if on_gpu(self.kernel) else None
+
+    def warm_up(self, context: JobContext) -> None:
+        """Compile the kernel."""
+        stacked = max(len(group) for group in self.groups(context)) > 1
+        compile_kernel(self.kernel, bands=self.blocks.bands, stacked=stacked, guided=self.prior is not None)
+
+    def regions(self, context: JobContext, max_bytes: int) -> Regions | None:
+        """Plan regions, if the cube is read from files."""
+        return plan_regions(self.source, self.groups(context), self.blocks, max_bytes)
+
+    def prefetch(self, context: JobContext, block: Mapping[str, int]) -> None:
+        """Prefetch the scenes of a block's first pair, unless the user has rechunked the result."""
+        if self.blocks.chunks == context.array.chunks and context.dims == tuple(block):
+            batch, y, x = block.values()
+            (groups,) = context.input_blocks(0, [(batch,)])
+            begin_reading(self.source, map(int, groups[0].flat), self.blocks, y, x)
+
+    def adopts_chunks(self, context: JobContext, stored: Chunks) -> bool:
+        """Adopt a store's blocks if the job's are defaults that vary: with the number of pairs, or on a GPU."""
+        blocks = self.blocks
+        if stored.keys() == {"y", "x"}:
+            defaults = default_tiles(blocks.cells, blocks.step)
+            adopts = len(defaults) > 1 and blocks.tile in defaults
+            argument = f"tile={max(max(sizes) for sizes in stored.values())}"
+        else:
+            adopts = blocks.batch == GPU_BATCH and stored.get("mid_date", ())[:1] == (BATCH,)
+            argument = f"batch={BATCH}"
+        if adopts:
+            log.info("the store has other blocks than these pairs: track(..., %s) continues it faster", argument)
+        return adopts
+
+    def result_check(self, context: JobContext) -> ResultCheck | None:
+        """Check whether the ice has left the search range."""
+        return RangeCheck.create(context, self.kernel, self.blocks, self.prior, self.source)
 
 
-@_reusing_memory
-def _block(
-    rows: NDArray[np.object_],
-    b: NDArray[np.int64],
-    y: NDArray[np.int64],
-    x: NDArray[np.int64],
-    image: NDArray[np.float32] | None = None,
-    mask: NDArray[np.uint8] | None = None,
-    *,
-    source: Callable[..., Any] | None,
-    kernel: Kernel,
-    blocks: Blocks,
-    prior: Prior | None,
-    unreadable: str,
-    ranges: NDArray[np.int64] | None = None,
-) -> dict[str, NDArray[Any]]:
-    """All pairs of one block: the body of the task."""
-    first_pair = blocks.rows(int(b[0])).start
-    ys, xs = blocks.window(0, int(y[0])), blocks.window(1, int(x[0]))
-    last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
-    shape = (len(rows), *((hi - lo - 2 * blocks.halo) // blocks.step for lo, hi in (ys, xs)))
-    out = {name: np.empty(shape, dtype) for name, dtype in outputs(kernel).items()}
-    outside = _leaves_image(blocks, ys, xs, max(kernel.chips) if isinstance(kernel, Multipass) else blocks.halo)
-    begin_reading(source, last, blocks, int(y[0]), int(x[0]))
-    prepared: dict[int, Any] = {}
-    measured: Measured = {}
-    for k, row in enumerate(rows):
-        # 1. Read and prepare the scenes that no earlier pair has had.
-        for scene in map(int, row.flat):
-            if scene not in prepared:
-                if source is not None:
-                    window = read_window(source, scene, blocks, int(y[0]), int(x[0]), unreadable)
-                else:
-                    assert image is not None
-                    assert mask is not None
-                    window = image[scene], mask[scene]
-                prepared[scene] = None if window is None else _prepare(kernel, window[0], window[1], (ys[0], xs[0]))
-                del window
-            if last[scene] == k and isinstance(prepared[scene], Prepared):
-                prepared[scene].search.is_last_pair = True
-        # 2. Match the pair, or the stack of pairs.
-        guide: Any = None if ranges is None else int(ranges[first_pair + k])
-        if prior is not None:
-            guide = prior.window(first_pair + k, int(y[0]) * blocks.tile, int(x[0]) * blocks.tile, shape[1:])
-        result = match(kernel, [(prepared[int(i)], prepared[int(j)]) for i, j in row[:, :2]], guide)
-        # 3. Keep the answers, and only those scenes that a later pair needs.
-        for name, values in out.items():
-            values[k] = _UNREADABLE.get(name, np.nan) if result is None else result[name]
-        if row.shape[1] > 2:
-            leave_to_earlier({name: values[k] for name, values in out.items()}, row, kernel, prepared, guide, measured)
-        out["flag"][k][outside & flags.has(out["flag"][k], flags.NO_DATA)] |= flags.OUTSIDE
-        for scene in {int(s) for s in row.flat if last[int(s)] == k}:
-            del prepared[scene]
-    return out
+def _last_uses(groups: Iterable[NDArray[np.int64]]) -> dict[int, int]:
+    """Map each scene, in the order of first use, to the last group that uses it."""
+    return {int(scene): k for k, group in enumerate(groups) for scene in group.flat}
 
 
-def _prepare(kernel: Kernel, image: NDArray[np.float32], mask: NDArray[np.uint8], origin: tuple[int, int]) -> Any:
-    """A window, ready to be matched; `Multipass` anchors its reduced pixels to the cube."""
-    if isinstance(kernel, Multipass):
-        return kernel.prepare(image, quality.usable(mask), origin)
-    return kernel.prepare(image, quality.usable(mask))
+def _kernel_method(kernel: Kernel, name: str) -> Any:
+    """Return an optional method of a kernel; one that does not inherit `KernelBase` gets the default of that class."""
+    return getattr(kernel, name, None) or getattr(KernelBase, name).__get__(kernel)
 
 
-_UNREADABLE = {"chip": np.uint16(0), "flag": np.uint16(flags.UNREADABLE)}
-"""What a pair of an unreadable scene gets; all else is NaN."""
-
-
-def _leaves_image(blocks: Blocks, ys: tuple[int, int], xs: tuple[int, int], reach: int) -> NDArray[np.bool_]:
-    """Cells that lie within `reach` pixels of the image's edge: their chip or search window may leave it."""
+def _find_edge_cells(blocks: Blocks, y: int, x: int, distance: int) -> NDArray[np.bool_]:
+    """Mark the cells of a tile within `distance` pixels of the image's edge, which their chip or search may cross."""
     axes = []
-    for (first, last), n in ((ys, blocks.cells[0]), (xs, blocks.cells[1])):
+    for axis, k in enumerate((y, x)):
+        first, last = blocks.window(axis, k)
         start = np.arange(first + blocks.halo, last - blocks.halo, blocks.step)
-        axes.append((start < reach) | (start + blocks.step + reach > n * blocks.step))
+        axes.append((start < distance) | (start + blocks.step + distance > blocks.cells[axis] * blocks.step))
     return axes[0][:, None] | axes[1][None, :]
 
 
-def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) -> int:
-    """Upper bound of the memory of one block [bytes]: its largest, as `_block` goes through its pairs.
+def _extreme_pairs(ds: xr.Dataset, kernel: Kernel) -> dict[str, tuple[float, float]]:
+    """Return `days`, `precision` and `fastest` of the longest and the shortest pair, as far as a result has them."""
+    if "date_dt" not in ds or ds["date_dt"].ndim != 1:  # a series has no pairs
+        return {}
+    by_pair = {"days": ds["date_dt"].values}
+    if "vx_error" in ds and ds["vx_error"].ndim == 1:  # `where` turns it into a lazy map
+        by_pair["precision"] = ds["vx_error"].values
+    if (searched := search_range(ds, kernel)) is not None:
+        by_pair["fastest"] = searched.speeds
+    longest, shortest = np.argmax(by_pair["days"]), np.argmin(by_pair["days"])
+    return {name: (float(values[longest]), float(values[shortest])) for name, values in by_pair.items()}
 
-    Scenes that are prepared and wanted again, the window at hand, what the kernel has in the making, and the answers;
-    then the variables that `track` makes of these, and their compressed copies.
+
+def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) -> int:
+    """Return an upper bound of the memory of the largest block [bytes], by following `MatchJob` through its pairs.
+
+    It counts the prepared scenes that are needed again, the window being read, the kernel's temporaries and the
+    outputs; at the end, the variables that `track` makes of these and their compressed copies.
     """
     cells = (min(blocks.tile, blocks.cells[0]), min(blocks.tile, blocks.cells[1]))
     pixels = (cells[0] * blocks.step + 2 * blocks.halo) * (cells[1] * blocks.step + 2 * blocks.halo)
-    layer = cells[0] * cells[1] * sum(np.dtype(dtype).itemsize for dtype in outputs(kernel).values())
-    several = {"bands": blocks.bands} if blocks.bands > 1 else {}
-    taken = {n: kernel.memory(cells, n, **several) for n in {len(row) for row in groups}}
-    most = 0.0
+    layer_bytes = cells[0] * cells[1] * sum(np.dtype(dtype).itemsize for dtype in outputs(kernel).values())
+    bands = {"bands": blocks.bands} if blocks.bands > 1 else {}
+    footprints = {n: kernel.memory(cells, n, **bands) for n in {len(group) for group in groups}}
+    peak = 0.0
     for b in range(len(blocks.chunks[0])):
-        rows = groups[blocks.rows(b)]
-        last = {int(scene): k for k, row in enumerate(rows) for scene in row.flat}
-        kept: dict[int, float] = {}
+        batch = groups[blocks.rows(b)]
+        last_use = _last_uses(batch)
+        scene_bytes: dict[int, float] = {}
         roles: set[tuple[int, int]] = set()
-        for k, row in enumerate(rows):
-            need = taken[len(row)]
-            answers = (k + 1) * layer + read_bytes(blocks.bands) * pixels
-            for scene in {int(s) for s in row.flat} - set(kept):
-                most = max(most, answers + sum(kept.values()) + need.prepare)
-                kept[scene] = need.scene
-            # The scenes of a pair stay until the next pair is ready.
-            kept = {scene: size for scene, size in kept.items() if last[scene] >= k}
-            for role, scene in {(role, int(pair[role])) for pair in row for role in (0, 1)} - roles:
+        for k, group in enumerate(batch):
+            footprint = footprints[len(group)]
+            io_bytes = (k + 1) * layer_bytes + read_bytes(blocks.bands) * pixels
+            for scene in {int(scene) for scene in group.flat} - set(scene_bytes):
+                peak = max(peak, io_bytes + sum(scene_bytes.values()) + footprint.prepare)
+                scene_bytes[scene] = footprint.scene
+            # The scenes of a pair stay until the next pair is prepared.
+            scene_bytes = {scene: size for scene, size in scene_bytes.items() if last_use[scene] >= k}
+            for role, scene in {(role, int(pair[role])) for pair in group for role in (0, 1)} - roles:
                 roles.add((role, scene))
-                kept[scene] += (need.first, need.second)[role]
-            most = max(most, answers + sum(kept.values()) + need.match)
-        most = max(most, _LABELLED * len(rows) * layer)
-    return math.ceil(most)
+                scene_bytes[scene] += (footprint.first, footprint.second)[role]
+            peak = max(peak, io_bytes + sum(scene_bytes.values()) + footprint.match)
+        peak = max(peak, _COPIES_WHILE_WRITING * len(batch) * layer_bytes)
+    return math.ceil(peak)
 
 
-_LABELLED = 3.0
-"""The answers of a block, the variables of a velocity, and one of them compressed, per answers."""
-_get = get_output
+def blocks_of(ds: xr.Dataset) -> Blocks | None:
+    """Return the blocks of the matching behind a lazy dataset; None if nothing is matched."""
+    return next((context.job.blocks for context in find_jobs(ds) if isinstance(context.job, MatchJob)), None)
+
+
+def kernel_of(ds: xr.Dataset) -> Kernel | None:
+    """Return the kernel of the matching behind a lazy dataset; None if nothing is matched."""
+    return next((context.job.kernel for context in find_jobs(ds) if isinstance(context.job, MatchJob)), None)
+
+
+def _block(*inputs: Any, **fields: Any) -> dict[str, NDArray[Any]]:
+    """Run a task that an earlier release has pickled."""
+    return MatchJob(**fields)(*inputs)
+
+
+_get = get_output  # in pickled tasks, too

@@ -1,60 +1,60 @@
-"""What a lazy dataset is computed from, told without computing it: functions, numbers in memory, stores and scenes.
+"""The identity of a lazy dataset, found without computing it: its functions, arrays in memory, stores and scenes.
 
-Dask names the steps of a graph at random or by the place of things in memory, so its names differ from one run of a
-script to the next. Here a step is a checksum of its function, of what it is given, and of the steps before it. Scenes
-are known by their ids: an address may be signed, and change from day to day.
+Dask names the steps of a graph at random or by addresses in memory, so its names differ from one run of a script to the
+next. Here a step is a checksum of its function, its arguments and the steps before it, unless it is a `BlockJob` that
+states its own identity. Scenes are identified by their ids: a URL may be signed, and change from day to day.
 """
 
 import re
 import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from graphlib import TopologicalSorter
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 import dask.array as da
-import numpy as np
 import xarray as xr
 from dask.blockwise import Blockwise
-from dask.highlevelgraph import HighLevelGraph
 
 from ...core._jit.cache import PACKAGE, source_stamp
-from ...core._tokenize.bytecode import state
-from ...core._tokenize.values import HOW, VERSION, Look, joined
+from ...core._tokenize.bytecode import is_library
+from ...core._tokenize.values import VERSION, Look, joined
+from ...core.blocks import JobContext, job_of_layer
 from ...cube import Scene, SceneStack
-from ...track.blocks import Windows
 
 STORE = "store-"
-"""What the names of arrays begin with that are read from a store of ours; then come a random head, the state
-of the store, and its writing."""
+"""Prefix of the names of arrays that are read from an ogive store; a random head, the store's state and the id of its
+writing follow."""
 _OWN_HEAD = re.compile(rf"(?<={STORE})[0-9a-f]{{32}}-")
-"""What sets the variables of an opened store apart for Dask; it is no part of a computation."""
+"""The random head, which sets the variables of an opened store apart for Dask; it is no part of a computation."""
 _STATE = re.compile(rf"{STORE}([0-9a-f]{{64}})\.([0-9a-f]*)-")
 _RANDOM = re.compile(r"[0-9a-f]{32,}")
-"""How names end that dask gives."""
+"""The token at the end of Dask's names."""
 _BUILDS_GRAPHS = ("dask", "numpy", "xarray")
-"""Packages whose releases may give the same computation other steps; Python gives the same function another code."""
+"""Packages whose releases may give the same computation other steps, as Python's give a function other byte code."""
 _CHECKSUMS = "checksums"
 """The entry of `built_by` with the version of the hash; records of version 1 lack it."""
 
 
 @dataclass(frozen=True)
 class Computation:
-    """What a dataset is computed from.
+    """The identity of a lazy dataset.
 
     Parameters
     ----------
     steps : str
-        Checksum of all steps, whatever versions they are made by.
+        Checksum of all steps, regardless of the versions that run them.
     writings : str
-        Checksum of when the stores were written that it reads: the same steps may have given others, from other files.
+        Checksum of the writes that made the stores which it reads: the same steps may have given other values, from
+        other files.
     sources : dict of str to str
         Checksums of the files of this package that take part.
     built_by : dict of str to str
         Versions that may give the same computation other steps.
     unseen : list of str
-        Things that no checksum tells apart.
+        Inputs that the checksums do not cover.
     steps_version_1 : str
         `steps` by the first version of the hash.
     """
@@ -77,7 +77,7 @@ class Computation:
 
 
 def computation(ds: xr.Dataset) -> Computation:
-    """What the lazy variables of a dataset are computed from.
+    """Identify what the lazy variables of a dataset are computed from.
 
     Examples
     --------
@@ -87,19 +87,19 @@ def computation(ds: xr.Dataset) -> Computation:
     >>> computation(ones + 1).steps == computation(ones + 2).steps
     False
     """
-    look = Look()
+    tokenizer = Look(rules=_RULES)
     lazy = {str(name): variable.data for name, variable in ds.variables.items() if variable.chunks is not None}
-    steps = _hash_arrays(look, lazy)
-    steps_version_1 = _hash_arrays(Look(version=1), lazy) if look.saw_large else steps
-    writings = joined("stores", [writing.encode() for writing in sorted(look.writings)])
-    sources = {file.relative_to(PACKAGE).as_posix(): source_stamp(file)[:16] for file in sorted(look.files)}
+    steps = _hash_arrays(tokenizer, lazy)
+    steps_version_1 = _hash_arrays(Look(version=1, rules=_RULES), lazy) if tokenizer.saw_large else steps
+    writings = joined("stores", [writing.encode() for writing in sorted(tokenizer.writings)])
+    sources = {file.relative_to(PACKAGE).as_posix(): source_stamp(file)[:16] for file in sorted(tokenizer.files)}
     built_by = {"python": ".".join(map(str, sys.version_info[:2]))} | {name: _version(name) for name in _BUILDS_GRAPHS}
     built_by[_CHECKSUMS] = str(VERSION)
-    return Computation(steps, writings.hex(), sources, built_by, sorted(look.unseen), steps_version_1)
+    return Computation(steps, writings.hex(), sources, built_by, sorted(tokenizer.unseen), steps_version_1)
 
 
-def _hash_arrays(look: Look, arrays: Mapping[str, Any]) -> str:
-    return joined("arrays", [name.encode() + look(array) for name, array in sorted(arrays.items())]).hex()
+def _hash_arrays(tokenizer: Look, arrays: Mapping[str, Any]) -> str:
+    return joined("arrays", [name.encode() + tokenizer(array) for name, array in sorted(arrays.items())]).hex()
 
 
 def _version(name: str) -> str:
@@ -109,72 +109,74 @@ def _version(name: str) -> str:
         return "unknown"
 
 
-def _scenes(look: Look, value: SceneStack) -> Iterable[bytes]:
-    return map(look, (value.scenes, value.kind, value.resampling, value.geobox))
+def _hash_stack(tokenizer: Look, stack: SceneStack) -> Iterable[bytes]:
+    return map(tokenizer, (stack.scenes, stack.kind, stack.resampling, stack.geobox))
 
 
-def _scene(look: Look, value: Scene) -> Iterable[bytes]:
-    """Which files they are; not where."""
-    bands = [(b.asset.scene, b.asset.url.rsplit("/", 1)[-1], b.scale, b.offset) for b in value.bands]
-    return map(look, (bands, value.mask and value.mask.url.rsplit("/", 1)[-1], value.decoder))
+def _hash_scene(tokenizer: Look, scene: Scene) -> Iterable[bytes]:
+    """Hash the names of a scene's files, not their locations."""
+    bands = [(b.asset.scene, b.asset.url.rsplit("/", 1)[-1], b.scale, b.offset) for b in scene.bands]
+    return map(tokenizer, (bands, scene.mask and scene.mask.url.rsplit("/", 1)[-1], scene.decoder))
 
 
-def _dask(look: Look, value: da.Array) -> Iterable[bytes]:
-    if value.name not in look.names:
-        _graph(look, value.dask)
-    return [look.names[value.name]]
+def _hash_dask_array(tokenizer: Look, array: da.Array) -> Iterable[bytes]:
+    if array.name not in tokenizer.names:
+        _hash_steps(tokenizer, array)
+    return [tokenizer.names[array.name]]
 
 
-def _graph(look: Look, graph: HighLevelGraph) -> None:
-    """Name every step by what it does."""
-    for name in TopologicalSorter(graph.dependencies).static_order():
-        if name in look.names:
+def _hash_steps(tokenizer: Look, array: da.Array) -> None:
+    """Give every step of an array's graph a checksum in `tokenizer.names`."""
+    for name in TopologicalSorter(array.dask.dependencies).static_order():
+        if name in tokenizer.names:
             continue
-        layer, plain = graph.layers[name], _OWN_HEAD.sub("", name)
+        layer, plain = array.dask.layers[name], _OWN_HEAD.sub("", name)
         if stored := _STATE.search(plain):
-            look.names[name] = joined(stored[1], [_RANDOM.sub("", plain).encode()])
-            look.writings.add(stored[2])
+            tokenizer.names[name] = joined(stored[1], [_RANDOM.sub("", plain).encode()])
+            tokenizer.writings.add(stored[2])
         elif isinstance(layer, Blockwise):
-            look.names[name] = joined("all blocks", _blockwise(look, layer, graph))
+            job = job_of_layer(layer)
+            stated = None if job is None else _hash_job(tokenizer, layer, JobContext(job, name, array))
+            tokenizer.names[name] = joined(
+                "all blocks", _hash_blockwise(tokenizer, layer) if stated is None else stated
+            )
         else:
-            _blocks(look, name, layer)
+            _hash_tasks(tokenizer, name, layer)
 
 
-def _blockwise(look: Look, layer: Blockwise, graph: HighLevelGraph) -> Iterable[bytes]:
-    """A step that is one function for all blocks."""
-    given = getattr(layer.task, "kwargs", {})
-    if isinstance(given.get("source"), Windows) and (scenes := _scenes_of(given["source"])):
-        # What `track` makes: pairs and scenes count, not their places in a cube, nor how it is cut.
-        batches = graph.layers[str(layer.indices[0][0])]
-        rows = [row for key in sorted(batches) for row in batches[key]]
-        pairs = [[scenes[scene] for scene in row.flat] for row in rows]
-        return map(look, (pairs, given["kernel"], given["prior"], given["unreadable"]))
-    look.names |= {name: f"input {k}".encode() for k, name in enumerate(layer.io_deps)}
-    about = layer.task, layer.indices, layer.io_deps, layer.output_indices, layer.new_axes, layer.concatenate
-    return map(look, about)
+def _hash_job(tokenizer: Look, layer: Any, context: JobContext) -> list[bytes] | None:
+    """Hash the identity that a job states; None if it states none."""
+    identity = context.job.identity(context)
+    if identity is None:
+        return None
+    code = tokenizer(type(context.job))  # of a class of this package, this records the file
+    # The job cannot know the constants and keywords that Dask calls it with.
+    arguments: list[Any] = sorted(layer.task.kwargs.items())
+    for value in (layer.task.func, *(value for value, axes in layer.indices if axes is None)):
+        if isinstance(value, partial) and value.func is context.job:
+            arguments.append((value.args, value.keywords))
+        elif value is not context.job:
+            arguments.append(value)
+    checksums = [tokenizer(value) for value in (*identity, *arguments)]
+    return checksums if is_library(type(context.job)) else [*checksums, code]
 
 
-def _blocks(look: Look, name: str, layer: Mapping[Any, Any]) -> None:
-    """A step that has a task for each block."""
-    kinds = {key[0] if isinstance(key, tuple) else key for key in layer}
-    look.names |= {kind: f"here {_RANDOM.sub('', str(kind))}".encode() for kind in kinds}
-    found = joined("blocks", sorted(joined("block", (look(key), look(task))) for key, task in layer.items()))
-    look.names |= {kind: joined(found.hex(), [look.names[kind]]) for kind in kinds}
-    look.names.setdefault(name, found)
+def _hash_blockwise(tokenizer: Look, layer: Blockwise) -> Iterable[bytes]:
+    """Hash a step that applies one function to all blocks."""
+    tokenizer.names |= {name: f"input {k}".encode() for k, name in enumerate(layer.io_deps)}
+    parts = layer.task, layer.indices, layer.io_deps, layer.output_indices, layer.new_axes, layer.concatenate
+    return map(tokenizer, parts)
 
 
-def _scenes_of(source: Windows) -> list[Scene] | None:
-    """The scenes of a cube that is read window by window, in its order; None for one in memory."""
-    found = []
-    for variable in (source.image, source.mask):
-        lazy = state(variable)["_data"]
-        while not isinstance(getattr(lazy, "array", None), SceneStack):
-            if not hasattr(lazy, "array"):
-                return None
-            lazy = lazy.array
-        chosen = np.arange(len(lazy.array.scenes))[lazy.key.tuple[0]]
-        found.append([lazy.array.scenes[k] for k in np.atleast_1d(chosen)])
-    return found[0] if found[0] == found[1] else None
+def _hash_tasks(tokenizer: Look, name: str, layer: Mapping[Any, Any]) -> None:
+    """Hash a step that has a task of its own for each block."""
+    prefixes = {key[0] if isinstance(key, tuple) else key for key in layer}
+    tokenizer.names |= {prefix: f"here {_RANDOM.sub('', str(prefix))}".encode() for prefix in prefixes}
+    checksum = joined(
+        "blocks", sorted(joined("block", (tokenizer(key), tokenizer(task))) for key, task in layer.items())
+    )
+    tokenizer.names |= {prefix: joined(checksum.hex(), [tokenizer.names[prefix]]) for prefix in prefixes}
+    tokenizer.names.setdefault(name, checksum)
 
 
-HOW[:0] = [(da.Array, _dask), (SceneStack, _scenes), (Scene, _scene)]
+_RULES = ((da.Array, _hash_dask_array), (SceneStack, _hash_stack), (Scene, _hash_scene))

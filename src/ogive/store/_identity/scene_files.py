@@ -1,6 +1,6 @@
 """The scenes behind a store: checksums of their local files, and the shifts by which `align` moved them.
 
-A computation knows its scenes by name. This record, kept in the ledger, reveals a file that was replaced under its
+A computation identifies its scenes by name. This record, kept in the ledger, reveals a file that was replaced under its
 name. Only contents count, so copying or touching a file changes nothing.
 """
 
@@ -20,7 +20,7 @@ from ...cube._io.read import Asset
 from ...cube._unreadable import innermost
 from ...errors import OgiveError, listed
 from ...scenes._files.product_names import parsed
-from .._preflight.shared_files import files_of
+from .._preflight.shared_files import find_scene_files
 
 log = logging.getLogger("ogive")
 
@@ -28,11 +28,11 @@ Record = dict[str, dict[str, Any]]
 """By scene id: `shift`, and `files`, which maps names to `sampled` bytes and `checksum`."""
 
 _BUDGET_BYTES = 2**29
-"""Read from all files of a job together; a file that exceeds its part is sampled."""
-_PIECE_BYTES = 2**16
-_MIN_PIECES = 4
+"""Bytes read from all files of a job together; a file that exceeds its part is sampled."""
+_SAMPLE_BYTES = 2**16
+_MIN_SAMPLES = 4
 _SHIFT_TOLERANCE = 1e-3
-"""In units of the map."""
+"""Largest difference between equal shifts, in units of the map."""
 
 
 class SceneFiles:
@@ -50,7 +50,9 @@ class SceneFiles:
     def of(cls, ds: xr.Dataset) -> "SceneFiles":
         """List the files of the cube from which a lazy dataset is computed."""
         origin = provenance.without_versions(ds.attrs).get("provenance", {})
-        return cls((asset for _, _, asset in files_of(ds).values()), origin.get("items") if "cube" in origin else None)
+        return cls(
+            (asset for _, _, asset in find_scene_files(ds).values()), origin.get("items") if "cube" in origin else None
+        )
 
     @classmethod
     def of_cube(cls, cube: xr.Dataset) -> "SceneFiles":
@@ -87,7 +89,7 @@ class SceneFiles:
 
 def warn_of_replaced(store: str, replaced: dict[str, list[str]]) -> None:
     """Warn that a store keeps pairs of files that have changed, if there are any."""
-    # Products of one kind often give their files the same names.
+    # Products of one type often give their files the same names.
     names = [name if scene in name else f"{name} of {scene}" for scene, files in replaced.items() for name in files]
     if names:
         log.warning(
@@ -100,7 +102,7 @@ def warn_of_replaced(store: str, replaced: dict[str, list[str]]) -> None:
 
 def sample_size(file_count: int) -> int:
     """Return the bytes to read from each of so many files."""
-    return max(_MIN_PIECES, _BUDGET_BYTES // max(1, file_count) // _PIECE_BYTES) * _PIECE_BYTES
+    return max(_MIN_SAMPLES, _BUDGET_BYTES // max(1, file_count) // _SAMPLE_BYTES) * _SAMPLE_BYTES
 
 
 def record_files(paths: Iterable[Path], sampled: int) -> dict[str, dict[str, Any]]:
@@ -111,8 +113,8 @@ def record_files(paths: Iterable[Path], sampled: int) -> dict[str, dict[str, Any
 
 def changed_files(paths: Iterable[Path], recorded: dict[str, dict[str, Any]]) -> list[str]:
     """Name the files that differ from `record_files`; missing and new ones do not count."""
-    known = [(path, recorded[path.name]) for path in paths if path.name in recorded]
-    return sorted(path.name for path, then in known if _checksum(path, then["sampled"]) not in ("", then["checksum"]))
+    common = [(path, recorded[path.name]) for path in paths if path.name in recorded]
+    return sorted(path.name for path, then in common if _checksum(path, then["sampled"]) not in ("", then["checksum"]))
 
 
 def local_paths(asset: Asset) -> Iterator[Path]:
@@ -143,20 +145,20 @@ def _checksum(path: Path, sampled: int) -> str:
     try:
         if not path.is_file():
             return ""
-        about = path.stat()
-        return _read_checksum(path, about.st_size, sampled, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
+        stat = path.stat()
+        return _read_checksum(path, stat.st_size, sampled, (stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns))
     except OSError:
         return ""
 
 
 @lru_cache(2**14)
 def _read_checksum(path: Path, size: int, sampled: int, _version: tuple[int, ...]) -> str:
-    """Read a whole file, or pieces spread evenly from its first to its last byte."""
-    pieces = sampled // _PIECE_BYTES
-    spread = (k * (size - _PIECE_BYTES) // (pieces - 1) for k in range(pieces))
+    """Read an entire file, or samples spread evenly from its first to its last byte."""
+    samples = sampled // _SAMPLE_BYTES
+    starts = (k * (size - _SAMPLE_BYTES) // (samples - 1) for k in range(samples))
     crc = 0
     with path.open("rb", buffering=0) as file:
-        for start in range(0, size, _PIECE_BYTES) if size <= sampled else spread:
+        for start in range(0, size, _SAMPLE_BYTES) if size <= sampled else starts:
             file.seek(start)
-            crc = zlib.crc32(file.read(_PIECE_BYTES), crc)
+            crc = zlib.crc32(file.read(_SAMPLE_BYTES), crc)
     return f"{size}-{crc:08x}"

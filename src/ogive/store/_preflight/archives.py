@@ -1,7 +1,7 @@
-"""A read before the first block: is there an archive behind the addresses, and may those who compute read it?
+"""A trial read before the first block, which shows that each archive responds and that the workers may read it.
 
-Keys are missing on a worker, have expired, or an archive has moved: each block would find that out by itself, with all
-its attempts. One pixel tells it before.
+Keys may be missing on a worker or have expired, or an archive may have moved. Each block would find that out by itself,
+after all its attempts; reading one pixel shows it at once.
 """
 
 from collections.abc import Callable, Iterator
@@ -18,17 +18,15 @@ from ...core._inputs.urls import is_url
 from ...cube._io.read import HASTE, Asset, Reader, read, unpaid_error
 from ...errors import ReadError, StoreError
 from ...scenes._remote.signing import Sign, unpaid
-from .shared_files import files_of
+from .shared_files import find_scene_files
 
-_TRIED = 8
-"""Scenes that are asked for before an archive counts as out of reach: some may be lost."""
-_KEYS = (
+_MAX_SCENES_TRIED = 8
+"""Scenes that are requested before an archive counts as unreachable: single ones may be unreadable."""
+_KEYS_FIX = (
     "where blocks are computed, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, to keys that are "
     "valid now, for a public bucket AWS_NO_SIGN_REQUEST=YES; then run the same line again"
 )
-
-
-_RIGHTS = "check the address of the archive and your right to read it, then run the same line again"
+_RIGHTS_FIX = "check the address of the archive and your right to read it, then run the same line again"
 _Scene = tuple[Reader, Asset, Sign | None]
 
 
@@ -37,13 +35,13 @@ class OutOfReachError(StoreError):
 
 
 def assert_paid(ds: xr.Dataset) -> None:
-    """Refuse scenes for which somebody must agree to pay and has not.
+    """Refuse scenes in a requester-pays bucket unless the user has agreed to pay.
 
     Raises
     ------
     ReadError
     """
-    for _, scene, asset in files_of(ds).values():
+    for _, scene, asset in find_scene_files(ds).values():
         if unpaid(asset.href, scene.sign):
             raise unpaid_error(asset)
 
@@ -54,40 +52,42 @@ def assert_readable(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, An
     Parameters
     ----------
     ds : xr.Dataset
-        What is to be computed.
+        The dataset to be computed.
     spread : callable
-        `execute`, knowing where.
+        `execute` with the threads or the cluster of the run.
 
     Raises
     ------
     OutOfReachError
     """
     archives: dict[str, list[_Scene]] = {}
-    for stack, scene, asset in files_of(ds).values():
+    for stack, scene, asset in find_scene_files(ds).values():
         if is_url(asset.href) and asset == scene.bands[0].asset:
             archives.setdefault(urlsplit(asset.href).netloc, []).append((stack.reader, asset, scene.sign))
     if not archives:
         return
     settings = asdict(options.current())
-    # One scene of each archive, and where that cannot be read, some more.
-    hasty = settings | {"attempts": 1, "timeout": min(HASTE, settings["timeout"])}
-    first_reads = ((name, (scenes[:1], hasty)) for name, scenes in archives.items())
-    silent = [name for name, outcome in spread(why_not, first_reads) if isinstance(outcome, ReadError)]
-    more_reads = ((name, (archives[name][:: -(-len(archives[name]) // _TRIED)], settings)) for name in silent)
-    for name, error in spread(why_not, more_reads) if silent else ():
+    # One scene of each archive, and if that cannot be read, some more.
+    quick_settings = settings | {"attempts": 1, "timeout": min(HASTE, settings["timeout"])}
+    first_reads = ((name, (scenes[:1], quick_settings)) for name, scenes in archives.items())
+    failing = [name for name, outcome in spread(why_not, first_reads) if isinstance(outcome, ReadError)]
+    more_reads = (
+        (name, (archives[name][:: -(-len(archives[name]) // _MAX_SCENES_TRIED)], settings)) for name in failing
+    )
+    for name, error in spread(why_not, more_reads) if failing else ():
         if isinstance(error, ReadError):
             raise OutOfReachError(
                 f"archive {name}",
                 rule="no scene of it can be read where blocks are computed; none was begun",
-                value=str(error).partition(". Fix: ")[0],
-                fix=_KEYS if error.url.startswith("s3://") else _RIGHTS,
+                value=error.problem,
+                fix=_KEYS_FIX if error.url.startswith("s3://") else _RIGHTS_FIX,
             )
 
 
 def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | None:
-    """Why none of some scenes can be read, their first pixels asked for at once; None where one can."""
+    """Request the first pixel of some scenes at once; return the first error if all fail, else None."""
 
-    def error_of(scene: _Scene) -> ReadError | None:
+    def try_read(scene: _Scene) -> ReadError | None:
         reader, asset, sign = scene
         with options.using(**settings):
             try:
@@ -97,7 +97,7 @@ def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | Non
         return None
 
     with ThreadPoolExecutor(len(scenes)) as pool:
-        # In the context of the task: an archive's limits ask there which cluster it belongs to.
-        reads = [pool.submit(copy_context().run, error_of, scene) for scene in scenes]
-        errors = [read.result() for read in reads]
+        # In the context of the task: an archive's rate limits look up their cluster there.
+        futures = [pool.submit(copy_context().run, try_read, scene) for scene in scenes]
+        errors = [future.result() for future in futures]
     return None if None in errors else errors[0]

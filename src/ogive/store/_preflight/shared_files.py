@@ -1,8 +1,8 @@
-"""What a run needs of the disks of its workers: scenes, stores that it reads, and the one that it writes.
+"""Files that the workers of a run must see: scenes, the stores that it reads, and the store that it writes.
 
-On a hub each worker is a machine of its own, and a path means another folder there. Files that are missing look like
-files that are gone for good, and chunks of a store that are missing like cells without a value. So a few files that the
-calling process sees are looked for on every worker before it gets a block.
+On a hub each worker is a separate machine, where a path means another folder. Missing scenes look like deleted ones,
+and missing chunks of a store like cells without a value. So every worker checks a few files that the calling process
+sees, before it gets a block.
 """
 
 import logging
@@ -20,75 +20,76 @@ from ...core._inputs.urls import is_url
 from ...core._storage._ledger import PLAN, ROOT
 from ...core._storage.icechunk import Snapshot, Versions
 from ...core._storage.objects import Folder, Storage
+from ...core.blocks import find_jobs
 from ...cube import Scene, SceneStack
 from ...cube._io.read import Asset
 from ...cube._unreadable import can_be_read, innermost, scene_files, was_absent
+from ...cube._window_reader import variables_of
 from ...errors import ReadError, StoreError
-from ...track.blocks import Windows
 
 log = logging.getLogger("ogive")
 
-_MOST = 16
-"""Folders that are looked for; scenes often have one each."""
+_MAX_FOLDERS = 16
+"""Folders that a worker checks; scenes often have one each."""
 
 
 class SharedStore(LocalStore):
-    """Zarr's store of a folder that is there; where it is not, zarr itself gives a missing value for each cell."""
+    """A Zarr store that raises if its folder is missing; zarr itself would return the fill value for each cell."""
 
     async def get(self, key: str, *arguments: Any, **options: Any) -> Any:
-        """The bytes of an object, or None."""
-        return self._assert_there(await super().get(key, *arguments, **options))
+        """Return the bytes of an object, or None."""
+        return self._assert_store_exists(await super().get(key, *arguments, **options))
 
     def get_sync(self, key: str, **options: Any) -> Any:
-        """The same, where zarr does not wait for it."""
-        return self._assert_there(super().get_sync(key, **options))
+        """Return the same synchronously."""
+        return self._assert_store_exists(super().get_sync(key, **options))
 
-    def _assert_there(self, data: Any) -> Any:
+    def _assert_store_exists(self, data: Any) -> Any:
         if data is None and not (self.root / ROOT).exists():
-            here = "or compute here: dask.config.set(scheduler='threads')"
+            alternative = "or compute here: dask.config.set(scheduler='threads')"
             raise StoreError(
-                str(self.root), rule="is not there, or this worker does not see it", fix=f"{SHARED}, {here}"
+                str(self.root), rule="is not there, or this worker does not see it", fix=f"{SHARED}, {alternative}"
             )
         return data
 
 
 def files_for(ds: xr.Dataset, target: Storage) -> list[str]:
-    """A few files that this process sees and workers have to see: one in each folder of scenes and in each store."""
-    return [file for file in dict.fromkeys([_of_store(target), *_of_graph(ds)]) if file]
+    """List a few files that this process sees and workers must see: one in each folder of scenes and each store."""
+    return [file for file in dict.fromkeys([_sample_target_file(target), *_sample_input_files(ds)]) if file]
 
 
 def regained(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[str]:
-    """Blocks of a store that lack a scene which can be read now; the log says how many.
+    """Find the blocks of a store that lack a scene which is readable again, and log their number.
 
     Parameters
     ----------
     rows : iterable of dict
-        The ledger.
+        The ledger's rows.
     ds : xr.Dataset
-        What the store is written from: it knows how its scenes are read.
+        The dataset being written, whose readers are used.
     name : str
-        Of the store.
+        Name of the store.
     """
     lacking = {
         row["block"]: {
             # By name: an archive may have moved since.
-            (lost["scene"], PurePosixPath(lost["url"]).name)
-            for lost in row.get("unreadable", ())
-            if was_absent(lost["error"], lost["url"])
+            (entry["scene"], PurePosixPath(entry["url"]).name)
+            for entry in row.get("unreadable", ())
+            if was_absent(entry["error"], entry["url"])
         }
         for row in rows
     }
-    files = files_of(ds) if any(lacking.values()) else {}
-    files_back = {file for file in set().union(*lacking.values()) if file in files and _comes(*files[file])}
-    blocks = {block for block, lost_files in lacking.items() if lost_files & files_back}
+    files = find_scene_files(ds) if any(lacking.values()) else {}
+    readable = {file for file in set().union(*lacking.values()) if file in files and _is_readable(*files[file])}
+    blocks = {block for block, missing in lacking.items() if missing & readable}
     if blocks:
-        log.info("%s: %d blocks lack scenes that can be read now; they are computed anew", name, len(blocks))
+        log.info("%s: %d blocks lack scenes that can be read now; they are computed again", name, len(blocks))
     return blocks
 
 
-def files_of(ds: xr.Dataset) -> dict[tuple[str, str], tuple[SceneStack, Scene, Asset]]:
-    """All files that a dataset is read from, by scene and name."""
-    stacks = [stack for value in _read_by(ds) if isinstance(stack := innermost(value), SceneStack)]
+def find_scene_files(ds: xr.Dataset) -> dict[tuple[str, str], tuple[SceneStack, Scene, Asset]]:
+    """Return all scene files that a dataset is read from, by scene and file name."""
+    stacks = [stack for value in _lazy_sources(ds) if isinstance(stack := innermost(value), SceneStack)]
     return {
         (asset.scene, PurePosixPath(asset.url).name): (stack, scene, asset)
         for stack in stacks
@@ -98,7 +99,7 @@ def files_of(ds: xr.Dataset) -> dict[tuple[str, str], tuple[SceneStack, Scene, A
     }
 
 
-def _comes(stack: SceneStack, scene: Scene, asset: Asset) -> bool:
+def _is_readable(stack: SceneStack, scene: Scene, asset: Asset) -> bool:
     if not is_url(asset.href):
         return Path(asset.href).exists()
     try:
@@ -108,53 +109,52 @@ def _comes(stack: SceneStack, scene: Scene, asset: Asset) -> bool:
         return False
 
 
-def _of_store(target: Storage) -> str:
-    """A file that the driver has written."""
+def _sample_target_file(target: Storage) -> str:
+    """Return a file of the target that the driver has written; "" if it is not on a disk."""
     if isinstance(target, Snapshot):
-        folder = _folder(target.versions)
+        folder = _repository_folder(target.versions)
         return "" if folder is None else next(map(str, folder.iterdir()), "")
     ledger = target.beside(".ledger")
     return str(ledger.path / PLAN) if isinstance(ledger, Folder) else ""
 
 
-def _folder(versions: Versions) -> Path | None:
-    """Where a repository lies, if that is a folder; of one that came open only the text of its storage tells."""
+def _repository_folder(versions: Versions) -> Path | None:
+    """Return the folder of a repository, if it has one; for an open one, only the `repr` of its storage gives it."""
     if versions.place is not None:
         return versions.place.path if isinstance(versions.place, Folder) else None
     match = re.search(r"LocalFileSystem\w*\(path=(.+?)\)*$", repr(versions.repository.storage))
     return None if match is None else Path(match[1])
 
 
-def _read_by(ds: xr.Dataset) -> Iterator[Any]:
-    """What the tasks of a dataset read lazily."""
+def _lazy_sources(ds: xr.Dataset) -> Iterator[Any]:
+    """Yield the arrays that the tasks of a dataset read lazily: the sources of its jobs, and those of xarray."""
+    for context in find_jobs(ds):
+        for source in context.job.sources():
+            yield from variables_of(source)
     lazy = [variable.data for variable in ds.variables.values() if variable.chunks is not None]
-    layers = {name: layer for array in lazy for name, layer in array.dask.layers.items()}
-    for name, layer in layers.items():
-        source = (getattr(getattr(layer, "task", None), "kwargs", None) or {}).get("source")
-        if isinstance(source, Windows):
-            yield from (source.image, source.mask)
-        if name.startswith("original-"):  # what xarray reads lazily is a step of its own
+    for name, layer in {name: layer for array in lazy for name, layer in array.dask.layers.items()}.items():
+        if name.startswith("original-"):  # Dask's name for the array behind `from_array`
             yield from dict(layer).values()
 
 
-def _of_graph(ds: xr.Dataset) -> Iterator[str]:
+def _sample_input_files(ds: xr.Dataset) -> Iterator[str]:
     folders: dict[Path, list[str]] = {}
-    for value in _read_by(ds):
+    for value in _lazy_sources(ds):
         for file in scene_files(value):
             folders.setdefault(Path(file).parent, []).append(file)
-        if (root := _root(value)) is not None:
-            yield _first(str(root / file) for file in (ROOT, ".zmetadata", ".zgroup"))
-    for files in list(folders.values())[:: max(1, -(-len(folders) // _MOST))]:
-        yield _first(files)
+        if (root := _zarr_folder(value)) is not None:
+            yield _first_existing(str(root / file) for file in (ROOT, ".zmetadata", ".zgroup"))
+    for files in list(folders.values())[:: max(1, -(-len(folders) // _MAX_FOLDERS))]:
+        yield _first_existing(files)
 
 
-def _first(files: Iterable[str]) -> str:
-    """The first that is there: scenes may be gone for good."""
+def _first_existing(files: Iterable[str]) -> str:
+    """Return the first file that exists: scenes may have been deleted."""
     return next((file for file in files if Path(file).exists()), "")
 
 
-def _root(value: Any) -> Path | None:
-    """The folder of a Zarr store that is read."""
+def _zarr_folder(value: Any) -> Path | None:
+    """Return the folder of the Zarr store behind a lazy array, if there is one."""
     wrapped = innermost(value)
     store = wrapped.get_array().store if hasattr(wrapped, "get_array") else None
     return store.root if isinstance(store, LocalStore) else None

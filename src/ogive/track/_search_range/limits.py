@@ -1,4 +1,4 @@
-"""How far a kernel searches for each pair, in pixels and as a speed."""
+"""The search range of a kernel for each pair, in pixels and as a speed."""
 
 from typing import Any, NamedTuple
 
@@ -6,13 +6,13 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core import grid as grids
-from ..core import ground
-from ..errors import GridError
+from ...core import grid as grids
+from ...core import ground
+from ...errors import GridError
 
 
 class SearchRange(NamedTuple):
-    """The largest displacement along an axis that is searched, for each pair; with a prior, counted from it."""
+    """The largest displacement along an axis that is searched, for each pair; with a prior, relative to it."""
 
     pixels: NDArray[np.float64]
     days: NDArray[np.float64]
@@ -21,24 +21,24 @@ class SearchRange(NamedTuple):
 
     @property
     def speeds(self) -> NDArray[np.float64]:
-        """The same as velocities [meter/year]."""
+        """The ranges as velocities [meter/year]."""
         return self.pixels * self.pixel_size * grids.YEAR_DAYS / self.days
 
 
-def sizes_itself(kernel: Any) -> bool:
-    """Whether the range of a kernel follows the baseline of each pair."""
+def has_adaptive_range(kernel: Any) -> bool:
+    """Return True if the search range of a kernel follows the baseline of each pair."""
     return hasattr(kernel, "search_range")
 
 
 def search_range(ds: xr.Dataset, kernel: Any) -> SearchRange | None:
-    """The range of the kernel that matches a lazy velocity; None where it states none, or the pairs are gone."""
+    """Return the range of the kernel behind a lazy velocity; None if it states none, or the dataset has no pairs."""
     if "date_dt" not in ds or ds["date_dt"].ndim != 1 or not {"y", "x"} <= set(ds.dims):
         return None
     days = np.abs(ds["date_dt"].to_numpy().astype(np.float64))
     pixel_size = _pixel_size(ds, kernel.step)
     if pixel_size is None or not (days > 0).all():
         return None
-    if sizes_itself(kernel):
+    if has_adaptive_range(kernel):
         baselines, inverse = np.unique(days, return_inverse=True)
         pixels = np.array([kernel.search_range(float(baseline), pixel_size) for baseline in baselines])[inverse]
     elif isinstance(getattr(kernel, "search", None), int | np.integer):
@@ -49,7 +49,7 @@ def search_range(ds: xr.Dataset, kernel: Any) -> SearchRange | None:
 
 
 def _pixel_size(ds: xr.Dataset, step: int) -> float | None:
-    """In the metres of the velocities; None where the user has taken the grid away."""
+    """Return the size of an image pixel in the metres of the velocities; None if the user has dropped the grid."""
     try:
         cells = grids.geobox_of(ds)
     except GridError:

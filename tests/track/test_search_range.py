@@ -14,9 +14,10 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.kernels import NCC, Custom, Multipass
-from ogive.store import _overrun, search_warning
+from ogive.store import search_warning
 from ogive.store._append import append
 from ogive.testing.fakes.readers import FakeReader
+from ogive.track._search_range import check
 from support import buckets
 from support.items import GRID, make_item
 
@@ -172,7 +173,7 @@ def test_a_probe_that_cannot_read_leaves_the_store_finished(tmp_path, monkeypatc
     def gone(parts: Any) -> None:
         raise OSError("the archive is gone")
 
-    monkeypatch.setattr(_overrun, "_read_windows", gone)
+    monkeypatch.setattr(check, "_read_windows", gone)
     caplog.set_level("INFO", "ogive")
     path = og.write(tracked(scenes(sliding(2))[0]), tmp_path / "a.zarr", progress=False)
     assert og.open_velocity(path)["vx"].notnull().any()
@@ -188,10 +189,8 @@ def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) 
     assert len(warnings_of(caplog)) == 2
     assert advised(search_warning(tmp_path / "a.icechunk")) == {"search": 32}
     threads = []
-    search = _overrun.Probe.search
-    monkeypatch.setattr(
-        _overrun.Probe, "search", lambda probe: threads.append(distributed.get_worker()) or search(probe)
-    )
+    search = check.Probe.search
+    monkeypatch.setattr(check.Probe, "search", lambda probe: threads.append(distributed.get_worker()) or search(probe))
     with (
         buckets.bucket_server() as bucket,
         distributed.Client(n_workers=1, processes=False, dashboard_address="127.0.0.1:0") as client,

@@ -1,7 +1,7 @@
-"""A wide search at a few places of a pair: does the surface there move as one, and how far?
+"""A wide search at a few points of a pair, which shows whether the surface there moves coherently, and how far.
 
-Chips do not overlap and each is searched by itself over the whole radius, so neighbours that agree are no chance. Whole
-pixels are enough, and plain FFTs need no compiling, whichever kernel has made the matches.
+Chips do not overlap and each is searched independently over the full radius, so neighbours do not agree by chance.
+Integer pixels are enough, and plain FFTs need no compiling, whichever kernel has made the matches.
 """
 
 from collections.abc import Iterable
@@ -11,24 +11,23 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import fft, ndimage
 
-CHIP = 32
-"""[px]"""
-LEAST_CHIPS = 5
-"""Chips of a patch that counts. Two unrelated neighbours agree in fewer than one of a hundred searches of 32 px."""
-_MOST_CHIPS = 200
-"""Chips that are searched, after which no patch grows: under a second."""
+CHIP_PX = 32
+_MIN_PATCH_CHIPS = 5
+"""Smallest patch that counts. Two unrelated neighbours agree in fewer than one of a hundred searches of 32 px."""
+_MAX_SEARCHED_CHIPS = 200
+"""No patch grows once so many chips were searched, which takes under a second."""
 _MAX_PEAK_RATIO = 0.9
 """Second peak / peak above which a chip has no match. Most chance peaks of a wide search are above it."""
-_STRAIN = 0.15
-"""Difference of the displacements of neighbours per distance, at most: rigid chips match no more than that."""
-_AROUND = [(dy, dx) for dy in (-1, 0, 1) for dx in (-1, 0, 1) if dy or dx]
+_MAX_STRAIN = 0.15
+"""Largest difference between the displacements of neighbours, per distance: rigid chips cannot match more."""
+_NEIGHBOURS = [(dy, dx) for dy in (-1, 0, 1) for dx in (-1, 0, 1) if dy or dx]
 
 Chip = tuple[int, int]
 """Row and column of a chip's top left pixel."""
 
 
 def extract_texture(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
-    """Detail of an image (h, w) with the same contrast everywhere; 0 where it is not valid."""
+    """Return the detail of an image (h, w) with the same contrast everywhere; 0 where it is not valid."""
     valid = valid & np.isfinite(image)
     values = np.where(valid, image, np.float32(0))
     weight = np.float32(1) if valid.all() else np.maximum(ndimage.uniform_filter(valid.astype(np.float32), 7), 1e-3)
@@ -40,9 +39,9 @@ def extract_texture(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDA
 
 
 def find_patches(
-    first: NDArray[np.float32], second: NDArray[np.float32], seeds: Iterable[Chip], radius: int, least: float = 0.0
+    first: NDArray[np.float32], second: NDArray[np.float32], seeds: Iterable[Chip], radius: int, min_shift: float = 0.0
 ) -> list[dict[Chip, tuple[int, int]]]:
-    """Patches of chips that move alike, grown from some points.
+    """Grow patches of chips that move alike from some points.
 
     Parameters
     ----------
@@ -52,13 +51,13 @@ def find_patches(
         Pixels of image 1.
     radius : int
         Largest displacement along an axis that is searched [px].
-    least : float
+    min_shift : float
         A patch does not grow from chips that have moved less along both axes [px].
 
     Returns
     -------
     list of dict
-        For each patch of at least `LEAST_CHIPS`: the displacement (dy, dx) of its chips [px].
+        The displacement (dy, dx) of each chip [px], for each patch of at least five chips.
 
     Examples
     --------
@@ -70,35 +69,35 @@ def find_patches(
     match = cache(partial(_match, first, np.pad(second, radius), radius))
     patches: list[dict[Chip, tuple[int, int]]] = []
     for row, column in seeds:
-        seed = row // CHIP * CHIP, column // CHIP * CHIP
+        seed = row // CHIP_PX * CHIP_PX, column // CHIP_PX * CHIP_PX
         if any(seed in patch for patch in patches) or (shift := match(seed)) is None:
             continue
         patch, waiting = {seed: shift}, [seed]
-        while waiting and (len(patch) < LEAST_CHIPS or match.cache_info().currsize < _MOST_CHIPS):
-            # The fastest first: where the count of chips ends the growth, the largest displacement is known.
+        while waiting and (len(patch) < _MIN_PATCH_CHIPS or match.cache_info().currsize < _MAX_SEARCHED_CHIPS):
+            # The fastest first: if the limit on chips ends the growth, the largest displacement is found already.
             chip = max(waiting, key=lambda chip: np.abs(patch[chip]).max())
             waiting.remove(chip)
-            if np.abs(patch[chip]).max() < least:
+            if np.abs(patch[chip]).max() < min_shift:
                 break
-            for dy, dx in _AROUND:
-                other = chip[0] + dy * CHIP, chip[1] + dx * CHIP
-                shift = None if other in patch else match(other)
-                if shift is not None and np.hypot(*np.subtract(shift, patch[chip])) <= _STRAIN * CHIP:
-                    patch[other] = shift
-                    waiting.append(other)
-        if len(patch) >= LEAST_CHIPS:
+            for dy, dx in _NEIGHBOURS:
+                neighbour = chip[0] + dy * CHIP_PX, chip[1] + dx * CHIP_PX
+                shift = None if neighbour in patch else match(neighbour)
+                if shift is not None and np.hypot(*np.subtract(shift, patch[chip])) <= _MAX_STRAIN * CHIP_PX:
+                    patch[neighbour] = shift
+                    waiting.append(neighbour)
+        if len(patch) >= _MIN_PATCH_CHIPS:
             patches.append(patch)
     return patches
 
 
 def _match(first: NDArray[np.float32], padded: NDArray[np.float32], radius: int, at: Chip) -> tuple[int, int] | None:
-    """Displacement of a chip in an image 2 that is padded by the radius; None without a distinct peak."""
+    """Return the displacement of a chip in an image 2 that is padded by the radius; None without a distinct peak."""
     row, column = at
-    chip = first[row : row + CHIP, column : column + CHIP]
-    if min(at) < 0 or np.count_nonzero(chip) < CHIP**2 / 2:
+    chip = first[row : row + CHIP_PX, column : column + CHIP_PX]
+    if min(at) < 0 or np.count_nonzero(chip) < CHIP_PX**2 / 2:
         return None
-    window = padded[row : row + CHIP + 2 * radius, column : column + CHIP + 2 * radius]
-    shape = 2 * [fft.next_fast_len(CHIP + 2 * radius, real=True)]
+    window = padded[row : row + CHIP_PX + 2 * radius, column : column + CHIP_PX + 2 * radius]
+    shape = 2 * [fft.next_fast_len(CHIP_PX + 2 * radius, real=True)]
     surface = fft.irfft2(fft.rfft2(window, shape) * fft.rfft2(chip, shape).conj(), shape)
     surface = surface[: 2 * radius + 1, : 2 * radius + 1]
     y, x = divmod(int(np.argmax(surface)), surface.shape[1])
