@@ -79,7 +79,7 @@ def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
     with caplog.at_level(logging.WARNING, "ogive"):
         items = og.align(local_items(tmp_path), ice=ice, reach=50)
     assert "ogive:shift" not in items[0].assets["pan"].extra_fields
-    assert "2001-08-01: its shift against 2002-08-01 cannot be told" in caplog.text
+    assert "2001-08-01: its shift against 2002-08-01 cannot be measured" in caplog.text
 
 
 @pytest.mark.real
@@ -118,4 +118,4 @@ def test_an_image_is_not_moved_by_the_drift_of_sea_ice(tmp_path, caplog):
         file.write(image, 1)
     items = og.align(local_items(tmp_path), ice=ice)
     assert [item.assets["pan"].extra_fields.get("ogive:shift") for item in items] == [None, None]
-    assert "it stays. Name water or rock" in caplog.text
+    assert "it is not moved. Fix: give water or rock" in caplog.text

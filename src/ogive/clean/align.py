@@ -1,18 +1,20 @@
-"""Images of different origin lie some metres or hundreds of them beside each other: found on stable ground, taken out.
+"""Coregister images of different origin: measure their shift on stable ground, and remove it.
 
-Scans, drones and satellites that look aside are placed on the map less well than scenes of archives. Such a shift is
-larger than any search for the motion of ice, so it is found before: on images made coarse, by chips that are compared
-over a wide window, and again on finer ones round what was found. The shift of an image is the one on which most chips
-of stable ground agree, unless others agree on a much smaller one: the many may be sea ice then.
+Scans, drone images and off-nadir satellite images are georeferenced less well than archive scenes, and may be off by
+metres or hundreds of metres. Such a shift exceeds any search for the motion of ice, so it is measured beforehand: on
+coarse images with a wide search, then on finer ones around that estimate. The shift of an image is the one on which
+most chips of stable ground agree. It is rejected if other chips agree on a much smaller one, because the majority may
+then be drifting sea ice.
 """
 
 import logging
 import math
 from collections.abc import Iterable, Iterator
+from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import numpy as np
-import pyproj
 import pystac
 from affine import Affine
 from numpy.typing import NDArray
@@ -21,6 +23,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core import ground
 from ..core._affine import joined
+from ..core._crs import get_transformer
 from ..cube import masks, open_cube, quality
 from ..errors import GridError, MaskError, ParameterError
 from ..kernels import NCC
@@ -30,19 +33,23 @@ from ._ground.rigid import find_populations
 
 log = logging.getLogger("ogive")
 
-_SIDE = (700, 2000)
-"""Pixels along the longer side of the coarsest and the finest images that are compared."""
-_SEARCH, _FEWEST = 40, 350
-"""Usual search on the coarsest images, and pixels along their longer side for which it is widened."""
-_CHIP, _STEP = 32, 16
-_SAME = 1.5
-"""Chips agree whose displacements differ by less [px]."""
-_AGREE, _LEAST = 0.25, 6
-"""The share of the chips on stable ground that have to agree, and their number."""
-_REACH = 500.0
-"""Default of the largest shift [m]."""
-_SMALL = 1.5
-"""Smaller shifts [px of the image] stay: `correct.stable_ground` takes them off the velocities, pair by pair."""
+_COARSEST_SIDE_PX, _FINEST_SIDE_PX = 700, 2000
+"""Longer side of the coarsest and of the finest images that are compared."""
+_COARSE_SEARCH_PX = 40
+"""Usual search radius on the coarsest images."""
+_MIN_SIDE_PX = 350
+"""The longer side is not reduced below this for a large reach; the search is widened instead."""
+_CHIP_PX, _STEP_PX = 32, 16
+_INLIER_TOLERANCE_PX = 1.5
+"""Two chips agree if their displacements differ by less."""
+_MIN_INLIERS = 6
+_MIN_FRACTION_OF_MATCHES = 0.25
+_MIN_FRACTION_OF_CHIPS = 0.05
+"""A shift needs all three: this many agreeing chips, and these fractions of the matches and of all stable chips."""
+_DEFAULT_REACH_M = 500.0
+"""Default of the largest shift that is searched."""
+_MIN_SHIFT_PX = 1.5
+"""Smaller shifts, in pixels of the image, stay: `correct.stable_ground` removes them from the velocity of each pair."""
 
 
 def align(
@@ -52,11 +59,11 @@ def align(
     rock: Any = None,
     water: Any = None,
     crs: Any = None,
-    reach: float = _REACH,
+    reach: float = _DEFAULT_REACH_M,
     band: Any = None,
     reference: str | None = None,
 ) -> pystac.ItemCollection:
-    """Take out the shifts between images, as stable ground shows them.
+    """Measure the shifts between images on stable ground, and remove them.
 
     Parameters
     ----------
@@ -64,7 +71,7 @@ def align(
     ice, rock, water, crs : optional
         Outlines as in `ogive.masks.stable`; at least ice or rock.
     reach : float
-        Largest shift that is looked for [m].
+        Largest shift that is searched [m].
     band : optional
         As in `open_cube`.
     reference : str, optional
@@ -74,58 +81,67 @@ def align(
     -------
     pystac.ItemCollection
         Copies of the items, sorted by date; those that were moved by more than a pixel and a half have new
-        `proj:transform` fields and `ogive:shift` [units of the map]. The log names each with its figure. Images on
-        which stable ground does not agree are said, and stay.
+        `proj:transform` fields and `ogive:shift` [units of the map]. Each shift is logged. Images on which stable
+        ground does not agree are not moved, with a warning.
 
     Raises
     ------
     ParameterError
-        Neither ice nor rock, no scene of the name `reference`, or no reach.
+        Neither `ice` nor `rock` is given, no scene has the id `reference`, or `reach` is not positive.
     """
     ordered = in_date_order(with_band(items, band))
     if ice is None and rock is None:
         fix = "give ice=<outlines> or rock=<polygons>"
-        raise ParameterError("align", rule="needs stable ground: what moves must not be taken for a shift", fix=fix)
+        raise ParameterError("align", rule="needs stable ground, to distinguish a shift from motion", fix=fix)
     if not 0 < reach < math.inf:
         raise ParameterError("reach", rule="must be positive [m]", value=reach)
     outlines = {"ice": ice, "rock": rock, "water": water, "crs": crs}
-    still = align_onto(ordered, choose_reference(ordered, reference), [], outlines, reach=reach, band=band)
-    return pystac.ItemCollection([still.get(item.id, item) for item in ordered], clone_items=False)
+    aligned = align_onto(ordered, choose_reference(ordered, reference), [], outlines, reach=reach, band=band)
+    return pystac.ItemCollection([aligned.get(item.id, item) for item in ordered], clone_items=False)
 
 
 def align_onto(
     items: list[pystac.Item],
-    first: pystac.Item,
-    placed: list[pystac.Item],
+    reference: pystac.Item,
+    anchors: list[pystac.Item],
     outlines: dict[str, Any],
     *,
-    reach: float = _REACH,
+    reach: float = _DEFAULT_REACH_M,
     band: Any = None,
     quiet: bool = False,
 ) -> dict[str, pystac.Item]:
-    """Move items onto the reference `first`, or onto a neighbour in time that is `placed` already.
+    """Align items to `reference`, or else to the aligned scene nearest in time; `anchors` are aligned already.
 
     Returns
     -------
     dict of str to pystac.Item
-        All scenes that are now in place, by id. Those without agreeing stable ground are missing.
+        All scenes that are now aligned, by id. Scenes on which stable ground does not agree are missing.
     """
-    still = {item.id: item for item in (first, *placed)}
+    aligned = {item.id: item for item in (reference, *anchors)}
     level = logging.DEBUG if quiet else logging.WARNING
     # The nearest dates first: where an image has too little in common with the reference, a neighbour helps.
-    for item in sorted(items, key=lambda item: abs(_acquisitions.date_of(item) - _acquisitions.date_of(first))):
-        if item.id in still:
+    for item in sorted(items, key=partial(_time_gap, reference)):
+        if item.id in aligned:
             continue
-        near = sorted(still.values(), key=lambda other: abs(_acquisitions.date_of(other) - _acquisitions.date_of(item)))
-        for partner in dict.fromkeys([first.id, near[0].id]):
-            moved = _aligned(item, still[partner], outlines, reach, band, level)
-            if moved is not None:
-                still[item.id] = moved
+        nearest = min(aligned.values(), key=partial(_time_gap, item))
+        for partner in dict.fromkeys([reference.id, nearest.id]):
+            shifted = _align_pair(item, aligned[partner], outlines, reach, band, level)
+            if shifted is not None:
+                aligned[item.id] = shifted
                 break
         else:
-            text = "%s: its shift against %s cannot be told from stable ground; it stays. Name water or rock if %s"
-            log.log(level, text, item.id, first.id, "something outside the outlines moves")
-    return still
+            log.log(
+                level,
+                "%s: its shift against %s cannot be measured on stable ground, so it is not moved. "
+                "Fix: give water or rock if something outside the outlines moves",
+                item.id,
+                reference.id,
+            )
+    return aligned
+
+
+def _time_gap(first: pystac.Item, second: pystac.Item) -> timedelta:
+    return abs(_acquisitions.date_of(second) - _acquisitions.date_of(first))
 
 
 def in_date_order(items: Iterable[pystac.Item]) -> list[pystac.Item]:
@@ -136,74 +152,77 @@ def in_date_order(items: Iterable[pystac.Item]) -> list[pystac.Item]:
 def choose_reference(ordered: list[pystac.Item], name: str | None = None) -> pystac.Item:
     """Return the scene with this id; by default the last one of a satellite archive, else the last one."""
     if name is not None:
-        found = [item for item in ordered if item.id == name]
-        if not found:
+        matching = [item for item in ordered if item.id == name]
+        if not matching:
             raise ParameterError("reference", rule="must be the id of a scene", value=name, fix=f"{ordered[-1].id!r}")
-        return found[0]
+        return matching[0]
     well_placed = [item for item in ordered if sensors.sensor_of(item).well_placed]
     return (well_placed or ordered)[-1]
 
 
-def _aligned(
+def _align_pair(
     item: pystac.Item, partner: pystac.Item, outlines: dict[str, Any], reach: float, band: Any, log_level: int
 ) -> pystac.Item | None:
-    """An item moved onto another one; None where stable ground does not agree."""
+    """Return a copy of an item that is aligned to `partner`; None if stable ground does not agree on a shift."""
     try:
         grid = grids.geobox_of(open_cube([partner, item], band))
     except GridError:
         return None
-    # Most images lie nearly right, and a short search is quick. Beyond a third of its side an image leaves the other.
-    most = min(ground.on_map(reach, grid), min(grid.shape) * abs(grid.resolution.x) / 3)
-    ways = (_way_between(item, partner, grid, most * part, outlines, band) for part in (0.1, 0.35, 1.0))
-    way = next((found for found in ways if found is not None), None)
-    if way is None:
+    # Try short searches first: they are quick, and most shifts are small. Beyond a third of the side, too little
+    # overlaps.
+    max_shift = min(ground.on_map(reach, grid), min(grid.shape) * abs(grid.resolution.x) / 3)
+    attempts = (_measure_offset(item, partner, grid, max_shift * part, outlines, band) for part in (0.1, 0.35, 1.0))
+    offset = next((attempt for attempt in attempts if attempt is not None), None)
+    if offset is None:
         return None
-    east, north = way
-    own = sensors.scene_geobox(item, sensors.band_asset(item, band if isinstance(band, str) else None))
-    pixel = ground.pixel_size(own if own.crs == grid.crs else grid)
-    metre = ground.pixel_size(grid) / abs(grid.resolution.x)
-    if math.hypot(east, north) * metre < _SMALL * pixel:
+    east, north = offset
+    native = sensors.scene_geobox(item, sensors.band_asset(item, band if isinstance(band, str) else None))
+    pixel = ground.pixel_size(native if native.crs == grid.crs else grid)
+    metres_per_unit = ground.pixel_size(grid) / abs(grid.resolution.x)
+    if math.hypot(east, north) * metres_per_unit < _MIN_SHIFT_PX * pixel:
         return item.clone()
-    # Whole pixels, so that nothing is resampled for it.
-    east, north = (round(part / pixel) * pixel for part, pixel in zip((east, north), _pixels(own, grid), strict=True))
+    # Round to whole pixels, so that the shift causes no resampling.
+    east, north = (
+        round(part / pixel) * pixel for part, pixel in zip((east, north), _rounding_steps(native, grid), strict=True)
+    )
     log.log(
         log_level,
         "%s lies %.1f m %s and %.1f m %s of %s; taken out",
         item.id,
-        abs(east) * metre,
+        abs(east) * metres_per_unit,
         "west" if east > 0 else "east",
-        abs(north) * metre,
+        abs(north) * metres_per_unit,
         "south" if north > 0 else "north",
         partner.id,
     )
     return moved(item, east, north, grid)
 
 
-def _way_between(
+def _measure_offset(
     item: pystac.Item, partner: pystac.Item, grid: GeoBox, reach: float, outlines: dict[str, Any], band: Any
 ) -> tuple[float, float] | None:
-    """How far an image has to go to the east and north [units of the map], from coarse images to fine ones."""
+    """Measure how far an image must move east and north [units of the map], from coarse images to fine ones."""
     east = north = 0.0
-    for coarse, search in _levels(grid, reach):
+    for coarse, search in _pyramid_levels(grid, reach):
         unmoved = (north / coarse.resolution.y, east / coarse.resolution.x)
-        found = _shift([partner, moved(item, east, north, grid)], coarse, search, outlines, band, unmoved)
-        if found is None:
+        shift = _match_stable_ground([partner, moved(item, east, north, grid)], coarse, search, outlines, band, unmoved)
+        if shift is None:
             return None
-        east, north = east - found[1] * coarse.resolution.x, north - found[0] * coarse.resolution.y
+        east, north = east - shift[1] * coarse.resolution.x, north - shift[0] * coarse.resolution.y
     return east, north
 
 
-def _pixels(own: GeoBox, grid: GeoBox) -> tuple[float, float]:
-    """The pixels of an image, in units of the map of `grid`; hardly any where that is another map."""
-    return (abs(own.resolution.x), abs(own.resolution.y)) if own.crs == grid.crs else (1e-6, 1e-6)
+def _rounding_steps(native: GeoBox, grid: GeoBox) -> tuple[float, float]:
+    """Return the pixel size of an image in map units of `grid`; a negligible step if its CRS differs."""
+    return (abs(native.resolution.x), abs(native.resolution.y)) if native.crs == grid.crs else (1e-6, 1e-6)
 
 
-def _levels(grid: GeoBox, reach: float) -> Iterator[tuple[GeoBox, int]]:
-    """Grids from coarse to fine, and how far to search on each [px]."""
+def _pyramid_levels(grid: GeoBox, reach: float) -> Iterator[tuple[GeoBox, int]]:
+    """Yield grids from coarse to fine, each with its search radius [px]."""
     pixel, side = abs(grid.resolution.x), max(grid.shape)
     # Small images keep enough pixels for their chips, and are searched more widely.
-    coarsest = max(1.0, side / _SIDE[0], min(reach / pixel / _SEARCH, side / _FEWEST))
-    finest = max(1.0, side / _SIDE[1])
+    coarsest = max(1.0, side / _COARSEST_SIDE_PX, min(reach / pixel / _COARSE_SEARCH_PX, side / _MIN_SIDE_PX))
+    finest = max(1.0, side / _FINEST_SIDE_PX)
     factor, search = coarsest, math.ceil(reach / pixel / coarsest) + 2
     while True:
         size = factor * pixel
@@ -214,7 +233,7 @@ def _levels(grid: GeoBox, reach: float) -> Iterator[tuple[GeoBox, int]]:
         factor, search = max(finest, factor / 4), 8
 
 
-def _shift(
+def _match_stable_ground(
     pair: list[pystac.Item],
     grid: GeoBox,
     search: int,
@@ -222,49 +241,49 @@ def _shift(
     band: Any,
     unmoved: tuple[float, float],
 ) -> tuple[float, float] | None:
-    """By how many pixels (down, right) the second image is displaced where the ground is stable.
+    """Return the displacement (down, right) of the second image on stable ground [px].
 
-    `unmoved` is the displacement that the ground has if the image was in the right place from the start.
+    `unmoved` is the displacement that stable ground has if the original georeferencing was right.
     """
-    # 1. Both images, with room around for the chips at the border.
-    kernel = NCC(chip=_CHIP, search=search, step=_STEP, refine="quadric", coarse=4 if search > 20 else 1)
+    # 1. Match both images, padded for the chips at the border.
+    kernel = NCC(chip=_CHIP_PX, search=search, step=_STEP_PX, refine="quadric", coarse=4 if search > 20 else 1)
     cube = open_cube(pair, band, grid=grid)
     order = [list(cube["scene_id"].values).index(item.id) for item in pair]
-    room = [(kernel.halo(), kernel.halo() + _STEP - n % _STEP) for n in grid.shape]
-    ready = []
+    padding = [(kernel.halo(), kernel.halo() + _STEP_PX - n % _STEP_PX) for n in grid.shape]
+    prepared = []
     for k in order:
-        image, good = cube["image"][k].values, quality.usable(cube["mask"][k].values)
-        image = np.where(good, image, np.float32(np.nan))
-        image = np.pad(image, room, constant_values=np.nan)
-        ready.append(kernel.prepare(image, np.isfinite(image)))
-    found = kernel.match(ready[0], ready[1])
+        image, usable = cube["image"][k].values, quality.usable(cube["mask"][k].values)
+        image = np.where(usable, image, np.float32(np.nan))
+        image = np.pad(image, padding, constant_values=np.nan)
+        prepared.append(kernel.prepare(image, np.isfinite(image)))
+    matches = kernel.match(prepared[0], prepared[1])
     # 2. The chips that lie on stable ground.
-    cells = GeoBox(found["dy"].shape, joined(grid.affine, Affine.scale(_STEP)), grid.crs)
+    cells = GeoBox(matches["dy"].shape, joined(grid.affine, Affine.scale(_STEP_PX)), grid.crs)
     try:
-        # Half a chip, so that none sees the ice.
-        stable = masks.stable(cells, **outlines, buffer=_CHIP / 2 * ground.pixel_size(grid)).values
+        # A buffer of half a chip, so that no chip includes ice.
+        stable = masks.stable(cells, **outlines, buffer=_CHIP_PX / 2 * ground.pixel_size(grid)).values
     except MaskError:
         return None
-    known = stable & np.isfinite(found["dy"])
-    shifts = np.stack([found["dy"][known], found["dx"][known]], 1)
+    matched = stable & np.isfinite(matches["dy"])
+    shifts = np.stack([matches["dy"][matched], matches["dx"][matched]], 1)
     shift = agreed(shifts, int(stable.sum()))
     if shift is None:
         return None
-    # 3. Rock beside drifting sea ice is outvoted, but lies nearer to where the image was.
+    # 3. Drifting sea ice can outvote the rock, whose shift is then closer to the original georeferencing.
     origin, majority = complex(*unmoved), complex(*shift)
-    populations = find_populations(shifts[:, 0] + 1j * shifts[:, 1] - origin, max(0.03, _LEAST / len(shifts)))
-    rivals = [p.centre for p in populations if abs(p.centre + origin - majority) > _SAME]
+    populations = find_populations(shifts[:, 0] + 1j * shifts[:, 1] - origin, max(0.03, _MIN_INLIERS / len(shifts)))
+    rivals = [p.centre for p in populations if abs(p.centre + origin - majority) > _INLIER_TOLERANCE_PX]
     return None if rivals and abs(rivals[0]) < abs(majority - origin) / 2 else shift
 
 
 def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | None:
-    """The shift on which most chips agree; None where too few do.
+    """Return the shift on which most chips agree; None if too few do.
 
     Parameters
     ----------
     shifts : (n, 2) float
     chips : int
-        How many there are, also without an answer.
+        Number of chips, including those without a match.
 
     Examples
     --------
@@ -273,21 +292,21 @@ def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | No
     >>> agreed(np.array([[3.0, 4.0], [9.0, -20.0], [-30.0, 1.0]]), 10) is None
     True
     """
-    # Some thousand are enough, and all are compared with all.
+    # Subsample: a few thousand are enough, and the comparison is quadratic.
     shifts = shifts[:: 1 + len(shifts) // 3000]
     if not len(shifts):
         return None
-    near: Any = (np.abs(shifts[:, None] - shifts[None]) < _SAME).all(2)
-    best = near[near.sum(1).argmax()]
-    share = best.sum() / len(shifts)
-    if best.sum() < _LEAST or share < _AGREE or best.sum() < 0.05 * chips:
+    agrees: Any = (np.abs(shifts[:, None] - shifts[None]) < _INLIER_TOLERANCE_PX).all(2)
+    inliers = agrees[agrees.sum(1).argmax()]
+    required = max(_MIN_INLIERS, _MIN_FRACTION_OF_MATCHES * len(shifts), _MIN_FRACTION_OF_CHIPS * chips)
+    if inliers.sum() < required:
         return None
-    down, right = np.median(shifts[best], 0)
+    down, right = np.median(shifts[inliers], 0)
     return float(down), float(right)
 
 
 def moved(item: pystac.Item, east: float, north: float, grid: GeoBox) -> pystac.Item:
-    """A copy of an item whose images lie elsewhere.
+    """Return a copy of an item whose georeferencing is shifted.
 
     Parameters
     ----------
@@ -295,7 +314,7 @@ def moved(item: pystac.Item, east: float, north: float, grid: GeoBox) -> pystac.
     east, north : float
         In units of the map of `grid`.
     grid : GeoBox
-        Where the way is measured.
+        The grid on which the shift was measured.
     """
     copy = item.clone()
     if not (east or north):
@@ -304,22 +323,22 @@ def moved(item: pystac.Item, east: float, north: float, grid: GeoBox) -> pystac.
         fields = asset.extra_fields
         if not (fields.get("proj:transform") or item.properties.get("proj:transform")):
             continue
-        own = sensors.file_geobox(item, key)
-        dx, dy = _way(east, north, grid, own)
-        a = own.affine
+        native = sensors.file_geobox(item, key)
+        dx, dy = _reproject_offset(east, north, grid, native)
+        a = native.affine
         fields["proj:transform"] = [a.a, a.b, a.c + dx, a.d, a.e, a.f + dy]
-        fields.setdefault("proj:shape", list(own.shape))
+        fields.setdefault("proj:shape", list(native.shape))
         before = fields.get(_assets.SHIFT) or (0.0, 0.0)
         fields[_assets.SHIFT] = [before[0] + dx, before[1] + dy]
     return copy
 
 
-def _way(east: float, north: float, grid: GeoBox, own: GeoBox) -> tuple[float, float]:
-    """A way on one map as it is on another, in the middle of the first."""
-    if grid.crs == own.crs:
+def _reproject_offset(east: float, north: float, grid: GeoBox, native: GeoBox) -> tuple[float, float]:
+    """Convert an offset at the centre of `grid` to the CRS of `native`."""
+    if grid.crs == native.crs:
         return east, north
     box = grid.boundingbox
     x, y = (box.left + box.right) / 2, (box.bottom + box.top) / 2
-    turn = pyproj.Transformer.from_crs(str(grid.crs), str(own.crs), always_xy=True)
-    (x0, x1), (y0, y1) = turn.transform([x, x + east], [y, y + north])
+    transformer = get_transformer(str(grid.crs), str(native.crs))
+    (x0, x1), (y0, y1) = transformer.transform([x, x + east], [y, y + north])
     return x1 - x0, y1 - y0
