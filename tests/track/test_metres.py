@@ -114,7 +114,7 @@ def test_metres_of_the_map_continue_stores_that_were_begun_with_them(moving: Cal
 
 @pytest.mark.parametrize(("place", "unit"), [("US survey feet", "0.305"), ("Web Mercator at 60 degrees", "0.501")])
 def test_stores_with_wrong_velocities_are_not_continued(moving: Callable[..., Any], place: str, unit: str) -> None:
-    with pytest.raises(GridError, match=rf"one is {unit} m\).* Fix: match anew"):
+    with pytest.raises(GridError, match=rf"one is {unit} m\).* Fix: match again"):
         matched(moving, box_at(*PLACES[place], shape=(80, 96)), lengths="map")
 
 

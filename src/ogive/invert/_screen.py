@@ -110,8 +110,7 @@ def _block(
 
 
 def drop_outlasted(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
-    """Mask in `velocities["vx"]` (N, P) the vectors of baselines over which the surface decorrelates; return the
-    mask."""
+    """Mask in `velocities["vx"]` (N, P) the baselines over which the surface decorrelates; return the mask."""
     vx, vy = velocities["vx"], velocities["vy"]
     dropped = outlasted(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
     if dropped.any():

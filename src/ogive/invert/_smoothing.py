@@ -1,5 +1,4 @@
-"""The error from the chip's smoothing. All pairs share it, so it is left out of their weights and added back in
-full."""
+"""The error from the chip's smoothing: shared by all pairs, so left out of their weights and added back in full."""
 
 from collections.abc import Sequence
 from typing import Any

@@ -28,8 +28,7 @@ _CALENDAR_OFFSETS = {
     **dict.fromkeys(("W", "WEEK", "WEEKS"), "W-MON"),
     **dict.fromkeys(("D", "DAY", "DAYS"), "D"),
 }
-"""Names of calendar periods, and the pandas offsets of their first days. pandas itself reads most names as last
-days."""
+"""Names of calendar periods, and the offsets of their first days; pandas itself reads most as last days."""
 
 
 def windows(
@@ -218,8 +217,7 @@ def _windows_from_offset(
 
 
 def _parse_length(text: str) -> BaseOffset:
-    """Parse a window length. A month lasts to the same day of the next month, not to its first; likewise weeks and
-    years."""
+    """Parse a window length: a month ends on the same day of the next, not on its first; weeks and years alike."""
     step = step_of(text, "length")
     if isinstance(step, pd.offsets.Week):
         return pd.DateOffset(weeks=step.n)

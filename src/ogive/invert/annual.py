@@ -247,8 +247,7 @@ def _fit_robust(
     screened: Screened,
     out: Annual,
 ) -> None:
-    """Fill `out` by the robust fit. `span` is the year of the first knot, then the start and end of the season's
-    fit."""
+    """Fill `out` by the robust fit. `span` holds the year of the first knot, and start and end of the season."""
     times, network = by_time(observations)
     first, begin, end = span
     t = (decimal_year(times) - first) * JULIAN_YEAR

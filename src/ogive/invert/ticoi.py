@@ -211,8 +211,7 @@ def ticoi(
 
 
 def _search_sides(edges: Float) -> tuple[tuple[Float, Any], ...]:
-    """Return the edges with their `searchsorted` sides: a pair overlaps if it starts before the end and ends after the
-    start."""
+    """Return the edges with their `searchsorted` sides: a pair that only touches a window does not overlap it."""
     return (edges[:, 0], "right"), (edges[:, 1], "left")
 
 

@@ -1,8 +1,8 @@
 """Matching kernels: the contract, the registry, and the wrapper for a user's own function.
 
 A kernel turns two windows of a scene pair into displacements. It never sees a date, a coordinate system or a Dask
-array: `track.blocks` cuts the windows, `track` turns pixels into meter/year. A kernel is a frozen dataclass
-of its parameters with a few members (`Kernel`); whatever is in `KERNELS` is run through the contract tests.
+array: `track.blocks` cuts the windows, and `track` turns pixels into meter/year. A kernel is a frozen dataclass of its
+parameters with a few methods (`Kernel`). The contract tests run on every entry of `KERNELS`.
 """
 
 from collections.abc import Callable

@@ -97,8 +97,8 @@ class KernelBase:
     """
 
     reuses_memory: ClassVar[bool] = False
-    """True if blocks should run with the allocator that retains freed memory. That suits arrays of recurring sizes;
-    those of phase correlation fit badly into it, and outgrow `memory`."""
+    """True if blocks should run with the allocator that retains freed memory. Not every kernel gains: the arrays of
+    phase correlation fit badly into it, and outgrow `memory`."""
 
     @property
     def extras(self) -> tuple[str, ...]:
@@ -123,9 +123,6 @@ class KernelBase:
     def prepare_at(self: Kernel, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]) -> Any:
         """Prepare a window whose first pixel is (y, x) = `origin` of its cube; by default the origin is ignored."""
         return self.prepare(image, valid)
-
-    def before_last_pair(self, prepared: Any) -> None:
-        """Take note that a prepared window is about to be matched for the last time; by default do nothing."""
 
     def cells(self: Kernel, window: NDArray[Any]) -> tuple[int, int]:
         """Return the number of rows and columns of output cells in a window (..., h, w)."""

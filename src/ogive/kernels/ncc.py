@@ -47,6 +47,10 @@ class Prepared(NamedTuple):
     fine: Any
     coarse: Any
 
+    def before_last_pair(self) -> None:
+        """Mark the window as needed for only one more pair, so that its tables are freed after that search."""
+        self.search.is_last_pair = True
+
 
 @dataclass(frozen=True)
 class NCC(KernelBase):
@@ -213,11 +217,6 @@ class NCC(KernelBase):
         if self._coarse_factor > 1:
             coarse = self._coarse_kernel.prepare(*reduced(clean, valid, self._coarse_factor))
         return Prepared(Scene(searched[0], searched[1], self._geometry), fine, coarse)
-
-    def before_last_pair(self, prepared: Any) -> None:
-        """Mark a prepared window as used for the last time, so that its tables are freed after the search."""
-        if isinstance(prepared, Prepared):  # a subclass may prepare another type
-            prepared.search.is_last_pair = True
 
     def match(self, first: Prepared, second: Prepared, prior: NDArray[np.float32] | None = None) -> Displacements:
         """Return the displacements of the cells between two prepared windows.

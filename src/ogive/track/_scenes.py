@@ -190,8 +190,7 @@ def _find_positions(names: NDArray[Any], pairs: pd.DataFrame, k: str) -> NDArray
 
 
 def with_earlier(cube: xr.Dataset, pairs: pd.DataFrame) -> NDArray[np.int64]:
-    """Return `earlier_pairs` of located pairs, in their order and after the pairs that the cube lists under
-    `BEFORE`."""
+    """Return `earlier_pairs` of located pairs, in their order, after those that the cube lists as matched."""
     position = {name: number for number, name in enumerate(cube["scene_id"].values)}
     before = [(position[a], position[b]) for a, b in cube.encoding.get(BEFORE, ()) if a in position and b in position]
     return earlier_pairs(table_of(cube), pairs[["i1", "i2"]].to_numpy(np.int64), before)

@@ -129,8 +129,8 @@ def make_pairs(
     """Make all pairs of scenes that follow the rules.
 
     The scenes of a pair overlap and come from different overpasses. A pair is left out if another pair of the same two
-    overpasses covers all of its area. Pairs that mix Landsat collections, or whose baseline is uncertain by more than 1
-    % because an image has no time of day, are kept with a warning.
+    overpasses covers all of its area. Pairs that mix Landsat collections, or whose baseline is uncertain by more than
+    1 % because an image has no time of day, are kept with a warning.
 
     Parameters
     ----------
