@@ -6,17 +6,19 @@ search -> open_cube -> make_pairs -> track -> write -> open_velocity -> correct 
 """
 
 import sys
-from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from .core import _old_names
-from .core._inputs import urls as _urls  # noqa: F401  # from here on no library logs a secret
+from .core._inputs import urls as _urls  # noqa: F401  # installs the log filters that hide secrets
+from .core._runtime.lazy_imports import LazyExports
 
 if TYPE_CHECKING:
     from . import areas, catalog, cluster, learn, validate, view
     from . import errors as errors
+    from . import explore as explore
     from . import flags as flags
+    from . import testing as testing
     from .catalog.itslive import itslive_cubes
     from .clean import correct, filters
     from .clean.align import align
@@ -26,11 +28,14 @@ if TYPE_CHECKING:
     from .core import options as options
     from .core import parameters as parameters
     from .core import provenance as provenance
-    from .cube import masks, open_cube
+    from .core.kinds import Kind, register_kind
+    from .cube import masks, open_cube, open_stack
     from .cube.cover import scene_cover
+    from .cube.windows import map_windows
     from .errors import OgiveError
     from .invert import Screening, invert, season
     from .kernels import NCC, Multipass
+    from .kernels import enhance as enhance
     from .products import export
     from .products.flowline import along, flowline
     from .products.fuse import fuse, regrid
@@ -39,12 +44,14 @@ if TYPE_CHECKING:
     from .run.measure import measure
     from .run.sample import sample
     from .run.update import update
+    from .scenes import aoi as aoi
     from .scenes.local import local_items
     from .scenes.pathrow import query_pathrow
     from .scenes.search import scene_table, search
-    from .store import open_velocity, status, verify, write
+    from .store import open_store, open_velocity, status, verify, write
     from .store._append import append
     from .store.explain import explain
+    from .track import pairs as pairs
     from .track import track
     from .track.pairs import PairRules, make_pairs
     from .track.tile import try_tile
@@ -53,46 +60,49 @@ if TYPE_CHECKING:
 
     __version__: str
 
-_HOMES = {
-    "catalog.itslive": "itslive_cubes",
-    "clean.align": "align",
-    "cube": "open_cube",
-    "cube.cover": "scene_cover",
-    "errors": "OgiveError",
-    "invert": "Screening invert season",
-    "kernels": "Multipass NCC",
-    "products.flowline": "along flowline",
-    "products.fuse": "fuse regrid",
-    "products.mosaic": "mosaic",
-    "products.overview": "overview",
-    "run.measure": "measure",
-    "run.sample": "sample",
-    "run.update": "update",
-    "scenes.local": "local_items",
-    "scenes.pathrow": "query_pathrow",
-    "scenes.search": "scene_table search",
-    "store": "open_velocity status verify write",
-    "store._append": "append",
-    "store.explain": "explain",
-    "track": "track",
-    "track.pairs": "PairRules make_pairs",
-    "track.tile": "try_tile",
-    "validate.diagnose": "why",
-}
-"""Modules, and the public names that each defines: it is loaded when one of them is first used."""
-_HOME = {name: module for module, names in _HOMES.items() for name in names.split()}
+_exports = LazyExports(
+    __name__,
+    {
+        ".catalog.itslive": "itslive_cubes",
+        ".clean.align": "align",
+        ".core.kinds": "Kind register_kind",
+        ".cube": "open_cube open_stack",
+        ".cube.cover": "scene_cover",
+        ".cube.windows": "map_windows",
+        ".errors": "OgiveError",
+        ".invert": "Screening invert season",
+        ".kernels": "Multipass NCC",
+        ".products.flowline": "along flowline",
+        ".products.fuse": "fuse regrid",
+        ".products.mosaic": "mosaic",
+        ".products.overview": "overview",
+        ".run.measure": "measure",
+        ".run.sample": "sample",
+        ".run.update": "update",
+        ".scenes.local": "local_items",
+        ".scenes.pathrow": "query_pathrow",
+        ".scenes.search": "scene_table search",
+        ".store": "open_store open_velocity status verify write",
+        ".store._append": "append",
+        ".store.explain": "explain",
+        ".track": "track",
+        ".track.pairs": "PairRules make_pairs",
+        ".track.tile": "try_tile",
+        ".validate.diagnose": "why",
+    },
+)
 
 
 class _Package(ModuleType):
-    """A module never hides the function of its name: importing `ogive.track` leaves `ogive.track(...)` as it is."""
+    """Package whose submodules never hide a function: `ogive.track(...)` still works after `import ogive.track`."""
 
     def __setattr__(self, name: str, value: Any) -> None:
-        # The import system puts modules here that it has loaded.
-        if not (name in _HOME and isinstance(value, ModuleType)):
+        # The import system assigns each submodule that it loads.
+        if not (name in _exports and isinstance(value, ModuleType)):
             super().__setattr__(name, value)
 
 
-def _version() -> str:
+def _read_version() -> str:
     from importlib.metadata import PackageNotFoundError, version
 
     try:
@@ -101,40 +111,21 @@ def _version() -> str:
         return "0+unknown"
 
 
-def _module(name: str) -> ModuleType:
-    """A module of the package that was not imported by itself: `ogive.errors`, `ogive.masks`."""
-    try:
-        if not name.startswith("__"):
-            return import_module(f".{name}", __name__)
-    except ModuleNotFoundError as error:
-        if error.name != f"{__name__}.{name}":
-            raise
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-if not TYPE_CHECKING:  # a type checker would take every misspelt name for one that is found here
+if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:
-        value: Any
-        if name in _HOME:
-            value = getattr(import_module(f".{_HOME[name]}", __name__), name)
-        elif name == "__version__":
-            value = _version()
-        else:
-            value = _module(name)
-        globals()[name] = value
-        return value
+        if name == "__version__":
+            return globals().setdefault(name, _read_version())
+        return _exports.load(name)
 
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
-
+    __dir__ = _exports.list_names
 
 sys.modules[__name__].__class__ = _Package
 _old_names.register()
 
 __all__ = [
     "NCC",
+    "Kind",
     "Multipass",
     "OgiveError",
     "PairRules",
@@ -158,13 +149,17 @@ __all__ = [
     "learn",
     "local_items",
     "make_pairs",
+    "map_windows",
     "masks",
     "measure",
     "mosaic",
     "open_cube",
+    "open_stack",
+    "open_store",
     "open_velocity",
     "overview",
     "query_pathrow",
+    "register_kind",
     "regrid",
     "sample",
     "scene_cover",
