@@ -186,4 +186,4 @@ def test_bounds_of_a_grown_region(tmp_path):
     for margin in (0.0, 10.0, 5000.0):
         expected = united.buffer(margin).bounds if margin else united.bounds
         for aoi in (region, str(tmp_path / "region.gpkg"), region.union_all(), region.union_all().__geo_interface__):
-            assert _clip.bounds_of(aoi, "EPSG:32632", margin) == pytest.approx(expected, abs=1e-5)
+            assert _clip.aoi_bounds(aoi, "EPSG:32632", margin) == pytest.approx(expected, abs=1e-5)

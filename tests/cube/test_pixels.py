@@ -1,5 +1,7 @@
 """Decoded pixels that blocks of a run share: the right ones, each read once, and no more than there is room for."""
 
+import pickle
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from pathlib import Path
@@ -8,15 +10,19 @@ import numpy as np
 import odc.stac
 import pytest
 import rasterio
+import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
+from xarray.core.indexing import LazilyIndexedArray
 
 from ogive import options
 from ogive.cube._io import cache_policy, tile_cache
 from ogive.cube._io.cache_policy import TileCachePolicy
 from ogive.cube._io.loaders import _minimal_item
 from ogive.cube._io.prefetch import prefetch_assets
+from ogive.cube._io.rasters import OwnReader
 from ogive.cube._io.read import Asset, OdcReader, read
+from ogive.cube._stack import Band, Scene, SceneStack, prefetch
 from ogive.errors import ReadError
 from support.servers import range_server, remote_range_server
 
@@ -185,3 +191,30 @@ def test_what_cannot_be_read_ahead_is_said_by_who_wants_it(tmp_path: Path) -> No
         prefetch_assets([lost], GRID, "cubic", None)
         with pytest.raises(ReadError, match="404"):
             read(OdcReader(), lost, GRID, "cubic")
+
+
+def test_a_prefetched_region_is_decoded_once(asset: Asset, decoded: list[int], tmp_path: Path) -> None:
+    with remote_range_server(tmp_path) as server, cache_policy.run_scope("region", TileCachePolicy(2**28)):
+        scenes = [Scene((Band(Asset(n, f"{server.url}/{n}.tif", GRID), 1, 0),), None, "", None) for n in ("gone", "a")]
+        stack = SceneStack(tuple(scenes), GRID, "image", OwnReader(OdcReader()), "cubic")
+        image = xr.Variable(("time", "y", "x"), LazilyIndexedArray(stack))[1:]
+        prefetch(image[0, :100, :100], ((0, 600), (0, 800)))
+        prefetch(xr.Variable(("y", "x"), np.ones((2, 2))))
+        first = image[0, :100, :100].values
+        # Only the prefetch wants the far corner: the read of the first window has no margins.
+        deadline = time.monotonic() + 60
+        while sum(decoded) < 700 * 900 and time.monotonic() < deadline:
+            time.sleep(0.01)
+        assert sum(decoded) == 700 * 900
+        whole = image[0].values
+        assert sum(decoded) == 700 * 900
+    np.testing.assert_array_equal(whole, OdcReader().read(asset, GRID, "cubic"))
+    np.testing.assert_array_equal(first, whole[:100, :100])
+
+
+def test_a_policy_pickled_by_a_release_loads() -> None:
+    pickled = (
+        b"cogive.cube._memory\nKept\n)\x81(Vmost\nI500\nVside\nI3\nVmargins\n((I0\nI1\nt(I2\nI3\ntt"
+        b"Vahead\nI00\nVis_awaited\nI01\nVshared\nI40\ndb."
+    )
+    assert pickle.loads(pickled) == TileCachePolicy(500, 3, ((0, 1), (2, 3)), True, 40)

@@ -38,7 +38,7 @@ def band_name(item: pystac.Item, band: Bands) -> str:
 
 
 def _common_name(item: pystac.Item, key: str) -> str:
-    for name, keys in sensors._bands(item).items():
+    for name, keys in sensors.band_keys(item).items():
         if key in keys:
             return name
     asset, number = _assets.split(item, key)

@@ -95,7 +95,7 @@ def _exceeds_180(bounds: Any, crs: Any) -> bool:
     return bool(pyproj.CRS.from_user_input(crs).is_geographic and bounds is not None and np.abs(bounds).max() > 180)
 
 
-def bounds_of(aoi: Any, crs: Any, margin: float = 0.0) -> Box:
+def aoi_bounds(aoi: Any, crs: Any, margin: float = 0.0) -> Box:
     """Return the bounds of an area of interest in another coordinate system, grown by a margin.
 
     The outlines of a file or a table are not united for these four numbers: for a region that takes minutes.

@@ -15,7 +15,7 @@ from odc.geo.geobox import GeoBox
 from ..core import ground
 from ..errors import GridError, ParameterError
 from ..scenes import sensors
-from ._clip import bounds_of
+from ._clip import aoi_bounds
 from ._io.rasters import OwnFile
 from ._stack import Scene
 
@@ -55,7 +55,7 @@ def choose_grid(
             raise GridError("scenes", rule="must share an area when no AOI is given", fix="pass aoi=")
     else:
         margin = ground.on_map(buffer, reference) if buffer else 0.0
-        left, bottom, right, top = bounds_of(aoi, reference.crs, margin)
+        left, bottom, right, top = aoi_bounds(aoi, reference.crs, margin)
         (west, south), (east, north) = boxes[:, :2].min(0), boxes[:, 2:].max(0)
         # An AOI outside all scenes is refused by check_overlap.
         if left < east and right > west and bottom < north and top > south:

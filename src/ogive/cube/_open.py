@@ -4,6 +4,7 @@ import logging
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -17,7 +18,7 @@ from xarray.core import indexing
 from ..core import grid as grids
 from ..core import ground
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import check_href, is_web, understood
+from ..core._inputs.untrusted import understood
 from ..core._runtime.progress import counted
 from ..core._runtime.unreadable import note
 from ..errors import ItemError, ParameterError, ReadError, SearchError, enough_memory
@@ -30,7 +31,7 @@ from ..scenes.search import SEARCHED
 from . import quality
 from ._bands import band_attributes
 from ._grid import check_overlap, choose_grid
-from ._io.assets import Reader
+from ._io.assets import Reader, check_asset_href
 from ._io.backscatter import ATTRIBUTES, radar_asset
 from ._io.loaders import READERS, Loader, with_overviews
 from ._io.rasters import OwnReader, adapt_to_grid, asset_of
@@ -109,7 +110,7 @@ def open_cube(
     # 1. List the files of each scene, and choose the grid.
     band = _normalize_bands(band)
     band_names = band if isinstance(band, tuple) else ()
-    dated = ((acquisition_time(item), item) for item in with_band(_acquisitions.matchable(items), band))
+    dated = ((_acquisition_time(item), item) for item in with_band(_acquisitions.matchable(items), band))
     ordered = [item for _, item in sorted(dated, key=lambda t: (t[0], str(t[1].id)))]
     if not ordered:
         raise SearchError("items", rule="must hold at least one scene", value=0, fix="widen the search")
@@ -198,14 +199,19 @@ def _usable_fraction(scene: xr.Dataset) -> float:
     return float(good.mean())
 
 
-def acquisition_time(item: pystac.Item) -> np.datetime64:
+def _acquisition_time(item: pystac.Item) -> np.datetime64:
     """Return an item's time in UTC, or the start of its time range."""
     with understood(f"item {item.id!r:.80}"):
         stamp = item.datetime or item.common_metadata.start_datetime
         if stamp is None:
             raise ItemError(f"item {item.id}", rule="needs a datetime", fix="leave the item out")
-        utc = pd.Timestamp(stamp)
-        return (utc.tz_convert("UTC").tz_localize(None) if utc.tzinfo else utc).as_unit("ns").to_datetime64()
+        return to_datetime64(stamp)
+
+
+def to_datetime64(time: datetime) -> np.datetime64:
+    """Convert a time to UTC without a zone, as the time coordinate holds it."""
+    stamp = pd.Timestamp(time)
+    return (stamp.tz_convert("UTC").tz_localize(None) if stamp.tzinfo else stamp).as_unit("ns").to_datetime64()
 
 
 def _normalize_bands(band: Any) -> str | tuple[str, ...] | Mapping[str, str] | None:
@@ -247,15 +253,6 @@ def _checked_href(item: pystac.Item, key: str) -> str:
     return check_asset_href(item, key, _acquisitions.address(item, key))
 
 
-def check_asset_href(item: pystac.Item, key: str, href: str) -> str:
-    """Return an asset's address, unless it is no plain file or a remote item points to a local one."""
-    what = f"item {item.id!r}, asset {key!r}"
-    self_href = item.get_self_href()
-    if self_href and is_web(self_href) and not is_web(check_href(href, what)):
-        raise ItemError(what, rule="names a file of this machine, and comes from elsewhere", value=href)
-    return check_href(href, what)
-
-
 def _adapt_scenes(scenes: tuple[Scene, ...], grid: GeoBox) -> tuple[tuple[Scene, ...], list[bool]]:
     """Return the scenes to read for a grid, and for each whether it is resampled."""
     adapted, resampled = [], []
@@ -277,7 +274,7 @@ def _scene_coordinates(items: list[pystac.Item]) -> dict[str, Any]:
             )
     columns = {k: [row[k] for row in rows] for k in rows[0]}
     return {
-        "time": ("time", np.array([acquisition_time(item) for item in items])),
+        "time": ("time", np.array([_acquisition_time(item) for item in items])),
         **{k: ("time", np.array(v, np.float64 if isinstance(v[0], float) else object)) for k, v in columns.items()},
     }
 

@@ -108,21 +108,19 @@ class SceneStack(BackendArray):
         if 0 in shape:
             return np.empty(shape, self.dtype)
         window = self._bounding_window(selection)
-        if cache_policy.current_policy().ahead:  # TRANSITION
-            self.prefetch(key)
-            return np.broadcast_to(self.dtype.type(0), shape)
         # The usual request is a full window of one scene, where a copy would take as long as the read.
         is_full = window.shape == (rows.size, columns.size)
         if is_full and times.size == bands.size == 1:
-            return self._read_window(self.scenes[times[0]], bands[0], window).reshape(shape)
+            return self._window(self.scenes[times[0]], bands[0], window).reshape(shape)
         out = np.empty((times.size, bands.size, rows.size, columns.size), self.dtype)
         for k, time in enumerate(times):
             for m, band in enumerate(bands):
-                values = self._read_window(self.scenes[time], band, window)
+                values = self._window(self.scenes[time], band, window)
                 out[k, m] = values if is_full else values[np.ix_(rows - rows.min(), columns - columns.min())]
         return out.reshape(shape)
 
-    def _read_window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
+    def _window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
+        """Read and decode one band of a scene, or its mask, on any window."""
         if self.kind == "mask":
             if scene.mask is None:
                 return np.zeros(window.shape, np.uint8)

@@ -4,11 +4,13 @@ from dataclasses import dataclass
 from typing import Protocol
 
 import numpy as np
+import pystac
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...core._affine import joined, placed
-from ...errors import GridError
+from ...core._inputs.untrusted import check_href, is_web
+from ...errors import GridError, ItemError
 
 
 @dataclass(frozen=True)
@@ -80,3 +82,12 @@ def touches(scene: GeoBox, window: GeoBox) -> bool:
         if 0 <= row <= scene.height and 0 <= column <= scene.width:
             return True
     return bool(scene.extent.to_crs(str(window.crs)).intersects(window.pad(2).extent))
+
+
+def check_asset_href(item: pystac.Item, key: str, href: str) -> str:
+    """Return an asset's address, unless it is no plain file or a remote item points to a local one."""
+    what = f"item {item.id!r}, asset {key!r}"
+    self_href = item.get_self_href()
+    if self_href and is_web(self_href) and not is_web(check_href(href, what)):
+        raise ItemError(what, rule="names a file of this machine, and comes from elsewhere", value=href)
+    return check_href(href, what)

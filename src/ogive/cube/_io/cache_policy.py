@@ -45,22 +45,11 @@ class TileCachePolicy:
     margins: Margins = NO_MARGINS
     is_awaited: bool = False
     shared_border_px: int | None = None
-    ahead: bool = False  # TRANSITION
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Restore a pickle, also one with the field names of earlier releases."""
         renamed = {_OLD_FIELDS.get(name, name): value for name, value in state.items()}
         vars(self).update({name: value for name, value in renamed.items() if name in self.__dataclass_fields__})
-
-    @property  # TRANSITION
-    def most(self) -> int:
-        """Old name."""
-        return self.max_bytes
-
-    @property  # TRANSITION
-    def side(self) -> int:
-        """Old name."""
-        return self.region_side_blocks
 
 
 Kept = TileCachePolicy
@@ -121,22 +110,3 @@ def mark_fresh(address: str) -> None:
 def mark_stale(address: str) -> None:
     """Make the next read of a file bypass GDAL's cache."""
     _fresh.pop(address, None)
-
-
-# TRANSITION
-of_run = run_scope
-
-
-def kept() -> tuple[str, TileCachePolicy]:
-    """Old name."""
-    return _run.get(), _policy.get()
-
-
-@contextmanager
-def around(margins: Margins, *, ahead: bool = False, shared: int | None = None) -> Iterator[None]:
-    """Old name."""
-    token = _policy.set(replace(_policy.get(), margins=margins, ahead=ahead, shared_border_px=shared))
-    try:
-        yield
-    finally:
-        _policy.reset(token)

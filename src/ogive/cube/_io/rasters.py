@@ -118,7 +118,7 @@ class OwnFile(Asset):
             return self._read_on_window(source, GeoBox(source.shape, transform, tile.geobox.crs), window, resampling)
 
     def _read_on_window(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        offset = _offset(grid, window)
+        offset = window_offset(grid, window)
         if offset is None:
             return self._resample(source, grid, window, resampling)
         # The pixels coincide: paste the overlap.
@@ -311,7 +311,7 @@ def warp(
             return np.asarray(vrt.read(1), np.float32)
 
 
-def _offset(grid: GeoBox, window: GeoBox) -> tuple[int, int] | None:
+def window_offset(grid: GeoBox, window: GeoBox) -> tuple[int, int] | None:
     """Return the row and column of a window's corner in a file; None unless their pixels coincide."""
     if grid.crs != window.crs:
         return None
