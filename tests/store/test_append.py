@@ -18,7 +18,7 @@ from ogive import grid, store
 from ogive.core._storage import lock, storage_of
 from ogive.core._storage._ledger import Books
 from ogive.errors import ParameterError, StoreError
-from ogive.store._append_state import coming
+from ogive.store._append_state import pending_plan
 from ogive.testing.fakes.stores import COMPUTED, contents, velocity_of_pairs
 from support import programs
 from support.buckets import bucket_server
@@ -155,7 +155,7 @@ def test_what_does_not_continue_the_store_is_refused(path, change, message) -> N
     with pytest.raises(StoreError, match=message):
         append(change(velocity_of_pairs(OLD, ALL)), path)
     assert contents(path) == before
-    assert coming(Books(storage_of(path))) is None
+    assert pending_plan(Books(storage_of(path))) is None
 
 
 def test_words_may_be_corrected_and_those_of_the_store_stay(path) -> None:

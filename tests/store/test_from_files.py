@@ -134,9 +134,9 @@ def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:
     numbers = np.random.default_rng(0).uniform(0, 99, (7, 9))
     types = {"vx": "f4", "flag": "u2", "interp_mask": "u1", "count": "i8", "mean": "f8"}
     ds = xr.Dataset({name: (("y", "x"), numbers.astype(dtype)) for name, dtype in types.items()})
-    root = json.loads(_template.template(ds.chunk(y=4, x=5))["zarr.json"])
+    root = json.loads(_template.build_template(ds.chunk(y=4, x=5))["zarr.json"])
     arrays = root["consolidated_metadata"]["metadata"]
     for span in ({"y": [0, 4], "x": [0, 5]}, {"y": [4, 7], "x": [5, 9]}):
         values = {name: ds[name].values[slice(*span["y"]), slice(*span["x"])] for name in types}
-        assert all(_template._as_one_chunk(arrays[name], block, span) for name, block in values.items())
-        assert _template.encoded(root, values, span) == _template._encoded_by_zarr(root, values, span)
+        assert all(_template._encode_one_chunk(arrays[name], block, span) for name, block in values.items())
+        assert _template.encoded(root, values, span) == _template._encode_with_zarr(root, values, span)

@@ -14,7 +14,7 @@ from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.core._storage import ledger
 from ogive.errors import StoreError
 from ogive.invert import METHODS
-from ogive.store._identity.metadata import contradiction
+from ogive.store._identity.metadata import find_conflict
 from support import GOLDEN
 
 SCHEMAS = sorted(GOLDEN.glob("schema-*.zip"))
@@ -61,11 +61,11 @@ def test_its_numbers_mean_what_they_mean_today(folder: Path) -> None:
         assert len(today.keys() & found.variables.keys()) > 10
         today = {**today, **{name: place.attrs for name, place in grid.georeference(grid.geobox_of(found)).items()}}
         for name in today.keys() & found.variables.keys():
-            assert contradiction(today[name], found[name].attrs) == "", name
+            assert find_conflict(today[name], found[name].attrs) == "", name
     # Schema 2 has a unit that no library knows.
     is_old = folder.joinpath("series.zarr", "zarr.json").read_text().count('"schema_version": 2')
     assert (found["v_phase"].attrs["units"] != of_series["v_phase"]["units"]) == bool(is_old)
-    assert contradiction({"units": "day"}, {"units": "meter"})
+    assert find_conflict({"units": "day"}, {"units": "meter"})
 
 
 def test_what_follows_works_on_it(folder: Path) -> None:

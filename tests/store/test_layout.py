@@ -52,7 +52,7 @@ def test_every_object_that_xarray_asks_for_is_there(tmp_path: Path) -> None:
 def test_a_store_that_was_begun_earlier_keeps_its_layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "v.zarr"
     with monkeypatch.context() as earlier:
-        earlier.setattr(_resume.Job.__init__, "__defaults__", (2,))
+        earlier.setattr(_resume.WriteRequest.__init__, "__defaults__", (2,))
         og.write(velocity_of_pairs(0, 6), path, progress=False)
     assert schema(path) == 2
     og.write(velocity_of_pairs(0, 6), path, progress=False)  # the same: nothing to do

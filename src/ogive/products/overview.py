@@ -1,10 +1,12 @@
-"""`overview`: a store once more, coarse, with one map per chunk: what a screen can show, at the speed of a slider.
+"""`overview`: a coarse copy of a store with one map per chunk, so that a screen can show any date at once.
 
-A cell of the overview is a square of source pixels. Its components are means over the valid pixels, because a mean is
-what a coarser sensor would have seen, and single pixels would carry their noise into the picture; it is valid where at
-least half of its pixels are, so that the picture never claims more ice than was measured. Other cells have the reason
-that most of their pixels have. Errors are means of the errors: those of *one* pixel, an upper bound for the mean,
-because neighbours share the pixels of their chips.
+A cell of the overview is a square of source pixels. Its values are means over the valid pixels, because a coarser
+sensor would have seen a mean, and single pixels would carry their noise into the picture. A cell is valid if at least
+half of its pixels are, so that the picture never claims more ice than was measured; other cells get the most frequent
+reason of their pixels. Errors are averaged too. They remain those of *one* pixel, an upper bound for the error of the
+mean, because neighbours share the pixels of their chips.
+
+The variables are those that the source's `Kind` lists. Overviews of registered kinds have no `flag`.
 """
 
 from pathlib import Path
@@ -17,70 +19,68 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
-from ..core import grid, provenance
+from ..core import grid, kinds, provenance
 from ..core._datasets import standard_input
 from ..core._jit.cache import njit
 from ..core._storage import opened, storage_of
 from ..core._storage._ledger import Books, is_store
 from ..core._storage.objects import is_url
-from ..core._velocity.median_map import time_dimension
+from ..core.blocks import get_output, pick
 from ..errors import ParameterError, StoreError
-from ..store import fingerprint, open_velocity, write
-from ..track.blocks import _get, pick
+from ..store import fingerprint, open_store, write
 
 if TYPE_CHECKING:
     import icechunk
 
-KIND = "overview"
+KIND = kinds.OVERVIEW.name
 """The attribute `kind` of an overview."""
-_VARIABLES = ("vx", "vy", "v_error", "vx_error_px", "vy_error_px", "count")
-"""What a screen shows, where the source has it; speed is the norm of the components."""
-_PIXELS = 512
-_pick = _get
-"""Its name in tasks that earlier releases have pickled."""
 SMALL = 10**7
-"""Vectors that are read in a second."""
-_BLOCK_BYTES = 160 * 2**20
-"""Above it, a map is made of several chunks."""
+"""The number of vectors that are read in a second."""
+_DEFAULT_SIDE_CELLS = 512
+_MAX_BLOCK_BYTES = 160 * 2**20
+"""Larger maps are split into several chunks."""
+_pick = get_output
+"""Its name in tasks that earlier releases have pickled."""
 
 
 def overview(
     source: "str | Path | xr.Dataset | icechunk.Repository",
     path: str | Path | None = None,
     *,
-    pixels: int = _PIXELS,
+    pixels: int = _DEFAULT_SIDE_CELLS,
     client: Any = None,
     progress: bool = True,
     workers: int | None = None,
 ) -> str | Path:
-    """Write a coarse copy of a velocity or series store, in which one date is one read.
+    """Write a coarse copy of a store, in which one date is one read.
 
-    Components are means over the valid pixels of a cell, valid where at least half of them are; `valid_share` says
-    how many. Interrupted, it goes on; finished and up to date, nothing is done; of another state of the source, it is
-    made anew. The source is read once, block by block.
+    Values are means over the valid pixels of a cell, if at least half of them are valid; `valid_share` is that
+    fraction. An interrupted overview is resumed, an up-to-date one is left alone, and one of a source that has changed
+    is rebuilt. The source is read once, block by block.
 
     Parameters
     ----------
     source : path, URL, xr.Dataset or icechunk.Repository
-        A store, a velocity of others that `open_velocity` understands, or an open and lazy one.
+        A velocity, a series or a mosaic, as `open_velocity` takes or returns it, or a result whose `Kind` has
+        `overview_variables`.
     path : path or URL, optional
-        Default: beside the store, `series.overview.zarr` of `series.zarr`.
+        Default: next to the store, `series.overview.zarr` for `series.zarr`.
     pixels : int
-        Cells along the longer side, at most.
+        Maximum number of cells along the longer side.
     client, progress, workers
         As in `ogive.write`.
 
     Returns
     -------
     Path or str
-        The overview; `ogive.open_velocity` opens it.
+        The overview; `ogive.open_store` opens it.
 
     Raises
     ------
     ParameterError
-        `pixels` is below 16, or there is no path for a source that has none.
+        `pixels` is below 16, the source has no maps to average, or neither it nor the call has a path.
     StoreError
-        Something that is no overview lies at the path, or the source cannot be opened.
+        The path holds something other than an overview, or the source cannot be opened.
 
     Examples
     --------
@@ -88,26 +88,27 @@ def overview(
     >>> from ogive.testing.fakes.stores import lazy_velocity
     >>> velocity = lazy_velocity((2, 40, 48)).assign(vy=lambda ds: ds["vx"])
     >>> with tempfile.TemporaryDirectory() as folder:
-    ...     coarse = open_velocity(overview(velocity, f"{folder}/overview.zarr", pixels=24, progress=False)).load()
+    ...     coarse = open_store(overview(velocity, f"{folder}/overview.zarr", pixels=24, progress=False)).load()
     >>> dict(coarse.sizes), float(coarse["x"][1] - coarse["x"][0])
     ({'mid_date': 2, 'y': 20, 'x': 24}, 160.0)
     """
     if pixels < 16:
         raise ParameterError("pixels", rule="must be at least 16", value=pixels)
     target = beside(source) if path is None else path
-    earlier = _attributes(target)
-    if earlier is not None and earlier.get("kind") != KIND:
+    stored_attrs = _read_attributes(target)
+    exists = stored_attrs is not None
+    if stored_attrs is not None and stored_attrs.get("kind") != KIND:
         raise StoreError(str(target), rule="is a store, but no overview", fix="choose another path")
-    velocity = source if isinstance(source, xr.Dataset) else open_velocity(source)
-    lazy = coarse(velocity, _factor(velocity, pixels)).assign_attrs(overview_of=state(source))
-    write(lazy, target, client=client, progress=progress, workers=workers, overwrite=earlier is not None, resume=True)
+    ds = source if isinstance(source, xr.Dataset) else open_store(source)
+    lazy = coarse(ds, _choose_factor(ds, pixels)).assign_attrs(overview_of=state(source))
+    write(lazy, target, client=client, progress=progress, workers=workers, overwrite=exists, resume=True)
     return target
 
 
 def open_overview(
     source: "str | Path | xr.Dataset | icechunk.Repository", path: str | Path | None = None
 ) -> xr.Dataset | None:
-    """The overview of a source, lazily; None where there is none, or one that is unfinished or of another state.
+    """Open the overview of a source lazily; return None if it is missing, unfinished or out of date.
 
     Parameters
     ----------
@@ -115,36 +116,38 @@ def open_overview(
         As in `overview`.
     """
     target = beside(source) if path is None else path
-    attributes = _attributes(target) or {}
-    if attributes.get("kind") != KIND or attributes.get("overview_of") != state(source):
+    attrs = _read_attributes(target) or {}
+    if attrs.get("kind") != KIND or attrs.get("overview_of") != state(source):
         return None
     try:
-        return open_velocity(target)
+        return open_store(target)
     except StoreError:  # unfinished
         return None
 
 
 def quick(source: Any, path: str | Path | None = None) -> xr.Dataset | None:
-    """Maps that can be looked through at once: the overview, or the source itself in memory where that is small.
+    """Return dated maps that can be browsed at once: the overview, or one computed in memory if the source is small.
 
-    None where it is not: `overview` makes them.
+    For a large source without an overview, return None.
     """
     is_open = isinstance(source, xr.Dataset)
     maps = None if is_open and path is None else open_overview(source, path)
     if maps is None:
-        velocity = source if is_open else open_velocity(source)
-        if velocity["vx"].size <= SMALL:
-            maps = coarse(velocity, _factor(velocity, _PIXELS)).compute()
+        ds = source if is_open else open_store(source)
+        if (first_map := ds[_required_maps(ds)[0]]).ndim < 3:
+            raise ParameterError("source", rule="must have maps along time", fix="pass a velocity or a series")
+        if first_map.size <= SMALL:
+            maps = coarse(ds, _choose_factor(ds, _DEFAULT_SIDE_CELLS)).compute()
     return maps
 
 
 def beside(source: Any) -> str | Path:
-    """Where the overview of a store lies.
+    """Return the default path of a store's overview.
 
     Raises
     ------
     ParameterError
-        The source has no place of its own.
+        The source has no path.
 
     Examples
     --------
@@ -154,24 +157,24 @@ def beside(source: Any) -> str | Path:
     if not isinstance(source, str | Path):
         raise ParameterError("path", rule="must be given for a source that has none", fix="overview(ds, 'my.zarr')")
     text = str(source).rstrip("/")
-    head, slash, name = text.rpartition("/")
-    place = f"{head}{slash}{name.rpartition('.')[0] or name}.overview.zarr"
-    return place if is_url(text) or isinstance(source, str) else Path(place)
+    folder, slash, name = text.rpartition("/")
+    path = f"{folder}{slash}{name.rpartition('.')[0] or name}.overview.zarr"
+    return path if is_url(text) or isinstance(source, str) else Path(path)
 
 
 def state(source: Any) -> str:
-    """What an overview was made of: the fingerprint in the ledger of a store, or that of a dataset."""
+    """Identify the contents of a source: return the fingerprint in a store's ledger, or that of a dataset."""
     if not isinstance(source, xr.Dataset):
         is_path = isinstance(source, str | Path)
         # A store that was copied without its ledger is a file like any other.
         if not is_path or (is_store(storage_of(source)) and Books(storage_of(source)).plan() is not None):
             return opened(source)[1].fingerprint
-        source = open_velocity(source)
+        source = open_store(source)
     return fingerprint(source)
 
 
-def _attributes(path: str | Path) -> dict[str, Any] | None:
-    """Attributes of the store there, None where there is none."""
+def _read_attributes(path: str | Path) -> dict[str, Any] | None:
+    """Read the global attributes of a store; None if the path is free."""
     target = storage_of(path)
     if not is_store(target):
         if target.exists():
@@ -180,30 +183,51 @@ def _attributes(path: str | Path) -> dict[str, Any] | None:
     return dict(opened(path)[1].metadata["attributes"])
 
 
-def _factor(velocity: xr.Dataset, pixels: int) -> int:
-    """Pixels along a cell: one that divides the blocks, if there is one below twice the least possible."""
-    sizes = velocity["vx"].sizes
-    least = max(1, -(-max(sizes["y"], sizes["x"]) // pixels))
-    chunks = velocity["vx"].variable.chunksizes
-    blocks = [chunks[d][0] for d in ("y", "x") if d in chunks and chunks[d][0] < sizes[d]]
-    return next((f for f in range(least, 2 * least) if not any(b % f for b in blocks)), least)
+def _overview_kind(ds: xr.Dataset) -> kinds.Kind:
+    """Return the kind that lists the variables to average; a dataset whose kind lists none is taken for a velocity."""
+    kind = kinds.kind_of(ds)
+    return kind if kind.overview_variables else kinds.VELOCITY
+
+
+def _required_maps(ds: xr.Dataset) -> tuple[str, ...]:
+    """Return the variables that must be finite in a valid pixel; refuse a dataset that lacks them."""
+    kind = _overview_kind(ds)
+    names = kinds.COMPONENTS if kinds.is_built_in(kind) else kind.overview_variables[:1]
+    if not all(name in ds.data_vars and {"y", "x"} <= set(ds[name].dims) and ds[name].ndim <= 3 for name in names):
+        raise ParameterError(
+            "source",
+            rule=f"must have {' and '.join(names)} on (y, x) or (time, y, x)",
+            value=f"variables {', '.join(map(str, ds.data_vars))}",
+            fix="pass a velocity, or name the maps to average in the overview_variables of a registered Kind",
+        )
+    return names
+
+
+def _choose_factor(ds: xr.Dataset, max_cells: int) -> int:
+    """Choose the pixels along a cell: a divisor of the blocks, if there is one below twice the minimum."""
+    variable = ds[_required_maps(ds)[0]].variable
+    sizes, chunks = variable.sizes, variable.chunksizes
+    minimum = max(1, -(-max(sizes["y"], sizes["x"]) // max_cells))
+    blocks = [chunks[dim][0] for dim in ("y", "x") if dim in chunks and chunks[dim][0] < sizes[dim]]
+    return next((n for n in range(minimum, 2 * minimum) if not any(block % n for block in blocks)), minimum)
 
 
 @standard_input(north_up=True)
 def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
-    """A velocity or a series in cells of `factor` pixels, lazily where it is lazy; incomplete cells at the rim stay.
+    """Average a dataset over cells of `factor` pixels, lazily if it is lazy; incomplete cells at the edge are kept.
 
     Parameters
     ----------
     velocity : xr.Dataset
-        With `vx`, `vy` along (mid_date or time, y, x).
+        With `vx` and `vy`, or the `overview_variables` of its kind, on (mid_date or time, y, x) or (y, x).
     factor : int
         Pixels along a cell.
 
     Returns
     -------
     xr.Dataset
-        `vx`, `vy`, errors and `count` as far as they are there, `valid_share` float32, `flag`.
+        The variables of the kind that have the dimensions of the first, and `valid_share`, all float32. For a velocity,
+        these are `vx`, `vy`, errors and `count`, and it also gets `flag`.
 
     Examples
     --------
@@ -212,74 +236,94 @@ def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     >>> dict(cells.sizes), list(cells.data_vars)[:4]
     ({'mid_date': 100, 'y': 3, 'x': 3}, ['vx', 'vy', 'flag', 'valid_share'])
     """
-    time = time_dimension(velocity)
-    if time is None or not {"vx", "vy"} <= set(velocity.data_vars):
-        raise ParameterError("source", rule="must have vx and vy along time", fix="use ogive.open_velocity")
-    dims = (time, "y", "x")
-    names = [n for n in _VARIABLES if n in velocity and set(velocity[n].dims) == set(dims)]
-    inputs = [velocity[n].transpose(*dims) for n in [*names, *(["flag"] if "flag" in velocity else [])]]
-    # 1. The maps, lazily where they are lazy.
+    kind, required = _overview_kind(velocity), _required_maps(velocity)
+    time = [dim for dim in velocity[required[0]].dims if dim not in ("y", "x")]
+    dims = (*time, "y", "x")
+    names = [name for name in kind.overview_variables if name in velocity and set(velocity[name].dims) == set(dims)]
+    # 1. The maps.
+    inputs = _select_inputs(velocity, kind, names, dims)
+    values: dict[str, Any]
     if inputs[0].chunks is None:
-        values: dict[str, Any] = _cells(*(a.values for a in inputs), names=names, factor=factor)
+        values = _cells(*(variable.values for variable in inputs), names=names, factor=factor, required=required)
     else:
-        values = _lazy(inputs, names, factor)
-    attrs = {n: velocity[n].attrs for n in names} | {
+        values = _lazy_cells(inputs, names, factor, required)
+    if not kinds.is_built_in(kind):
+        del values["flag"]
+    attrs = {name: velocity[name].attrs for name in names} | {
         "flag": flags.attributes(),
         "valid_share": {"units": "1", "long_name": "share of the pixels of the cell that are valid"},
     }
-    # 2. Their grid, incomplete cells included.
-    own = grid.geobox_of(velocity)
-    height, width = (-(-int(n) // factor) * factor for n in own.shape)
-    cells = grid.coarsen(GeoBox((height, width), own.affine, own.crs), factor)
-    out = xr.Dataset(
-        {n: (dims, a, {**attrs[n], "grid_mapping": "mapping"}) for n, a in values.items()}, grid.georeference(cells)
-    )
-    # 3. What belongs to the dates.
-    along = {
-        n: v.compute()
-        for n, v in velocity.variables.items()
-        # The names of images are lazy where reading them takes long.
-        if {time} <= set(v.dims) <= {time, "bnds"} and (v.chunks is None or v.dtype != object)
+    maps = {n: (dims, data if time else data[0], {**attrs[n], "grid_mapping": "mapping"}) for n, data in values.items()}
+    # 2. Their grid, including incomplete cells.
+    geobox = grid.geobox_of(velocity)
+    height, width = (-(-int(size) // factor) * factor for size in geobox.shape)
+    out = xr.Dataset(maps, grid.georeference(grid.coarsen(GeoBox((height, width), geobox.affine, geobox.crs), factor)))
+    # 3. The variables of each date.
+    per_date = {
+        name: variable.compute()
+        for name, variable in velocity.variables.items()
+        # The names of images are lazy if reading them takes long.
+        if time and {*time} <= set(variable.dims) <= {*time, "bnds"}
+        if variable.chunks is None or variable.dtype != object
     }
-    out = out.assign(along).set_coords([n for n in along if n in velocity.coords])
+    if not kinds.is_built_in(kind):
+        per_date.pop("flag", None)  # its table is not that of overviews
+    out = out.assign(per_date).set_coords([name for name in per_date if name in velocity.coords])
     out.attrs = {**velocity.attrs, "kind": KIND, "schema_version": grid.SCHEMA_VERSION, "overview_factor": factor}
+    out.attrs.pop(kinds.DEFINITION, None)
     return provenance.record(out, "overview", factor=factor)
 
 
-def _lazy(inputs: list[xr.DataArray], names: list[str], factor: int) -> dict[str, da.Array]:
-    """Coarse blocks of blocks, merged to whole maps as far as memory allows."""
-    chunks = inputs[0].variable.chunksizes
-    whole = {d: -(-c[0] // factor) * factor if len(c) > 1 else c for d, c in chunks.items() if d in ("y", "x")}
-    arrays = [a.chunk({**chunks, **whole}).data for a in inputs]
+def _select_inputs(ds: xr.Dataset, kind: kinds.Kind, names: list[str], dims: tuple[Any, ...]) -> list[xr.Variable]:
+    """Return the arguments of `_cells`, each on (time, y, x); a flag of another table blanks the first map instead."""
+    inputs = [ds[name] for name in names]
+    if "flag" in ds and kinds.is_built_in(kind):
+        inputs.append(ds["flag"])
+    elif "flag" in ds:
+        inputs[0] = inputs[0].where((ds["flag"] | kind.warning_bits) == kind.warning_bits)
+    variables = [array.variable.transpose(*dims) for array in inputs]
+    return variables if len(dims) == 3 else [xr.Variable(("time", *dims), v.data[None]) for v in variables]
+
+
+def _lazy_cells(
+    inputs: list[xr.Variable], names: list[str], factor: int, required: tuple[str, ...]
+) -> dict[str, da.Array]:
+    """Average block by block, and merge the results to whole maps as far as memory allows."""
+    chunks = inputs[0].chunksizes
+    whole_cells = {
+        dim: -(-c[0] // factor) * factor if len(c) > 1 else c for dim, c in chunks.items() if dim in ("y", "x")
+    }
+    arrays = [variable.chunk({**chunks, **whole_cells}).data for variable in inputs]
     operands = [part for array in arrays for part in (array, "tyx")]
-    small = {axis: tuple(-(-n // factor) for n in arrays[0].chunks[i]) for i, axis in ((1, "y"), (2, "x"))}
+    coarse_chunks = {axis: tuple(-(-n // factor) for n in arrays[0].chunks[i]) for i, axis in ((1, "y"), (2, "x"))}
     cells = da.blockwise(
         _cells,
         "tyx",
         *operands,
         names=names,
         factor=factor,
-        adjust_chunks=small,
+        required=required,
+        adjust_chunks=coarse_chunks,
         dtype=object,
         meta=np.empty((0, 0, 0), object),
         concatenate=True,
     )
-    types = {**dict.fromkeys(names, np.float32), "flag": np.uint16, "valid_share": np.float32}
-    tiles = _tiles(cells.chunks, sum(np.dtype(dtype).itemsize for dtype in types.values()))
-    return {name: pick(cells, name, dtype).rechunk(tiles, method="tasks") for name, dtype in types.items()}
+    dtypes = {**dict.fromkeys(names, np.float32), "flag": np.uint16, "valid_share": np.float32}
+    shape = _block_shape(cells.chunks, sum(np.dtype(dtype).itemsize for dtype in dtypes.values()))
+    return {name: pick(cells, name, dtype).rechunk(shape, method="tasks") for name, dtype in dtypes.items()}
 
 
-def _tiles(chunks: tuple[tuple[int, ...], ...], item: int) -> tuple[int, int, int]:
-    """Sizes of the blocks of an overview: whole maps, or as few blocks as one can hold in memory.
+def _block_shape(chunks: tuple[tuple[int, ...], ...], cell_bytes: int) -> tuple[int, int, int]:
+    """Return the shape of an overview's blocks: whole maps, or as few blocks as memory allows.
 
     Examples
     --------
-    >>> _tiles(((100,), (64,) * 8, (64,) * 8), 10), _tiles(((100,), (64,) * 8, (64,) * 8), 22)
-    ((100, 512, 256), (100, 256, 256))
+    >>> [_block_shape(((100,), (64,) * 8, (64,) * 8), cell_bytes) for cell_bytes in (10, 22)]
+    [(100, 512, 256), (100, 256, 256)]
     """
-    times, rows, columns = (int(c[0]) for c in chunks)
+    times, rows, columns = (int(sizes[0]) for sizes in chunks)
     down, across = len(chunks[1]), len(chunks[2])
-    while times * down * rows * across * columns * item > _BLOCK_BYTES and down * across > 1:
+    while times * down * rows * across * columns * cell_bytes > _MAX_BLOCK_BYTES and down * across > 1:
         if down * rows > across * columns:
             down = -(-down // 2)
         else:
@@ -288,30 +332,32 @@ def _tiles(chunks: tuple[tuple[int, ...], ...], item: int) -> tuple[int, int, in
     return times, min(down * rows, height), min(across * columns, width)
 
 
-def _cells(*arrays: NDArray[Any], names: list[str], factor: int) -> dict[str, NDArray[Any]]:
-    """All variables of one block (time, y, x); the last array is the flag, if there is one."""
+def _cells(
+    *arrays: NDArray[Any], names: list[str], factor: int, required: tuple[str, ...] = kinds.COMPONENTS
+) -> dict[str, NDArray[Any]]:
+    """Average all variables of one block (time, y, x); an array beyond those in `names` is the flag."""
     values = dict(zip(names, arrays))
-    valid = np.isfinite(values["vx"]) & np.isfinite(values["vy"])
+    valid = np.logical_and.reduce([np.isfinite(values[name]) for name in required])
     flag = np.ascontiguousarray(arrays[-1], np.uint16) if len(arrays) > len(names) else None
     if flag is None:
         flag = np.where(valid, 0, flags.NO_DATA).astype(np.uint16)
     valid &= ~flags.invalid(flag)
-    bits, share = _reasons(valid, flag, factor)
-    out = {name: _means(np.ascontiguousarray(a, np.float32), valid, share, factor) for name, a in values.items()}
-    return {**out, "flag": bits, "valid_share": share}
+    bits, fraction = _flag_cells(valid, flag, factor)
+    means = {n: _average_cells(np.ascontiguousarray(a, np.float32), valid, fraction, factor) for n, a in values.items()}
+    return {**means, "flag": bits, "valid_share": fraction}
 
 
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
-def _means(
-    values: NDArray[np.float32], valid: NDArray[np.bool_], share: NDArray[np.float32], factor: int
+def _average_cells(
+    values: NDArray[np.float32], valid: NDArray[np.bool_], fraction: NDArray[np.float32], factor: int
 ) -> NDArray[np.float32]:
-    """Means over the valid pixels of cells, where at least half of them are valid."""
+    """Average the valid pixels of each cell in which at least half are valid."""
     times, height, width = values.shape
-    out = np.full(share.shape, np.float32(np.nan))
+    out = np.full(fraction.shape, np.float32(np.nan))
     for t in range(times):
-        for row in range(share.shape[1]):
-            for column in range(share.shape[2]):
-                if share[t, row, column] < 0.5:
+        for row in range(fraction.shape[1]):
+            for column in range(fraction.shape[2]):
+                if fraction[t, row, column] < 0.5:
                     continue
                 total, count = 0.0, 0
                 for i in range(row * factor, min((row + 1) * factor, height)):
@@ -326,36 +372,36 @@ def _means(
 
 
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
-def _reasons(
+def _flag_cells(
     valid: NDArray[np.bool_], flag: NDArray[np.uint16], factor: int
 ) -> tuple[NDArray[np.uint16], NDArray[np.float32]]:
-    """What most pixels of a cell say, and the share that is valid.
+    """Return the flag of each cell, and the fraction of its pixels that are valid.
 
-    A valid cell has the warnings of at least half of its valid pixels, another one the most frequent first reason.
+    A valid cell gets the warnings of at least half of its valid pixels; any other gets the most frequent first reason.
     """
     times, height, width = flag.shape
     shape = (times, -(-height // factor), -(-width // factor))
-    bits, share = np.zeros(shape, np.uint16), np.zeros(shape, np.float32)
-    counts = np.empty((2, 17), np.int64)  # of the reasons of invalid pixels, and of the warnings of valid ones
+    bits, fraction = np.zeros(shape, np.uint16), np.zeros(shape, np.float32)
+    counts = np.empty((2, 17), np.int64)  # reasons of invalid pixels, and warnings of valid ones
     for t in range(times):
         for row in range(shape[1]):
             for column in range(shape[2]):
                 counts[:] = 0
-                good, pixels = 0, 0
+                n_valid, n_pixels = 0, 0
                 for i in range(row * factor, min((row + 1) * factor, height)):
                     for j in range(column * factor, min((column + 1) * factor, width)):
-                        pixels += 1
-                        good += valid[t, i, j]
-                        _count(counts[int(valid[t, i, j])], flag[t, i, j], valid[t, i, j])
-                half = 2 * good >= pixels
-                share[t, row, column] = good / pixels
-                bits[t, row, column] = _verdict(counts[int(half)], good, half)
-    return bits, share
+                        n_pixels += 1
+                        n_valid += valid[t, i, j]
+                        _count_bits(counts[int(valid[t, i, j])], flag[t, i, j], valid[t, i, j])
+                is_valid = 2 * n_valid >= n_pixels
+                fraction[t, row, column] = n_valid / n_pixels
+                bits[t, row, column] = _majority_flag(counts[int(is_valid)], n_valid, is_valid)
+    return bits, fraction
 
 
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
-def _count(counts: NDArray[np.int64], flag: int, warnings: bool) -> None:
-    """Count each warning of a flag, or its first reason; the last place is that of scenes that cannot be read."""
+def _count_bits(counts: NDArray[np.int64], flag: int, warnings: bool) -> None:
+    """Count each warning of a flag, or its first reason; the last counter is for unreadable scenes."""
     if not warnings and flag & flags.UNREADABLE == flags.UNREADABLE:
         counts[16] += 1
         return
@@ -368,15 +414,16 @@ def _count(counts: NDArray[np.int64], flag: int, warnings: bool) -> None:
 
 
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
-def _verdict(counts: NDArray[np.int64], good: int, half: bool) -> int:
-    if half:
+def _majority_flag(counts: NDArray[np.int64], n_valid: int, is_valid: bool) -> int:
+    """Return the flag of a cell from the counts of `_count_bits`."""
+    if is_valid:
         bits = 0
         for bit in range(16):
-            if counts[bit] and 2 * counts[bit] >= good:
+            if counts[bit] and 2 * counts[bit] >= n_valid:
                 bits |= 1 << bit
         return bits
-    most = np.argmax(counts)
-    if counts[most] == 0:
-        # Without a reason on record: there is nothing.
+    commonest = np.argmax(counts)
+    if counts[commonest] == 0:
+        # No pixel gives a reason.
         return flags.NO_DATA
-    return flags.UNREADABLE if most == 16 else 1 << int(most)
+    return flags.UNREADABLE if commonest == 16 else 1 << int(commonest)

@@ -1,7 +1,11 @@
-"""Extending a store: new pairs follow the old ones, readers see them all at once, and nothing is matched twice."""
+"""`append`: new layers follow the old ones, readers see them all at once, and nothing is computed twice.
+
+A layer is one position along the growing dimension of the store's kind: a pair of a velocity, or a date.
+"""
 
 import json
 import logging
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -19,26 +23,25 @@ from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Books, Plan, attribu
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import is_url
+from ..core.kinds import PAIR_DIMENSION, SERIES, attach_definition, kind_in
 from ..errors import StoreError
-from ._append_state import APPENDED, arrays_along, coming, publish, settle, take_back
+from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish, publish_if_done, roll_back
 from ._identity.graph import Computation, computation
-from ._identity.metadata import difference, other_lengths, pixel_difference, united
+from ._identity.metadata import find_difference, find_pixel_difference, merge_attributes, suggest_lengths
 from ._identity.scene_files import SceneFiles, warn_of_replaced
 from ._preflight.archives import assert_paid
 from ._rechunk import in_tiles_of
-from ._resume import Verdict, fingerprint, judge, note, noted, noted_scenes, same_release
+from ._resume import Comparison, Templates, compare, fingerprint, noted, noted_scenes, same_release, write_record
 from ._runner import Runner, blocks_failed
 from ._schema import completed
 from ._tasks import BlockGrid
-from ._template import GROWING, described, planned, template
+from ._template import GROWING_CHUNK_LENGTH, build_template, make_plan, open_template, template_variables
 from .explain import assert_fits
 
 log = logging.getLogger("ogive")
 
-PAIRS = next(iter(GROWING))
-"""The dimension that grows."""
 _MAY_DIFFER = frozenset({"items", "resampled", "pairs", APPENDED})
-"""Provenance of new pairs that may differ from that of the store, which notes it."""
+"""Entries of the provenance in which new layers may differ from the store, which then records them."""
 
 
 @accepts_text
@@ -51,21 +54,23 @@ def append(
     progress: bool = True,
     workers: int | None = None,
 ) -> Path | str:
-    """Compute new pairs of images and put them behind those of a store; interrupt it, run the same line again.
+    """Compute new image pairs and add them to the end of a store. After an interruption, the same call resumes.
 
-    Whoever opens the store meanwhile finds it as it was; all new pairs appear at once, when everything is done.
+    Meanwhile readers see the store as it was; all new pairs appear at once, when everything is done. A store of another
+    `Kind` grows in the same way along its `growing_dimension`, whose coordinate identifies the layers.
 
     Parameters
     ----------
     ds : xr.Dataset
-        Lazy velocity of the new pairs alone, on the grid and in the blocks of the store: from
-        `track(..., tile=, batch=, offset=)`. Their dates may lie before, between or after those of the store.
+        The new pairs or layers alone, lazy, on the grid and in the blocks of the store; for a velocity, from
+        `track(..., tile=, batch=, offset=)`. Their dates may be before, between or after those of the store, which is
+        not sorted.
     path : path or URL
         A finished store.
     client, progress, workers
         As in `write`.
     overwrite : bool
-        Take back the append of other pairs that was interrupted, instead of refusing to start.
+        Roll back an interrupted append of other pairs, instead of refusing to start.
 
     Returns
     -------
@@ -75,79 +80,82 @@ def append(
     Raises
     ------
     StoreError
-        The store is not finished, has another band, grid, kernel or alignment of its scenes, other variables or blocks,
-        holds some of the pairs already, is being written or extended by others, or blocks failed; the store then is
-        what it was.
+        The store is unfinished or cannot grow; it has another band, grid, kernel or alignment of its scenes, or other
+        variables or blocks; it holds some of the pairs already; another run is writing to it; or blocks failed. The
+        store then remains as it was.
     ClusterError
-        As `write`.
+        As in `write`.
     """
-    # What a pair has one of is no part of a block, whoever chunked it.
-    ds = ds.assign({n: v.compute() for n, v in ds.data_vars.items() if v.ndim == 1 and v.chunks is not None})
+    if any(v.ndim > 1 and v.chunks is not None for v in ds.data_vars.values()):
+        # A variable with one value per layer is no part of the blocks of maps, even if it was chunked.
+        ds = ds.assign({name: v.compute() for name, v in ds.data_vars.items() if v.ndim == 1 and v.chunks is not None})
+    ds = attach_definition(ds)
     assert_paid(ds)
     cost = assert_fits(ds, client, workers)
     target = storage_of(path)
     if isinstance(target, Snapshot):
         raise StoreError(target.name, rule="a repository is not extended", fix="write all pairs: a new snapshot")
     runner = Runner(ds, target, client=client, workers=workers, progress=progress, cost=cost)
-    with only_writer(target) as still_ours:
-        _extend(ds, Books(target), runner, still_ours, overwrite)
+    with only_writer(target) as check_lock:
+        _extend(ds, Books(target), runner, check_lock, overwrite)
     return path if is_url(path) else Path(target.name)
 
 
-def _extend(ds: xr.Dataset, books: Books, runner: Runner, still_ours: Callable[[], None], overwrite: bool) -> None:
-    """Put new pairs behind those of a store, unless they are there."""
-    name = books.target.name
-    # 1. What is there, and whether the new pairs continue it.
-    plan, old = _present(books)
-    scenes, recorded = SceneFiles.of(ds), noted_scenes(books)
-    _check_pixels(ds, plan, scenes.moved(recorded), name)
-    warn_of_replaced(name, scenes.replaced(recorded))
-    whole = completed(in_tiles_of(plan, ds), schema_of(plan))
-    grid, before = BlockGrid(_without_unknown(whole, old, name), even=False), sum(plan.chunks[0])
-    made = computation(grid.ds)
-    if not _new(grid.ds, old, name):
-        _compare_last(books, grid.ds.sizes[PAIRS], before, made)
+def _extend(ds: xr.Dataset, ledger: Books, runner: Runner, check_lock: Callable[[], None], overwrite: bool) -> None:
+    """Add new layers to a store, unless it has them."""
+    store = ledger.target.name
+    # 1. Check that the new layers continue the store.
+    plan, stored = _open_extensible(ledger)
+    dim, old_layers = plan.dims[0], sum(plan.chunks[0])
+    scenes, recorded_scenes = SceneFiles.of(ds), noted_scenes(ledger)
+    _assert_same_pixels(ds, plan, scenes.moved(recorded_scenes), store)
+    warn_of_replaced(store, scenes.replaced(recorded_scenes))
+    new = _match_variables(completed(in_tiles_of(plan, ds), schema_of(plan)), stored, dim, store)
+    grid = BlockGrid(new, even=False)
+    origin = computation(grid.ds)
+    if not _are_new(grid.ds, stored, dim, store):
+        _compare_last_layers(ledger, plan, grid.ds.sizes[dim], origin)
         return
-    _check(grid.ds, old, name)
-    if not same_release(noted(books), made):
-        log.warning("%s: its pairs were computed by another version of ogive than the new ones", name)
-    # 2. The plan of the store with the new pairs.
-    objects, following = _following(grid, old, plan, made)
-    _check_blocks(grid, plan, following, name)
-    following = _announce(books, following, objects, made, scenes, overwrite)
-    # 3. The new blocks; the first of them may hold old pairs as well.
-    body = partial(runner.block, path=name, job=following.job, kept=before)
-    failures = runner.compute(grid, following, books, body, still_ours, first=before // plan.chunks[0][0])
+    _assert_compatible(grid.ds, stored, dim, store)
+    if not same_release(noted(ledger), origin):
+        log.warning("%s: its %s were computed by another version of ogive than the new ones", store, _noun(dim))
+    # 2. Plan the extended store.
+    _assert_blocks_fit(grid, plan, store)
+    extended, objects = _plan_extension(grid, stored, plan, origin)
+    extended = _begin_or_resume(ledger, extended, objects, origin, scenes, overwrite)
+    # 3. Compute the new blocks; those of the first batch may hold old layers as well.
+    task = partial(runner.block, path=store, job=extended.job, kept=old_layers)
+    failures = runner.compute(grid, extended, ledger, task, check_lock, first=old_layers // plan.chunks[0][0])
     if failures:
-        left = "the store is as it was; the others are kept, run the same line to try again"
-        raise blocks_failed(name, failures, grid.count, left)
-    # 4. Readers see all new pairs at once.
-    publish(books, following)
-    runner.check_range(books)
+        remainder = "the store is as it was; the others are kept, run the same line to try again"
+        raise blocks_failed(store, failures, grid.count, remainder)
+    # 4. Show readers all new layers at once.
+    publish(ledger, extended)
+    runner.check_range(ledger)
 
 
 def announced(path: str | Path) -> list[tuple[Any, ...]]:
-    """Finish what an interrupted append has left to do but computing; the pairs that are still to be computed."""
+    """Return the pairs that an interrupted append still has to compute; if it lacks none, publish it."""
     with only_writer(storage_of(path)):
-        books = Books(storage_of(path))
+        ledger = Books(storage_of(path))
         opened(path)
-        settle(books)
-        if coming(books) is None:
+        publish_if_done(ledger)
+        if pending_plan(ledger) is None:
             return []
-        plan, objects = books.template(NEXT)
-        present = books.plan()
-        assert present is not None
-        return pair_names(described(objects, plan))[sum(present.chunks[0]) :]
+        pending, objects = ledger.template(NEXT)
+        current = ledger.plan()
+        assert current is not None
+        return pair_names(open_template(objects, pending))[sum(current.chunks[0]) :]
 
 
 def take_back_append(path: str | Path) -> None:
-    """Undo an append that was interrupted: the store is what it was before."""
+    """Undo an interrupted append, so that the store is what it was before."""
     with only_writer(storage_of(path)):
-        take_back(Books(storage_of(path)))
+        roll_back(Books(storage_of(path)))
 
 
 def pair_names(ds: xr.Dataset) -> list[tuple[Any, ...]]:
-    """What tells the layers of a velocity apart: the ids of both images; of stacks also their mean span and size.
+    """Identify the layers of a velocity by the ids of both images; stacks also by their mean time span and size.
 
     Examples
     --------
@@ -158,195 +166,240 @@ def pair_names(ds: xr.Dataset) -> list[tuple[Any, ...]]:
     return list(zip(*(ds[f"image_id{k}"].values.astype(str).tolist() for k in (1, 2)), *stacks, strict=True))
 
 
-def _present(books: Books) -> tuple[Plan, xr.Dataset]:
-    """Plan and description of a finished store of pairs."""
-    name = books.target.name
-    opened(name)
-    settle(books)
-    _, plan = opened(name)
-    if attributes_of(books.target).get(STATUS) != COMPLETE:
-        raise StoreError(name, rule="is not finished", fix="run the same write again, then append")
-    if plan.dims[0] != PAIRS:
-        raise StoreError(
-            name, rule=f"only pairs can be added, along {PAIRS}", value=plan.dims[0], fix="invert all pairs anew"
-        )
-    arrays = arrays_along((PAIRS,), plan)
-    fixed = [
-        key for key, about in arrays.items() if about["chunk_grid"]["configuration"]["chunk_shape"] != [GROWING[PAIRS]]
-    ]
-    if fixed:
-        raise StoreError(name, rule="was not written to grow", value=", ".join(fixed[:3]), fix="write it anew")
+def _layer_names(ds: xr.Dataset, dim: str, store: str) -> list[tuple[Any, ...]]:
+    """Identify pairs by their images, and other layers by their coordinate and their scene, if they have one."""
+    for name in ("image_id1", "image_id2") if dim == PAIR_DIMENSION else (dim,):
+        if name not in ds.variables or ds[name].dims != (dim,):
+            fix = "name the images" if dim == PAIR_DIMENSION else f"give the dimension {dim} a coordinate"
+            raise StoreError(store, rule=f"{_noun(dim)} are told apart by {name}, which is missing", fix=fix)
+    if dim == PAIR_DIMENSION:
+        return pair_names(ds)
+    labels = ds[dim].values
+    # Stores keep dates to a microsecond.
+    labels = labels.astype("datetime64[us]") if labels.dtype.kind == "M" else labels
+    scenes = [ds["scene_id"].values.tolist()] if "scene_id" in ds.variables and ds["scene_id"].dims == (dim,) else []
+    return list(zip(labels.tolist(), *scenes, strict=True))
+
+
+def _noun(dim: str) -> str:
+    """Return the word for the layers along a dimension, for messages."""
+    return "pairs" if dim == PAIR_DIMENSION else "layers"
+
+
+def _open_extensible(ledger: Books) -> tuple[Plan, xr.Dataset]:
+    """Return the plan and the opened template of a store; refuse one that is unfinished or cannot grow."""
+    store = ledger.target.name
+    opened(store)
+    publish_if_done(ledger)
+    _, plan = opened(store)
+    attrs = attributes_of(ledger.target)
+    if attrs.get(STATUS) != COMPLETE:
+        raise StoreError(store, rule="is not finished", fix="run the same write again, then append")
+    kind = kind_in(attrs)
+    if plan.dims[0] != (dim := kind.append_dimension):
+        if kind is SERIES:
+            fix = "invert all pairs again"
+        else:
+            fix = "write it again, as a Kind whose growing_dimension is the first dimension of its variables"
+        raise StoreError(store, rule=f"only {_noun(dim)} can be added, along {dim}", value=plan.dims[0], fix=fix)
+    if fixed := _fixed_size_arrays(plan):
+        fix = f"write it again, with all lazy variables on ({', '.join(plan.dims)}) and no maps along {dim} in memory"
+        raise StoreError(store, rule="was not written to grow", value=", ".join(fixed[:3]), fix=fix)
     try:
-        _, objects = books.template()
+        _, objects = ledger.template()
     except (FileNotFoundError, ValueError):
         raise StoreError(
-            name, rule="the ledger's template is missing or damaged", fix="ogive verify --repair"
+            store, rule="the ledger's template is missing or damaged", fix="ogive verify --repair"
         ) from None
-    return plan, described(objects, plan)
+    return plan, open_template(objects, plan)
 
 
-def _new(ds: xr.Dataset, old: xr.Dataset, name: str) -> bool:
-    """Whether the pairs are new; False if they are the last ones of the store."""
-    missing = [n for n in ("image_id1", "image_id2") if n not in ds.variables or n not in old.variables]
-    if missing:
-        raise StoreError(name, rule=f"pairs are told apart by {missing[0]}, which is missing", fix="name the images")
-    ours, theirs = pair_names(ds), pair_names(old)
-    if ours == theirs[-len(ours) :]:
+def _fixed_size_arrays(plan: Plan) -> list[str]:
+    """List the arrays that keep a store from growing: lazy ones of other dimensions, and others with short chunks."""
+    arrays, in_template = plan.metadata["consolidated_metadata"]["metadata"], template_variables(plan.objects)
+
+    def can_grow(name: str, dims: tuple[str, ...]) -> bool:
+        # Early releases omitted chunks of fill values, so a short variable may be missing from the template, too.
+        if name not in in_template and (len(dims) > 1 or dims == plan.dims):
+            return dims == plan.dims
+        lengths = dict(zip(dims, arrays[name]["chunk_grid"]["configuration"]["chunk_shape"], strict=True))
+        return bool(lengths.get(plan.dims[0], GROWING_CHUNK_LENGTH) == GROWING_CHUNK_LENGTH)
+
+    return [name for name, dims in dimensions_of_arrays(plan).items() if dims and not can_grow(name, dims)]
+
+
+def _are_new(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str) -> bool:
+    """Return True if all layers are new, and False if they are the last ones of the store; refuse anything else."""
+    new_names, stored_names = (_layer_names(ds, dim, store) for ds in (new, stored))
+    if new_names == stored_names[-len(new_names) :]:
         return False
-    twice = sorted({pair for pair in ours if ours.count(pair) > 1} | (set(ours) & set(theirs)))
-    if twice:
+    repeated = {name for name, count in Counter(new_names).items() if count > 1}
+    if duplicates := sorted(repeated | (set(new_names) & set(stored_names))):
         raise StoreError(
-            name,
-            rule=f"{len(twice)} of the pairs are there already, or given twice",
-            value="; ".join(f"{pair[0]} and {pair[1]}" for pair in twice[:3]),
-            fix="append only new pairs",
+            store,
+            rule=f"{len(duplicates)} of the {_noun(dim)} are there already, or given twice",
+            value="; ".join(" and ".join(map(str, name[:2])) for name in duplicates[:3]),
+            fix=f"append only new {_noun(dim)}",
         )
     return True
 
 
-def _without_unknown(ds: xr.Dataset, old: xr.Dataset, name: str) -> xr.Dataset:
-    """The new pairs without variables that a later version computes and that of the store did not."""
-    unknown = sorted(map(str, set(ds.variables) - set(old.variables)))
-    if reported := [variable for variable in unknown if variable not in ORBITS]:
-        log.warning("%s: has no %s, which new pairs do not get either", name, ", ".join(reported))
+def _match_variables(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str) -> xr.Dataset:
+    """Drop the variables that a later version computes and the store lacks, and add blank orbits if it has them."""
+    extra = sorted(map(str, set(new.variables) - set(stored.variables)))
+    if reported := [name for name in extra if name not in ORBITS]:
+        log.warning("%s: has no %s, which new %s do not get either", store, ", ".join(reported), _noun(dim))
     # Imported pairs, and those of earlier versions, have no orbits.
-    blank = np.full(ds.sizes.get(PAIRS, 0), "", object)
-    orbits = {key: (PAIRS, blank) for key in ORBITS if key in old.variables and key not in ds.variables}
-    return ds.drop_vars(unknown).assign_coords(orbits)
+    blank = np.full(new.sizes.get(dim, 0), "", object)
+    orbits = {name: (dim, blank) for name in ORBITS if name in stored.variables and name not in new.variables}
+    return new.drop_vars(extra).assign_coords(orbits)
 
 
-def _check_pixels(ds: xr.Dataset, plan: Plan, moved: str, name: str) -> None:
-    """Refuse pairs whose images are read in another way than those of the store."""
-    if another := pixel_difference(ds, plan.metadata):
-        setting, values = another
+def _assert_same_pixels(new: xr.Dataset, plan: Plan, moved_scene: str, store: str) -> None:
+    """Refuse layers whose images are read differently from those of the store."""
+    noun = _noun(plan.dims[0])
+    if difference := find_pixel_difference(new, plan.metadata):
+        rule = f"new {noun} must have the same {difference.aspect} as the store"
         fix = "open the cube with the settings and on the grid of the store, or write another store"
-        raise StoreError(name, rule=f"new pairs must have the same {setting} as the store", value=values, fix=fix)
-    if moved:
-        fix = "give align the reference of the old pairs (reference=), or write another store"
-        raise StoreError(name, rule="scenes must be aligned as for the old pairs", value=moved, fix=fix)
+        raise StoreError(store, rule=rule, value=difference.detail, fix=fix)
+    if moved_scene:
+        fix = f"give align the reference of the old {noun} (reference=), or write another store"
+        raise StoreError(store, rule=f"scenes must be aligned as for the old {noun}", value=moved_scene, fix=fix)
 
 
-def _check(ds: xr.Dataset, old: xr.Dataset, name: str) -> None:
-    """Refuse what does not continue the store."""
-    another = difference(ds, old, _MAY_DIFFER, [name for name, v in ds.variables.items() if PAIRS in v.dims])
-    if another:
-        kind, how = another
-        cures = {"grid": "open the cube on the grid of the store", "units and flags": "convert the new pairs"}
-        cure = other_lengths(how, old.attrs) or cures.get(kind, "use the same kernel and the same steps")
-        raise StoreError(name, rule=f"new pairs must have the same {kind} as the store", value=how, fix=cure)
+def _assert_compatible(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str) -> None:
+    """Refuse layers whose numbers mean something else than those of the store."""
+    growing = [name for name, variable in new.variables.items() if dim in variable.dims]
+    if difference := find_difference(new, stored, _MAY_DIFFER, growing):
+        fixes = {"grid": "open the cube on the grid of the store", "units and flags": f"convert the new {_noun(dim)}"}
+        default = f"use the same {'kernel' if dim == PAIR_DIMENSION else 'functions'} and the same steps"
+        raise StoreError(
+            store,
+            rule=f"new {_noun(dim)} must have the same {difference.aspect} as the store",
+            value=difference.detail,
+            fix=suggest_lengths(difference.detail, stored.attrs) or fixes.get(difference.aspect, default),
+        )
 
 
-def _following(grid: BlockGrid, old: xr.Dataset, plan: Plan, made: Computation) -> tuple[dict[str, bytes], Plan]:
-    """Template and plan of the store with the new pairs."""
-    ds, count = grid.ds, old.sizes[PAIRS] + grid.ds.sizes[PAIRS]
-    batch = plan.chunks[0][0]
-    chunks = (tuple(min(batch, count - k) for k in range(0, count, batch)), *plan.chunks[1:])
+def _extended_chunks(plan: Plan, new_layers: int) -> tuple[tuple[int, ...], ...]:
+    batch, total = plan.chunks[0][0], sum(plan.chunks[0]) + new_layers
+    return tuple(min(batch, total - start) for start in range(0, total, batch)), *plan.chunks[1:]
+
+
+def _plan_extension(
+    grid: BlockGrid, stored: xr.Dataset, plan: Plan, origin: Computation
+) -> tuple[Plan, dict[str, bytes]]:
+    """Build the plan and the template of the store with the new layers."""
+    new, dim = grid.ds, plan.dims[0]
+    chunks = _extended_chunks(plan, new.sizes[dim])
     variables = {}
-    for name, variable in ds.variables.items():
+    for name, variable in new.variables.items():
         if name in grid.lazy:
-            data = da.empty([sum(c) for c in chunks], chunks=chunks, dtype=variable.dtype)
-        elif PAIRS in variable.dims:
-            kind = object if old[name].dtype.kind in "OU" else old[name].dtype
-            data = np.concatenate([old[name].values.astype(kind), variable.values.astype(kind)])
+            data = da.empty([sum(sizes) for sizes in chunks], chunks=chunks, dtype=variable.dtype)
+        elif dim in variable.dims:
+            dtype = object if stored[name].dtype.kind in "OU" else stored[name].dtype
+            parts = [stored[name].values.astype(dtype), variable.values.astype(dtype)]
+            data = np.concatenate(parts, variable.dims.index(dim))
         else:
             data = variable.values
-        variables[name] = xr.Variable(variable.dims, data, united(variable.attrs, old[name].attrs))
-    # Where the pairs name none, `template` does, in the same place as in one write of all pairs.
-    made_anew = {"kind", "schema_version"} - ds.attrs.keys()
-    attrs = {name: value for name, value in old.attrs.items() if name not in made_anew}
-    whole = xr.Dataset(variables, attrs={**attrs, "provenance": _history(ds, old)}).set_coords(list(ds.coords))
-    objects = template(whole, schema_of(plan))
-    return objects, planned(objects, plan.dims, chunks, fingerprint(whole, made), plan.job)
+        variables[name] = xr.Variable(variable.dims, data, merge_attributes(variable.attrs, stored[name].attrs))
+    # If the new layers lack these, the template adds them in the same order as in one write of all layers.
+    from_template = {"schema_version", *(["kind"] if dim == PAIR_DIMENSION else [])} - new.attrs.keys()
+    attrs = {name: value for name, value in stored.attrs.items() if name not in from_template}
+    attrs["provenance"] = _extend_provenance(new, stored, dim)
+    extended = xr.Dataset(variables, attrs=attrs).set_coords(list(new.coords))
+    objects = build_template(extended, schema_of(plan))
+    return make_plan(objects, plan.dims, chunks, fingerprint(extended, origin), plan.job), objects
 
 
-def _history(ds: xr.Dataset, old: xr.Dataset) -> str:
-    """The provenance of the store with the new pairs: all scenes, and a note of what came when."""
-    ours, theirs = provenance.read(ds), provenance.read(old)
-    entry: dict[str, Any] = {"pairs": ds.sizes[PAIRS]}
-    if "acquisition_date_img2" in ds:
-        entry["until"] = str(ds["acquisition_date_img2"].values.max())
-    # Rules are called pairs there, and the count of pairs here.
-    for key, ours_as in (("versions", "versions"), ("pairs", "rules")):
-        if ours.get(key) != theirs.get(key):
-            entry[ours_as] = ours.get(key)
-    named: dict[str, Any] = {
-        key: [*theirs.get(key, []), *(k for k in ours.get(key, []) if k not in theirs.get(key, []))]
-        for key in ("items", "resampled")
-        if key in ours or key in theirs
-    }
-    if "cube" in ours and "cube" in theirs:
-        named["cube"] = ours["cube"] | theirs["cube"]  # with the band of a new sensor
-    history = [*theirs.get(APPENDED, []), entry]
-    return json.dumps({**theirs, **named, APPENDED: history}, sort_keys=True, default=str)
+def _extend_provenance(new: xr.Dataset, stored: xr.Dataset, dim: str) -> str:
+    """Return the provenance of the extended store: all scenes, and an entry for this append."""
+    new_entries, stored_entries = provenance.read(new), provenance.read(stored)
+    this_append: dict[str, Any] = {_noun(dim): new.sizes[dim]}
+    if "acquisition_date_img2" in new:
+        this_append["until"] = str(new["acquisition_date_img2"].values.max())
+    # The provenance calls the pair rules "pairs"; an append's entry uses that key for the count.
+    for key, key_in_append in (("versions", "versions"), ("pairs", "rules")):
+        if new_entries.get(key) != stored_entries.get(key):
+            this_append[key_in_append] = new_entries.get(key)
+    merged: dict[str, Any] = {}
+    for key in {"items", "resampled"} & {*new_entries, *stored_entries}:
+        old_scenes = stored_entries.get(key, [])
+        merged[key] = [*old_scenes, *(scene for scene in new_entries.get(key, []) if scene not in old_scenes)]
+    if "cube" in new_entries and "cube" in stored_entries:
+        merged["cube"] = new_entries["cube"] | stored_entries["cube"]  # with the band of a new sensor
+    history = [*stored_entries.get(APPENDED, []), this_append]
+    return json.dumps({**stored_entries, **merged, APPENDED: history}, sort_keys=True, default=str)
 
 
-def _check_blocks(grid: BlockGrid, plan: Plan, following: Plan, name: str) -> None:
-    """Refuse blocks of which one belongs to two blocks of the store."""
-    batch, before = plan.chunks[0][0], sum(plan.chunks[0])
-    sizes = list(following.chunks[0][before // batch :])
-    sizes[0] -= before % batch
-    wanted = (tuple(sizes), *plan.chunks[1:])
-    if grid.dims != plan.dims or grid.chunks != wanted:
-        tile = max(c[0] for c in plan.chunks[1:])
-        chunks = dict(zip(plan.dims, wanted, strict=True))
-        raise StoreError(
-            name,
-            rule="each new block must belong to one block of the store",
-            value=tuple(c[:2] for c in grid.chunks),
-            fix=f"track(..., tile={tile}, batch={batch}, offset={before % batch}), or ds.chunk({chunks})",
-        )
+def _assert_blocks_fit(grid: BlockGrid, plan: Plan, store: str) -> None:
+    """Refuse new blocks that straddle two blocks of the store."""
+    dim, batch, old_layers = plan.dims[0], plan.chunks[0][0], sum(plan.chunks[0])
+    sizes = list(_extended_chunks(plan, grid.ds.sizes[dim])[0][old_layers // batch :])
+    sizes[0] -= old_layers % batch
+    required = (tuple(sizes), *plan.chunks[1:])
+    if grid.dims != plan.dims or grid.chunks != required:
+        fix = f"ds.chunk({dict(zip(plan.dims, required, strict=True))})"
+        if dim == PAIR_DIMENSION and len(plan.dims) > 1:
+            tile = max(sizes[0] for sizes in plan.chunks[1:])
+            fix = f"track(..., tile={tile}, batch={batch}, offset={old_layers % batch}), or {fix}"
+        rule = "each new block must belong to one block of the store"
+        raise StoreError(store, rule=rule, value=tuple(sizes[:2] for sizes in grid.chunks), fix=fix)
 
 
-def _announce(
-    books: Books, following: Plan, objects: dict[str, bytes], made: Computation, scenes: SceneFiles, overwrite: bool
+def _begin_or_resume(
+    ledger: Books, extended: Plan, objects: dict[str, bytes], origin: Computation, scenes: SceneFiles, overwrite: bool
 ) -> Plan:
-    """Put the next plan into the ledger, or go on with the one there."""
-    begun = coming(books)
-    if begun is not None:
+    """Write the pending plan to the ledger, or return the one that an interrupted run of this append has left."""
+    store, pending = ledger.target.name, pending_plan(ledger)
+    if pending is not None:
 
-        def both() -> tuple[xr.Dataset, xr.Dataset, frozenset[str]]:
-            ours, theirs = described(objects, following), described(books.template(NEXT)[1], begun)
-            return ours, theirs, frozenset(str(name) for name, v in ours.variables.items() if v.chunks is not None)
+        def open_templates() -> Templates:
+            new, stored = open_template(objects, extended), open_template(ledger.template(NEXT)[1], pending)
+            lazy = frozenset(str(name) for name, variable in new.variables.items() if variable.chunks is not None)
+            return Templates(new, stored, lazy)
 
-        record = noted(books, NEXT)
-        verdict = judge(begun, record and {**record, "pairs": 0}, following.fingerprint, following.blocks, made, both)
-        begun_scenes = noted_scenes(books, NEXT)
-        if moved := scenes.moved(begun_scenes):
-            verdict = Verdict(f"alignment: {moved}")
-        if not verdict.other:
-            added = {scene: begun_scenes[scene] for scene in begun_scenes.keys() - noted_scenes(books).keys()}
-            warn_of_replaced(books.target.name, scenes.replaced(added))
-            if verdict.unsure:
-                log.warning("%s: new blocks that are done are kept; %s", books.target.name, verdict.unsure)
-            return begun
+        # The pending record covers just the layers that are being compared.
+        record = noted(ledger, NEXT)
+        record = record and {**record, "pairs": 0}
+        comparison = compare(pending, record, extended.fingerprint, extended.blocks, origin, open_templates)
+        pending_scenes = noted_scenes(ledger, NEXT)
+        if moved := scenes.moved(pending_scenes):
+            comparison = Comparison(f"alignment: {moved}")
+        if not comparison.difference:
+            added = {scene: pending_scenes[scene] for scene in pending_scenes.keys() - noted_scenes(ledger).keys()}
+            warn_of_replaced(store, scenes.replaced(added))
+            if comparison.caveat:
+                log.warning("%s: new blocks that are done are kept; %s", store, comparison.caveat)
+            return pending
         if not overwrite:
             raise StoreError(
-                books.target.name,
-                rule="the append of other pairs was interrupted here",
-                value=verdict.other,
+                store,
+                rule=f"the append of other {_noun(extended.dims[0])} was interrupted here",
+                value=comparison.difference,
                 fix="finish that one first, or pass overwrite=True to take it back",
             )
-    present = take_back(books)
-    count = sum(following.chunks[0]) - sum(present.chunks[0])
-    note(books, made, NEXT, pairs=count, scenes=scenes.record(noted_scenes(books)))
-    following = books.put_template(following, objects, NEXT)
-    books.put_plan(following, NEXT)
-    return following
+    current = roll_back(ledger)
+    new_layers = sum(extended.chunks[0]) - sum(current.chunks[0])
+    write_record(ledger, origin, NEXT, layers=new_layers, scenes=scenes.record(noted_scenes(ledger)))
+    extended = ledger.put_template(extended, objects, NEXT)
+    ledger.put_plan(extended, NEXT)
+    return extended
 
 
-def _compare_last(books: Books, count: int, total: int, made: Computation) -> None:
-    """Say whether the last pairs of a store have the values that are to be appended again."""
-    record, name = noted(books), books.target.name
-    made = made.comparable_to(record)
-    if record.get("pairs") != (0 if count == total else count):
-        log.warning("%s: holds these pairs already; whether they have the same values was not compared", name)
-    elif record["steps"] == made.steps:
-        log.info("%s: holds these pairs already", name)
-    elif record["built_by"] == made.built_by:
+def _compare_last_layers(ledger: Books, plan: Plan, count: int, origin: Computation) -> None:
+    """Report whether the last `count` layers of a store have the values that are being appended again."""
+    record, store = noted(ledger), ledger.target.name
+    origin, noun = origin.comparable_to(record), _noun(plan.dims[0])
+    if record.get("pairs") != (0 if count == sum(plan.chunks[0]) else count):
+        log.warning("%s: holds these %s already; whether they have the same values was not compared", store, noun)
+    elif record["steps"] == origin.steps:
+        log.info("%s: holds these %s already", store, noun)
+    elif record["built_by"] == origin.built_by:
         raise StoreError(
-            name,
-            rule="holds these pairs already, computed by other functions or from other values",
-            fix="write all pairs anew, with overwrite=True",
+            store,
+            rule=f"holds these {noun} already, computed by other functions or from other values",
+            fix=f"write all {noun} again, with overwrite=True",
         )
     else:
-        log.warning("%s: holds these pairs already; values cannot be compared between releases of libraries", name)
+        log.warning("%s: holds these %s already; values cannot be compared between releases of libraries", store, noun)

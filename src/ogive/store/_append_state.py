@@ -1,10 +1,11 @@
-"""A store that is being extended: its next state, and how that becomes the present one, or is taken back.
+"""The pending state of a store that is being extended, and how it is published or rolled back.
 
     next.json, next.zip    plan and template of the extended store, from the first new block until the last step
 
-New pairs follow the old ones, so an object of the extended store says of the old pairs what it said before: readers see
-the old pairs, whatever is done to the blocks, until one write of the root object shows all new ones. A batch that the
-old pairs left incomplete is filled up: its row then says "growing", and that each object is the old one or the new one.
+New layers, such as pairs, follow the old ones, so an object of the extended store holds the same values for the old
+layers as before. Readers see the old layers, whatever happens to the blocks, until one write of the root object shows
+all new ones. A batch that the old layers left incomplete is filled up: its row then has the status "growing", and
+accepts the old and the new checksum of each object.
 """
 
 from typing import Any
@@ -15,133 +16,136 @@ from numpy.typing import NDArray
 from ..core._storage._ledger import NEXT, NOTE, ROOT, TEMPLATE, Books, Plan, accepted, digest, digests, is_done
 from ..core._storage.objects import for_all, put_all
 from ..errors import StoreError
-from ._template import decoded
+from ._template import decode_block
 
 APPENDED = "appended"
-"""The part of the provenance that lists the extensions of a store."""
+"""The entry of the provenance that lists the extensions of a store."""
 
 
-def coming(books: Books) -> Plan | None:
-    """The plan that a store is being extended to; from its copy if it is damaged."""
+def pending_plan(ledger: Books) -> Plan | None:
+    """Read the plan that a store is being extended to, from its copy if it is damaged."""
     try:
-        return books.plan(NEXT)
+        return ledger.plan(NEXT)
     except StoreError:
-        return books.template(NEXT)[0]
+        return ledger.template(NEXT)[0]
 
 
-def settle(books: Books) -> None:
-    """Finish an extension of which nothing but the last steps is missing."""
-    plan, current = coming(books), books.plan()
-    if plan is None or current is None:
-        _forget(books)
+def publish_if_done(ledger: Books) -> None:
+    """Finish an append whose blocks are all done."""
+    pending, current = pending_plan(ledger), ledger.plan()
+    if pending is None or current is None:
+        _delete_pending(ledger)
         return
-    if current.fingerprint == plan.fingerprint or len(books.done(plan)) == plan.count:
-        publish(books, plan)
+    if current.fingerprint == pending.fingerprint or len(ledger.done(pending)) == pending.count:
+        publish(ledger, pending)
 
 
-def publish(books: Books, plan: Plan) -> None:
-    """Make the next state the present one; each step may be the last of a process that is killed."""
-    _, objects = books.template(NEXT)
-    current = books.plan()
+def publish(ledger: Books, pending: Plan) -> None:
+    """Make the pending state the current one; the process may be killed after any step."""
+    _, objects = ledger.template(NEXT)
+    current = ledger.plan()
     assert current is not None
-    if current.fingerprint != plan.fingerprint:
-        # Readers take all metadata from the root; old ones find what they know in the longer coordinates.
-        changed = [key for key in objects if key != ROOT and current.objects.get(key) != plan.objects[key]]
-        put_all(books.target, {key: objects[key] for key in changed})
-        books.target.put(ROOT, objects[ROOT])
-        books.put_plan(plan)
-    books.place.put(TEMPLATE, books.place.get(NEXT.template))
+    if current.fingerprint != pending.fingerprint:
+        # Readers take all metadata from the root; those with the old root read the start of the longer coordinates.
+        changed = [key for key in objects if key != ROOT and current.objects.get(key) != pending.objects[key]]
+        put_all(ledger.target, {key: objects[key] for key in changed})
+        ledger.target.put(ROOT, objects[ROOT])
+        ledger.put_plan(pending)
+    ledger.place.put(TEMPLATE, ledger.place.get(NEXT.template))
     try:
-        books.place.put(NOTE, books.place.get(NEXT.note))
+        ledger.place.put(NOTE, ledger.place.get(NEXT.note))
     except FileNotFoundError:
-        books.place.delete(NOTE)  # true of the old pairs only
-    _forget(books)
+        ledger.place.delete(NOTE)  # it covers the old layers only
+    _delete_pending(ledger)
 
 
-def take_back(books: Books) -> Plan:
-    """Undo an extension that is not finished, without computing anything; the plan of what remains."""
-    plan, grown_plan = books.plan(), coming(books)
+def roll_back(ledger: Books) -> Plan:
+    """Undo an unfinished append without computing anything; return the plan of what remains."""
+    plan, pending = ledger.plan(), pending_plan(ledger)
     assert plan is not None
-    if grown_plan is None:
+    if pending is None:
         return plan
     spans = plan.spans()
-    for key in sorted(grown_plan.objects.keys() - plan.objects.keys()):
-        books.target.delete(key)
-    # 1. Metadata and coordinates, the root first.
+    for key in sorted(pending.objects.keys() - plan.objects.keys()):
+        ledger.target.delete(key)
+    # 1. Restore metadata and coordinates, the root first.
     for key in sorted(plan.objects, reverse=True):
-        # A root that says "being written" is right as well.
-        expected = [plan.objects[key], *([plan.unfinished] if key == ROOT else [])]
-        if _whole(books, {key: expected})[1]:
-            books.target.put(key, books.template()[1][key])
-    # 2. The block that was filled up keeps its old pairs; new blocks go.
-    for row in books.rows():
+        # A root with the status "being written" is right as well.
+        checksums = [plan.objects[key], *([plan.unfinished] if key == ROOT else [])]
+        _, problem = _read_checked(ledger, {key: checksums})
+        if problem:
+            ledger.target.put(key, ledger.template()[1][key])
+    # 2. Blocks that were filled up keep their old layers; new blocks are deleted.
+    for row in ledger.rows():
         if row["block"] in spans and not is_done(row, plan, spans):
-            _shrink(books, plan, row, spans[row["block"]])
-    for block in [key for key in grown_plan.spans() if key not in spans]:
-        place = "/".join(["c", *block.split(".")])
-        for_all(books.target.delete, [f"{name}/{place}" for name in arrays_along(plan.dims, plan)], books.target)
-        books.drop_row(block)
-    _forget(books)
+            _restore_row(ledger, plan, row, spans[row["block"]])
+    arrays = [name for name, dims in dimensions_of_arrays(plan).items() if dims == plan.dims]
+    for block in [key for key in pending.spans() if key not in spans]:
+        chunk_key = "/".join(["c", *block.split(".")])
+        keys = [key for name in arrays if (key := f"{name}/{chunk_key}") not in plan.objects]
+        for_all(ledger.target.delete, keys, ledger.target)
+        ledger.drop_row(block)
+    _delete_pending(ledger)
     return plan
 
 
 def grown(
-    books: Books, plan: Plan, row: dict[str, Any], values: dict[str, NDArray[Any]], pairs: int
+    ledger: Books, plan: Plan, row: dict[str, Any], values: dict[str, NDArray[Any]], old_layers: int
 ) -> tuple[dict[str, NDArray[Any]], dict[str, str]]:
-    """A whole batch out of its old pairs, read back and checked, and new ones.
+    """Fill up a batch: read its old layers back, check them, and add the new ones.
 
     Parameters
     ----------
-    books : Books
+    ledger : Books
     plan : Plan
-        Of the extended store.
+        The plan of the extended store.
     row : dict
-        `block`, its new `span`, and `kept`: checksums that its objects may have.
-    values : dict of (pairs, y, x) arrays
-        New pairs by variable.
-    pairs : int
-        Pairs of the store before.
+        `block`, its new `span`, and `kept`: the checksums that its objects may have.
+    values : dict of (layers, y, x) arrays
+        The new layers by variable.
+    old_layers : int
+        The layers of the store before the append.
 
     Returns
     -------
     values, checksums
-        All pairs of the block by variable; the objects that the old ones were read from.
+        All layers of the block by variable, and the checksums of the objects that the old ones were read from.
 
     Raises
     ------
     StoreError
-        What is there is not what was written.
+        The stored objects are missing or damaged.
     """
-    first, span = plan.dims[0], row["span"]
-    objects, problem = _whole(books, row["kept"])
+    dim, span = plan.dims[0], row["span"]
+    objects, problem = _read_checked(ledger, row["kept"])
     if problem:
         raise StoreError(
-            books.target.name,
+            ledger.target.name,
             rule=f"block {row['block']} cannot be extended",
             value=problem,
             fix="ogive verify --repair, then compute that block again",
         )
-    old = decoded(plan.metadata, objects, {**span, first: [span[first][0], pairs]})
-    whole = {name: np.concatenate([old[name], new.astype(old[name].dtype)]) for name, new in values.items()}
-    return whole, digests(objects)
+    old = decode_block(plan.metadata, objects, {**span, dim: [span[dim][0], old_layers]})
+    merged = {name: np.concatenate([old[name], new.astype(old[name].dtype)]) for name, new in values.items()}
+    return merged, digests(objects)
 
 
-def _shrink(books: Books, plan: Plan, row: dict[str, Any], span: dict[str, list[int]]) -> None:
-    """The row of a block that was to be extended, as before: its old pairs are in the objects, old or new."""
-    objects, problem = _whole(books, accepted(row))
+def _restore_row(ledger: Books, plan: Plan, row: dict[str, Any], span: dict[str, list[int]]) -> None:
+    """Restore the row of a block that was being filled up: old and new objects both hold its old layers."""
+    objects, problem = _read_checked(ledger, accepted(row))
     if problem:
-        books.drop_row(row["block"])
+        ledger.drop_row(row["block"])
         return
-    left: dict[str, Any] = {k: row[k] for k in ("block", "seconds", "peak_mb") if k in row}
-    books.put_row({**left, "span": span, "job": plan.job, "status": "done", "objects": digests(objects)})
+    unchanged: dict[str, Any] = {key: row[key] for key in ("block", "seconds", "peak_mb") if key in row}
+    ledger.put_row({**unchanged, "span": span, "job": plan.job, "status": "done", "objects": digests(objects)})
 
 
-def _whole(books: Books, sums: dict[str, list[str]]) -> tuple[dict[str, bytes], str]:
-    """The objects of a block, or what is wrong with them."""
+def _read_checked(ledger: Books, checksums: dict[str, list[str]]) -> tuple[dict[str, bytes], str]:
+    """Read objects and compare their checksums; return them and "", or nothing and the problem."""
     objects = {}
-    for key, expected in sums.items():
+    for key, expected in checksums.items():
         try:
-            objects[key] = books.target.get(key)
+            objects[key] = ledger.target.get(key)
         except FileNotFoundError:
             return {}, f"{key} is missing"
         if digest(objects[key]) not in expected:
@@ -149,12 +153,12 @@ def _whole(books: Books, sums: dict[str, list[str]]) -> tuple[dict[str, bytes], 
     return objects, "" if objects else "its row in the ledger is missing"
 
 
-def arrays_along(dims: tuple[str, ...], plan: Plan) -> dict[str, Any]:
-    """The metadata of the arrays of a store that have these dimensions and no others."""
+def dimensions_of_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
+    """Return the dimensions of each array of a store."""
     arrays = plan.metadata["consolidated_metadata"]["metadata"]
-    return {name: about for name, about in arrays.items() if tuple(about.get("dimension_names") or ()) == dims}
+    return {name: tuple(metadata.get("dimension_names") or ()) for name, metadata in arrays.items()}
 
 
-def _forget(books: Books) -> None:
+def _delete_pending(ledger: Books) -> None:
     for name in NEXT:
-        books.place.delete(name)
+        ledger.place.delete(name)

@@ -1,48 +1,189 @@
-"""Open a store with three requests: its root object, the ledger's template, and what the blocks are computed from.
+"""`open_store` and `open_velocity`.
 
-The template has all coordinates in one object. Where it is missing, damaged or of another moment than the root, as
-while a store is extended, each of them is read by itself.
+Opening takes three requests: the root object, the ledger's template, and the ledger's record of the computation. The
+template has all coordinates in one object. If it is missing, damaged or out of step with the root, as while a store is
+extended, each coordinate is read by itself.
 """
 
 import contextlib
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import xarray as xr
 import zarr
 from zarr.storage import ObjectStore
 
 from ..core import limits
-from ..core._inputs.untrusted import assert_codecs
-from ..core._storage import opened
-from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Books, Plan, attributes_of, counts, digest
+from ..core._inputs.arguments import accepts_text
+from ..core._inputs.untrusted import assert_codecs, understood
+from ..core._storage import opened, storage_of
+from ..core._storage._ledger import (
+    COMPLETE,
+    ROOT,
+    STATUS,
+    WRITING,
+    Books,
+    Plan,
+    attributes_of,
+    counts,
+    digest,
+    is_store,
+)
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Bucket, Folder, Storage
+from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
+from ..formats import open_foreign
+from ..formats._readings import Given
 from ._preflight.shared_files import SharedStore
-from ._resume import state_of
-from ._schema import given
-from ._template import in_memory, labelled
+from ._resume import state_token
+from ._schema import drop_derived
+from ._template import open_dataset, to_buffers
+
+if TYPE_CHECKING:
+    import icechunk
 
 
-class Once(Storage):
-    """A storage of which each object is read at most once; good for one opening."""
+@accepts_text
+def open_store(
+    path: "str | Path | icechunk.Repository", *, partial: bool = False, snapshot: str | datetime | None = None
+) -> xr.Dataset:
+    """Open a store that `write` made, of any kind, whether or not this process has registered that kind.
+
+    Maps are lazy, in the blocks of the store; coordinates and variables of one dimension are in memory. For velocities,
+    `open_velocity` does the same, and has further arguments for the products of other programs.
+
+    Parameters
+    ----------
+    path : path, URL or icechunk.Repository
+    partial : bool
+        Open an unfinished store as well. Blocks that were never computed hold the fill values of the store's `Kind`.
+    snapshot : str or datetime, optional
+        For a repository: the id of a snapshot, a tag, a branch, or a time on main. Default: the latest of main. The
+        dataset keeps reading that snapshot, whatever is written later; its id is in `encoding["snapshot"]`.
+
+    Raises
+    ------
+    StoreError
+        There is no store, its schema is newer, or it is unfinished (see `partial`).
+
+    Examples
+    --------
+    >>> import tempfile
+    >>> from ogive.store import write
+    >>> gate = xr.Dataset({"discharge": ("time", [3.0, 4.0])}).chunk()
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     stored = open_store(write(gate, f"{folder}/gate.zarr", progress=False))
+    >>> stored["discharge"].values.tolist(), stored.attrs["kind"]
+    ([3.0, 4.0], 'generic')
+    """
+    return open_velocity(path, partial=partial, snapshot=snapshot)
+
+
+@accepts_text
+def open_velocity(
+    path: "str | Path | Sequence[str | Path] | icechunk.Repository",
+    *,
+    partial: bool = False,
+    snapshot: str | datetime | None = None,
+    units: str | None = None,
+    dates: Any = None,
+    crs: Any = None,
+    vy_down: bool = False,
+    dem: Any = None,
+) -> xr.Dataset:
+    """Open velocities lazily: a store written by `write`, or the product of another program.
+
+    These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
+    pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic
+    layout of TICOI; velocities and displacements that TICOI wrote, which come as series; and velocity maps (GeoTIFF or
+    netCDF, one or a list). They get the names, units and flags of ogive, and a coordinate `source`; all pairs of some
+    cells are one Dask chunk. Velocities of ITS_LIVE keep the error that the file names `vx_error`, `vy_error`.
+
+    Exports of ogive, and results that xarray saved (a copy, a subset, a mean), open with everything they still have.
+
+    NISAR's pixel offsets (GOFF, one file or a list) come with their layers merged and turned into `vx` and `vy`.
+
+    The last five arguments supply what another program's file omits or gets wrong.
+
+    Parameters
+    ----------
+    path : path, URL, list of paths or icechunk.Repository
+    partial : bool
+        Open an unfinished store as well; cells that were never computed have the flag NOT_COMPUTED.
+    snapshot : str or datetime, optional
+        As in `open_store`.
+    units : str, optional
+        Unit of the velocities, such as "m/day"; of displacements, "m".
+    dates : two dates, or a list of two for each map, optional
+        First and last day of velocity maps whose file names have no dates.
+    crs : str, int or pyproj.CRS, optional
+        Coordinate system.
+    vy_down : bool
+        `vy` is positive downwards on the map, as rows are counted.
+    dem : path or xr.DataArray, optional
+        Elevations [m] for NISAR GOFF: the ice is taken to flow parallel to this surface. Default: flat ground.
+
+    Raises
+    ------
+    StoreError
+        The format is not supported, the schema is newer, the store is unfinished (see `partial`), or a file does not
+        declare what its numbers mean.
+    GridError
+        A file without a coordinate system.
+    ParameterError
+        One of the last five arguments is given for a store of ogive, which declares all of that itself.
+    """
+    overrides = Given(units, dates, crs, vy_down, dem)
+    if isinstance(path, Sequence) and not isinstance(path, str):
+        return open_foreign(path, overrides)
+    ds = _open_path(path, partial, snapshot, overrides)
+    ds.encoding["source"] = storage_of(path).name
+    return ds
+
+
+def _open_path(
+    path: "str | Path | icechunk.Repository", partial: bool, snapshot: str | datetime | None, overrides: Given
+) -> xr.Dataset:
+    target = storage_of(path)
+    if isinstance(target, Snapshot):
+        target = target if snapshot is None else target.versions.at(snapshot)
+    elif snapshot is not None:
+        raise StoreError(target.name, rule="has no snapshots", fix="only Icechunk repositories have them")
+    cached, ds = _CachingStorage(target), None
+    if isinstance(target, Snapshot) or is_store(cached):
+        with understood(target.name, StoreError):
+            ds = _open_with_ledger(cached, partial)
+    if ds is None:
+        ds = open_foreign(path, overrides, partial=partial)
+        limits.STORE.check(ds.sizes.get(PAIR_DIMENSION, 0), target.name)
+        return ds
+    overrides.assert_unneeded(target.name)
+    if isinstance(target, Snapshot):
+        ds.encoding["snapshot"] = target.session.snapshot_id
+    return ds
+
+
+class _CachingStorage(Storage):
+    """A read-only storage that reads each object at most once; it serves one opening."""
 
     def __init__(self, storage: Storage) -> None:
-        self.storage, self.name, self._read = storage, storage.name, dict[str, bytes | None]()
+        self.storage, self.name, self._cache = storage, storage.name, dict[str, bytes | None]()
 
-    def beside(self, suffix: str) -> "Once":
-        return Once(self.storage.beside(suffix))
+    def beside(self, suffix: str) -> "_CachingStorage":
+        return _CachingStorage(self.storage.beside(suffix))
 
     def exists(self) -> bool:
         return self.storage.exists()
 
     def get(self, key: str) -> bytes:
-        if key not in self._read:
-            self._read[key] = None
+        if key not in self._cache:
+            self._cache[key] = None
             with contextlib.suppress(FileNotFoundError):
-                self._read[key] = self.storage.get(key)
-        data = self._read[key]
+                self._cache[key] = self.storage.get(key)
+        data = self._cache[key]
         if data is None:
             raise FileNotFoundError(f"{self.name}/{key}")
         return data
@@ -54,83 +195,85 @@ class Once(Storage):
         return self.storage.zarr()
 
     def put(self, key: str, data: bytes) -> None:
-        raise NotImplementedError("what is read once is not written")
+        raise NotImplementedError("a caching storage is read-only")
 
     delete = clear = put  # type: ignore[assignment]
 
 
-class _Knowing:
-    """A store of zarr that need not ask for some objects."""
+class _Preloaded:
+    """Mixin for a store of zarr that serves some objects from memory."""
 
-    known: Mapping[str, Any] = {}
+    preloaded: Mapping[str, Any] = {}
 
     async def get(self, key: str, prototype: Any = None, byte_range: Any = None) -> Any:
-        """The bytes of an object, or None."""
-        if key in self.known and byte_range is None:
-            return self.known[key]
+        """Return the bytes of an object, or None."""
+        if key in self.preloaded and byte_range is None:
+            return self.preloaded[key]
         return await super().get(key, prototype, byte_range)  # type: ignore[misc]
 
 
-class _KnowingFolder(_Knowing, SharedStore):
+class _PreloadedFolder(_Preloaded, SharedStore):
     pass
 
 
-class _KnowingBucket(_Knowing, ObjectStore):  # type: ignore[type-arg]
+class _PreloadedBucket(_Preloaded, ObjectStore):  # type: ignore[type-arg]
     pass
 
 
-def open_store(target: Once, partial: bool) -> xr.Dataset | None:
-    """A store of ours, as `open_velocity` gives it; None where it has no ledger, as a copy that xarray saved.
+# Their names in tasks that earlier releases have pickled.
+_KnowingFolder, _KnowingBucket = _PreloadedFolder, _PreloadedBucket
+
+
+def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | None:
+    """Open a store of ogive; return None if it has no ledger, like a copy that xarray saved.
 
     Raises
     ------
     StoreError
-        It is not finished, and `partial` is not said.
+        It is unfinished, and `partial` is False.
     """
-    root = attributes_of(target)
-    whole = root.get(STATUS, WRITING) == COMPLETE
-    books = Books(target)
-    described = _described(target, books)
-    if described is None:
+    is_complete = attributes_of(target).get(STATUS, WRITING) == COMPLETE
+    ledger = Books(target)
+    plan, template = _read_template(target, ledger)
+    if plan is None:
         return None
-    plan, objects = described
-    limits.STORE.check(sum(dict(zip(plan.dims, plan.chunks, strict=True)).get("mid_date", ())), target.name)
-    if not whole and not partial:
-        count = counts(books, plan)
+    limits.STORE.check(sum(plan.blocks.get(PAIR_DIMENSION, ())), target.name)
+    if not is_complete and not partial:
+        count = counts(ledger, plan)
         raise StoreError(
             target.name,
             rule="is not finished",
             value=f"{count['done']} of {count['blocks']} blocks done, {count['failed']} failed",
             fix="run the same write again, or open it with partial=True",
         )
-    place = target.storage
-    source = _source(place, target.get(ROOT))
+    source = _zarr_store(target.storage, target.get(ROOT))
     assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
-    state = state_of(books, plan, whole)
-    ds = labelled(source, plan, state=state, one_root=not isinstance(place, Snapshot), objects=objects)
-    if isinstance(source, _Knowing):
-        source.known = {}  # tasks carry the store, and need none of it
-    return given(ds)
+    state = state_token(ledger, plan, is_complete)
+    consolidated = not isinstance(target.storage, Snapshot)
+    ds = open_dataset(source, plan, state=state, consolidated=consolidated, template=template)
+    if isinstance(source, _Preloaded):
+        source.preloaded = {}  # tasks carry the store, and need none of these objects
+    return drop_derived(ds)
 
 
-def _described(target: Once, books: Books) -> tuple[Plan, dict[str, bytes]] | None:
-    """The plan of a store, and its objects that belong to no block; none where the template does not fit the root."""
+def _read_template(target: _CachingStorage, ledger: Books) -> tuple[Plan | None, dict[str, bytes]]:
+    """Read the plan, None without a ledger, and the template, empty if it does not match the root."""
     with contextlib.suppress(FileNotFoundError, ValueError, StoreError):
-        plan, objects = books.template()
+        plan, objects = ledger.template()
         if digest(target.get(ROOT)) in (plan.objects[ROOT], plan.unfinished):
             return plan, objects
     if not isinstance(target.storage, Snapshot) and Books(target.storage).plan() is None:
-        return None
+        return None, {}
     return opened(target.storage)[1], {}
 
 
-def _source(place: Storage, root: bytes) -> Any:
-    """Zarr's store of a storage, which has the root already."""
-    if isinstance(place, Folder):
-        source: Any = _KnowingFolder(place.path, read_only=True)
-    elif isinstance(place, Bucket):
-        source = _KnowingBucket(place.store, read_only=True)
+def _zarr_store(storage: Storage, root: bytes) -> Any:
+    """Return zarr's store for a storage, with the root object preloaded."""
+    if isinstance(storage, Folder):
+        source: Any = _PreloadedFolder(storage.path, read_only=True)
+    elif isinstance(storage, Bucket):
+        source = _PreloadedBucket(storage.store, read_only=True)
     else:
-        return place.zarr()
-    source.known = in_memory({ROOT: root})
+        return storage.zarr()
+    source.preloaded = to_buffers({ROOT: root})
     return source

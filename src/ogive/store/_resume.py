@@ -1,8 +1,8 @@
-"""Whether a store is the result of a computation, or its beginning: only then a run goes on with it.
+"""Deciding whether a store holds a computation, or its beginning: only then does `write` resume it.
 
-The ledger notes what the blocks are computed from. Names, coordinates, attributes and blocks are in the store itself.
-Where a release of a library, or of this package, stands between the two runs, some of that cannot be compared any more:
-then nothing speaks against going on, and the user is told what was not compared.
+The ledger records what the blocks are computed from; names, coordinates, attributes and blocks are in the store itself.
+After an upgrade of ogive or of a library, some of that can no longer be compared. The run then resumes, and a warning
+names what was not compared.
 """
 
 import hashlib
@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 import xarray as xr
@@ -28,166 +28,174 @@ from ..core.grid import SCHEMA_VERSION
 from ..cube import _bands
 from ..errors import StoreError
 from . import _schema
-from ._append_state import APPENDED, coming, settle, take_back
+from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
 from ._identity.graph import Computation, computation
-from ._identity.metadata import difference, other_lengths, pixel_difference
+from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
 from ._rechunk import in_batches_of, in_tiles_of
 from ._tasks import BlockGrid
-from ._template import described, planned, template
+from ._template import build_template, make_plan, open_template
 
 log = logging.getLogger("ogive")
 
 
 @dataclass(frozen=True)
-class Verdict:
-    """What a comparison has found.
+class Comparison:
+    """The result of comparing a store with a computation.
 
     Parameters
     ----------
-    other : str
-        What makes it another computation; "" for nothing.
-    unsure : str
-        What could not be compared; "" where everything was.
+    difference : str
+        The reason why it is another computation; "" if there is none.
+    caveat : str
+        Anything that could not be compared; "" if everything was.
     """
 
-    other: str = ""
-    unsure: str = ""
+    difference: str = ""
+    caveat: str = ""
 
 
-def note(
-    books: Books, made: Computation, files: Files = PRESENT, *, pairs: int = 0, scenes: Record | None = None
+class Templates(NamedTuple):
+    """A dataset and a store, each opened from its template."""
+
+    new: xr.Dataset
+    stored: xr.Dataset
+    block_variables: frozenset[str]
+    """The variables whose values are not in the templates."""
+
+
+def write_record(
+    ledger: Books, origin: Computation, files: Files = PRESENT, *, layers: int = 0, scenes: Record | None = None
 ) -> None:
-    """Put on record what the blocks are computed from.
+    """Record what the blocks are computed from.
 
     Parameters
     ----------
-    pairs : int
-        The last pairs of a store, which are computed from this, the others from something else; 0 for all.
+    layers : int
+        After an append, the number of pairs or other layers at the end of the store that the record covers; 0 for all.
     scenes : dict, optional
-        From `SceneFiles.record`, for all pairs.
+        From `SceneFiles.record`, for all layers.
     """
-    # Two writings of one computation may differ in what no checksum tells; whatever is made of them must know.
-    books.place.put(files.note, seal({**asdict(made), "pairs": pairs, "scenes": scenes or {}, "writing": uuid4().hex}))
+    # Two runs of one computation may differ in ways that no checksum detects; "writing" tells derived stores so.
+    record = {**asdict(origin), "pairs": layers, "scenes": scenes or {}, "writing": uuid4().hex}
+    ledger.place.put(files.note, seal(record))
 
 
-def noted(books: Books, files: Files = PRESENT) -> dict[str, Any]:
-    """What is on record; empty for stores of before there was a record, and where it is damaged."""
+def noted(ledger: Books, files: Files = PRESENT) -> dict[str, Any]:
+    """Read the record of a store's computation; empty if it is damaged, or the store is too old to have one."""
     try:
-        return unseal(books.place.get(files.note))
+        return unseal(ledger.place.get(files.note))
     except stumbles(FileNotFoundError):
         return {}
 
 
-def noted_scenes(books: Books, files: Files = PRESENT) -> Record:
+def noted_scenes(ledger: Books, files: Files = PRESENT) -> Record:
     """Read the record of a store's scenes; empty if it has none."""
-    scenes: Record = noted(books, files).get("scenes", {})
+    scenes: Record = noted(ledger, files).get("scenes", {})
     return scenes
 
 
-def same_release(record: dict[str, Any], made: Computation) -> bool:
-    """Whether what is on record was made by the same code of this package, as far as both use it."""
-    # A file that is no longer there has another name now, or none.
+def same_release(record: dict[str, Any], origin: Computation) -> bool:
+    """Return True if the record and the computation have the same source in the files of ogive that both use."""
+    # A file that no longer exists was renamed or removed since.
     return bool(record) and all(
-        made.sources.get(file, stamp if (PACKAGE / file).exists() else "") == stamp
+        origin.sources.get(file, stamp if (PACKAGE / file).exists() else "") == stamp
         for file, stamp in record["sources"].items()
     )
 
 
-def state_of(books: Books, plan: Plan, whole: bool) -> str:
-    """What changes with the values of a store, without reading them: a checksum of its job, and its writing."""
-    done = [] if whole else sorted(books.done(plan))
+def state_token(ledger: Books, plan: Plan, is_complete: bool) -> str:
+    """Return a token that changes with the values of a store, without reading them: from its job and its run."""
+    done = [] if is_complete else sorted(ledger.done(plan))
     job = hashlib.sha256(f"{plan.fingerprint} {done}".encode()).hexdigest()
-    return f"{job}.{noted(books).get('writing', '')}"
+    return f"{job}.{noted(ledger).get('writing', '')}"
 
 
-def judge(
-    stored: Plan,
+def compare(
+    plan: Plan,
     record: dict[str, Any],
-    job: str,
+    new_fingerprint: str,
     blocks: dict[str, tuple[int, ...]],
-    made: Computation,
-    described: Callable[[], tuple[xr.Dataset, xr.Dataset, frozenset[str]]],
-) -> Verdict:
-    """Compare a store with a computation.
+    origin: Computation,
+    open_templates: Callable[[], Templates],
+) -> Comparison:
+    """Compare a store with a dataset that is to be written.
 
     Parameters
     ----------
-    stored : Plan
-        Of the store.
+    plan : Plan
+        The store's plan.
     record : dict
-        As `noted`.
-    job : str
-        Fingerprint of the dataset to be written.
+        The store's record, from `noted`.
+    new_fingerprint : str
+        The dataset's fingerprint.
     blocks : dict of str to tuple of int
-        Sizes of its blocks by dimension.
-    made : Computation
-        What it is computed from.
-    described : callable
-        The dataset and the store by their templates, and the variables that are computed in blocks; asked for only
-        where the fingerprints differ.
+        The sizes of its blocks by dimension.
+    origin : Computation
+        The computation behind it.
+    open_templates : callable
+        Called only if the fingerprints differ.
     """
-    unsure, made = [], made.comparable_to(record)
-    is_same_release = same_release(record, made)
-    if stored.fingerprint != job:
-        # 1. What the store itself tells: blocks, coordinates, attributes, and the provenance.
-        if stored.blocks != blocks:
-            return Verdict(f"{_counted(blocks)}, in the store {_counted(stored.blocks)}")
-        ours, theirs, blocked = described()
-        if another := difference(ours, theirs, frozenset(), blocked):
-            return Verdict(": ".join(another))
-        if is_same_release and (names := _noted_otherwise(ours, theirs)):
-            return Verdict(f"origin: another {', '.join(names)}")
-        # 2. Functions and values, by the record.
+    caveats, origin = [], origin.comparable_to(record)
+    is_same_release = same_release(record, origin)
+    if plan.fingerprint != new_fingerprint:
+        # 1. The store itself: blocks, coordinates, attributes and provenance.
+        if plan.blocks != blocks:
+            return Comparison(f"{_describe_blocks(blocks)}, in the store {_describe_blocks(plan.blocks)}")
+        new, stored, block_variables = open_templates()
+        if difference := find_difference(new, stored, frozenset(), block_variables):
+            return Comparison(str(difference))
+        if is_same_release and (names := _provenance_changes(new, stored)):
+            return Comparison(f"origin: another {', '.join(names)}")
+        # 2. The record: functions and values.
         if not record:
-            unsure.append("the version of ogive that wrote it noted no functions and values")
+            caveats.append("the version of ogive that wrote it noted no functions and values")
         elif record["pairs"]:
-            unsure.append("it was extended, and notes functions and values of the last pairs only")
-        elif record["steps"] != made.steps:
-            then, now = record["built_by"], made.built_by
-            newer = [f"{name} {then.get(name)}, now {now[name]}" for name in now if then.get(name) != now[name]]
-            if is_same_release and not newer:
-                return Verdict("other functions, or other values that they are given")
-            if newer:
-                unsure.append(f"functions and values cannot be compared between releases ({', '.join(newer)})")
-    # 3. What may give other values though the steps are the same.
+            caveats.append("it was extended, and notes functions and values of the last pairs only")
+        elif record["steps"] != origin.steps:
+            then, now = record["built_by"], origin.built_by
+            upgrades = [f"{name} {then.get(name)}, now {now[name]}" for name in now if then.get(name) != now[name]]
+            if is_same_release and not upgrades:
+                return Comparison("other functions, or other values that they are given")
+            if upgrades:
+                caveats.append(f"functions and values cannot be compared between releases ({', '.join(upgrades)})")
+    # 3. Reasons why the same steps may give other values.
     if record and not is_same_release:
-        unsure.append("another version of ogive computed it")
-    if record and record["writings"] != made.writings:
-        unsure.append("a store that it is computed from was written anew")
-    unsure += [f"no checksum tells apart {thing}" for thing in made.unseen]
-    return Verdict(unsure="; ".join(unsure))
+        caveats.append("another version of ogive computed it")
+    if record and record["writings"] != origin.writings:
+        caveats.append("a store that it is computed from was written anew")
+    caveats += [f"no checksum tells apart {thing}" for thing in origin.unseen]
+    return Comparison(caveat="; ".join(caveats))
 
 
-def _noted_otherwise(ours: xr.Dataset, theirs: xr.Dataset) -> list[str]:
-    """Parts of the provenance that are not the same; one that is missing counts, where the same version noted both."""
-    here, there = (provenance.without_versions(ds.attrs).get("provenance", {}) for ds in (ours, theirs))
-    # Bands are listed for all scenes of a cube, also for those in no pair; `difference` has compared them.
-    for cube in (origin.get("cube", {}) for origin in (here, there)):
+def _provenance_changes(new: xr.Dataset, stored: xr.Dataset) -> list[str]:
+    """List the entries of the provenance that differ; one version has recorded both, so a missing entry counts."""
+    new_entries, stored_entries = (provenance.without_versions(ds.attrs).get("provenance", {}) for ds in (new, stored))
+    # Bands are listed for all scenes of a cube, even those in no pair; `find_difference` has compared them.
+    for cube in (entries.get("cube", {}) for entries in (new_entries, stored_entries)):
         for name in [name for name in cube if name.startswith(_bands.PREFIX)]:
             del cube[name]
-    return [name for name in sorted({**here, **there}) if here.get(name) != there.get(name)]
+    names = sorted({*new_entries, *stored_entries})
+    return [name for name in names if new_entries.get(name) != stored_entries.get(name)]
 
 
-def _counted(blocks: dict[str, tuple[int, ...]]) -> str:
-    """Sizes of a dataset and of its blocks, in words."""
+def _describe_blocks(blocks: dict[str, tuple[int, ...]]) -> str:
     return ", ".join(f"{sum(sizes)} {dim} in blocks of {sizes[0]}" for dim, sizes in blocks.items())
 
 
 def fingerprint(ds: xr.Dataset, made: Computation | None = None) -> str:
-    """What a store will hold, as a hash: variables, blocks, coordinates, provenance, and what it is computed from.
+    """Hash what a store will hold: variables, blocks, coordinates, provenance, and the computation behind it.
 
-    Versions of packages have no part in it.
+    Versions of packages do not count.
 
     Parameters
     ----------
     ds : xr.Dataset
     made : Computation, optional
-        What its lazy variables are computed from, if that is known already.
+        The computation behind its lazy variables, if the caller has it already.
     """
-    made = computation(ds) if made is None else made
-    digest = hashlib.sha256(made.steps.encode())
-    for name, variable in sorted(ds.variables.items(), key=lambda kv: str(kv[0])):
+    digest = hashlib.sha256((computation(ds) if made is None else made).steps.encode())
+    for name, variable in sorted(ds.variables.items(), key=lambda item: str(item[0])):
         digest.update(f"{name} {variable.dims} {variable.dtype} {variable.shape} {variable.chunks}".encode())
         if variable.chunks is None:
             values = variable.values
@@ -197,127 +205,130 @@ def fingerprint(ds: xr.Dataset, made: Computation | None = None) -> str:
     return digest.hexdigest()
 
 
-class Job:
-    """A dataset to be written.
+class WriteRequest:
+    """A dataset to be written, and what may happen to a store at its path.
 
     Parameters
     ----------
     ds : xr.Dataset
-    replace : bool
-        A store that holds something else may be replaced.
+    overwrite : bool
+        A store of another computation may be replaced.
     resume : bool
-        One that holds a part of this is finished.
+        An unfinished store of this computation is finished.
     schema : int
-        In whose layout it is written.
+        The layout in which it is written.
     """
 
-    def __init__(self, ds: xr.Dataset, replace: bool, resume: bool, schema: int = SCHEMA_VERSION) -> None:
-        self.given, self.replace, self.resume, self.schema = ds, replace, resume, schema
+    def __init__(self, ds: xr.Dataset, overwrite: bool, resume: bool, schema: int = SCHEMA_VERSION) -> None:
+        self.ds, self.overwrite, self.resume, self.schema = ds, overwrite, resume, schema
         self.grid = BlockGrid(_schema.completed(ds, schema))
-        self.made = computation(self.grid.ds)
-        self.name = fingerprint(self.grid.ds, self.made)
+        self.computation = computation(self.grid.ds)
+        self.fingerprint = fingerprint(self.grid.ds, self.computation)
 
     @cached_property
     def scenes(self) -> SceneFiles:
-        """The files of the scenes that the job reads."""
-        return SceneFiles.of(self.given)
+        """The files of the scenes that the dataset reads."""
+        return SceneFiles.of(self.ds)
 
-    def keeps_old_files(self, books: Books) -> bool:
-        """Compare the scenes' files with a store's record; False if the store is to be replaced, as they changed."""
-        replaced = self.scenes.replaced(noted_scenes(books))
-        if not self.replace:
-            warn_of_replaced(books.target.name, replaced)
-        return not (replaced and self.replace)
+    def accepts_scene_files(self, ledger: Books) -> bool:
+        """Compare the scenes' files with a store's record; return False if they changed and it may be replaced."""
+        replaced = self.scenes.replaced(noted_scenes(ledger))
+        if not self.overwrite:
+            warn_of_replaced(ledger.target.name, replaced)
+        return not (replaced and self.overwrite)
 
-    def like(self, plan: Plan) -> "Job":
-        """The same job in the layout of a store that was begun."""
-        schema, ds = schema_of(plan), in_batches_of(plan, in_tiles_of(plan, self.given))
-        stored = plan.metadata["consolidated_metadata"]["metadata"]
-        if newer := [name for name in ORBITS if name in ds.variables and name not in stored]:
+    def in_layout_of(self, plan: Plan) -> "WriteRequest":
+        """Return the same request in the schema and the blocks of an existing store."""
+        schema, ds = schema_of(plan), in_batches_of(plan, in_tiles_of(plan, self.ds))
+        arrays = plan.metadata["consolidated_metadata"]["metadata"]
+        if newer := [name for name in ORBITS if name in ds.variables and name not in arrays]:
             ds = ds.drop_vars(newer)  # earlier versions did not record them
-        return self if schema == self.schema and ds is self.given else Job(ds, self.replace, self.resume, schema)
+        if schema == self.schema and ds is self.ds:
+            return self
+        return WriteRequest(ds, self.overwrite, self.resume, schema)
 
-    def planned(self, name: str) -> tuple[Plan, dict[str, bytes]]:
-        """The plan of a new store under the name of a job, and its objects that are not part of a block."""
-        objects = template(self.grid.ds, self.schema)
-        return planned(objects, self.grid.dims, self.grid.chunks, name, name), objects
+    def build_plan(self, job: str) -> tuple[Plan, dict[str, bytes]]:
+        """Build the plan and the template of a new store, whose fingerprint is `job`."""
+        objects = build_template(self.grid.ds, self.schema)
+        return make_plan(objects, self.grid.dims, self.grid.chunks, job, job), objects
 
-    def left(self, nothing: bool) -> str:
-        """What has become of the blocks that did not fail, in words."""
+    def describe_remainder(self, nothing_written: bool) -> str:
+        """Describe, for an error, what has become of the blocks that did not fail."""
         again = "run the same line to try again" if self.resume else "the same line with resume=True tries again"
-        return "nothing was written" if nothing else f"the others are written; {again}"
+        return "nothing was written" if nothing_written else f"the others are written; {again}"
 
-    def goes_on(self, books: Books, plan: Plan) -> bool:
-        """Whether this store is the beginning of the job, or all of it; refuse another if it may not be replaced."""
-        if not self.keeps_old_files(books):
+    def can_resume(self, ledger: Books, plan: Plan) -> bool:
+        """Return True if the store holds this dataset or a part of it; refuse another one that may not be replaced."""
+        if not self.accepts_scene_files(ledger):
             return False
-        verdict = self.judge(books, plan)
-        if verdict.other and not self.replace:
+        comparison = self.compare_with(ledger, plan)
+        if comparison.difference and not self.overwrite:
             attrs = plan.metadata["attributes"]
-            extended = APPENDED in provenance.of(attrs)
-            cures = [
-                "append to it (`ogive update run.yaml`)" * extended,
-                other_lengths(verdict.other, attrs),
+            was_extended = APPENDED in provenance.of(attrs)
+            fixes = [
+                "append to it (`ogive update run.yaml`)" * was_extended,
+                suggest_lengths(comparison.difference, attrs),
                 "choose another path, or pass overwrite=True to compute everything anew",
             ]
             raise StoreError(
-                books.target.name,
-                rule="was extended since" if extended else "holds the result of another job",
-                value=verdict.other,
-                fix=", ".join(filter(None, cures)),
+                ledger.target.name,
+                rule="was extended since" if was_extended else "holds the result of another job",
+                value=comparison.difference,
+                fix=", ".join(filter(None, fixes)),
             )
-        if self.replace:
-            # Where the old result may go, none is kept of which it is not certain that it is the same.
-            return not verdict.other and not verdict.unsure
-        if verdict.unsure:
+        if self.overwrite:
+            # The old result may be replaced, so it is kept only if it is certainly the same.
+            return not comparison.difference and not comparison.caveat
+        if comparison.caveat:
             log.warning(
                 "%s: blocks that are done are kept; scenes, pairs, parameters and coordinates are the same, but %s. "
                 "overwrite=True computes everything anew",
-                books.target.name,
-                verdict.unsure,
+                ledger.target.name,
+                comparison.caveat,
             )
         return True
 
-    def judge(self, books: Books, plan: Plan) -> Verdict:
-        """Compare a store with this job."""
-        if pixels := pixel_difference(self.given, plan.metadata):
-            return Verdict(": ".join(pixels))
-        if moved := self.scenes.moved(noted_scenes(books)):
-            return Verdict(f"alignment: {moved}")
-        job = self.like(plan)
-        grid, schema = job.grid, job.schema
+    def compare_with(self, ledger: Books, plan: Plan) -> Comparison:
+        """Compare a store with this dataset."""
+        if difference := find_pixel_difference(self.ds, plan.metadata):
+            return Comparison(str(difference))
+        if moved := self.scenes.moved(noted_scenes(ledger)):
+            return Comparison(f"alignment: {moved}")
+        adapted = self.in_layout_of(plan)
+        grid = adapted.grid
 
-        def both() -> tuple[xr.Dataset, xr.Dataset, frozenset[str]]:
-            books.root()  # says so if the template is damaged
-            ours, theirs = (described(objects, plan) for objects in (template(grid.ds, schema), books.template()[1]))
-            whole = [name for name in ours.data_vars if name in theirs and name not in grid.lazy]
-            ours, theirs = (ds.assign({name: ds[name].compute() for name in whole}) for ds in (ours, theirs))
-            return ours, theirs, frozenset(grid.lazy)
+        def open_templates() -> Templates:
+            ledger.root()  # raises if the template is damaged
+            templates = build_template(grid.ds, adapted.schema), ledger.template()[1]
+            new, stored = (open_template(objects, plan) for objects in templates)
+            in_memory = [name for name in new.data_vars if name in stored and name not in grid.lazy]
+            new, stored = (ds.assign({name: ds[name].compute() for name in in_memory}) for ds in (new, stored))
+            return Templates(new, stored, frozenset(grid.lazy))
 
-        return judge(plan, noted(books), job.name, grid.blocks, job.made, both)
+        return compare(plan, noted(ledger), adapted.fingerprint, grid.blocks, adapted.computation, open_templates)
 
 
-def existing(target: Storage, job: Job) -> Plan | None:
-    """The plan of the store there if it is of this job; None where a new one may be made."""
-    books = Books(target)
-    if not job.resume and is_store(target):
+def find_resumable_plan(target: Storage, request: WriteRequest) -> Plan | None:
+    """Return the plan of the store at the target if it belongs to the request; None if a new store may be made."""
+    ledger = Books(target)
+    if not request.resume and is_store(target):
         attributes_of(target)
         return None
-    plan = books.plan()
+    plan = ledger.plan()
     if plan is None and target.exists():
-        opened(target)  # refuses what is no store, or has lost its ledger
-    # A ledger whose store somebody has taken away says nothing any more.
+        opened(target)  # refuses anything but a store with its ledger
+    # A ledger whose store was deleted means nothing.
     if plan is None or plan.drafting or not target.exists():
         return None
     attributes_of(target)
     if not isinstance(target, Snapshot):
-        settle(books)
-        if coming(books) is not None and not job.replace:
+        publish_if_done(ledger)
+        if pending_plan(ledger) is not None and not request.overwrite:
             raise StoreError(
                 target.name, rule="is being extended", fix="finish that by the same append or `ogive update`"
             )
-        plan = take_back(books)
-    if not job.goes_on(books, plan):
+        plan = roll_back(ledger)
+    if not request.can_resume(ledger, plan):
         return None
-    books.root()  # what the last step needs is needed now: nothing is computed for a store that cannot end
+    ledger.root()  # the last step needs it: compute nothing for a store that cannot be completed
     return plan

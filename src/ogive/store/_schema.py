@@ -1,11 +1,11 @@
-"""The layouts that stores have had, by schema: what is written beside the variables that were asked for, and how.
+"""The layout of a store in each schema: which variables are added to those of the user, and how all are stored.
 
-    2    texts of any length; labels of pairs are coordinates of every variable; each block is a shard
-    3    texts of one length, which Dask can cut into chunks by itself; labels are variables, so that a reader of one
-         pixel asks for no other; a block is a shard only where it is large; `v_error` and global attributes, which
-         programs for ITS_LIVE cubes ask for
+    2    variable-length text; labels of pairs are coordinates of every variable; each block is a shard
+    3    fixed-width text, which Dask can chunk by itself; labels are variables, so that a reader of one pixel requests
+         nothing else; only large blocks are shards; `v_error` and the global attributes that programs for ITS_LIVE
+         cubes expect
 
-A store keeps its schema as long as it lives: what continues it writes as it was begun.
+A store keeps its schema for good: resuming and appending write it as it was begun.
 """
 
 from typing import Any
@@ -16,103 +16,106 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._velocity.speed import with_speed_error
 from ..core.grid import SCHEMA_VERSION
+from ..core.kinds import COMPONENTS, OVERVIEW, PAIR_DIMENSION, VELOCITY, kind_of
 from ..formats._own_exports import FOR_OTHERS, LABELS
-from ..invert._series import with_speed_error
 
-PLAIN = 3
-"""The first schema whose stores other programs read as they read ITS_LIVE cubes."""
-_LENGTHS = {"image_id1": 64, "image_id2": 64}
-"""Least number of characters; 8 for all others. Where a store grows by a longer text, the type of its array changes."""
-_UNSHARDED = 2**21
-"""Blocks of fewer bytes than this are one chunk. GDAL reads shards from version 3.13 on."""
-_INNER = 32
-"""Cells along the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
+_FIRST_ITSLIVE_SCHEMA = 3
+"""The first schema whose stores other programs read like ITS_LIVE cubes."""
+_MIN_TEXT_CHARACTERS = 8
+_MIN_ID_CHARACTERS = {"image_id1": 64, "image_id2": 64}
+"""Widths of text variables. Appending a longer text changes the type of its array."""
+_MIN_SHARD_BYTES = 2**21
+"""Smaller blocks are one chunk. GDAL reads shards from version 3.13 on."""
+_INNER_CHUNK_CELLS = 32
+"""Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
 
 
 def completed(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> xr.Dataset:
-    """A dataset with all that a store of this schema holds."""
-    pairs = {"vx", "vy", "vx_error", "vy_error"} <= set(ds.data_vars) and ds["vx"].dims == ("mid_date", "y", "x")
-    if schema < PLAIN or not pairs:
+    """Add the derived variable that a store of this schema holds for other programs: `v_error` of pairs."""
+    has_errors = {*COMPONENTS, *(f"{name}_error" for name in COMPONENTS)} <= set(ds.data_vars)
+    if schema < _FIRST_ITSLIVE_SCHEMA or not has_errors or ds[COMPONENTS[0]].dims != (PAIR_DIMENSION, "y", "x"):
         return ds
-    blocks = ds["vx"].variable.chunksizes
+    blocks = ds[COMPONENTS[0]].variable.chunksizes
     if blocks:
-        # `ds.chunk(y=..., x=...)` leaves what has one value a pair in one piece, whatever the blocks of the maps.
-        of_pairs = {name: v for name, v in ds.variables.items() if v.dims == ("mid_date",) and v.chunks}
-        if apart := {name: v.compute() for name, v in of_pairs.items() if v.chunks != (blocks["mid_date"],)}:
-            ds = ds.assign(apart)
-    whole = with_speed_error(ds.drop_vars("v_error", errors="ignore"))
-    return whole.assign(v_error=whole["v_error"].variable.chunk(blocks)) if blocks else whole
+        # `ds.chunk(y=..., x=...)` puts a variable with one value per pair into one chunk, whatever the maps have.
+        per_pair = {name: v for name, v in ds.variables.items() if v.dims == (PAIR_DIMENSION,) and v.chunks}
+        if unaligned := {name: v.compute() for name, v in per_pair.items() if v.chunks != (blocks[PAIR_DIMENSION],)}:
+            ds = ds.assign(unaligned)
+    extended = with_speed_error(ds.drop_vars("v_error", errors="ignore"))
+    return extended.assign(v_error=extended["v_error"].variable.chunk(blocks)) if blocks else extended
 
 
-def given(ds: xr.Dataset) -> xr.Dataset:
-    """An opened store without what was added for other programs: filters and corrections would not keep it true."""
+def drop_derived(ds: xr.Dataset) -> xr.Dataset:
+    """Drop from an opened store what was added for other programs: filters and corrections would leave it stale."""
     attrs = {name: value for name, value in ds.attrs.items() if FOR_OTHERS.get(str(name)) != value}
-    added = [name for name in ("v_error",) if name in ds and "mid_date" in ds[name].dims]
-    return ds.drop_vars(added).drop_attrs(deep=False).assign_attrs(attrs)
+    is_velocity = COMPONENTS[0] in ds or kind_of(ds) in (VELOCITY, OVERVIEW)
+    derived = ["v_error"] if is_velocity and "v_error" in ds and PAIR_DIMENSION in ds["v_error"].dims else []
+    return ds.drop_vars(derived).drop_attrs(deep=False).assign_attrs(attrs)
 
 
-def plain(ds: xr.Dataset, schema: int) -> xr.Dataset:
-    """The dataset whose variables are those of the store, without encoding."""
-    texts = [name for name, v in ds.variables.items() if _is_text(v)]
-    if schema < PLAIN:
-        out = ds.assign({name: ds[name].variable.astype(object) for name in texts})
+def to_stored_form(ds: xr.Dataset, schema: int) -> xr.Dataset:
+    """Give a dataset the variables, types and attributes of its store, and no encoding."""
+    texts = {name: variable for name, variable in ds.variables.items() if _is_text(variable)}
+    if schema < _FIRST_ITSLIVE_SCHEMA:
+        stored = ds.assign({name: text.astype(object) for name, text in texts.items()})
     else:
-        out = ds.assign(
-            {n: ds[n].variable.copy(data=of_one_length(ds[n].values, _LENGTHS.get(str(n), 8))) for n in texts}
-        )
-        # The mapping stays: without it a single variable does not know its coordinate system.
-        labels = sorted(str(name) for name in out.coords if name not in (*out.dims, "mapping"))
-        out = out.reset_coords(labels).assign_attrs({**identity(out), LABELS: " ".join(labels)})
-        is_placed = "mapping" in out.variables
-        for name, variable in out.variables.items():
-            # GDAL finds the coordinate system, and decoders the length of time, by these.
-            expected = {"grid_mapping": "mapping"} if is_placed and {"y", "x"} <= set(variable.dims) else {}
+        widths = {name: _MIN_ID_CHARACTERS.get(str(name), _MIN_TEXT_CHARACTERS) for name in texts}
+        stored = ds.assign({name: v.copy(data=to_fixed_width(v.values, widths[name])) for name, v in texts.items()})
+        # The mapping stays a coordinate: without it, a single variable has no coordinate system.
+        labels = sorted(str(name) for name in stored.coords if name not in (*stored.dims, "mapping"))
+        stored = stored.reset_coords(labels).assign_attrs({**identity(stored), LABELS: " ".join(labels)})
+        is_georeferenced = "mapping" in stored.variables
+        for name, variable in stored.variables.items():
+            # GDAL needs these for the coordinate system, and decoders for the duration.
+            expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}
             expected |= {"units": "days"} if name == "date_dt" else {}
             variable.attrs = {**expected, **variable.attrs}
-    for variable in out.variables.values():
+    for variable in stored.variables.values():
         variable.encoding = {}
-    return out
+    return stored
 
 
 def identity(ds: xr.Dataset) -> dict[str, str]:
-    """Global attributes by which programs for ITS_LIVE cubes find coordinate system and origin."""
+    """Return the global attributes from which programs for ITS_LIVE cubes read coordinate system and origin."""
     if not {"y", "x", "mapping"} <= set(ds.variables):
         return {}
     crs = grid.geobox_of(ds).crs
-    own = {name: ds.attrs[name] for name in FOR_OTHERS if ds.attrs.get(name)}
-    return {**FOR_OTHERS, **own, "projection": str((crs and crs.epsg) or "")}
+    overrides = {name: ds.attrs[name] for name in FOR_OTHERS if ds.attrs.get(name)}
+    return {**FOR_OTHERS, **overrides, "projection": str((crs and crs.epsg) or "")}
 
 
-def of_one_length(texts: NDArray[Any], least: int) -> NDArray[np.str_]:
-    """Texts as an array of one type: of `least` characters, or twice, four times ... as many; "" where one is missing.
+def to_fixed_width(texts: NDArray[Any], width: int) -> NDArray[np.str_]:
+    """Convert text to `width` characters, doubled until the longest fits; missing text becomes "".
 
     Examples
     --------
-    >>> of_one_length(np.array(["2A", None, "Landsat 8"], object), 8)
+    >>> to_fixed_width(np.array(["2A", None, "Landsat 8"], object), 8)
     array(['2A', '', 'Landsat 8'], dtype='<U16')
     """
     values = np.where(pd.isna(texts), "", texts.astype(object)).astype(np.str_)
     longest = values.dtype.itemsize // np.dtype("U1").itemsize
-    while least < longest:
-        least *= 2
-    return values.astype(f"U{least}")
+    while width < longest:
+        width *= 2
+    return values.astype(f"U{width}")
 
 
-def chunks(variable: xr.Variable, schema: int, by_map: bool) -> dict[str, Any]:
-    """Chunks and shards of a variable that is computed block by block; `by_map`: a chunk is a map of one time."""
-    block = tuple(c[0] for c in variable.data.chunks)
-    sizes = list(zip(variable.dims, block, strict=True))
-    if by_map:
-        inner = tuple(s if d in ("y", "x") else 1 for d, s in sizes)
-    elif schema >= PLAIN and 4 * np.prod(block) < _UNSHARDED:
+def chunk_encoding(variable: xr.Variable, schema: int, one_map_per_chunk: bool) -> dict[str, Any]:
+    """Return the chunks and shards of a variable that is computed block by block."""
+    block = tuple(sizes[0] for sizes in variable.data.chunks)
+    axes = list(zip(variable.dims, block, strict=True))
+    if one_map_per_chunk:
+        inner = tuple(size if dim in ("y", "x") else 1 for dim, size in axes)
+    elif schema >= _FIRST_ITSLIVE_SCHEMA and 4 * np.prod(block) < _MIN_SHARD_BYTES:
         inner = block
     else:
-        inner = tuple(s if d not in ("y", "x") or s % _INNER else _INNER for d, s in sizes)
+        side = _INNER_CHUNK_CELLS
+        inner = tuple(size if dim not in ("y", "x") or size % side else side for dim, size in axes)
     return {"chunks": inner} | ({"shards": block} if inner != block else {})
 
 
 def _is_text(variable: xr.Variable) -> bool:
-    """Whether a variable holds texts, some of them missing perhaps."""
-    kind = variable.dtype.kind
-    return kind in "UT" or (kind == "O" and pd.api.types.infer_dtype(variable.values.ravel()) in ("string", "empty"))
+    """Return True if a variable holds text, of which some may be missing."""
+    code = variable.dtype.kind
+    return code in "UT" or (code == "O" and pd.api.types.infer_dtype(variable.values.ravel()) in ("string", "empty"))

@@ -1,4 +1,4 @@
-"""A new snapshot of a repository: workers put blocks into forks of one session, the driver gathers and commits them."""
+"""Writing to an Icechunk repository: workers put blocks into forks of one session, which the driver merges."""
 
 import json
 import time
@@ -10,21 +10,21 @@ from typing import Any
 import cloudpickle
 
 from ..core._storage._ledger import ROOT, Books, Plan, digest, is_done
-from ..core._storage.icechunk import MAIN, Papers, Snapshot, Versions, branch_of, errors, overtaken, writing
+from ..core._storage.icechunk import MAIN, Snapshot, SnapshotLedger, Versions, branch_of, errors, overtaken, writing
 from ..errors import StoreError
 from ._identity.scene_files import Record
-from ._overrun import repeat_warning
 from ._preflight.shared_files import regained
-from ._resume import Job, existing, note, noted_scenes
+from ._resume import WriteRequest, find_resumable_plan, noted_scenes, write_record
 from ._runner import Runner, blocks_failed
 from ._template import being_written
+from ._warning import repeat_warning
 
 PAUSE = 60.0
-"""Seconds between two savings of an unfinished run, at least; they take no more than a twentieth of the time."""
+"""Minimum time between two saves of an unfinished run [s]; saving takes at most a twentieth of the run."""
 
 
 class Draft:
-    """The coming snapshot of main: a fork that gathers what the workers wrote, its ledger, and what of it is saved."""
+    """The next snapshot of main: a fork into which the workers' blocks are merged, and its ledger."""
 
     def __init__(self, versions: Versions, plan: Plan, objects: dict[str, bytes]) -> None:
         self.versions, self.plan, name = versions, plan, versions.name
@@ -32,21 +32,21 @@ class Draft:
             session = versions.repository.writable_session(MAIN)
             self.base: str = session.snapshot_id
             self.snapshot = Snapshot(name, session.fork())
-        # An array that is there already is changed, never taken away and made anew: Icechunk 2 merges no forks that do
-        # both. Chunks outside the new one must go before, all else that is not wanted any more goes last.
-        for key in [key for key in self.snapshot.objects() if _outside(key, self.snapshot.name, objects)]:
+        # An existing array is changed, never deleted and created again: Icechunk 2 merges no forks that do both.
+        # Chunks outside the new array must be deleted first; all other obsolete objects are deleted last.
+        for key in [key for key in self.snapshot.objects() if _is_outside(key, self.snapshot.name, objects)]:
             self.snapshot.delete(key)
         for key in sorted(objects, key=lambda key: (not key.endswith(ROOT), key)):
             self.snapshot.put(key, objects[key])
-        self.snapshot.papers = Papers(f"{name}.ledger", {})
-        self.books = Books(self.snapshot)
-        self.books.put_plan(plan)
-        self.blank = cloudpickle.dumps(self.snapshot)
-        self.books.put_plan(self.books.put_template(plan, objects))
+        self.snapshot.papers = SnapshotLedger(f"{name}.ledger", {})
+        self.ledger = Books(self.snapshot)
+        self.ledger.put_plan(plan)
+        self.empty_fork = cloudpickle.dumps(self.snapshot)
+        self.ledger.put_plan(self.ledger.put_template(plan, objects))
         self.keys, self.done, self.next_save = set(objects), 0, time.monotonic() + PAUSE
 
-    def take(self, outcome: tuple[dict[str, Any], bytes]) -> dict[str, Any]:
-        """Gather what a worker wrote for a block; its row."""
+    def merge(self, outcome: tuple[dict[str, Any], bytes]) -> dict[str, Any]:
+        """Merge the fork that a worker wrote for a block, and return its row."""
         row, fork = outcome
         if row["status"] == "done":
             with writing(self.versions.name):
@@ -54,121 +54,125 @@ class Draft:
             self.keys |= row["objects"].keys()
             self.done += 1
         if row["status"] != "unwritable":
-            self.books.put_row(row)
+            self.ledger.put_row(row)
         return row
 
-    def take_and_save(self, outcome: tuple[dict[str, Any], bytes]) -> dict[str, Any]:
-        """The same, and now and then save all."""
-        row = self.take(outcome)
+    def merge_and_save(self, outcome: tuple[dict[str, Any], bytes]) -> dict[str, Any]:
+        """Merge a block, and save the draft if that is due."""
+        row = self.merge(outcome)
         if self.done and time.monotonic() >= self.next_save:
             self.save()
         return row
 
-    def leave(self, created: bool) -> None:
-        """End a run that is not whole: save what is finished; without any, take away a repository made for it."""
+    def abandon(self, created: bool) -> None:
+        """End an incomplete run: save its finished blocks; without any, delete a repository that was made for it."""
         if self.done:
             self.save()
         elif created:
             self.versions.remove()
 
     def save(self) -> None:
-        """Keep what is finished, for the next run, if this one should die."""
+        """Save the finished blocks for the next run, in case this one dies."""
         started = time.monotonic()
-        _keep(self.versions, cloudpickle.loads(cloudpickle.dumps(self.snapshot)), self.keys, self.base, self.plan)
+        _save_on_branch(
+            self.versions, cloudpickle.loads(cloudpickle.dumps(self.snapshot)), self.keys, self.base, self.plan
+        )
         self.next_save = time.monotonic() + max(PAUSE, 20 * (time.monotonic() - started))
 
     def commit(self) -> None:
-        """Move main, in one step, and forget what was saved."""
+        """Move main in one step, and delete the branch of saved blocks."""
         self.snapshot.put_ledger()
         repository, branch = self.versions.repository, branch_of(self.plan.fingerprint)
         with writing(self.versions.name):
-            session = _session(self.versions, self.snapshot, self.keys, self.base)
-            session.commit(f"ogive write, {self.plan.count} blocks", metadata=_facts(self.plan))
+            session = _merge_into_main(self.versions, self.snapshot, self.keys, self.base)
+            session.commit(f"ogive write, {self.plan.count} blocks", metadata=_commit_metadata(self.plan))
             if branch in repository.list_branches():
                 repository.delete_branch(branch)
 
 
-def write_snapshot(versions: Versions, job: Job, runner: Runner, still_ours: Callable[[], None]) -> None:
-    """Compute a job as one snapshot of main, unless main holds the result already.
+def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, check_lock: Callable[[], None]) -> None:
+    """Compute a dataset as one snapshot of main, unless main holds the result already.
 
     Raises
     ------
     StoreError
-        Blocks failed; main has not moved then, and what was finished is saved.
+        Blocks failed; main has not moved then, and the finished blocks are saved.
     """
-    # 1. What main holds, and what an unfinished run has saved.
+    # 1. Compare with main, and with the saved blocks of an unfinished run.
     main = versions.at(MAIN)
-    present = existing(main, job)
-    if present is not None and (lacking := regained(Books(main).rows(), job.grid.ds, versions.name)):
-        reopen(main, present, lacking)
-    saved, scenes = _saved(versions, job)
-    if present is not None and saved is None:
+    stored = find_resumable_plan(main, request)
+    if stored is not None and (stale := regained(Books(main).rows(), request.grid.ds, versions.name)):
+        reopen(main, stored, stale)
+    saved, scenes = _find_saved_run(versions, request)
+    if stored is not None and saved is None:
         repeat_warning(Books(main))
         return
     if saved is not None:
-        job = job.like(saved)
-    plan, objects = job.planned(saved.fingerprint if saved else job.name)
+        request = request.in_layout_of(saved)
+    plan, objects = request.build_plan(saved.fingerprint if saved else request.fingerprint)
     created = versions.create()
     draft = Draft(versions, plan, objects)
-    _carry_over(draft, job, runner)
-    # 2. The blocks that are missing.
-    body = partial(computed, block=partial(runner.block, job=plan.job), draft=draft.blank)
+    _copy_saved_blocks(draft, request, runner)
+    # 2. Compute the missing blocks.
+    task = partial(compute_in_fork, block=partial(runner.block, job=plan.job), draft=draft.empty_fork)
     try:
-        note(draft.books, job.made, scenes=job.scenes.record(scenes))
-        failures = runner.compute(job.grid, plan, draft.books, body, still_ours, take=draft.take_and_save)
+        write_record(draft.ledger, request.computation, scenes=request.scenes.record(scenes))
+        failures = runner.compute(request.grid, plan, draft.ledger, task, check_lock, take=draft.merge_and_save)
         if not failures:
-            runner.check_range(draft.books)  # before the commit, after which the ledger cannot change
+            runner.check_range(draft.ledger)  # before the commit, after which the ledger cannot change
     except BaseException:
         with suppress(StoreError) if draft.done else nullcontext():
-            draft.leave(created)
+            draft.abandon(created)
         raise
-    # 3. All of them make a snapshot of main, others are kept for the next run.
+    # 3. Commit to main if all are done; else save them for the next run.
     if failures:
-        draft.leave(created)
-        raise blocks_failed(versions.name, failures, plan.count, job.left(nothing=len(failures) == plan.count))
+        draft.abandon(created)
+        raise blocks_failed(
+            versions.name, failures, plan.count, request.describe_remainder(len(failures) == plan.count)
+        )
     draft.commit()
 
 
-def _saved(versions: Versions, job: Job) -> tuple[Plan | None, Record]:
-    """The plan and the scenes of an unfinished run of this job; without `resume` it is forgotten."""
+def _find_saved_run(versions: Versions, request: WriteRequest) -> tuple[Plan | None, Record]:
+    """Find the plan and the scenes of an unfinished run of this request; without `resume`, that run is deleted."""
     for name in versions.saved():
         earlier = versions.unfinished(name)
         plan = None if earlier is None else Books(earlier).plan()
         if earlier is None or plan is None:
             continue
-        verdict = job.judge(Books(earlier), plan)
-        is_same = not verdict.other and job.resume and not (job.replace and verdict.unsure)
-        if is_same and job.keeps_old_files(Books(earlier)):
+        comparison = request.compare_with(Books(earlier), plan)
+        is_same = not comparison.difference and request.resume and not (request.overwrite and comparison.caveat)
+        if is_same and request.accepts_scene_files(Books(earlier)):
             return plan, noted_scenes(Books(earlier))
-        if name == job.name:
+        if name == request.fingerprint:
             versions.forget(name)
     return None, {}
 
 
-def _carry_over(draft: Draft, job: Job, runner: Runner) -> None:
-    """Take over the blocks that an unfinished run has saved, but those that lack a scene which can be read now."""
+def _copy_saved_blocks(draft: Draft, request: WriteRequest, runner: Runner) -> None:
+    """Copy the saved blocks of an unfinished run, except those that lack a scene which is readable now."""
     versions, plan = draft.versions, draft.plan
     earlier = versions.unfinished(plan.fingerprint)
     if earlier is None:
         return
     spans, saved_rows = plan.spans(), Books(earlier).rows()
-    lacking = regained(saved_rows, job.grid.ds, versions.name)
-    rows = [row for row in saved_rows if is_done(row, plan, spans) and row["block"] not in lacking]
-    carry = partial(carried, earlier=Snapshot(versions.name, earlier.session), draft=draft.blank)
-    for _, outcome in runner.spread(carry, ((row["block"], (row,)) for row in rows)):
+    stale = regained(saved_rows, request.grid.ds, versions.name)
+    rows = [row for row in saved_rows if is_done(row, plan, spans) and row["block"] not in stale]
+    task = partial(copy_to_fork, earlier=Snapshot(versions.name, earlier.session), draft=draft.empty_fork)
+    for _, outcome in runner.spread(task, ((row["block"], (row,)) for row in rows)):
         if isinstance(outcome, tuple) and outcome[0]["status"] == "done":
-            draft.take(outcome)
+            draft.merge(outcome)
 
 
-def computed(*task: Any, block: Callable[..., dict[str, Any]], draft: bytes) -> tuple[dict[str, Any], bytes]:
-    """Compute a block into a fork of its own: the body of a task; row and fork."""
+def compute_in_fork(*task: Any, block: Callable[..., dict[str, Any]], draft: bytes) -> tuple[dict[str, Any], bytes]:
+    """Compute a block into a new fork, and return its row and the fork: the body of a task."""
     target = cloudpickle.loads(draft)
     row = block(*task, path=target)
     return row, cloudpickle.dumps(target.session)
 
 
-def carried(row: dict[str, Any], *, earlier: Snapshot, draft: bytes) -> tuple[dict[str, Any], bytes]:
-    """Take a block over from an earlier run if it is whole: the body of a task; row and fork."""
+def copy_to_fork(row: dict[str, Any], *, earlier: Snapshot, draft: bytes) -> tuple[dict[str, Any], bytes]:
+    """Copy an intact block from an earlier run, and return its row and the fork: the body of a task."""
     target = cloudpickle.loads(draft)
     try:
         for key, expected in row["objects"].items():
@@ -181,31 +185,37 @@ def carried(row: dict[str, Any], *, earlier: Snapshot, draft: bytes) -> tuple[di
     return row, cloudpickle.dumps(target.session)
 
 
-def reopen(main: Snapshot, plan: Plan, bad: set[str]) -> None:
-    """Save what is whole on main as if its run had been killed: the same `write` computes the rest anew."""
+# Their names in tasks that earlier releases have pickled.
+computed, carried = compute_in_fork, copy_to_fork
+
+
+def reopen(main: Snapshot, plan: Plan, bad_blocks: set[str]) -> None:
+    """Save the intact blocks of main as if its run had been killed, so that the same `write` recomputes the rest."""
     with errors(main.name):
         session = main.versions.repository.writable_session(MAIN)
         copy = Snapshot(main.name, session.fork())
-    for block in bad:
+    for block in bad_blocks:
         Books(copy).drop_row(block)
-    _keep(main.versions, copy, set(copy.objects()), session.snapshot_id, plan)
+    _save_on_branch(main.versions, copy, set(copy.objects()), session.snapshot_id, plan)
 
 
-def _keep(versions: Versions, copy: Snapshot, keys: set[str], base: str, plan: Plan) -> None:
-    """Save a draft on the branch of its job, as the child of what main holds."""
+def _save_on_branch(versions: Versions, copy: Snapshot, keys: set[str], base: str, plan: Plan) -> None:
+    """Save a draft on the branch of its job, as a child of main."""
     copy.put(ROOT, being_written(copy.get(ROOT)))
     copy.put_ledger()
     repository, branch = versions.repository, branch_of(plan.fingerprint)
     with writing(versions.name):
-        saved = _session(versions, copy, keys, base).flush("ogive write, unfinished", metadata=_facts(plan))
+        saved = _merge_into_main(versions, copy, keys, base).flush(
+            "ogive write, unfinished", metadata=_commit_metadata(plan)
+        )
         if branch in repository.list_branches():
             repository.reset_branch(branch, saved)
         else:
             repository.create_branch(branch, saved)
 
 
-def _session(versions: Versions, draft: Snapshot, keys: set[str], base: str) -> Any:
-    """A session on main with these objects of a draft and no others; refused if somebody has committed meanwhile."""
+def _merge_into_main(versions: Versions, draft: Snapshot, keys: set[str], base: str) -> Any:
+    """Open a session on main with only these objects of a draft; refuse if another writer has committed meanwhile."""
     session = versions.repository.writable_session(MAIN)
     if session.snapshot_id != base:
         raise overtaken(versions.name)
@@ -216,23 +226,23 @@ def _session(versions: Versions, draft: Snapshot, keys: set[str], base: str) -> 
     return session
 
 
-def _outside(key: str, name: str, objects: dict[str, bytes]) -> bool:
-    """Whether a chunk lies outside the array that takes the place of its own; refused if that has another rank."""
-    array, _, place = key.partition("/c/")
-    if not place or f"{array}/{ROOT}" not in objects:
+def _is_outside(key: str, name: str, objects: dict[str, bytes]) -> bool:
+    """Return True if a chunk is outside the array that replaces its own; refuse an array of another rank."""
+    array, _, chunk_key = key.partition("/c/")
+    if not chunk_key or f"{array}/{ROOT}" not in objects:
         return False
-    document, at = json.loads(objects[f"{array}/{ROOT}"]), [int(k) for k in place.split("/")]
-    if len(at) != len(document["shape"]):
+    document, index = json.loads(objects[f"{array}/{ROOT}"]), [int(k) for k in chunk_key.split("/")]
+    if len(index) != len(document["shape"]):
         # Icechunk 2 would keep the old chunks for ever.
         raise StoreError(
             f"{name}/{array}",
             rule="has another number of dimensions in this job",
-            value=len(at),
+            value=len(index),
             fix="choose another path",
         )
     lengths = document["chunk_grid"]["configuration"]["chunk_shape"]
-    return any(k * length >= n for k, length, n in zip(at, lengths, document["shape"], strict=True))
+    return any(k * length >= n for k, length, n in zip(index, lengths, document["shape"], strict=True))
 
 
-def _facts(plan: Plan) -> dict[str, Any]:
+def _commit_metadata(plan: Plan) -> dict[str, Any]:
     return {"fingerprint": plan.fingerprint, "blocks": plan.count}

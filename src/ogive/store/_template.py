@@ -1,8 +1,8 @@
-"""What a store looks like before its first block: variables, codecs, fill values, coordinates.
+"""The template of a store: its variables, codecs, fill values and coordinates, without any block.
 
-Chunks carry checksums, every variable has an explicit fill value (NaN; `flag` reads NOT_COMPUTED), an object is one
-block of a variable, times have fixed units. The metadata of all variables is in the root object as well: readers need
-one request for it, and a store changes from one state to the next in one step.
+Chunks carry checksums, every variable has the explicit fill value of its kind (`core.kinds`), one object holds one
+block of one variable, and times have fixed units. The root object repeats the metadata of all variables, so readers
+need one request for it, and a store changes from one state to the next in one step.
 """
 
 import json
@@ -21,141 +21,134 @@ from zarr.codecs import ZstdCodec
 from zarr.core.buffer import default_buffer_prototype
 from zarr.storage import MemoryStore
 
-from .. import flags
 from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, digest, digests
 from ..core.grid import SCHEMA_VERSION
+from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
 from ..formats._own_exports import LABELS
 from . import _schema
 from ._identity.graph import STORE
 
-FILL: dict[str, Any] = {"flag": np.uint16(flags.NOT_COMPUTED), "interp_mask": np.uint8(255)}
-"""Fill values that are not NaN (floats) or 0 (sizes and counts, which are never 0 where measured)."""
-GROWING = {"mid_date": 16384}
-"""The dimension that `append` extends, and the chunk length of what is not lazy there, for any number of pairs."""
+GROWING_CHUNK_LENGTH = 16384
+"""Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
 _ZSTD: dict[str, Any] = {"level": 3, "checksum": True}
-_PLAIN_CODECS = [
-    [{"name": "bytes", **order}, {"name": "zstd", "configuration": _ZSTD}]
-    for order in ({}, {"configuration": {"endian": "little"}})
+_UNSHARDED_CODECS = [
+    [{"name": "bytes", **byte_order}, {"name": "zstd", "configuration": _ZSTD}]
+    for byte_order in ({}, {"configuration": {"endian": "little"}})
 ]
-"""Of an array without shards: numbers of one byte, and of several."""
-_PLAIN_KEYS = {"name": "default", "configuration": {"separator": "/"}}
+"""The codecs of an array without shards: for numbers of one byte, and of several."""
+_DEFAULT_KEY_ENCODING = {"name": "default", "configuration": {"separator": "/"}}
 
 
-def template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
-    """All objects of a store but those of its blocks; the root says that the store is complete.
+def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
+    """Build all objects of a store except those of its blocks; the root has the status "complete".
 
     Parameters
     ----------
     ds : xr.Dataset
-        Lazy variables are those of the blocks.
+        Its lazy variables are written block by block, later.
     schema : int
-        Of the store.
+        The layout of the store.
     """
-    plain = _schema.plain(ds, schema)
-    kind = "series" if "time" in ds.dims else "velocity"
-    plain.attrs = {"kind": kind, **plain.attrs, "schema_version": schema, STATUS: COMPLETE}
-    encoding = {
-        str(name): _encoding(str(name), v, schema, kind=plain.attrs["kind"]) for name, v in plain.variables.items()
-    }
-    held: dict[str, Any] = {}
+    kind, stored = kind_of(ds), _schema.to_stored_form(ds, schema)
+    stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": schema, STATUS: COMPLETE}
+    encoding = {str(name): _encoding(str(name), v, schema, kind) for name, v in stored.variables.items()}
+    buffers: dict[str, Any] = {}
     with warnings.catch_warnings():
-        # Consolidated metadata are an extension of Zarr 3 that its readers know and its text does not yet.
+        # Consolidated metadata and fixed-width text are extensions of Zarr 3: readers have them, the specification not.
         warnings.filterwarnings("ignore", message=".*[Cc]onsolidated metadata.*")
-        # So are texts of one length.
         warnings.filterwarnings("ignore", message=".*FixedLengthUTF32.*")
-        # What equals its fill value, too: where a bucket may not be listed, an object that is not there is an error.
+        # Chunks of fill values are written too: in a bucket that may not be listed, a missing object is an error.
         store = xr.backends.ZarrStore.open_group(
-            MemoryStore(held), mode="w-", consolidate_on_close=True, write_empty=True
+            MemoryStore(buffers), mode="w-", consolidate_on_close=True, write_empty=True
         )
-        # As `to_zarr(compute=False)`, which would also plan how to write the blocks.
-        plain.dump_to_store(store, encoding=encoding)
-    return {key: buffer.to_bytes() for key, buffer in held.items()}
+        # Like `to_zarr(compute=False)`, which would also plan how to write the blocks.
+        stored.dump_to_store(store, encoding=encoding)
+    return {key: buffer.to_bytes() for key, buffer in buffers.items()}
 
 
 @lru_cache(1)
 def being_written(root: bytes) -> bytes:
-    """The root object of a store that is not complete."""
+    """Return the root object with the status of an unfinished store."""
     document = json.loads(root)
     document["attributes"][STATUS] = WRITING
     return json.dumps(document, indent=2).encode()
 
 
-def planned(
-    objects: Mapping[str, bytes], dims: tuple[str, ...], chunks: tuple[tuple[int, ...], ...], name: str, job: str
+def make_plan(
+    objects: Mapping[str, bytes], dims: tuple[str, ...], chunks: tuple[tuple[int, ...], ...], fingerprint: str, job: str
 ) -> Plan:
-    """The plan of a store, by its template; `name` and `job` are the fingerprints in `Plan`."""
+    """Make the plan of a store from its template; the other arguments are fields of `Plan`."""
     root = objects[ROOT]
-    return Plan(name, dims, chunks, json.loads(root), digests(objects), digest(being_written(root)), job)
+    return Plan(fingerprint, dims, chunks, json.loads(root), digests(objects), digest(being_written(root)), job)
 
 
 def encoded(metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[str, list[int]]) -> dict[str, bytes]:
-    """The objects of a block.
+    """Encode a block as the objects of a store.
 
     Parameters
     ----------
     metadata : dict
         The root object of the store.
     values : mapping of str to arrays
-        By variable.
+        The block of each variable.
     spans : mapping of str to (start, stop)
-        Where the block lies along each dimension.
+        The position of the block along each dimension.
     """
     arrays = metadata["consolidated_metadata"]["metadata"]
-    chunks = {name: _as_one_chunk(arrays[name], block, spans) for name, block in values.items()}
+    chunks = {name: _encode_one_chunk(arrays[name], block, spans) for name, block in values.items()}
     objects = {f"{name}/{chunk[0]}": chunk[1] for name, chunk in chunks.items() if chunk}
-    others = {name: values[name] for name, chunk in chunks.items() if not chunk}
-    return objects | (_encoded_by_zarr(metadata, others, spans) if others else {})
+    remaining = {name: values[name] for name, chunk in chunks.items() if not chunk}
+    return objects | (_encode_with_zarr(metadata, remaining, spans) if remaining else {})
 
 
-def _as_one_chunk(array: dict[str, Any], block: Any, spans: Mapping[str, list[int]]) -> tuple[str, bytes] | None:
-    """Key and bytes of a block of numbers that is one chunk of its array; None for any other.
+def _encode_one_chunk(array: dict[str, Any], block: Any, spans: Mapping[str, list[int]]) -> tuple[str, bytes] | None:
+    """Return key and bytes of a block of numbers that is one chunk of its array; None for any other block.
 
-    Zarr gives the same bytes, and takes several times as long to get ready as to compress them.
+    Zarr gives the same bytes, but its setup takes several times as long as the compression.
     """
-    is_plain = array["codecs"] in _PLAIN_CODECS and array["chunk_key_encoding"] == _PLAIN_KEYS
-    if not is_plain or block.dtype.kind not in "fiu" or block.dtype.name != array["data_type"] or not block.ndim:
+    is_unsharded = array["codecs"] in _UNSHARDED_CODECS and array["chunk_key_encoding"] == _DEFAULT_KEY_ENCODING
+    if not is_unsharded or block.dtype.kind not in "fiu" or block.dtype.name != array["data_type"] or not block.ndim:
         return None
     shape = array["chunk_grid"]["configuration"]["chunk_shape"]
     axes = list(zip((spans[dim] for dim in array["dimension_names"]), block.shape, shape, strict=True))
-    if any(start % whole or length > whole or stop - start != length for (start, stop), length, whole in axes):
+    if any(start % size or length > size or stop - start != length for (start, stop), length, size in axes):
         return None
     chunk = np.full(shape, block.dtype.type(array["fill_value"]), block.dtype.newbyteorder("<"))
     chunk[tuple(map(slice, block.shape))] = block
-    return "/".join(["c", *(str(span[0] // whole) for span, _, whole in axes)]), bytes(Zstd(**_ZSTD).encode(chunk))
+    return "/".join(["c", *(str(start // size) for (start, _), _, size in axes)]), bytes(Zstd(**_ZSTD).encode(chunk))
 
 
-def _encoded_by_zarr(
+def _encode_with_zarr(
     metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[str, list[int]]
 ) -> dict[str, bytes]:
-    held = in_memory({ROOT: _root_of(metadata, values)})
-    for name, (array, region) in _blocks(held, values, spans).items():
+    buffers = to_buffers({ROOT: _root_with_only(metadata, values)})
+    for name, (array, region) in _open_regions(buffers, values, spans).items():
         block = values[name]
-        # Times count in microseconds, whatever unit they come in.
+        # Stores count time in microseconds, whatever the unit of the block.
         block = block.astype("datetime64[us]") if block.dtype.kind == "M" else block
-        _keeping_empty(array)[region] = np.ascontiguousarray(block, array.dtype)
-    del held[ROOT]
-    return {key: buffer.to_bytes() for key, buffer in held.items()}
+        _with_empty_chunks(array)[region] = np.ascontiguousarray(block, array.dtype)
+    del buffers[ROOT]
+    return {key: buffer.to_bytes() for key, buffer in buffers.items()}
 
 
-def decoded(
+def decode_block(
     metadata: dict[str, Any], objects: Mapping[str, bytes], spans: Mapping[str, list[int]]
 ) -> dict[str, NDArray[Any]]:
-    """The values in the objects of a block, by variable: `encoded` backwards, or a part of it."""
+    """Decode the objects of a block, or a part of it, by variable: the inverse of `encoded`."""
     names = sorted({key.split("/")[0] for key in objects})
-    held = in_memory({ROOT: _root_of(metadata, names), **objects})
-    blocks = _blocks(held, names, spans)
-    return {name: np.asarray(array[region]) for name, (array, region) in blocks.items()}
+    buffers = to_buffers({ROOT: _root_with_only(metadata, names), **objects})
+    return {name: np.asarray(array[region]) for name, (array, region) in _open_regions(buffers, names, spans).items()}
 
 
-def in_memory(objects: Mapping[str, bytes]) -> dict[str, Any]:
-    """Objects as zarr's store in memory takes them."""
+def to_buffers(objects: Mapping[str, bytes]) -> dict[str, Any]:
+    """Convert objects to the contents of zarr's `MemoryStore`."""
     return {key: default_buffer_prototype().buffer.from_bytes(data) for key, data in objects.items()}
 
 
-def labelled(
-    source: Any, plan: Plan, *, state: str = "", one_root: bool = True, objects: Mapping[str, bytes] | None = None
+def open_dataset(
+    source: Any, plan: Plan, *, state: str = "", consolidated: bool = True, template: Mapping[str, bytes] | None = None
 ) -> xr.Dataset:
-    """A Zarr store as `open_velocity` gives it: blocks lazy, all the rest in memory.
+    """Open a Zarr store as `open_store` returns it: maps lazy, everything else in memory.
 
     Parameters
     ----------
@@ -163,63 +156,73 @@ def labelled(
         Zarr's store.
     plan : Plan
     state : str
-        What changes with the values, as `_resume.state_of`, for what is computed from them.
-    one_root : bool
-        The metadata of all variables are in the root object.
-    objects : mapping of str to bytes, optional
-        What belongs to no block, if that is at hand; else it is read.
+        A token that changes with the values (`_resume.state_token`); it identifies results computed from them.
+    consolidated : bool
+        The root object holds the metadata of all variables.
+    template : mapping of str to bytes, optional
+        The objects that belong to no block, if they were read already.
     """
     options: dict[str, Any] = {"decode_timedelta": False, "mask_and_scale": True, "chunks": None, "zarr_format": 3}
     ds: xr.Dataset
-    if objects:
-        ds = xr.open_zarr(MemoryStore(in_memory(objects)), consolidated=True, **options)
-        at_hand = {key.partition("/c")[0] for key in objects if not key.endswith(ROOT)}
-        rest = xr.open_zarr(source, consolidated=one_root, drop_variables=at_hand, **options)
+    if template:
+        ds = xr.open_zarr(MemoryStore(to_buffers(template)), consolidated=True, **options)
+        rest = xr.open_zarr(source, consolidated=consolidated, drop_variables=template_variables(template), **options)
         ds = ds.assign(rest.variables)
     else:
-        ds = xr.open_zarr(source, consolidated=one_root, **options)
+        ds = xr.open_zarr(source, consolidated=consolidated, **options)
     labels = ("mapping", "time_bnds", "image_id1", "image_id2", *ds.attrs.pop(LABELS, "").split())
     ds = ds.set_coords([name for name in labels if name in ds.data_vars])
-    blocks = [n for n, v in ds.data_vars.items() if v.ndim > 1]
-    whole = {name: variable.load() for name, variable in ds.variables.items() if name not in blocks}
-    # Objects, so that a longer text can take the place of one.
-    ds = ds.assign({name: text.astype(object) for name, text in whole.items() if text.dtype.kind in "TU"})
-    # Sizes, not the blocks of the plan: the store may be a moment older or newer than it, while it is extended.
+    maps = [name for name, variable in ds.data_vars.items() if variable.ndim > 1]
+    loaded = {name: variable.load() for name, variable in ds.variables.items() if name not in maps}
+    # As objects, so that users can assign longer text.
+    ds = ds.assign({name: text.astype(object) for name, text in loaded.items() if text.dtype.kind in "TU"})
+    # One size, not the plan's blocks: while a store is extended, it may be a moment older or newer than its plan.
     sizes = {dim: sizes[0] for dim, sizes in zip(plan.dims, plan.chunks, strict=True)}
     lazy = {}
-    for name in blocks:
-        # A cluster takes equal names for equal results, and may hold those of a store that lay here before. Dask cuts
-        # the name of a fused task to 115 characters and four digits of a hash, so variables must differ early on: they
-        # would now and then share a task, and get each other's values.
+    for name in maps:
+        # A cluster takes equal names for equal results, and may hold those of an earlier store at this path. Dask cuts
+        # the name of a fused task to 115 characters and four digits of a hash, so variables must differ early on:
+        # otherwise they would now and then share a task, and get each other's values.
         task_name = f"{STORE}{uuid4().hex}-{state}-{name}-{uuid4().hex}"
         variable = ds.variables[name]
         lazy[name] = variable.chunk({dim: size for dim, size in sizes.items() if dim in variable.dims}, name=task_name)
     ds = ds.assign(lazy)
     for variable in ds.variables.values():
-        # Codecs, chunks and types of the store fit neither a part, a mean, nor another format that xarray saves.
-        kept = ("units", "calendar", "dtype") if variable.dtype.kind == "M" else ()
-        variable.encoding = {name: value for name, value in variable.encoding.items() if name in kept}
+        # The store's codecs, chunks and types fit neither a subset, nor a mean, nor another format that xarray saves.
+        retained = ("units", "calendar", "dtype") if variable.dtype.kind == "M" else ()
+        variable.encoding = {name: value for name, value in variable.encoding.items() if name in retained}
     ds.attrs.pop(STATUS, None)
     return ds
 
 
-def described(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:
-    """A store as its template says, without its blocks."""
-    return labelled(MemoryStore(in_memory(objects)), plan)
+def open_template(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:
+    """Open a template as a dataset; its blocks read as fill values."""
+    return open_dataset(MemoryStore(to_buffers(objects)), plan)
 
 
-def _root_of(metadata: dict[str, Any], names: Iterable[str]) -> bytes:
-    """The root object with these variables alone: zarr looks through all that it finds there."""
-    known = metadata["consolidated_metadata"]
-    chosen = {name: known["metadata"][name] for name in names}
-    return json.dumps({**metadata, "consolidated_metadata": {**known, "metadata": chosen}}).encode()
+def template_variables(keys: Iterable[str]) -> set[str]:
+    """Return the variables whose values are in a template, given its keys; the others are written block by block.
+
+    Examples
+    --------
+    >>> sorted(template_variables(["zarr.json", "vx/zarr.json", "x/zarr.json", "x/c/0", "mapping/c"]))
+    ['mapping', 'x']
+    """
+    return {key.partition("/c")[0] for key in keys if not key.endswith(ROOT)}
 
 
-def _blocks(
-    held: dict[str, Any], names: Iterable[str], spans: Mapping[str, list[int]]
+def _root_with_only(metadata: dict[str, Any], names: Iterable[str]) -> bytes:
+    """Return the root object with these variables alone: zarr parses all that it lists."""
+    consolidated = metadata["consolidated_metadata"]
+    arrays = {name: consolidated["metadata"][name] for name in names}
+    return json.dumps({**metadata, "consolidated_metadata": {**consolidated, "metadata": arrays}}).encode()
+
+
+def _open_regions(
+    buffers: dict[str, Any], names: Iterable[str], spans: Mapping[str, list[int]]
 ) -> dict[str, tuple[Any, tuple[slice, ...]]]:
-    """Arrays of a store in memory, and where a block lies in each."""
-    group: Any = zarr.open_group(MemoryStore(held), mode="r+", use_consolidated=True)
+    """Open arrays of a store in memory; return each with the region of a block in it."""
+    group: Any = zarr.open_group(MemoryStore(buffers), mode="r+", use_consolidated=True)
     arrays = {name: group[name] for name in names}
     return {
         name: (array, tuple(slice(*spans[str(dim)]) for dim in array.metadata.dimension_names))
@@ -227,35 +230,26 @@ def _blocks(
     }
 
 
-def _keeping_empty(array: Any) -> Any:
-    """The array, which then writes chunks of fill values, too: "no match" must not look like "not done"."""
-    # `Array.with_config` does the same, in newer releases of zarr only.
+def _with_empty_chunks(array: Any) -> Any:
+    """Make an array write chunks of fill values too: "no match" must not look like "not done"."""
+    # `Array.with_config` does the same, but only in newer releases of zarr.
     return zarr.Array(zarr.AsyncArray(array.metadata, array.store_path, {"write_empty_chunks": True}))
 
 
-def _encoding(name: str, variable: xr.Variable, schema: int, kind: str) -> dict[str, Any]:
-    """How a variable is stored."""
-    spec: dict[str, Any] = {"compressors": [ZstdCodec(**_ZSTD)]}
+def _encoding(name: str, variable: xr.Variable, schema: int, kind: Kind) -> dict[str, Any]:
+    """Return xarray's encoding of a variable."""
+    encoding: dict[str, Any] = {"compressors": [ZstdCodec(**_ZSTD)]}
     if np.issubdtype(variable.dtype, np.datetime64):
-        spec |= {"units": "microseconds since 1970-01-01", "dtype": "int64", "calendar": "proleptic_gregorian"}
+        encoding |= {"units": "microseconds since 1970-01-01", "dtype": "int64", "calendar": "proleptic_gregorian"}
     elif name in ("y", "x"):
-        spec["_FillValue"] = None
+        encoding["_FillValue"] = None
     elif variable.dtype.kind not in "OU":
-        spec["fill_value"] = _fill(name, variable)
+        encoding["fill_value"] = kind.fill_value(name, variable)
         if np.issubdtype(variable.dtype, np.floating):
-            spec["_FillValue"] = spec["fill_value"]
-    if variable.chunks is None:
-        chunks = tuple(GROWING.get(str(d), n) for d, n in variable.sizes.items())
-        return spec | ({"chunks": chunks} if chunks else {})
-    return spec | _schema.chunks(variable, schema, by_map=kind == "overview")
-
-
-def _fill(name: str, variable: xr.Variable) -> Any:
-    """Return what a block that was never computed reads as."""
-    dtype = variable.dtype
-    if name in FILL:
-        is_too_narrow = dtype.kind in "iu" and FILL[name] > np.iinfo(dtype).max
-        return dtype.type(np.iinfo(dtype).max) if is_too_narrow else FILL[name]
-    if dtype.kind in "iu" and "_FillValue" in variable.attrs:
-        return dtype.type(variable.attrs["_FillValue"])
-    return dtype.type(np.nan) if np.issubdtype(dtype, np.floating) else dtype.type(0)
+            encoding["_FillValue"] = encoding["fill_value"]
+    if variable.chunks is not None:
+        return encoding | _schema.chunk_encoding(variable, schema, one_map_per_chunk=kind is OVERVIEW)
+    # A chunk of so many maps would not fit into memory.
+    growing = {PAIR_DIMENSION} if {"y", "x"} & set(variable.dims) else {PAIR_DIMENSION, kind.append_dimension}
+    chunks = tuple(GROWING_CHUNK_LENGTH if dim in growing else size for dim, size in variable.sizes.items())
+    return encoding | ({"chunks": chunks} if chunks else {})

@@ -1,4 +1,4 @@
-"""Whether what lies there is what was written: every object against the checksum that the ledger holds."""
+"""`verify`: compare every object of a store with its checksum in the ledger, and repair what needs no computing."""
 
 from collections.abc import Callable, Collection
 from contextlib import nullcontext
@@ -18,7 +18,7 @@ from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import for_all
 from ..errors import StoreError
-from ._append_state import coming, settle, take_back
+from ._append_state import pending_plan, publish_if_done, roll_back
 from ._snapshots import reopen
 from ._template import being_written
 
@@ -34,39 +34,39 @@ def verify(path: "str | Path | icechunk.Repository", *, repair: bool = False) ->
     ----------
     path : path, URL or icechunk.Repository
     repair : bool
-        Restore metadata and coordinates from the ledger's copy, drop the rows of bad blocks, so that the same `write`
-        computes these again and no others, and take leftover temporary files away. An append that was interrupted is
-        taken back first. Of a repository, save what is whole for the same `write`, which puts a whole snapshot on main.
+        Restore metadata and coordinates from the ledger's copy, delete leftover temporary files, and drop the rows of
+        bad blocks, so that the same `write` recomputes just these. An interrupted append is rolled back first. In a
+        repository, save the intact blocks for the same `write`, which then commits a complete snapshot to main.
 
     Returns
     -------
     pd.DataFrame
         One row per fault: `block`, `variable` (or object), `problem` ("missing", "checksum", "not done", "failed",
-        "leftover file"). `block` is "" for what is not computed in blocks. Empty when the store is whole. Of a store
-        that is being extended, its new blocks are "not done".
+        "leftover file"). `block` is "" for objects that belong to no block. Empty if the store is intact. While a
+        store is being extended, its new blocks are "not done".
 
     Raises
     ------
     StoreError
-        Not an ogive store, its ledger is lost, or it is being written by another run (with `repair`).
+        It is not an ogive store, its ledger is missing, or (with `repair`) another run is writing to it.
     """
-    books = Books(storage_of(path))
-    if repair and isinstance(books.target, Snapshot):
-        with books.target.versions.only_writer(), understood(books.target.name, StoreError):
+    ledger = Books(storage_of(path))
+    if repair and isinstance(ledger.target, Snapshot):
+        with ledger.target.versions.only_writer(), understood(ledger.target.name, StoreError):
             check = _Check(Books(storage_of(path)))
             if check.faults:
-                reopen(books.target, check.plan, check.bad)
+                reopen(ledger.target, check.plan, check.bad_blocks)
         return _table(check.faults)
-    with only_writer(books.target) if repair else nullcontext(), understood(books.target.name, StoreError):
-        check = _Check(books)
+    with only_writer(ledger.target) if repair else nullcontext(), understood(ledger.target.name, StoreError):
+        check = _Check(ledger)
         faults = check.faults
         if repair:
-            if check.coming is not None:
+            if check.pending is not None:
                 if check.plan_fault:
-                    books.put_plan(check.plan)
-                settle(books)
-                take_back(books)
-                check = _Check(books)
+                    ledger.put_plan(check.plan)
+                publish_if_done(ledger)
+                roll_back(ledger)
+                check = _Check(ledger)
             check.repair()
     return _table(faults)
 
@@ -75,8 +75,8 @@ def _table(faults: list[Fault]) -> pd.DataFrame:
     return pd.DataFrame(faults, columns=["block", "variable", "problem"])
 
 
-def _read(read: Callable[[], Any], *damaged: type[Exception]) -> tuple[Any, str]:
-    """What is read, or None and what is wrong with it."""
+def _try_read(read: Callable[[], Any], *damaged: type[Exception]) -> tuple[Any, str]:
+    """Return the result of `read` and "", or None and the problem."""
     try:
         return read(), ""
     except FileNotFoundError:
@@ -86,54 +86,54 @@ def _read(read: Callable[[], Any], *damaged: type[Exception]) -> tuple[Any, str]
 
 
 class _Check:
-    """The faults of a store, and how to mend them."""
+    """The faults of a store, and their repair."""
 
-    def __init__(self, books: Books) -> None:
-        self.books, self.target = books, books.target
+    def __init__(self, ledger: Books) -> None:
+        self.ledger, self.target = ledger, ledger.target
         # 1. The ledger: plan and template hold copies of each other.
-        template, self.template_fault = _read(books.template, ValueError)
+        template, self.template_fault = _try_read(ledger.template, ValueError)
         self.objects: dict[str, bytes]
         copy, self.objects = template or (None, {})
-        plan, self.plan_fault = _read(books.plan, *([] if copy is None else [StoreError]))
+        plan, self.plan_fault = _try_read(ledger.plan, *([] if copy is None else [StoreError]))
         if plan is None:
             self.plan_fault = self.plan_fault or "missing"
-        self.plan: Plan = plan or copy or opened(self.target)[1]  # which says that the ledger is missing
-        self.coming = coming(books)
+        self.plan: Plan = plan or copy or opened(self.target)[1]  # raises: the ledger is missing
+        self.pending = pending_plan(ledger)
         # The last step of an append puts the new template in place: until then the old one is right.
-        ours = self.coming if self.coming and self.coming.fingerprint == self.plan.fingerprint else None
-        if copy is not None and copy.template != self.plan.template and ours is None:
+        is_publishing = self.pending is not None and self.pending.fingerprint == self.plan.fingerprint
+        if copy is not None and copy.template != self.plan.template and not is_publishing:
             self.template_fault = "checksum"
         if self.plan.drafting:
             raise StoreError(
                 self.target.name, rule="is not an ogive store yet: making it was interrupted", fix="run the same write"
             )
-        self.note_fault = _read(lambda: unseal(books.place.get(NOTE)), *stumbles())[1]
-        if self.note_fault == "missing":  # older stores have none
-            self.note_fault = ""
-        ledger = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, NOTE: self.note_fault}
-        self.faults: list[Fault] = [("", f"ledger/{name}", fault) for name, fault in ledger.items() if fault]
+        self.record_fault = _try_read(lambda: unseal(ledger.place.get(NOTE)), *stumbles())[1]
+        if self.record_fault == "missing":  # older stores have none
+            self.record_fault = ""
+        ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, NOTE: self.record_fault}
+        self.faults: list[Fault] = [("", f"ledger/{name}", fault) for name, fault in ledger_faults.items() if fault]
         # 2. The store.
-        self.lost = self._templates()
-        self.bad = self._blocks()
+        self.damaged_keys = self._check_template()
+        self.bad_blocks = self._check_blocks()
         self.leftovers = [
             (storage, key, prefix)
-            for storage, prefix in ((self.target, ""), (self.books.place, "ledger/"))
+            for storage, prefix in ((self.target, ""), (self.ledger.place, "ledger/"))
             for key in storage.objects()
             if key.endswith(".partial")
         ]
         self.faults += [("", prefix + key, "leftover file") for _, key, prefix in self.leftovers]
 
     def _problem(self, key: str, expected: Collection[str]) -> str:
-        checksum, problem = _read(lambda: digest(self.target.get(key)))
+        checksum, problem = _try_read(lambda: digest(self.target.get(key)))
         return problem or ("" if checksum in expected else "checksum")
 
-    def _templates(self) -> list[str]:
-        """Objects of the template that are damaged."""
-        # An append that is killed in its last steps leaves objects of both states; any of them is right.
-        following = self.coming.objects if self.coming else {}
+    def _check_template(self) -> list[str]:
+        """Check the objects of the template, and return the keys of damaged ones."""
+        # An append that is killed in its last steps leaves objects of both states; either is right.
+        pending_objects = self.pending.objects if self.pending else {}
 
         def check(key: str) -> str:
-            expected = {self.plan.objects[key], following.get(key, "")} | (
+            expected = {self.plan.objects[key], pending_objects.get(key, "")} | (
                 {self.plan.unfinished} if key == ROOT else set()
             )
             return self._problem(key, expected)
@@ -143,41 +143,41 @@ class _Check:
         self.faults += [("", key, problem) for key, problem in problems.items() if problem]
         return [key for key, problem in problems.items() if problem]
 
-    def _blocks(self) -> set[str]:
-        """Blocks that are not whole."""
-        plan = self.coming or self.plan
+    def _check_blocks(self) -> set[str]:
+        """Check the blocks, and return those that are unfinished or damaged."""
+        plan = self.pending or self.plan
         spans = plan.spans()
-        rows = {row["block"]: row for row in self.books.rows()}
+        rows = {row["block"]: row for row in self.ledger.rows()}
 
         def check(key: str) -> list[Fault]:
             row = rows.get(key)
-            problems = {name: self._problem(name, sums) for name, sums in accepted(row or {}).items()}
+            problems = {name: self._problem(name, checksums) for name, checksums in accepted(row or {}).items()}
             faults = [(key, name.split("/")[0], problem) for name, problem in problems.items() if problem]
             if row is None or not is_done(row, plan, spans):
                 faults.append((key, "", "failed" if row and row["status"] == "failed" else "not done"))
             return faults
 
-        faults = [fault for of_block in for_all(check, spans, self.target) for fault in of_block]
+        faults = [fault for block_faults in for_all(check, spans, self.target) for fault in block_faults]
         self.faults += faults
         return {block for block, _, _ in faults}
 
     def repair(self) -> None:
-        """Mend what can be mended without computing, and let the next `write` compute the rest."""
-        if self.template_fault and not self.lost:
+        """Repair what needs no computing, and let the next `write` compute the rest."""
+        if self.template_fault and not self.damaged_keys:
             self.objects = {key: self.target.get(key) for key in self.plan.objects}
         if self.plan_fault:
-            self.books.put_plan(self.plan)
-        if self.note_fault:
-            self.books.place.delete(NOTE)  # the plan knows the same in one checksum
+            self.ledger.put_plan(self.plan)
+        if self.record_fault:
+            self.ledger.place.delete(NOTE)  # the plan's fingerprint covers the same
         if self.objects and self.template_fault:
-            self.plan = self.books.put_template(self.plan, self.objects)
-            self.books.put_plan(self.plan)
-        for key in [k for k in self.lost if k in self.objects]:
+            self.plan = self.ledger.put_template(self.plan, self.objects)
+            self.ledger.put_plan(self.plan)
+        for key in [k for k in self.damaged_keys if k in self.objects]:
             self.target.put(key, self.objects[key])
-        # The root first: a store that lacks a block must not say for a moment that it is complete.
-        if self.bad and self.objects:
+        # The root first: a store that lacks a block must not look complete for a moment.
+        if self.bad_blocks and self.objects:
             self.target.put(ROOT, being_written(self.objects[ROOT]))
-        for block in self.bad:
-            self.books.drop_row(block)
+        for block in self.bad_blocks:
+            self.ledger.drop_row(block)
         for storage, key, _ in self.leftovers:
             storage.delete(key)

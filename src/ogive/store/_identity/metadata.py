@@ -1,21 +1,20 @@
-"""What two datasets say of themselves: whether their numbers mean the same.
+"""Comparing the metadata of two datasets: do their numbers mean the same?
 
-A description, a title or the spelling of a unit may be corrected from one version to the next, and a filter may learn a
-new parameter; a store written before must not be locked by that. So only what changes the meaning of a number is
-compared, and a parameter that one side does not name has its default there.
+A later version may correct a description, a title or the spelling of a unit, or give a filter a new parameter; that
+must not lock an older store. So only what changes the meaning of a number is compared, and a parameter that one side
+omits has its default there.
 
-Everywhere `ours` is a dataset that is to be written, or attributes of it, and `theirs` the same of a store. Parts of
-the provenance that are named in `may_differ` are not compared.
+Throughout, `new` is the dataset to be written, or its attributes, and `stored` is the same of a store. Entries of the
+provenance that are named in `may_differ` are not compared.
 """
 
 import inspect
 import json
-import re
 import sys
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, fields
 from importlib import import_module
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyproj
@@ -23,92 +22,86 @@ import xarray as xr
 
 from ...core import ground, provenance
 from ...core._old_names import MOVED
+from ...core._tables.units import same_unit
+from ...core.kinds import GENERIC, SERIES, VELOCITY
 from ...cube import _bands
-from ...kernels import KERNELS
 
 Attributes = Mapping[Any, Any]
 Settings = dict[str, Any]
+Changes = dict[str, tuple[Any, Any]]
+"""The new and the stored value of each setting that differs."""
 
-_OF_DATASETS = ("kind", "method", "year_length_days")
-"""Global attributes without which a number cannot be read."""
-_OF_VARIABLES = ("scale_factor", "add_offset", "positive", "calendar")
-"""Attributes of a variable that change its numbers, beside unit, bits and coordinate system."""
-_ONLY_WHERE_USED = ("bands", "prior_crc", "stack")
-"""Parts of the provenance that are there only where a run makes use of them; what else one side lacks, the version that
-wrote it did not note yet."""
-_STEPS = ("correct", "filters")
-"""Modules whose functions record themselves with their parameters, by their old names."""
+_GLOBAL_ATTRIBUTES = ("kind", "method", "year_length_days")
+"""Global attributes without which a number cannot be interpreted."""
+_VARIABLE_ATTRIBUTES = ("scale_factor", "add_offset", "positive", "calendar")
+"""Attributes that change the meaning of a variable, in addition to unit, flags and coordinate system."""
+_FLAG_ATTRIBUTES = ("flag_masks", "flag_values")
+_MEANINGFUL_ATTRIBUTES = ("units", *_VARIABLE_ATTRIBUTES, *_FLAG_ATTRIBUTES, "flag_meanings")
+_OPTIONAL_ENTRIES = dict.fromkeys(("bands", "prior_crc", "stack"), "none")
+"""Entries of the provenance that exist only if a run uses them. Any other missing entry is newer than the store."""
+_STEP_MODULES = ("correct", "filters")
+"""The former names of the modules whose functions record themselves with their parameters."""
 _CUBE_DEFAULTS = {"cloud_mask": "on"}
-"""Settings that a cube records only where they are not the default."""
-_UNUSED = "none"
-_NONE: Settings = {}
-_SPELLINGS = {
-    "meter": "m",
-    "metre": "m",
-    "meters": "m",
-    "metres": "m",
-    "yr": "year",
-    "a": "year",
-    "years": "year",
-    "day": "d",
-    "days": "d",
-    "degrees": "degree",
-}
-_BITS = ("flag_masks", "flag_values")
-_MEANING = ("units", *_OF_VARIABLES, *_BITS, "flag_meanings")
+"""Settings that a cube records only if they differ from the default."""
+_MAX_DETAIL_CHARACTERS = 300
 
 
-def difference(
-    ours: xr.Dataset, theirs: xr.Dataset, may_differ: frozenset[str], unread: Collection[Any]
-) -> tuple[str, str] | None:
-    """The first thing in which two datasets differ, and how: variables, grid, types, units and flags, values, origin.
+class Difference(NamedTuple):
+    """An aspect in which two datasets differ, such as "grid", and its details for a message."""
 
-    Values of the variables in `unread` are not compared.
+    aspect: str
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{self.aspect}: {self.detail}"
+
+
+def find_difference(
+    new: xr.Dataset, stored: xr.Dataset, may_differ: frozenset[str], unread: Collection[Any]
+) -> Difference | None:
+    """Find the first difference between two datasets, in variables, grid, types, units and flags, values or origin.
+
+    The values of the variables in `unread` are not compared.
 
     Examples
     --------
-    >>> one, two = (xr.Dataset({"vx": ("x", [k])}, {"x": [k]}) for k in (1, 2))
-    >>> difference(one, two, frozenset(), ["vx"]), difference(one, one, frozenset(), [])
-    (('grid', 'another x'), None)
+    >>> first, second = (xr.Dataset({"vx": ("x", [k])}, {"x": [k]}) for k in (1, 2))
+    >>> str(find_difference(first, second, frozenset(), ["vx"])), find_difference(first, first, frozenset(), [])
+    ('grid: another x', None)
     """
-    odd = sorted(map(str, set(ours.variables) ^ set(theirs.variables)))
-    if odd:
-        return "variables", ", ".join(odd)
+    if unmatched := sorted(map(str, set(new.variables) ^ set(stored.variables))):
+        return Difference("variables", ", ".join(unmatched))
     for axis in ("y", "x"):
-        if axis in ours.variables and not np.array_equal(ours[axis].values, theirs[axis].values):
-            return "grid", f"another {axis}"
-    for key, variable in ours.variables.items():
-        stored = theirs[key].variable
-        are_texts = {variable.dtype.kind, stored.dtype.kind} <= set("OUT")
-        if variable.dims != stored.dims or not (are_texts or variable.dtype == stored.dtype):
-            kinds = f"{key} {variable.dims} {variable.dtype}, in the store {stored.dims} {stored.dtype}"
-            return "dimensions and types", kinds
-        if meaning := contradiction(variable.attrs, stored.attrs):
-            return "units and flags", f"{key}: {meaning}"
-        same = key in unread or (variable.chunks is None and variable.equals(stored))  # type: ignore[no-untyped-call]
-        if not same:
-            return "values", str(key)
-    for name, (here, there) in changes(ours.attrs, theirs.attrs, may_differ).items():
-        return "origin", f"{name}: {here}, in the store {there}"[:300]
+        if axis in new.variables and not np.array_equal(new[axis].values, stored[axis].values):
+            return Difference("grid", f"another {axis}")
+    for name, variable in new.variables.items():
+        old = stored[name].variable
+        are_texts = {variable.dtype.kind, old.dtype.kind} <= set("OUT")
+        if variable.dims != old.dims or not (are_texts or variable.dtype == old.dtype):
+            detail = f"{name} {variable.dims} {variable.dtype}, in the store {old.dims} {old.dtype}"
+            return Difference("dimensions and types", detail)
+        if conflict := find_conflict(variable.attrs, old.attrs):
+            return Difference("units and flags", f"{name}: {conflict}")
+        is_equal = name in unread or (variable.chunks is None and variable.equals(old))  # type: ignore[no-untyped-call]
+        if not is_equal:
+            return Difference("values", str(name))
+    for name, (value, old_value) in _global_changes(new.attrs, stored.attrs, may_differ).items():
+        return Difference("origin", f"{name}: {value}, in the store {old_value}"[:_MAX_DETAIL_CHARACTERS])
     return None
 
 
-def pixel_difference(ours: xr.Dataset, root: Settings) -> tuple[str, str] | None:
-    """Find the first cube setting in which a dataset differs from a store's root object: its name, and both values."""
-    stored_map = root.get("consolidated_metadata", {}).get("metadata", {}).get("mapping", {}).get("attributes", {})
-    maps = ours["mapping"].attrs if "mapping" in ours.variables else {}, stored_map
-    if all("crs_wkt" in attrs for attrs in maps):
-        here, there = map(_crs, maps)
-        if not here.equals(there, ignore_axis_order=True):
-            return "coordinate system", f"{here.name}, in the store {there.name}"
-    sides = ours.attrs, root["attributes"]
-    cubes = (provenance.without_versions(attrs).get("provenance", {}).get("cube", {}) for attrs in sides)
-    for name, (new, stored) in cube_changes(*cubes).items():
-        return name, f"{new}, in the store {stored}"[:300]
+def find_pixel_difference(new: xr.Dataset, root: Settings) -> Difference | None:
+    """Find the first cube setting in which a dataset differs from a store's root object."""
+    stored_mapping = root.get("consolidated_metadata", {}).get("metadata", {}).get("mapping", {}).get("attributes", {})
+    if conflict := _crs_conflict(new["mapping"].attrs if "mapping" in new.variables else {}, stored_mapping):
+        return Difference("coordinate system", conflict)
+    cubes = (_provenance(attrs).get("cube", {}) for attrs in (new.attrs, root["attributes"]))
+    for name, (value, old_value) in cube_changes(*cubes).items():
+        return Difference(name, f"{value}, in the store {old_value}"[:_MAX_DETAIL_CHARACTERS])
     return None
 
 
-def cube_changes(ours: Settings, theirs: Settings) -> dict[str, tuple[Any, Any]]:
+def cube_changes(new: Settings, stored: Settings) -> Changes:
     """Compare the settings of two cubes, as the provenance records them.
 
     Examples
@@ -118,172 +111,178 @@ def cube_changes(ours: Settings, theirs: Settings) -> dict[str, tuple[Any, Any]]
     >>> cube_changes({"band_of_landsat": "nir or pan", "band_of_sentinel-2": "nir"}, {"band_of_landsat": "pan"})
     {}
     """
-    changed = {}
-    for name, (here, there) in _differences(ours, theirs, _CUBE_DEFAULTS).items():
+    changes = {}
+    for name, (value, old_value) in _setting_changes(new, stored, _CUBE_DEFAULTS).items():
         if not name.startswith(_bands.PREFIX):
-            changed["resolution" if name == "pixel_size" else name] = here, there
-        elif set(here.split(_bands.OR)).isdisjoint(there.split(_bands.OR)):
-            changed[f"band of {name.removeprefix(_bands.PREFIX)}"] = here, there
-    return changed
+            changes["resolution" if name == "pixel_size" else name] = value, old_value
+        elif set(value.split(_bands.OR)).isdisjoint(old_value.split(_bands.OR)):
+            changes[f"band of {name.removeprefix(_bands.PREFIX)}"] = value, old_value
+    return changes
 
 
-def other_lengths(difference: str, theirs: Attributes) -> str:
-    """How to go on with a store, if what `difference` has found is that its metres are others; else ""."""
-    stored_lengths = theirs.get(ground.LENGTHS, ground.MAP)
+def suggest_lengths(difference: str, stored: Attributes) -> str:
+    """Suggest how to continue a store if the difference is between metres on the map and on the ground; else ""."""
+    stored_lengths = stored.get(ground.LENGTHS, ground.MAP)
     return f'track(..., {ground.LENGTHS}="{stored_lengths}")' if f"{ground.LENGTHS}: " in difference else ""
 
 
-def contradiction(ours: Attributes, theirs: Attributes) -> str:
-    """What makes numbers of two variables of one name mean different things, by their attributes; "" for nothing.
+def find_conflict(new: Attributes, stored: Attributes) -> str:
+    """Describe the attribute that gives the numbers of two variables different meanings; "" if there is none.
 
     Examples
     --------
-    >>> contradiction({"units": "meter/day"}, {"units": "meter/year", "long_name": "speed"})
+    >>> find_conflict({"units": "meter/day"}, {"units": "meter/year", "long_name": "speed"})
     'units meter/day, in the store meter/year'
-    >>> contradiction({"units": "m/yr", "long_name": "velocity along x"}, {"units": "meter/year"})
+    >>> find_conflict({"units": "m/y", "long_name": "velocity along x"}, {"units": "m/yr"})
     ''
     """
-    bits, stored_bits = _bits(ours), _bits(theirs)
-    if odd := sorted(bit for bit in bits.keys() & stored_bits.keys() if bits[bit] != stored_bits[bit]):
-        return f"flag {odd[0]} = {bits[odd[0]]}, in the store {stored_bits[odd[0]]}"
-    # Bits have no unit; some stores name one, because a filter passed that of its input on.
-    names = _OF_VARIABLES if bits or stored_bits else ("units", *_OF_VARIABLES)
-    for name in names:
-        same = _unit if name == "units" else plain
-        if name in ours and name in theirs and same(ours[name]) != same(theirs[name]):
-            return f"{name} {ours[name]}, in the store {theirs[name]}"
-    if "crs_wkt" in ours and "crs_wkt" in theirs:
-        here, there = _crs(ours), _crs(theirs)
-        if not here.equals(there, ignore_axis_order=True):
-            return f"{here.name}, in the store {there.name}"
-    return ""
+    bits, stored_bits = _flag_table(new), _flag_table(stored)
+    if changed := sorted(bit for bit in bits.keys() & stored_bits.keys() if bits[bit] != stored_bits[bit]):
+        return f"flag {changed[0]} = {bits[changed[0]]}, in the store {stored_bits[changed[0]]}"
+    # Flags have no unit; some stores name one, because a filter passed on that of its input.
+    for name in _VARIABLE_ATTRIBUTES if bits or stored_bits else ("units", *_VARIABLE_ATTRIBUTES):
+        if name in new and name in stored:
+            values = new[name], stored[name]
+            if not (same_unit(*values) if name == "units" else _as_json(values[0]) == _as_json(values[1])):
+                return f"{name} {new[name]}, in the store {stored[name]}"
+    return _crs_conflict(new, stored)
 
 
-def united(ours: Attributes, theirs: Attributes) -> dict[Any, Any]:
-    """Attributes for the numbers of both: those of the store, and what these fail to say of the meaning.
-
-    `contradiction` must have found none.
+def merge_attributes(new: Attributes, stored: Attributes) -> dict[Any, Any]:
+    """Return the stored attributes of a variable, plus those new ones that add to its meaning; none may conflict.
 
     Examples
     --------
-    >>> united({"units": "meter/year", "long_name": "speed"}, {"long_name": "v"})
+    >>> merge_attributes({"units": "meter/year", "long_name": "speed"}, {"long_name": "v"})
     {'long_name': 'v', 'units': 'meter/year'}
     """
-    attrs = dict(theirs) | {name: ours[name] for name in _MEANING if name in ours and name not in theirs}
-    bits, stored_bits = _bits(ours), _bits(theirs)
+    attrs = dict(stored) | {name: new[name] for name in _MEANINGFUL_ATTRIBUTES if name in new and name not in stored}
+    bits, stored_bits = _flag_table(new), _flag_table(stored)
     if bits.keys() - stored_bits.keys():
-        both = sorted((stored_bits | bits).items())
-        name = next(name for name in _BITS if name in ours)
-        attrs |= {name: [bit for bit, _ in both], "flag_meanings": " ".join(text for _, text in both)}
+        table = sorted((stored_bits | bits).items())
+        name = next(name for name in _FLAG_ATTRIBUTES if name in new)
+        attrs |= {name: [bit for bit, _ in table], "flag_meanings": " ".join(meaning for _, meaning in table)}
     if bits or stored_bits:
         attrs.pop("units", None)
     return attrs
 
 
-def changes(ours: Attributes, theirs: Attributes, may_differ: frozenset[str]) -> dict[str, tuple[Any, Any]]:
-    """What was done otherwise to two datasets, by their global attributes: name, ours and theirs.
+def _global_changes(new: Attributes, stored: Attributes, may_differ: frozenset[str]) -> Changes:
+    """Compare how two datasets were made, by their global attributes.
 
     Examples
     --------
-    >>> changes({"provenance": '{"kernel": {"chip": 9}}'}, {"provenance": '{"kernel": {"chip": 8}}'}, frozenset())
+    >>> new, stored = ({"provenance": json.dumps({"kernel": {"chip": chip}})} for chip in (9, 8))
+    >>> _global_changes(new, stored, frozenset())
     {'kernel chip': (9, 8)}
     """
-    sides = (ours, theirs)
-    origins = [provenance.without_versions(attrs).get("provenance", {}) for attrs in sides]
-    found = {
-        name: (ours[name], theirs[name])
-        for name in _OF_DATASETS
-        if name in ours and name in theirs and str(plain(ours[name])) != str(plain(theirs[name]))
+    sides = (new, stored)
+    origins = [_provenance(attrs) for attrs in sides]
+    changes = {
+        name: (new[name], stored[name])
+        for name in _GLOBAL_ATTRIBUTES
+        if name in new and name in stored and str(_as_json(new[name])) != str(_as_json(stored[name]))
     }
+    # Earlier releases called every dataset that named no kind a velocity or a series.
+    if changes.get("kind") in ((GENERIC.name, VELOCITY.name), (GENERIC.name, SERIES.name)):
+        del changes["kind"]
     lengths = [attrs.get(ground.LENGTHS, ground.MAP) for attrs in sides]
-    found |= {ground.LENGTHS: (lengths[0], lengths[1])} if lengths[0] != lengths[1] else {}
+    changes |= {ground.LENGTHS: (lengths[0], lengths[1])} if lengths[0] != lengths[1] else {}
     kernels = [origin.get("kernel", {}) for origin in origins]
-    found |= kernel_changes(*(kernel if isinstance(kernel, dict) else {"name": kernel} for kernel in kernels))
-    found |= step_changes(*(origin.get("steps", []) for origin in origins))
-    found |= {f"cube {name}": pair for name, pair in cube_changes(*(o.get("cube", {}) for o in origins)).items()}
-    found |= _differences(*(json.loads(attrs.get("parameters", "{}")) for attrs in sides))  # how a series was inverted
-    apart = {"kernel", "steps", "cube"} | may_differ
-    here, there = ({name: value for name, value in origin.items() if name not in apart} for origin in origins)
-    return found | _differences(here, there, dict.fromkeys(_ONLY_WHERE_USED, _UNUSED))
+    changes |= kernel_changes(*(kernel if isinstance(kernel, dict) else {"name": kernel} for kernel in kernels))
+    changes |= step_changes(*(origin.get("steps", []) for origin in origins))
+    changes |= {f"cube {name}": pair for name, pair in cube_changes(*(o.get("cube", {}) for o in origins)).items()}
+    new_inversion, stored_inversion = (json.loads(attrs.get("parameters", "{}")) for attrs in sides)
+    changes |= _setting_changes(new_inversion, stored_inversion, {})
+    skipped = {"kernel", "steps", "cube"} | may_differ
+    new_rest, stored_rest = ({name: origin[name] for name in origin.keys() - skipped} for origin in origins)
+    return changes | _setting_changes(new_rest, stored_rest, _OPTIONAL_ENTRIES)
 
 
-def kernel_changes(ours: Settings, theirs: Settings) -> dict[str, tuple[Any, Any]]:
-    """In what two kernels differ, as provenance notes them.
+def kernel_changes(new: Settings, stored: Settings) -> Changes:
+    """Compare two kernels, as the provenance records them.
 
     Examples
     --------
-    >>> kernel_changes({"name": "ncc", "chip": 24, "search": KERNELS["ncc"]().search}, {"name": "ncc", "chip": 32})
+    >>> from ogive.kernels import NCC
+    >>> kernel_changes({"name": "ncc", "chip": 24, "search": NCC().search}, {"name": "ncc", "chip": 32})
     {'kernel chip': (24, 32)}
     """
-    kernel: Any = KERNELS.get(str(ours.get("name")))
-    defaults = {} if kernel is None else {f.name: f.default for f in fields(kernel) if f.default is not MISSING}
-    return {f"kernel {name}": pair for name, pair in _differences(ours, theirs, defaults).items()}
+    defaults = {} if new.keys() == stored.keys() else _default_kernel_parameters(str(new.get("name")))
+    return {f"kernel {name}": pair for name, pair in _setting_changes(new, stored, defaults).items()}
 
 
-def step_changes(ours: list[Settings], theirs: list[Settings]) -> dict[str, tuple[Any, Any]]:
-    """In what corrections and filters differ, as provenance notes them.
+def step_changes(new: list[Settings], stored: list[Settings]) -> Changes:
+    """Compare two chains of corrections and filters, as the provenance records them.
 
     Examples
     --------
     >>> step_changes([{"step": "filters.fill"}], [{"step": "filters.fill", "min_neighbours": 6}])
     {'filters.fill min_neighbours': (5, 6)}
     """
-    names = [[str(step["step"]) for step in steps] for steps in (ours, theirs)]
-    if names[0] != names[1]:
-        here, there = (", ".join(steps) or "none" for steps in names)
-        return {"steps": (here, there)}
+    names, stored_names = ([str(step["step"]) for step in steps] for steps in (new, stored))
+    if names != stored_names:
+        return {"steps": (", ".join(names) or "none", ", ".join(stored_names) or "none")}
     return {
-        f"{name} {key}": pair
-        for name, our_step, their_step in zip(names[0], ours, theirs, strict=True)
-        for key, pair in _differences(our_step, their_step, _defaults(name)).items()
+        f"{name} {parameter}": pair
+        for name, step, stored_step in zip(names, new, stored, strict=True)
+        for parameter, pair in _setting_changes(step, stored_step, _default_parameters(name)).items()
     }
 
 
-def plain(value: Any) -> Any:
-    """Attributes as they come back from a store."""
+def _provenance(attrs: Attributes) -> Settings:
+    entries: Settings = provenance.without_versions(attrs).get("provenance", {})
+    return entries
+
+
+def _as_json(value: Any) -> Any:
+    """Return an attribute as it is read back from a store."""
     return json.loads(json.dumps(value, default=lambda item: item.tolist() if hasattr(item, "tolist") else str(item)))
 
 
-def _differences(ours: Settings, theirs: Settings, defaults: Settings = _NONE) -> dict[str, tuple[Any, Any]]:
-    """Settings that differ; one that a side does not name has its default, and one without a default is left out."""
-    found = {}
-    for name in sorted(ours.keys() | theirs.keys()):
+def _setting_changes(new: Settings, stored: Settings, defaults: Settings) -> Changes:
+    """Compare settings. One that a side omits has its default there; without a default, it is not compared."""
+    changes = {}
+    for name in sorted(new.keys() | stored.keys()):
         default = defaults.get(name)
-        here, there = (plain(side.get(name, default)) for side in (ours, theirs))
-        if here != there and (default is not None or name in ours.keys() & theirs.keys()):
-            found[name] = (here, there)
-    return found
+        value, old_value = (_as_json(side.get(name, default)) for side in (new, stored))
+        if value != old_value and (default is not None or name in new.keys() & stored.keys()):
+            changes[name] = (value, old_value)
+    return changes
 
 
-def _defaults(step: str) -> Settings:
-    """The defaults of a function of this package, by the name that provenance has for it."""
-    module, _, name = step.rpartition(".")
+def _default_parameters(step: str) -> Settings:
+    """Return the default arguments of a step of the provenance, such as "filters.fill"."""
+    prefix, _, function_name = step.rpartition(".")
     # The name may come from an untrusted store, so only modules on the package's own list are imported.
-    recorded = f"ogive.{module}"
-    function = getattr(import_module(MOVED[recorded]) if module in _STEPS else sys.modules.get(recorded), name, None)
-    if not inspect.isfunction(function):  # of an earlier or later version
+    recorded = f"ogive.{prefix}"
+    module = import_module(MOVED[recorded]) if prefix in _STEP_MODULES else sys.modules.get(recorded)
+    function = getattr(module, function_name, None)
+    if not inspect.isfunction(function):  # a step of an earlier or later version
         return {}
     parameters = inspect.signature(function).parameters.values()
     return {p.name: p.default for p in parameters if p.default is not inspect.Parameter.empty}
 
 
-def _bits(attrs: Attributes) -> dict[int, str]:
-    """What the bits, or the values, of a flag mean."""
-    masks = next((attrs[name] for name in _BITS if name in attrs), ())
+def _default_kernel_parameters(name: str) -> Settings:
+    """Return the defaults of a kernel that the provenance names. Like a step, it belongs to a higher layer."""
+    kernel = import_module("ogive.kernels").KERNELS.get(name)
+    return {} if kernel is None else {f.name: f.default for f in fields(kernel) if f.default is not MISSING}
+
+
+def _flag_table(attrs: Attributes) -> dict[int, str]:
+    """Return the meanings of the bits, or the values, of a flag."""
+    masks = next((attrs[name] for name in _FLAG_ATTRIBUTES if name in attrs), ())
     return dict(zip(np.ravel(masks).tolist(), str(attrs.get("flag_meanings", "")).split(), strict=False))
 
 
-def _unit(text: Any) -> dict[str, int]:
-    """A unit as powers of its parts, in one spelling: `m year-1` and `meter/year` are one."""
-    powers: dict[str, int] = {}
-    # Stores of earlier versions name the unit of a season's phase so, which no library of units knows.
-    text = "day" if text == "day of year" else text
-    for sign, name, power in re.findall(r"(/?)\s*([^\W\d_]+|%)(?:\^|\*\*)?(-?\d+)?", str(text)):
-        name = _SPELLINGS.get(name, name)
-        powers[name] = powers.get(name, 0) + (-1 if sign else 1) * int(power or 1)
-    return powers
-
-
-def _crs(attrs: Attributes) -> pyproj.CRS:
-    # `spatial_ref` where it is there: the version of WKT in `crs_wkt` changed.
-    return pyproj.CRS.from_user_input(attrs.get("spatial_epsg") or attrs.get("spatial_ref") or attrs["crs_wkt"])
+def _crs_conflict(new: Attributes, stored: Attributes) -> str:
+    """Describe the coordinate systems of two grid mappings if they differ; else ""."""
+    if "crs_wkt" not in new or "crs_wkt" not in stored:
+        return ""
+    # `spatial_ref` goes first, because the version of WKT in `crs_wkt` has changed.
+    crs, stored_crs = (
+        pyproj.CRS.from_user_input(attrs.get("spatial_epsg") or attrs.get("spatial_ref") or attrs["crs_wkt"])
+        for attrs in (new, stored)
+    )
+    return "" if crs.equals(stored_crs, ignore_axis_order=True) else f"{crs.name}, in the store {stored_crs.name}"
