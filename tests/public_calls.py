@@ -97,6 +97,10 @@ def _appended(inputs, folder):
     return og.open_velocity(folder / "a.zarr")
 
 
+def _southward_step(image):
+    return {"step": np.roll(image, -1, axis=0) - image}
+
+
 def _overview(velocity, folder):
     return og.open_velocity(og.overview(velocity.chunk(), folder / "a.zarr", pixels=16, progress=False))
 
@@ -112,6 +116,7 @@ CALLS = {
     "without_melt": lambda d, _: without_melt(d.cube, d.pairs, ice=ICE).drop(columns=["i1", "i2"]),
     "track": lambda d, _: og.track(d.cube, d.pairs[:3], KERNEL, prior=d.prior, tile=16),
     "try_tile": lambda d, _: og.try_tile(d.cube, d.pairs, KERNEL, x=X, y=Y, cells=8),
+    "map_windows": lambda d, _: og.map_windows(d.cube, _southward_step, halo=1, outputs={"step": "f4"}, tile=128),
     "write": lambda d, tmp: og.mosaic(_stored(d.velocity, tmp)),
     "append": _appended,
     "overview": lambda d, tmp: _overview(d.series, tmp),

@@ -8,8 +8,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 
+import ogive as og
 from support import ROOT
 
 SECTIONS = dict(
@@ -130,3 +132,50 @@ print(json.dumps([float(kept["date_dt"][valid].min()), float(kept["date_dt"][~va
 """
     least, most = json.loads(run(tree, program))
     assert least >= 20 > most
+
+
+DEMS = """
+from pathlib import Path
+import numpy as np, ogive as og, rasterio
+from affine import Affine
+
+Path("dems").mkdir(exist_ok=True)
+for year, slope in ((2015, 1), (2020, 2)):
+    heights = (2000 + slope * np.indices((40, 70))[1]).astype("float32")
+    heights[20, 31] = -9999
+    georeference = {"crs": "EPSG:32632", "transform": Affine(30, 0, 420000, 0, -30, 5150000), "nodata": -9999}
+    with rasterio.open(f"dems/dem_{year}-07-01.tif", "w", "GTiff", 70, 40, 1, dtype="float32", **georeference) as file:
+        file.write(heights, 1)
+"""
+"""Two planes that rise by 1 m and 2 m a pixel, with one void at the edge of a tile."""
+
+
+@pytest.mark.slow
+def test_a_kind_of_result(tree: Path) -> None:
+    follow(tree, "A kind of result")
+    (usage,) = re.findall(r"^```python\n(.*?)^```$", SECTIONS["A kind of result"], re.MULTILINE | re.DOTALL)
+    interrupted = """
+def interrupt(row):
+    if row is not None:
+        raise InterruptedError
+
+try:
+    og.write(maps, "relief.zarr", workers=1, watch=interrupt)
+except InterruptedError:
+    print(og.open_store("relief.zarr", partial=True)["flag"].values[-1, -1, -1])
+"""
+    printed = run(tree, DEMS + usage.partition("og.write")[0] + interrupted)
+    assert re.match(r"12 blocks.* 2 scenes", printed)
+    assert printed.splitlines()[-1] == "128"  # the flag of a missing block
+    path = tree / "relief.zarr"
+    first_rows = og.store.ledger(path)
+    assert 0 < len(first_rows) < 12
+    run(tree, "import ogive as og\n" + usage)
+    assert all(row in og.store.ledger(path) for row in first_rows)
+    # This process has not registered the kind.
+    stored = og.open_store(path)
+    assert (stored.attrs["kind"], stored["flag"].attrs["flag_meanings"]) == ("relief", "void_nearby not_computed")
+    is_void = np.pad(np.zeros((36, 66), bool), 2, constant_values=True)
+    is_void[18:23, 29:34] = True
+    np.testing.assert_array_equal(stored["flag"], [is_void, is_void])
+    np.testing.assert_array_equal(stored["relief"], np.where(is_void, np.nan, [[[4]], [[8]]]))
