@@ -38,5 +38,3 @@ __all__ = [
     "sensors",
     "sun_angles",
 ]
-
-_bands = band_keys
