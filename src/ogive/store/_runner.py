@@ -25,7 +25,7 @@ from ..cube._io.prefetch import end
 from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
 from ._preflight.archives import assert_readable
-from ._preflight.shared_files import files_for
+from ._preflight.shared_files import sample_shared_files
 from ._preflight.workers import check_workers, resources_of
 from ._tasks import BlockGrid, describe_failure, run_block, run_packed
 from ._warning import record_warning
@@ -84,7 +84,7 @@ class Runner:
             client=client,
             workers=workers,
             resources=resources_of(ds) if resources is None else resources,
-            files=partial(files_for, ds, target),
+            files=partial(sample_shared_files, ds, target),
         )
         check_workers(ds, partial(self.spread, files=list))  # the store is not there yet
 
@@ -92,9 +92,9 @@ class Runner:
         self,
         grid: BlockGrid,
         plan: Plan,
-        books: Books,
+        ledger: Books,
         body: Callable[..., Any],
-        still_ours: Callable[[], None],
+        check_lock: Callable[[], None],
         *,
         take: Callable[[Any], dict[str, Any]] = dict,
         first: int = 0,
@@ -104,7 +104,7 @@ class Runner:
 
         Parameters
         ----------
-        still_ours : callable
+        check_lock : callable
             Raises if the lock of the store was lost.
         take : callable
             Converts the result of a task to a row.
@@ -114,8 +114,8 @@ class Runner:
             The ledger's rows, if they were read already.
         """
         # 1. The blocks that remain.
-        rows = books.rows() if rows is None else rows
-        done, name = books.done(plan, rows), books.target.name
+        rows = ledger.rows() if rows is None else rows
+        done, name = ledger.done(plan, rows), ledger.target.name
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
@@ -132,8 +132,8 @@ class Runner:
             closing(self.spread(body, self._tasks(grid, todo, plan))) as results,
         ):
             for key, result in results:
-                still_ours()
-                row = _record_death(books, key, result) if isinstance(result, BaseException) else take(result)
+                check_lock()
+                row = _record_death(ledger, key, result) if isinstance(result, BaseException) else take(result)
                 if row["status"] == "unwritable":
                     raise UnwritableError(row["error"])
                 advance()
@@ -146,15 +146,15 @@ class Runner:
                     self.watch(row)
         return failures
 
-    def check_range(self, books: Books) -> None:
+    def check_range(self, ledger: Books) -> None:
         """Finish the job's result check after `compute`, and record its warning. Never raises."""
         if self._check is None:
             return
         try:
-            if text := self._check.warning(self._suspects, self._call_on_workers, books.target.name):
-                record_warning(books, text)
+            if text := self._check.warning(self._suspects, self._call_on_workers, ledger.target.name):
+                record_warning(ledger, text)
         except Exception as error:  # the result is written, and advice must not undo that
-            log.info("%s: the result was not checked: %s", books.target.name, error)
+            log.info("%s: the result was not checked: %s", ledger.target.name, error)
 
     def _call_on_workers(self, functions: Sequence[Callable[[], Any]]) -> list[Any]:
         settings = asdict(options.current())
@@ -202,11 +202,11 @@ def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: s
     )
 
 
-def _record_death(books: Books, key: str, error: BaseException) -> dict[str, Any]:
+def _record_death(ledger: Books, key: str, error: BaseException) -> dict[str, Any]:
     """Write and return the row of a block that killed its workers, and so left none."""
     row = {"block": key, "span": {}, "job": "", **describe_failure(error), "seconds": 0.0}
-    checksums = accepted(books.row(key) or {})
-    books.put_row(row | ({"kept": checksums} if checksums else {}))
+    checksums = accepted(ledger.row(key) or {})
+    ledger.put_row(row | ({"kept": checksums} if checksums else {}))
     return row
 
 

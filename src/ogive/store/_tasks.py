@@ -281,32 +281,32 @@ def run_block(
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
         row |= describe_failure(error)
     try:
-        books = _open_ledger(path, run)
-        with block_lock(books.place):
-            plan = _read_current_plan(books, job, kept)
+        ledger = _open_ledger(path, run)
+        with block_lock(ledger.place):
+            plan = _read_current_plan(ledger, job, kept)
             # 2. The last block of a store that is extended has old layers, too: they are read back.
             has_old_layers = span[plan.dims[0]][0] < kept
             if has_old_layers:
-                row["kept"] = accepted(books.row(key) or {})
+                row["kept"] = accepted(ledger.row(key) or {})
             if values:
                 stored: dict[str, str] = {}
                 if has_old_layers:
-                    values, stored = grown(books, plan, row, values, kept)
+                    values, stored = grown(ledger, plan, row, values, kept)
                 objects = encoded(plan.metadata, values, span)
                 checksums = digests(objects)
                 if has_old_layers:
                     # Until its objects are there, each may be the old or the new one.
                     either = {name: [stored[name], checksum] for name, checksum in checksums.items()}
-                    books.put_row(row | {"status": "growing", "kept": either})
+                    ledger.put_row(row | {"status": "growing", "kept": either})
                     del row["kept"]
                 # 3. The objects, and then the row that records them.
-                put_all(books.target, objects)
+                put_all(ledger.target, objects)
                 row["objects"] = checksums
             elif row["status"] == "done":
                 row["objects"] = {}  # variables of fewer dimensions are stored in the first blocks only
             row |= {"seconds": round(time.perf_counter() - start, 3), "peak_mb": _peak_mb()}
-            _read_current_plan(books, job, kept)
-            books.put_row(row)
+            _read_current_plan(ledger, job, kept)
+            ledger.put_row(row)
     except UnwritableError as error:
         return {"block": key, "status": "unwritable", "error": str(error)}
     except StoreError as error:  # it could not be read for a moment
@@ -314,13 +314,13 @@ def run_block(
     return row
 
 
-def _read_current_plan(books: Books, job: str, kept: int) -> Plan:
+def _read_current_plan(ledger: Books, job: str, kept: int) -> Plan:
     """Read the plan, and refuse it unless it is still this job's: tasks may outlive their driver."""
-    plan = books.plan(NEXT if kept else PRESENT)
-    if plan is None and not books.target.exists():
-        raise UnwritableError(books.target.name, rule="is not there, or this worker does not see it", fix=SHARED)
+    plan = ledger.plan(NEXT if kept else PRESENT)
+    if plan is None and not ledger.target.exists():
+        raise UnwritableError(ledger.target.name, rule="is not there, or this worker does not see it", fix=SHARED)
     if plan is None or plan.job != job or plan.drafting:
-        raise UnwritableError(books.target.name, rule="was replaced by another job", fix="let that one finish")
+        raise UnwritableError(ledger.target.name, rule="was replaced by another job", fix="let that one finish")
     return plan
 
 

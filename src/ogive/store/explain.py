@@ -317,7 +317,7 @@ def _estimate_seconds(context: JobContext) -> float:
     start = time.perf_counter()
     get_sync(graph, keys)
     seconds = time.perf_counter() - start
-    return seconds * context.array.size / float(math.prod(sizes[len(sizes) // 2] for sizes in context.array.chunks))
+    return float(seconds * context.array.size / math.prod(sizes[len(sizes) // 2] for sizes in context.array.chunks))
 
 
 if not TYPE_CHECKING:

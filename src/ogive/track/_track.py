@@ -55,30 +55,30 @@ def track(
     cube : xr.Dataset
         From `open_cube`.
     pairs : pd.DataFrame
-        From `make_pairs`. Their scenes are looked up by id. Where tiles overlap, a cell that an earlier pair of the
+        From `make_pairs`. Their scenes are found by id. Where tiles overlap, a cell that an earlier pair of the
         same two overpasses has measured is left out of the later ones, as no data.
     kernel : Kernel or callable, optional
         Default `NCC()`, for radar `ogive.kernels.Speckle()`. `Multipass()`, which runs use, finds its own search range.
         A plain function is wrapped in `ogive.kernels.Custom` with its defaults.
     prior : xr.Dataset or (float, float), optional
-        Velocity to search round [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
+        Velocity to search around [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
         numbers for everywhere. `NCC.search` is then the largest difference from it.
     stack : str or list of lists of int, optional
-        Ensemble correlation: average the correlation surfaces of several pairs before the peak is looked for. "30D"
-        stacks the pairs whose middles lie in the same 30 days and whose time spans differ by at most 10 %; lists give
+        Ensemble correlation: average the correlation surfaces of several pairs before the peak is located. "30D"
+        stacks the pairs whose centres fall in the same 30 days and whose time spans differ by at most 10 %; lists give
         the rows of `pairs` of each stack. One layer of the result is then one stack: its dates are those of the first
         image 1 and last image 2, `date_dt` is the mean time span, and `stack_count` counts its pairs. "none" matches
         single pairs. Default: "36D" for the kernel `Speckle` without a prior, else "none".
     unreadable : {"flag", "fail"}
-        What becomes of pairs of a scene that can never be read (missing, damaged, refused; see docs/reading.md):
+        Treatment of the pairs of a scene that can never be read (missing, damaged, refused; see docs/reading.md):
         "flag" marks them `scene_unreadable` and warns, "fail" ends their blocks with the error. A cube in Dask chunks
-        always fails. A fault that may pass always ends the block, and the next `write` tries it again.
+        always fails. A transient fault always ends the block, and the next `write` tries it again.
     tile, batch : int, optional
         Cells along a block's side, pairs in a block. They change speed and memory, never the result.
     offset : int
         Pairs that the first block lacks, because a store to which `append` adds these pairs holds them already.
     lengths : {"ground", "map"}
-        What the metres of the result are metres of. "map" is there to continue a store that was begun with them: one
+        Metres on the ground, or on the map. "map" is there to continue a store that was begun with map metres: one
         without the attribute `lengths`.
 
     Returns
@@ -95,8 +95,8 @@ def track(
     PairError
         No pairs, or pairs of scenes that the cube lacks or dates otherwise.
     ParameterError
-        The chip does not fit into the image, a prior or stack is asked of a kernel that knows none, or several bands of
-        one that compares one, `unreadable` or `lengths` is another word, or the offset is no part of a batch.
+        The chip does not fit into the image, the kernel does not support the prior, the stack or several bands,
+        `unreadable` or `lengths` has another value, or the offset is not within a batch.
     GridError
         Pixels are not square, the grid is in degrees, `lengths` is "map" where the map is more than 5 % off, or the
         prior is in another coordinate system.
@@ -130,14 +130,14 @@ def track(
         raise ParameterError("lengths", rule='must be "ground" or "map"', value=repr(lengths), fix="leave it out")
     if lengths == ground.MAP:
         ground.assert_nearly_true(geobox)
-    # 2. Layers of the result, and the displacements to search round; they widen the halo of the blocks.
+    # 2. Layers of the result, and the displacements to search around, which widen the halo of the blocks.
     rows = [[k] for k in range(len(pairs))] if stack is None else stack_rows(pairs, stack)
-    around = None
+    prior_shifts = None
     if prior is not None:
-        kernel, around = _prior(prior, pairs, kernel, geobox, lengths)
+        kernel, prior_shifts = _convert_prior(prior, pairs, kernel, geobox, lengths)
     # 3. Match, block by block.
     if batch is None and (offset or stack is not None):
-        batch = block_layer.BATCH  # few layers are not few pairs then: the tiles are those of a full batch
+        batch = block_layer.BATCH  # few layers then do not mean few pairs, so use the tiles of a full batch
     blocks = block_layer.plan(cube, len(rows), kernel, tile, batch)
     if not 0 <= offset < blocks.batch:
         raise ParameterError("offset", rule=f"must lie in 0 ... {blocks.batch - 1}, below the batch", value=offset)
@@ -148,25 +148,25 @@ def track(
         ranges = np.array([kernel.search_range(days, pixel_size) for days in pairs["date_dt"]], np.int64)
     scenes = with_earlier(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
     groups = [scenes[row] for row in rows]
-    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, around, unreadable, ranges)
-    # 4. Units, coordinates, and how it was made.
+    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, prior_shifts, unreadable, ranges)
+    # 4. Units, coordinates and provenance.
     settings: dict[str, Any] = {"unreadable": unreadable}
     if "band" in cube.dims:
         settings["bands"] = [str(name) for name in cube["band"].values]
     if stack is not None:
         settings["stack"] = stack if isinstance(stack, str) else rows
-    if around is not None:
-        settings["prior_crc"] = zlib.crc32(around.rate.tobytes())
-    return _label(arrays, cube, _layers(pairs, rows), kernel, geobox, blocks, settings, lengths)
+    if prior_shifts is not None:
+        settings["prior_crc"] = zlib.crc32(prior_shifts.rate.tobytes())
+    return _build_dataset(arrays, cube, _tabulate_layers(pairs, rows), kernel, geobox, blocks, settings, lengths)
 
 
 def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None) -> Kernel:
-    """What `track` matches with: a kernel, a plain function as one, or the default for these pairs.
+    """Return the kernel that `track` uses: this one, a wrapped plain function, or the default for these pairs.
 
     Raises
     ------
     PairError
-        A default is asked for radar and optical pairs together.
+        No kernel is specified, and radar and optical pairs are mixed.
     """
     if kernel is not None:
         return kernel if isinstance(kernel, Kernel) else Custom(kernel)
@@ -182,7 +182,7 @@ def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | No
 
 
 def stack_of(kernel: Kernel, stack: str | Sequence[Sequence[int]] | None) -> str | Sequence[Sequence[int]] | None:
-    """The stacks that `track` makes; None: single pairs.
+    """Resolve the `stack` argument of `track`; None means single pairs.
 
     Examples
     --------
@@ -195,12 +195,12 @@ def stack_of(kernel: Kernel, stack: str | Sequence[Sequence[int]] | None) -> str
 
 
 def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> list[list[int]]:
-    """Which rows of `pairs` are stacked together.
+    """Group the rows of `pairs` into stacks.
 
     Parameters
     ----------
     pairs : pd.DataFrame
-        `t1`, `date_dt`; of radar also `view`.
+        `t1`, `date_dt`; for radar also `view`.
     stack : str or list of lists of int
         As in `track`.
 
@@ -233,8 +233,8 @@ def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> lis
     return [sorted(group) for group in groups]
 
 
-def _layers(pairs: pd.DataFrame, rows: list[list[int]]) -> pd.DataFrame:
-    """One row for each layer of the output: a pair as it is, or a stack from its first to its last image."""
+def _tabulate_layers(pairs: pd.DataFrame, rows: list[list[int]]) -> pd.DataFrame:
+    """Return one row for each layer of the output: a pair as it is, or a stack from its first to its last image."""
     first = pairs.iloc[[row[0] for row in rows]].reset_index(drop=True)
     for scene, date, outermost in (("i1", "t1", np.argmin), ("i2", "t2", np.argmax)):
         dates = pairs[date].to_numpy("datetime64[ns]")
@@ -247,10 +247,10 @@ def _layers(pairs: pd.DataFrame, rows: list[list[int]]) -> pd.DataFrame:
     return first
 
 
-def _prior(
+def _convert_prior(
     prior: xr.Dataset | tuple[float, float], pairs: pd.DataFrame, kernel: Any, geobox: Any, lengths: str
 ) -> tuple[Kernel, block_layer.Prior]:
-    """The kernel that knows how far the prior goes, and the prior as displacement of each cell and pair."""
+    """Return the kernel with room for the prior's largest shift, and the prior as displacements of cells and pairs."""
     output = grids.coarsen(geobox, kernel.step)
     if isinstance(prior, xr.Dataset):
         if grids.geobox_of(prior).crs != geobox.crs:
@@ -260,8 +260,8 @@ def _prior(
                 value=str(grids.geobox_of(prior).crs),
                 fix="reproject it, components and grid",
             )
-        where = {name: np.asarray(values) for name, values in grids.coordinates(output).items()}
-        vx, vy = (_on_cells(prior[name], where) for name in ("vx", "vy"))
+        centres = {name: np.asarray(values) for name, values in grids.coordinates(output).items()}
+        vx, vy = (_interpolate_to_cells(prior[name], centres) for name in ("vx", "vy"))
     else:
         vx, vy = (np.full(output.shape, value, np.float32) for value in prior)
     if lengths == ground.GROUND:
@@ -281,14 +281,14 @@ def _prior(
     return kernel, block_layer.Prior(rate, factors, kernel.margin)
 
 
-def _on_cells(values: xr.DataArray, where: dict[str, NDArray[Any]]) -> NDArray[np.float32]:
-    """A map at the cells: between its values, or, beside gaps and edges, the nearest one."""
+def _interpolate_to_cells(values: xr.DataArray, centres: dict[str, NDArray[Any]]) -> NDArray[np.float32]:
+    """Interpolate a map linearly to the cells; next to gaps and edges, take the nearest value."""
     values = values.transpose("y", "x")
-    between, nearest = (values.interp(where, method=method).to_numpy() for method in ("linear", "nearest"))
-    return np.where(np.isfinite(between), between, nearest).astype(np.float32)
+    linear, nearest = (values.interp(centres, method=method).to_numpy() for method in ("linear", "nearest"))
+    return np.where(np.isfinite(linear), linear, nearest).astype(np.float32)
 
 
-def _label(
+def _build_dataset(
     arrays: dict[str, da.Array],
     cube: xr.Dataset,
     pairs: pd.DataFrame,
@@ -304,7 +304,7 @@ def _label(
     data = {
         **in_metres(arrays, geobox, days, blocks, lengths),
         **{name: arrays[name] for name in ("corr", "snr", "peak_ratio", "valid_fraction")},
-        # A dense kernel may keep what its neighbours say.
+        # A dense kernel may fill a cell from its neighbours.
         "interp_mask": (arrays["flag"] & np.uint16(flags.INTERPOLATED) != 0).astype(np.uint8),
         "flag": arrays["flag"],
     }
@@ -318,7 +318,7 @@ def _label(
         {name: xr.Variable(dims, array, of_map(name)) for name, array in data.items()}
         | {name: ("mid_date", error, ATTRIBUTES[name]) for name in ("vx_error", "vy_error")},
         coords={**_pair_coordinates(cube, pairs), **grids.georeference(output)},
-        attrs=_attributes(cube, pairs, kernel, output, settings),
+        attrs=_global_attributes(cube, pairs, kernel, output, settings),
     )
     if lengths == ground.GROUND:
         velocity.attrs[ground.LENGTHS] = lengths
@@ -330,16 +330,16 @@ def _label(
 
 
 def pair_error(geobox: Any, days: NDArray[np.float64], lengths: str = ground.GROUND) -> NDArray[np.float32]:
-    """What `modelled_error` expects of each pair, from the pixels in the middle of the images [meter/year]."""
+    """Return `modelled_error` of each pair, for the pixel size in the middle of the images [meter/year]."""
     pixel = ground.pixel_size(geobox) if lengths == ground.GROUND else abs(geobox.resolution.x)
     return modelled_error(days, pixel).astype(np.float32)
 
 
 def _pair_coordinates(cube: xr.Dataset, pairs: pd.DataFrame) -> dict[str, Any]:
     t1, t2 = (pairs[k].to_numpy("datetime64[ns]") for k in ("t1", "t2"))
-    # Whole microseconds, as in the store: half of an odd number of them would be none.
+    # Integer microseconds, as in the store; half of an odd number of them would be a fraction.
     centre = (t1 + (t2 - t1) // 2).astype("datetime64[us]").astype("datetime64[ns]")
-    # ITS_LIVE adds the date of image 1 to mid_date as YYMMDD microseconds: almost unique, and it tells date 1.
+    # ITS_LIVE adds the date of image 1 to mid_date as YYMMDD microseconds: almost unique, and it encodes date 1.
     stamp = pd.DatetimeIndex(t1)
     token = (stamp.year % 100 * 10000 + stamp.month * 100 + stamp.day).to_numpy().astype("timedelta64[us]")
     coordinates: dict[str, Any] = {
@@ -353,21 +353,25 @@ def _pair_coordinates(cube: xr.Dataset, pairs: pd.DataFrame) -> dict[str, Any]:
     for k, position in (("1", "i1"), ("2", "i2")):
         at = pairs[position].to_numpy()
         coordinates[f"image_id{k}"] = cube["scene_id"].values[at]
-        for ours, theirs in (("mission_code", "mission"), ("satellite_code", "satellite"), ("sensor_code", "sensor")):
-            coordinates[f"{theirs}_img{k}"] = cube[ours].values[at]
+        for in_cube, in_result in (
+            ("mission_code", "mission"),
+            ("satellite_code", "satellite"),
+            ("sensor_code", "sensor"),
+        ):
+            coordinates[f"{in_result}_img{k}"] = cube[in_cube].values[at]
         orbits = cube["relative_orbit"].values[at] if "relative_orbit" in cube.coords else np.full(at.size, "", object)
-        # Cameras and flocks of satellites share one placeholder, which names no orbit.
+        # Cameras and constellations of small satellites share one placeholder, which names no orbit.
         coordinates[f"orbit_img{k}"] = np.where(orbits == "none", "", orbits)
     return {
         name: xr.Variable("mid_date", values, PAIR_ATTRIBUTES.get(name, {})) for name, values in coordinates.items()
     }
 
 
-def _attributes(
+def _global_attributes(
     cube: xr.Dataset, pairs: pd.DataFrame, kernel: Kernel, output: Any, settings: dict[str, Any]
 ) -> dict[str, Any]:
     used = np.unique(pairs[["i1", "i2"]].to_numpy())
-    # The compiler for a GPU has a say in the last bits.
+    # The GPU's compiler affects the last bits.
     compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in distributions(name=name)]
     provenance = {
         "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr", *compilers)},
@@ -397,7 +401,7 @@ def _attributes(
 
 
 def described(kernel: Kernel) -> dict[str, Any]:
-    """Name and parameters of a kernel, as provenance notes them.
+    """Return the name and the parameters of a kernel, as provenance records them.
 
     Examples
     --------
@@ -406,15 +410,15 @@ def described(kernel: Kernel) -> dict[str, Any]:
     """
     settings: Any = kernel
     # A user's function has no parameters to list, only a name.
-    parameters = _function(kernel) if isinstance(kernel, Custom) else asdict(settings)
+    parameters = _describe_function(kernel) if isinstance(kernel, Custom) else asdict(settings)
     name = next((key for key, cls in KERNELS.items() if cls is type(kernel)), type(kernel).__name__)
-    # Of a learned one: which weights. Of one's own: what its code does, as that changes from one try to the next.
+    # A learned kernel adds its weights; a user's kernel a checksum of its code, which changes from try to try.
     origin = getattr(kernel, "origin", {}) if is_library(type(kernel)) else code_of(type(kernel))
     return {"name": name, **parameters, **origin}
 
 
-def _function(kernel: Custom) -> dict[str, Any]:
-    """A user's function by its name: its place in memory would make every process another kernel."""
+def _describe_function(kernel: Custom) -> dict[str, Any]:
+    """Describe a user's function by its name: its address in memory would differ in every process."""
     function = kernel.function
     name = getattr(function, "__qualname__", type(function).__qualname__)
     module = getattr(function, "__module__", type(function).__module__)

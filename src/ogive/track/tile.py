@@ -6,11 +6,11 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import pyproj
 import xarray as xr
 
 from ..core import grid as grids
 from ..core._affine import placed
+from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
@@ -90,32 +90,32 @@ def try_tile(
         raise PairError("pair", rule=f"must be a row 0 ... {len(pairs) - 1} of the pairs", value=pair)
     geobox = grids.geobox_of(cube)
     if crs is not None:
-        x, y = pyproj.Transformer.from_crs(crs, str(geobox.crs), always_xy=True).transform(x, y)
-    step, whole = kernel.step, grids.coarsen(geobox, kernel.step)
-    column, row = placed(~whole.affine, x, y)
-    if not (0 <= row < whole.shape[0] and 0 <= column < whole.shape[1]):
+        x, y = get_transformer(crs, str(geobox.crs)).transform(x, y)
+    step, cell_grid = kernel.step, grids.coarsen(geobox, kernel.step)
+    column, row = placed(~cell_grid.affine, x, y)
+    if not (0 <= row < cell_grid.shape[0] and 0 <= column < cell_grid.shape[1]):
         raise GridError("point", rule="must lie inside the cube", value=(round(y), round(x)), fix="click on the image")
-    # 1. The cells round the point (`inner`), and a window of the cube (`outer`) that is wider by as many cells as the
-    # kernel looks beyond its own: what is computed is then what a run computes.
-    spare = -(-kernel.halo() // step)
+    # 1. The cells around the point (`inner`), and a window of the cube (`outer`) that is wider by as many cells as the
+    # kernel's halo covers, so that the result is that of a run.
+    halo_cells = -(-kernel.halo() // step)
     anchor = math.lcm(step, COARSE_CELL) // step if isinstance(kernel, Multipass) else 1
     inner, outer = [], []
-    for at, count in zip((row, column), whole.shape, strict=True):
+    for at, count in zip((row, column), cell_grid.shape, strict=True):
         first = min(max(0, int(at) - cells // 2), max(0, count - cells))
-        start, stop = max(0, first - spare) // anchor * anchor, min(count, first + cells + spare)
+        start, stop = max(0, first - halo_cells) // anchor * anchor, min(count, first + cells + halo_cells)
         inner.append(slice(first - start, min(count, first + cells) - start))
         outer.append(slice(start * step, stop * step))
     # 2. Match them, in a window of the cube.
-    chosen, window = located(cube, pairs.iloc[[pair]]), geobox[outer[0], outer[1]]
-    near = cube.isel(y=outer[0], x=outer[1]).assign_coords(mapping=grids.mapping(window))
-    tile = track(near, chosen, kernel).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
-    # Of a pair, not of a place: it follows from the pixels in the middle of the whole cube.
+    selected, window = located(cube, pairs.iloc[[pair]]), geobox[outer[0], outer[1]]
+    clipped = cube.isel(y=outer[0], x=outer[1]).assign_coords(mapping=grids.mapping(window))
+    tile = track(clipped, selected, kernel).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
+    # The error of a pair follows from the pixel size in the middle of the full cube, not of the tile.
     for name in ("vx_error", "vy_error"):
-        tile[name] = tile[name].copy(data=pair_error(geobox, chosen["date_dt"].to_numpy()))
+        tile[name] = tile[name].copy(data=pair_error(geobox, selected["date_dt"].to_numpy()))
     # 3. The image under them.
     rows, columns = (slice(part.start * step, part.stop * step) for part in inner)
-    image = near["image"].isel(time=int(chosen["i1"].iloc[0]), y=rows, x=columns)
+    image = clipped["image"].isel(time=int(selected["i1"].iloc[0]), y=rows, x=columns)
     image = image.mean("band") if "band" in image.dims else image
-    about = {"long_name": "image 1 under the cells"}
-    tile["image"] = (("image_y", "image_x"), np.asarray(image.values, np.float32), about)
+    attrs = {"long_name": "image 1 under the cells"}
+    tile["image"] = (("image_y", "image_x"), np.asarray(image.values, np.float32), attrs)
     return tile.assign_coords(mapping=grids.mapping(grids.coarsen(window, step)[inner[0], inner[1]]))

@@ -15,7 +15,8 @@ import xarray as xr
 
 from ...core import options
 from ...core._inputs.urls import is_url
-from ...cube._io.read import HASTE, Asset, Reader, read, unpaid_error
+from ...cube._io.environment import SHORT_TIMEOUT_S
+from ...cube._io.read import Asset, Reader, read, unpaid_error
 from ...errors import ReadError, StoreError
 from ...scenes._remote.signing import Sign, unpaid
 from .shared_files import find_scene_files
@@ -46,15 +47,15 @@ def assert_paid(ds: xr.Dataset) -> None:
             raise unpaid_error(asset)
 
 
-def assert_readable(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, Any]]]) -> None:
+def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, Any]]]) -> None:
     """Refuse an archive of which no scene can be read where blocks are computed.
 
     Parameters
     ----------
     ds : xr.Dataset
         The dataset to be computed.
-    spread : callable
-        `execute` with the threads or the cluster of the run.
+    execute : callable
+        `cluster._execute.execute` with the threads or the cluster of the run.
 
     Raises
     ------
@@ -68,13 +69,13 @@ def assert_readable(ds: xr.Dataset, spread: Callable[..., Iterator[tuple[str, An
         return
     settings = asdict(options.current())
     # One scene of each archive, and if that cannot be read, some more.
-    quick_settings = settings | {"attempts": 1, "timeout": min(HASTE, settings["timeout"])}
+    quick_settings = settings | {"attempts": 1, "timeout": min(SHORT_TIMEOUT_S, settings["timeout"])}
     first_reads = ((name, (scenes[:1], quick_settings)) for name, scenes in archives.items())
-    failing = [name for name, outcome in spread(why_not, first_reads) if isinstance(outcome, ReadError)]
+    failing = [name for name, outcome in execute(why_not, first_reads) if isinstance(outcome, ReadError)]
     more_reads = (
         (name, (archives[name][:: -(-len(archives[name]) // _MAX_SCENES_TRIED)], settings)) for name in failing
     )
-    for name, error in spread(why_not, more_reads) if failing else ():
+    for name, error in execute(why_not, more_reads) if failing else ():
         if isinstance(error, ReadError):
             raise OutOfReachError(
                 f"archive {name}",

@@ -53,7 +53,7 @@ class SharedStore(LocalStore):
         return data
 
 
-def files_for(ds: xr.Dataset, target: Storage) -> list[str]:
+def sample_shared_files(ds: xr.Dataset, target: Storage) -> list[str]:
     """List a few files that this process sees and workers must see: one in each folder of scenes and each store."""
     return [file for file in dict.fromkeys([_sample_target_file(target), *_sample_input_files(ds)]) if file]
 

@@ -138,7 +138,7 @@ class RangeCheck:
     def _plan_probe(self, suspect: Suspect) -> "Probe":
         pair, blocks, prior = suspect["pair"], self.blocks, self.prior
         # 1. The radius, and the window in the cube. Patches grow beyond their seeds.
-        limit = self.searched.pixels[pair]
+        limit = float(self.searched.pixels[pair])
         fastest = _fastest_ice_px(self.searched.days[pair], self.searched.pixel_size)
         radius = max(np.clip(fastest, _MIN_RADIUS_PX, _MAX_RADIUS_PX), 2 * limit)
         radius = math.ceil(radius + (0 if prior is None else self.kernel.prior))
@@ -157,7 +157,7 @@ class RangeCheck:
         else:  # a cube in Dask chunks: the window that the block had
             tile = [int(k) for k in seeds[0] // (blocks.tile * blocks.step)]
             first = np.array([blocks.window(axis, k)[0] for axis, k in enumerate(tile)])
-            keys = [(array.name, *[0] * (array.ndim - 2), *tile) for array in self.context.inputs[-2:]]
+            keys: list[Any] = [(array.name, *[0] * (array.ndim - 2), *tile) for array in self.context.inputs[-2:]]
             read = partial(_read_chunks, self.context.graph.cull(set(keys)).to_dict(), keys, scenes)
         # 3. The prior within it.
         expected = None
