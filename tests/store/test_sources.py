@@ -166,7 +166,7 @@ def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
 def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
-        patch.setattr(_computation, "Look", lambda version=1: values.Look(version))
+        patch.setattr(_computation, "Look", lambda version=1, rules=(): values.Look(version, rules))
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
     books = Books(storage_of(path))

@@ -189,8 +189,10 @@ def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) 
     assert len(warnings_of(caplog)) == 2
     assert advised(search_warning(tmp_path / "a.icechunk")) == {"search": 32}
     threads = []
-    search = check.Probe.search
-    monkeypatch.setattr(check.Probe, "search", lambda probe: threads.append(distributed.get_worker()) or search(probe))
+    find = check.find_patches
+    monkeypatch.setattr(
+        check, "find_patches", lambda *window: threads.append(distributed.get_worker()) or find(*window)
+    )
     with (
         buckets.bucket_server() as bucket,
         distributed.Client(n_workers=1, processes=False, dashboard_address="127.0.0.1:0") as client,
