@@ -20,7 +20,7 @@ from ogive import cube as cubes
 from ogive import grid as grids
 from ogive import options
 from ogive.cube import quality
-from ogive.cube._io.assets import relation
+from ogive.cube._io.assets import compare_grids
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError
 from ogive.testing.fakes.readers import FakeReader
 from support.servers import range_server
@@ -188,7 +188,7 @@ def test_an_aoi_is_cut_on_the_scene_s_own_pixels(files) -> None:
     aoi = inside.extent.to_crs("EPSG:4326", resolution=50).geom
     cube = og.open_cube([sentinel(files)], aoi=aoi)
     box = grids.geobox_of(cube)
-    assert relation(box, GRID) == "congruent"
+    assert compare_grids(box, GRID) == "congruent"
     left, bottom, right, top = box.boundingbox
     assert (left, top) == (601000, 5099000)
     assert right in (602000, 602010)

@@ -16,7 +16,7 @@ from odc.geo.geobox import GeoBox
 from xarray.core.indexing import LazilyIndexedArray
 
 from ogive import options
-from ogive.cube._io import cache_policy, tile_cache
+from ogive.cube._io import aligned, cache_policy, tile_cache
 from ogive.cube._io.cache_policy import TileCachePolicy
 from ogive.cube._io.loaders import _minimal_item
 from ogive.cube._io.prefetch import prefetch_assets
@@ -61,14 +61,14 @@ def asset(request: pytest.FixtureRequest, tmp_path: Path) -> Asset:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many pixels each read has decoded."""
     counts = []
-    usual = tile_cache._Source.read
+    usual = aligned._Source.read
 
     def read(self, rows, columns):
         values = usual(self, rows, columns)
         counts.append(values.size)
         return values
 
-    monkeypatch.setattr(tile_cache._Source, "read", read)
+    monkeypatch.setattr(aligned._Source, "read", read)
     return counts
 
 
@@ -101,7 +101,7 @@ def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
 def test_what_no_neighbour_wants_is_not_kept(asset: Asset, decoded: list[int], parts: int, monkeypatch) -> None:
     """Two blocks side by side, with a halo of 20 px."""
     pieces, grid = tile_cache.TileCache(), GRID.zoom_out(1 / parts)
-    monkeypatch.setattr(tile_cache, "TILE_CACHE", pieces)
+    monkeypatch.setattr(aligned, "TILE_CACHE", pieces)
     blocks = {(0, 300): grid[:, : 600 * parts], (560, 0): grid[:, 560 * parts :]}
     expected = [OdcReader().read(asset, window, "nearest") for window in blocks.values()]
     decoded.clear()
@@ -128,7 +128,7 @@ def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
 
 def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
     pieces = tile_cache.TileCache()
-    monkeypatch.setattr(tile_cache, "TILE_CACHE", pieces)
+    monkeypatch.setattr(aligned, "TILE_CACHE", pieces)
     with cache_policy.run_scope("little", TileCachePolicy(500_000, margins=WHOLE)):
         for window in 2 * windows(GRID):
             OdcReader().read(asset, window, "cubic")
@@ -151,14 +151,14 @@ def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
 
 
 def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual, failures = tile_cache._Source.read, iter([OSError("lost")])
+    usual, failures = aligned._Source.read, iter([OSError("lost")])
 
     def read(self, rows, columns):
         if error := next(failures, None):
             raise error
         return usual(self, rows, columns)
 
-    monkeypatch.setattr(tile_cache._Source, "read", read)
+    monkeypatch.setattr(aligned._Source, "read", read)
     with cache_policy.run_scope("torn", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
         reads = [pool.submit(copy_context().run, OdcReader().read, asset, GRID[:300, :300], "cubic") for _ in range(3)]
         errors = [read.exception(timeout=60) for read in reads]

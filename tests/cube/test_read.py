@@ -26,7 +26,7 @@ from rasterio.enums import Resampling
 
 from ogive import catalog, options
 from ogive.cube._io import read as _read
-from ogive.cube._io.assets import relation
+from ogive.cube._io.assets import compare_grids
 from ogive.cube._io.environment import read_environment
 from ogive.cube._io.loaders import _minimal_item
 from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
@@ -210,7 +210,7 @@ def test_reading_over_http_gives_the_same_pixels(scenes) -> None:
     ],
 )
 def test_relation(grid, expected) -> None:
-    assert relation(grid, SENTINEL) == expected
+    assert compare_grids(grid, SENTINEL) == expected
 
 
 @pytest.mark.parametrize(
@@ -219,7 +219,7 @@ def test_relation(grid, expected) -> None:
 def test_almost_equal_grids_are_refused_with_figures(grid) -> None:
     scene = shifted(LANDSAT, 0, 0.04) if grid is LANDSAT else SENTINEL
     with pytest.raises(GridError, match=r"must coincide.* shift 0\.\d+ px.* pixel size .* off.*grid=None"):
-        relation(grid, scene)
+        compare_grids(grid, scene)
     with pytest.raises(GridError, match="must coincide"):
         read(OdcReader(), Asset("a", "nowhere.tif", scene), grid, "cubic")
 
@@ -235,7 +235,7 @@ def test_almost_equal_grids_are_refused_with_figures(grid) -> None:
     ],
 )
 def test_the_zone_that_relation_refuses_is_the_one_that_odc_pastes(scenes, window, pasted) -> None:
-    """The limits of odc-stac, on which `relation` rests. If this fails after an update, `relation` must follow."""
+    """The limits of odc-stac, on which `compare_grids` rests. If an update fails this, adapt that function."""
     loaded = odc.stac.load(
         [_minimal_item(scenes["sentinel"])],
         bands=["data"],
@@ -252,10 +252,10 @@ def test_the_zone_that_relation_refuses_is_the_one_that_odc_pastes(scenes, windo
     if pasted:
         assert np.abs(loaded - truth(window))[inner].max() > 3
         with pytest.raises(GridError):
-            relation(window, SENTINEL)
+            compare_grids(window, SENTINEL)
     else:
         assert np.abs(loaded - truth(window))[inner].max() < 1.2
-        assert relation(window, SENTINEL) == "resample"
+        assert compare_grids(window, SENTINEL) == "resample"
 
 
 # --- failures -------------------------------------------------------------------------------------------------------

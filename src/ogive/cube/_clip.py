@@ -66,7 +66,7 @@ def outlines_near(path: str | PathLike[str], name: str, geobox: GeoBox, margin: 
     geobox, margin
         As in `bounds_in_crs`.
     crs : optional
-        Coordinate system of a file that does not name its own.
+        Coordinate system of a file that declares none.
     """
     if Path(path).suffix.lower() in _INDEXED_SUFFIXES:
         try:

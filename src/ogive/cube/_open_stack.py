@@ -123,7 +123,7 @@ def open_stack(
     scenes = tuple(_on_grid(scene, geobox) if flag else scene for scene, flag in zip(scenes, resampled, strict=True))
     # 3. Wrap the rasters in a lazy array.
     stack = SceneStack(scenes, geobox, "image", OwnReader(OdcReader()), resampling)
-    attrs = {"grid_mapping": "mapping", "long_name": name, "units": unit, "vertical_crs": vertical_crs}
+    attrs = {"grid_mapping": "mapping", "units": unit, "vertical_crs": vertical_crs}
     variable = xr.Variable(
         ("time", "y", "x"), indexing.LazilyIndexedArray(stack), {k: v for k, v in attrs.items() if v}
     )

@@ -57,7 +57,7 @@ def outlines(
     grid : xr.Dataset, xr.DataArray or GeoBox
         Cube, velocity, series, mask, or a grid.
     crs : optional
-        Coordinate system of a source that does not name its own.
+        Coordinate system of a source that declares none.
     buffer : float
         Grow (or, negative, shrink) the polygons by so much [m on the ground]; the grid must then be projected.
     all_touched : bool
@@ -155,7 +155,7 @@ def stable(
     ice, rock, water : optional
         Sources as in `outlines`; at least ice or rock. With rock, only rock counts as stable. There may be no water.
     crs : optional
-        Coordinate system of sources that do not name their own.
+        Coordinate system of sources that declare none.
     buffer : float, optional
         Distance kept from the ice [m]. Default: half a chip of 32 px, which keeps ice out of the chip, and as much
         again, up to 320 m in all, for ice that has advanced or was drawn too small. That is 1.6 m for pixels of 5 cm,

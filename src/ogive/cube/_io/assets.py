@@ -36,7 +36,7 @@ class Reader(Protocol):
         """Return the file's raw values on the window's grid, NaN where it has no data."""
 
 
-def relation(grid: GeoBox, scene: GeoBox, tolerance: float = 1e-3) -> str:
+def compare_grids(grid: GeoBox, scene: GeoBox, tolerance: float = 1e-3) -> str:
     """Classify a scene's pixels on a grid: "congruent" (the same pixels) or "resample".
 
     Nearly congruent grids are refused: a loader pastes pixels that are shifted by less than 0.05 px or differ by less
@@ -52,7 +52,7 @@ def relation(grid: GeoBox, scene: GeoBox, tolerance: float = 1e-3) -> str:
     >>> from affine import Affine
     >>> grid = GeoBox((100, 100), Affine(10, 0, 600000, 0, -10, 5000000), "EPSG:32632")
     >>> coarser = GeoBox((9, 9), grid.affine * Affine.scale(1.5), grid.crs)
-    >>> relation(grid[10:50, 20:60], grid), relation(coarser, grid)
+    >>> compare_grids(grid[10:50, 20:60], grid), compare_grids(coarser, grid)
     ('congruent', 'resample')
     """
     if scene.crs != grid.crs:

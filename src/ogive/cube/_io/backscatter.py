@@ -19,10 +19,10 @@ from ...errors import ItemError
 from ...scenes import _assets, _passes, sensors
 from ...scenes._files import gcov
 from ...scenes._remote.signing import Sign
+from .aligned import read_aligned
 from .assets import Reader
 from .rasters import OwnFile, Tile, open_raster, pixel_ratio
 from .read import read
-from .tile_cache import read_aligned
 
 _SWATH_BORDER_PX = 5
 """Areas without data are grown by this width: the edge of a swath is noisy, and does not move."""

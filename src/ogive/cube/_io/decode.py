@@ -8,12 +8,12 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...scenes._remote.signing import Sign
+from .aligned import Decoder, locate_window, read_aligned
 from .assets import Asset, Reader, touches
 from .backscatter import RadarFile, read_decibels
 from .loaders import OdcReader
 from .rasters import OwnReader
 from .read import read
-from .tile_cache import Decoder, locate_window, read_aligned
 
 
 def read_decoded(

@@ -20,8 +20,8 @@ from rasterio.errors import NotGeoreferencedWarning
 from rasterio.vrt import WarpedVRT
 
 from ...core._inputs.untrusted import assert_image
-from .assets import Asset, Reader, relation
-from .tile_cache import read_aligned
+from .aligned import read_aligned
+from .assets import Asset, Reader, compare_grids
 
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
@@ -33,8 +33,8 @@ class Loader:
     """Base of the loaders; it takes over the reads that they would do slowly or get wrong."""
 
     def read(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        """Paste where the grids are congruent, else resample (see `relation`)."""
-        grid_relation = relation(window, asset.geobox)  # almost equal grids are refused before a file is opened
+        """Paste where the grids are congruent, else resample (see `compare_grids`)."""
+        grid_relation = compare_grids(window, asset.geobox)  # almost equal grids are refused before a file is opened
         if (values := self._read_unresampled(asset, window, resampling)) is not None:
             return values
         assert_image(asset.href)

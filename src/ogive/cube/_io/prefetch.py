@@ -19,11 +19,12 @@ from rasterio.env import get_gdal_config, set_gdal_config
 
 from ...core._inputs.urls import is_url
 from . import cache_policy
+from .aligned import fill_cache
 from .assets import Asset
 from .backscatter import RadarFile
 from .environment import read_environment
 from .read import READ_ERRORS
-from .tile_cache import TILE_CACHE, fill_cache
+from .tile_cache import TILE_CACHE
 
 _MAX_THREADS = 8
 """Files that a process prefetches at once; the rate limit of an archive applies in addition."""

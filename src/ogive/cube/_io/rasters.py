@@ -34,7 +34,7 @@ from ...core._inputs.urls import is_url
 from ...errors import GridError, ItemError
 from ...scenes import _assets, sensors
 from ...scenes._files.drivers import assert_virtual, driver_of
-from .assets import Asset, Reader, relation
+from .assets import Asset, Reader, compare_grids
 
 _PASTE_TOLERANCE_PX = 1e-3
 """Pixels that coincide within this distance are pasted."""
@@ -228,7 +228,7 @@ def adapt_to_grid(asset: Asset, grid: GeoBox) -> tuple[Asset, bool]:
     Loaders would paste pixels that almost coincide with the grid's, and keep the offset; an `OwnFile` resamples them.
     """
     try:
-        return asset, relation(grid, asset.geobox) == "resample"
+        return asset, compare_grids(grid, asset.geobox) == "resample"
     except GridError:
         return (asset if isinstance(asset, OwnFile) else OwnFile(asset.scene, asset.href, asset.geobox, blank=0)), True
 

@@ -27,12 +27,11 @@ from ...scenes._remote.signing import PAY, Sign, s3_settings, unpaid
 from . import cache_policy
 from .assets import Asset, Reader, touches
 from .download import download
-from .environment import SHORT_TIMEOUT_S as HASTE
 from .environment import read_environment
 from .loaders import READERS, OdcReader, StackstacReader
 
 # Pickled tasks of earlier releases look for the classes in this module.
-__all__ = ["HASTE", "READERS", "Asset", "OdcReader", "Reader", "StackstacReader", "read", "unpaid_error"]
+__all__ = ["READERS", "Asset", "OdcReader", "Reader", "StackstacReader", "read", "unpaid_error"]
 
 log = logging.getLogger("ogive")
 
@@ -51,7 +50,7 @@ def read(
     fails, the cache is bypassed and the counted attempts begin.
 
     A file that no attempt could read is downloaded and read locally: this gets past a flaky connection, and a file that
-    fails even then is damaged. Pass `whole=False` to skip the download when only checking that a file exists.
+    fails even then is damaged. Set `whole` to False to skip the download when only checking that a file exists.
 
     Raises
     ------
