@@ -67,6 +67,12 @@ class Snapshot(Storage):
     def __init__(self, name: str, session: Any, versions: Any = None) -> None:
         self.name, self.session, self.versions = name, session, versions
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickle; in those of earlier releases, the key of the ledger files is "papers"."""
+        vars(self).update(state)
+        if "papers" in state:
+            self.papers = vars(self).pop("papers")
+
     @cached_property
     def papers(self) -> SnapshotLedger:
         """The ledger files."""
@@ -156,12 +162,6 @@ class Versions:
     ) -> None:
         self.name, self.repository, self.storage = name, repository, storage
         self.place = location
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """Restore a pickle, in which an earlier release may have called the location "place"."""
-        vars(self).update(state)
-        if "place" in state:
-            self.place = vars(self).pop("place")
 
     def only_writer(self) -> Any:
         """Hold the writer's lock. A repository that was passed open has none; its second commit is refused instead."""

@@ -56,7 +56,7 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
         if target.service == "http":
             raise UnwritableError(
                 target.name,
-                rule="is on a web server, which is read-only",
+                rule="is on a web server, which is for reading only",
                 fix="write to a folder, or to s3://, gs:// or az://",
             )
         with _lease(target.beside(".lock")) as assert_held:
