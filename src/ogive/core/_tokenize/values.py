@@ -96,7 +96,7 @@ class Look:
 
     def __init__(self, version: int = VERSION, rules: Sequence[tuple[Any, Rule]] = ()) -> None:
         self.version = version
-        self._rule_for = cache(partial(_find_rule, (*rules, *HOW)))
+        self._rule_for = cache(partial(_find_rule, (*rules, *_RULES)))
         self.saw_large = False
         """True once an array was hashed for which the versions differ."""
         self.names: dict[Any, bytes] = {}
@@ -224,7 +224,7 @@ class Look:
         return [str(file).encode(), str(name).encode()]
 
 
-HOW: list[tuple[Any, Rule]] = [
+_RULES: tuple[tuple[Any, Rule], ...] = (
     (FunctionType, Look._function),
     (type, Look._class),
     (MethodType, lambda tokenizer, value: (tokenizer(value.__func__), tokenizer(value.__self__))),
@@ -241,7 +241,7 @@ HOW: list[tuple[Any, Rule]] = [
     (np.random.BitGenerator, lambda tokenizer, value: (tokenizer(value.state),)),
     (np.random.Generator, lambda tokenizer, value: (tokenizer(value.bit_generator),)),
     (np.random.RandomState, lambda tokenizer, value: (tokenizer(value.get_state()),)),
-]
+)
 """The built-in rules by type; the first match wins, and the default is `_object`."""
 
 
