@@ -11,6 +11,7 @@ import pandas as pd
 import xarray as xr
 
 from ... import flags
+from .. import kinds
 from .._attrs import PAIR_ATTRIBUTES, flag_attributes, labelled
 
 MASK_NO_DATA = 16
@@ -54,7 +55,7 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     out = apply_fill_values(dataset)
     if "image" in out and "mask" in out:
         return _restore_mask(out)
-    if "vx" not in out and "flag" not in out:
+    if "vx" not in out and ("flag" not in out or _is_users_kind(out)):
         return out
     out = _restore_cells(_restore_pairs(out) if "mid_date" in out.dims else out)
     if LABELS in out.attrs:
@@ -83,6 +84,18 @@ def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
             is_same = np.isnan(fill) or (fill == 0 and values.dtype.kind != "f")
             blanked[name] = labelled(values if is_same else values.where(values != fill, blank), attrs)
     return dataset.assign(blanked) if blanked else dataset
+
+
+def _is_users_kind(dataset: xr.Dataset) -> bool:
+    """Return whether a dataset names a kind whose `flag` and other variables are the user's, not a velocity's.
+
+    Examples
+    --------
+    >>> maps = xr.Dataset({"residual": ("time", [1.0, 2.0]), "flag": ("time", [0, 0])})
+    >>> [restore_variables(maps.assign_attrs(kind=kind))["residual"].dims for kind in ("generic", "series")]
+    [('time',), ()]
+    """
+    return dataset.attrs.get("kind") == kinds.GENERIC.name or not kinds.is_built_in(kinds.kind_of(dataset))
 
 
 def _has_measurements(dataset: xr.Dataset) -> bool:
