@@ -64,6 +64,7 @@ def make_inputs(folder):
     series = og.invert(velocity, every="15D")
     image = cube["image"].isel(time=0).compute()
     return SimpleNamespace(
+        scenes=sorted(folder.glob("*.tif"))[:2],
         cube=cube,
         pairs=pairs,
         raw=raw,
@@ -111,6 +112,7 @@ def _animation(series, folder):
 
 
 CALLS = {
+    "open_stack": lambda d, _: og.open_stack(d.scenes, grid=d.raw),
     "make_pairs": lambda d, _: og.make_pairs(d.cube, days=(5, 45)).drop(columns=["i1", "i2"]),
     "ladder_pairs": lambda d, _: ladder_pairs(d.cube).drop(columns=["i1", "i2"]),
     "without_melt": lambda d, _: without_melt(d.cube, d.pairs, ice=ICE).drop(columns=["i1", "i2"]),

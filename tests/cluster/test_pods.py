@@ -46,7 +46,7 @@ def shared(client) -> Iterator[Path]:
 
 @pytest.fixture
 def _told_anew(monkeypatch) -> None:
-    monkeypatch.setattr(unreadable, "_warned", set())
+    monkeypatch.setattr(unreadable, "_logged_urls", set())
 
 
 @pytest.mark.slow

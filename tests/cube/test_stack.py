@@ -199,7 +199,12 @@ def test_dates_and_names(tmp_path: Path) -> None:
     assert stack["scene_id"].values.tolist() == ["2015-07-01/dem.tif", "2016-07-01/dem.tif"]
     assert days(stack) == days(og.open_stack(tmp_path / "*" / "dem.tif")) == ["2015-07-01", "2016-07-01"]
     expected = ["2000-02-11", "2001-03-04"]
-    for dates in (expected, pd.to_datetime(expected), {"2016-07-01": expected[0], "2015-07-01": expected[1]}):
+    for dates in (
+        expected,
+        pd.to_datetime(expected),
+        xr.DataArray(pd.to_datetime(expected), dims="time"),
+        {"2016-07-01": expected[0], "2015-07-01": expected[1]},
+    ):
         stack = og.open_stack(files, dates=dates)
         assert days(stack) == expected
         assert stack["scene_id"][0] == "2016-07-01/dem.tif"
@@ -250,7 +255,7 @@ def test_items_and_urls_are_read_lazily(tmp_path: Path) -> None:
     save(tmp_path / "2015-07-01.tif", stored, dtype="int16")
     with range_server(tmp_path) as server:
         url = f"{server.url}/2015-07-01.tif"
-        stack = og.open_stack([item_of(url, unit="meter", nodata=9999, scale=0.1)])
+        stack = og.open_stack(pystac.ItemCollection([item_of(url, unit="meter", nodata=9999, scale=0.1)]))
         assert not server.requests
         np.testing.assert_allclose(stack["elevation"][0], np.where(stored == 9999, np.nan, stored / 10), atol=1e-4)
         np.testing.assert_array_equal(og.open_stack(url)["elevation"][0], stored)

@@ -24,7 +24,7 @@ def lost(scene: str, permanent: bool = True) -> ReadError:
 @pytest.fixture
 def broken(moving, monkeypatch):
     """A cube of four scenes whose second cannot be read."""
-    monkeypatch.setattr("ogive.core._runtime.unreadable._warned", set())
+    monkeypatch.setattr("ogive.core._runtime.unreadable._logged_urls", set())
     cube, _ = moving(DATES)
     scene = str(cube["scene_id"].values[1])
 

@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
 from ..core import grid as grids
-from ..core._inputs.arguments import accepts_text
+from ..core._datasets import standard_input
 from ..errors import ItemError, ParameterError, enough_memory
 from ..scenes._remote.signing import Sign
 from ._grid import check_overlap, choose_grid
@@ -30,7 +30,7 @@ _RESAMPLING_METHODS = ("bilinear", "cubic", "nearest")
 _COORDINATES = ("time", "y", "x", "mapping", "scene_id", "resampled")
 
 
-@accepts_text
+@standard_input(directions="unused")
 @enough_memory("open_stack")
 def open_stack(
     sources: Any,
