@@ -33,7 +33,7 @@ ALL = {"blocks": 8, "done": 8, "failed": 0}
 def _nothing_computed(monkeypatch):
     COMPUTED.clear()
     # Every block is saved as soon as it is there.
-    monkeypatch.setattr(_snapshots, "PAUSE", 0.0)
+    monkeypatch.setattr(_snapshots, "MIN_SAVE_INTERVAL_S", 0.0)
 
 
 def write(path, ds=None, **how):
@@ -150,7 +150,7 @@ def slow(block):
 
 ds = lazy_velocity((12, 40, 48))
 lazy = ds["vx"].data.map_blocks(slow, dtype=np.float32, meta=np.empty((0, 0, 0), np.float32))
-_snapshots.PAUSE = 0.0
+_snapshots.MIN_SAVE_INTERVAL_S = 0.0
 save = _snapshots.Draft.save
 
 def save_each_block(draft):

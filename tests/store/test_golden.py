@@ -86,7 +86,7 @@ def test_others_open_it_without_ogive(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("left", "lengths", "said"),
     [
-        ("unfinished-2", "map", "noted no functions and values"),
+        ("unfinished-2", "map", "recorded no functions and values"),
         ("unfinished-2-noted", "ground", "another version of ogive"),
     ],
 )

@@ -23,7 +23,7 @@ from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Books, Plan, attribu
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import is_url
-from ..core.kinds import PAIR_DIMENSION, SERIES, attach_definition, kind_in
+from ..core.kinds import DEFINITION, PAIR_DIMENSION, SERIES, attach_definition, kind_in
 from ..errors import StoreError
 from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish, publish_if_done, roll_back
 from ._identity.graph import Computation, computation
@@ -304,7 +304,7 @@ def _plan_extension(
             data = variable.values
         variables[name] = xr.Variable(variable.dims, data, merge_attributes(variable.attrs, stored[name].attrs))
     # If the new layers lack these, the template adds them in the same order as in one write of all layers.
-    from_template = {"schema_version", *(["kind"] if dim == PAIR_DIMENSION else [])} - new.attrs.keys()
+    from_template = {"schema_version", *([] if DEFINITION in stored.attrs else ["kind"])} - new.attrs.keys()
     attrs = {name: value for name, value in stored.attrs.items() if name not in from_template}
     attrs["provenance"] = _extend_provenance(new, stored, dim)
     extended = xr.Dataset(variables, attrs=attrs).set_coords(list(new.coords))
@@ -377,7 +377,7 @@ def _begin_or_resume(
                 store,
                 rule=f"the append of other {_noun(extended.dims[0])} was interrupted here",
                 value=comparison.difference,
-                fix="finish that one first, or pass overwrite=True to take it back",
+                fix="finish that one first, or pass overwrite=True to roll it back",
             )
     current = roll_back(ledger)
     new_layers = sum(extended.chunks[0]) - sum(current.chunks[0])

@@ -137,7 +137,7 @@ def compare(
         Called only if the fingerprints differ.
     """
     caveats, origin = [], origin.comparable_to(record)
-    is_same_release = same_release(record, origin)
+    has_same_source = same_release(record, origin)
     if plan.fingerprint != new_fingerprint:
         # 1. The store itself: blocks, coordinates, attributes and provenance.
         if plan.blocks != blocks:
@@ -145,26 +145,26 @@ def compare(
         new, stored, block_variables = open_templates()
         if difference := find_difference(new, stored, frozenset(), block_variables):
             return Comparison(str(difference))
-        if is_same_release and (names := _provenance_changes(new, stored)):
+        if has_same_source and (names := _provenance_changes(new, stored)):
             return Comparison(f"origin: another {', '.join(names)}")
         # 2. The record: functions and values.
         if not record:
-            caveats.append("the version of ogive that wrote it noted no functions and values")
+            caveats.append("the version of ogive that wrote it recorded no functions and values")
         elif record["pairs"]:
-            caveats.append("it was extended, and notes functions and values of the last pairs only")
+            caveats.append("it was extended, and records functions and values of the last append only")
         elif record["steps"] != origin.steps:
             then, now = record["built_by"], origin.built_by
             upgrades = [f"{name} {then.get(name)}, now {now[name]}" for name in now if then.get(name) != now[name]]
-            if is_same_release and not upgrades:
+            if has_same_source and not upgrades:
                 return Comparison("other functions, or other values that they are given")
             if upgrades:
                 caveats.append(f"functions and values cannot be compared between releases ({', '.join(upgrades)})")
     # 3. Reasons why the same steps may give other values.
-    if record and not is_same_release:
+    if record and not has_same_source:
         caveats.append("another version of ogive computed it")
     if record and record["writings"] != origin.writings:
-        caveats.append("a store that it is computed from was written anew")
-    caveats += [f"no checksum tells apart {thing}" for thing in origin.unseen]
+        caveats.append("a store that it is computed from was rewritten")
+    caveats += [f"no checksum covers {thing}" for thing in origin.unseen]
     return Comparison(caveat="; ".join(caveats))
 
 
@@ -268,7 +268,7 @@ class WriteRequest:
             fixes = [
                 "append to it (`ogive update run.yaml`)" * was_extended,
                 suggest_lengths(comparison.difference, attrs),
-                "choose another path, or pass overwrite=True to compute everything anew",
+                "choose another path, or pass overwrite=True to recompute everything",
             ]
             raise StoreError(
                 ledger.target.name,
@@ -282,7 +282,7 @@ class WriteRequest:
         if comparison.caveat:
             log.warning(
                 "%s: blocks that are done are kept; scenes, pairs, parameters and coordinates are the same, but %s. "
-                "overwrite=True computes everything anew",
+                "overwrite=True recomputes everything",
                 ledger.target.name,
                 comparison.caveat,
             )

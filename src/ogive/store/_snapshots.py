@@ -19,7 +19,7 @@ from ._runner import Runner, blocks_failed
 from ._template import being_written
 from ._warning import repeat_warning
 
-PAUSE = 60.0
+MIN_SAVE_INTERVAL_S = 60.0
 """Minimum time between two saves of an unfinished run [s]; saving takes at most a twentieth of the run."""
 
 
@@ -43,7 +43,7 @@ class Draft:
         self.ledger.put_plan(plan)
         self.empty_fork = cloudpickle.dumps(self.snapshot)
         self.ledger.put_plan(self.ledger.put_template(plan, objects))
-        self.keys, self.done, self.next_save = set(objects), 0, time.monotonic() + PAUSE
+        self.keys, self.done, self.next_save = set(objects), 0, time.monotonic() + MIN_SAVE_INTERVAL_S
 
     def merge(self, outcome: tuple[dict[str, Any], bytes]) -> dict[str, Any]:
         """Merge the fork that a worker wrote for a block, and return its row."""
@@ -77,7 +77,7 @@ class Draft:
         _save_on_branch(
             self.versions, cloudpickle.loads(cloudpickle.dumps(self.snapshot)), self.keys, self.base, self.plan
         )
-        self.next_save = time.monotonic() + max(PAUSE, 20 * (time.monotonic() - started))
+        self.next_save = time.monotonic() + max(MIN_SAVE_INTERVAL_S, 20 * (time.monotonic() - started))
 
     def commit(self) -> None:
         """Move main in one step, and delete the branch of saved blocks."""
@@ -127,9 +127,8 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
     # 3. Commit to main if all are done; else save them for the next run.
     if failures:
         draft.abandon(created)
-        raise blocks_failed(
-            versions.name, failures, plan.count, request.describe_remainder(len(failures) == plan.count)
-        )
+        remainder = request.describe_remainder(nothing_written=len(failures) == plan.count)
+        raise blocks_failed(versions.name, failures, plan.count, remainder)
     draft.commit()
 
 
