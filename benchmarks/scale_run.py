@@ -33,7 +33,7 @@ from scale_paper import KERNEL, Assumptions
 
 import ogive as og
 from ogive.cluster._affinity import Task
-from ogive.cluster._dispatch import AHEAD
+from ogive.cluster._dispatch import TASKS_PER_THREAD
 from ogive.cluster._execute import execute
 from ogive.core._storage import _ledger, ledger, storage_of
 from ogive.store import _tasks
@@ -209,7 +209,7 @@ class Run:
 
 def put_row(path: Path, row: dict[str, Any]) -> None:
     """Write a ledger row as `write` does."""
-    _ledger.Books(storage_of(path)).put_row(row)
+    _ledger.Ledger(storage_of(path)).put_row(row)
 
 
 def simulate(
@@ -262,7 +262,16 @@ def simulate(
     stored = sum(p.stat().st_size for p in ledger_folder.iterdir())
     done = len({row["block"] for row in rows if row["status"] == "done"})
     return Run(
-        blocks, done, wall, *used, tuple(memory), held, LAG * AHEAD * workers, len(head[0][1][1]), listing, stored
+        blocks,
+        done,
+        wall,
+        *used,
+        tuple(memory),
+        held,
+        LAG * TASKS_PER_THREAD * workers,
+        len(head[0][1][1]),
+        listing,
+        stored,
     )
 
 

@@ -20,7 +20,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ogive.invert import Observations
-from ogive.invert._pairs import pairs_of
+from ogive.invert._pairs import read_pair_fields
 from ogive.products.export import to_itslive
 from ogive.testing.velocity_cubes import VelocityTruth, velocity_cube
 
@@ -91,7 +91,7 @@ class Case:
 def case(name: str, shared: float = 0.0) -> Case:
     """One of the synthetic cubes; `shared`: part of the variance that all pairs of an image share."""
     cube, truth = velocity_cube(name, **({"shared": shared} if shared else {}))
-    fields, t1, _ = pairs_of(cube)
+    fields, t1, _ = read_pair_fields(cube)
     vx, vy = (np.ascontiguousarray(cube[c].values.reshape(t1.size, -1)) for c in ("vx", "vy"))
     ex, ey = (cube[f"{c}_error"].values.astype(float)[:, None] for c in ("vx", "vy"))
     return Case(cube, truth, Observations(vx=vx, vy=vy, ex=ex, ey=ey, **fields))

@@ -10,7 +10,7 @@ import pytest
 import rasterio
 
 import ogive as og
-from ogive.core._inputs.untrusted import understood
+from ogive.core._inputs.untrusted import wrap_parse_errors
 from ogive.errors import OgiveError, ParameterError, ReadError, command
 
 PASTED = "8.00001 46.40000 " * 3000
@@ -43,7 +43,7 @@ def test_a_list_has_five_entries() -> None:
 
 def test_what_a_library_says_is_cut() -> None:
     """A conversion that fails repeats the whole text."""
-    with pytest.raises(ParameterError) as caught, understood("latitude", ParameterError):
+    with pytest.raises(ParameterError) as caught, wrap_parse_errors("latitude", ParameterError):
         float(PASTED)
     assert "ValueError: could not convert" in str(caught.value)
     assert len(str(caught.value)) < 400

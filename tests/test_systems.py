@@ -19,11 +19,11 @@ from affine import Affine
 import ogive as og
 from ogive.core import _files
 from ogive.core._inputs.untrusted import check_href
-from ogive.core._inputs.urls import is_url, lies_in, plain_href
-from ogive.core._storage.lock import _dead, _me, only_writer
+from ogive.core._inputs.urls import is_in_folder, is_url, normalise_href
+from ogive.core._storage.lock import _holder_record, _is_dead, only_writer
 from ogive.core._storage.objects import Folder
 from ogive.errors import ItemError, StoreError, WriteError, command
-from ogive.scenes._remote.documents import absolute
+from ogive.scenes._remote.documents import make_hrefs_absolute
 from ogive.scenes.local import write_items
 from ogive.testing.fakes.stores import COMPUTED, lazy_velocity
 from support.same_arrays import find_differences, read_arrays
@@ -56,15 +56,15 @@ def folder(request, tmp_path):
     ],
 )
 def test_every_spelling_of_a_windows_path_is_that_path(href, on_windows):
-    assert plain_href(href, windows=True) == on_windows
+    assert normalise_href(href, windows=True) == on_windows
     assert pystac.Asset(on_windows).href == on_windows
     assert is_url(href) == href.startswith("file://")
 
 
 def test_other_addresses_stay_as_they_are():
     for href in ("https://host.org//a%20b.tif?c=\\", "s3://bucket/a.tif", ""):
-        assert plain_href(href, windows=True) == href
-    assert plain_href("/ice//a\\b%20.tif", windows=False) == "/ice//a\\b%20.tif"
+        assert normalise_href(href, windows=True) == href
+    assert normalise_href("/ice//a\\b%20.tif", windows=False) == "/ice//a\\b%20.tif"
     with pytest.raises(ItemError, match="path or an address"):
         check_href(r"\vsizip\a.zip", "asset")
 
@@ -81,20 +81,20 @@ def naming(href):
 def test_a_drive_leads_no_item_out_of_its_folder(tmp_path, monkeypatch, href):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ItemError, match="names a file outside"):
-        absolute(naming(href), str(tmp_path / "items.json"), tmp_path)
+        make_hrefs_absolute(naming(href), str(tmp_path / "items.json"), tmp_path)
 
 
 @pytest.mark.parametrize("href", ["C:/a.tif", "C:a.tif", r"\\localhost\ice\a.tif", r"\a.tif", r"\\?\C:\a.tif"])
 def test_an_item_from_elsewhere_names_no_drive_or_share(href):
     with pytest.raises(ItemError, match="comes from elsewhere"):
-        absolute(naming(href), "https://127.0.0.1/items.json", None)
+        make_hrefs_absolute(naming(href), "https://127.0.0.1/items.json", None)
 
 
 def test_what_lies_in_a_folder(folder):
     for href in (str(folder / "a.tif"), (folder / "a.tif").as_posix(), (folder / "b" / "a.tif").as_uri()):
-        assert lies_in(href, folder)
+        assert is_in_folder(href, folder)
     for href in (f"{folder}2/a.tif", f"{folder.as_uri()}/%2E%2E/a.tif", "s3://bucket/a.tif"):
-        assert not lies_in(href, folder)
+        assert not is_in_folder(href, folder)
 
 
 @pytest.mark.slow
@@ -140,13 +140,13 @@ def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
     with subprocess.Popen([sys.executable, "-c", code, f"{store.name}.lock"], stdin=pipe, stdout=pipe) as first:
         try:
             pid = int(first.stdout.readline())
-            holder = json.dumps(_me() | {"pid": pid}).encode()
+            holder = json.dumps(_holder_record() | {"pid": pid}).encode()
             with pytest.raises(StoreError, match=f"another run .found process {pid} "), only_writer(store):
                 pass
-            assert not _dead(holder)
+            assert not _is_dead(holder)
         finally:
             first.kill()
-    assert _dead(holder)
+    assert _is_dead(holder)
     with only_writer(store):
         pass
     assert not list(tmp_path.iterdir())
@@ -207,7 +207,7 @@ def test_a_writer_waits_for_a_reader(tmp_path, monkeypatch, open_files_are_busy,
     write(path, b"old")
     with open_files_are_busy(path) as reader:
         with monkeypatch.context() as patch, pytest.raises(StoreError, match="close it in other programs") as caught:
-            patch.setattr(_files, "BUSY_TIMEOUT", 0.02)
+            patch.setattr(_files, "BUSY_TIMEOUT_S", 0.02)
             write(path, b"new")
         assert isinstance(caught.value, WriteError) == (write is _files.write_file)
         assert (list(tmp_path.iterdir()), reader.read()) == ([path], b"old")

@@ -276,9 +276,11 @@ def test_a_store_that_xarray_opened_is_taken_as_ours(inputs, tmp_path):
 def test_every_variable_without_time_or_place_is_known_as_such(inputs):
     timeless = {name for method in METHODS.values() for name, v in method.variables.items() if not v.dims}
     timed = {name for method in METHODS.values() for name, v in method.variables.items() if v.dims}
-    assert {name for name in timeless | timed if variables.OF_CELLS.fullmatch(name)} == timeless
+    assert {name for name in timeless | timed if variables.CELL_VARIABLE_PATTERN.fullmatch(name)} == timeless
     velocity = og.correct.sunlight(inputs.velocity, inputs.ice).drop_vars(["vx_error", "vy_error"])
-    assert all(bool(variables.OF_PAIRS.fullmatch(name)) == (v.ndim == 1) for name, v in velocity.data_vars.items())
+    assert all(
+        bool(variables.PAIR_VARIABLE_PATTERN.fullmatch(name)) == (v.ndim == 1) for name, v in velocity.data_vars.items()
+    )
 
 
 SPEEDS_ONLY = {

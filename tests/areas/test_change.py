@@ -10,7 +10,7 @@ from dask.callbacks import Callback
 
 import ogive as og
 from ogive.errors import ParameterError
-from ogive.invert._drift import remains
+from ogive.invert._drift import drift_fraction
 from ogive.testing.correlated import Bend
 from ogive.view.layers import layer
 from support.areas import COLUMNS, ROWS, SIDE, at, box, pairs, series
@@ -65,7 +65,7 @@ def test_the_smoothing_of_the_chip_cancels():
 
 def test_drift_cancels_between_like_seasons_and_doubles_between_opposite_ones():
     days = np.diff(series(0.0)["time_bnds"].values)[:, :, None] / np.timedelta64(1, "D")
-    data = series(100.0, error=np.hypot(1.0, 10 * remains(days)))
+    data = series(100.0, error=np.hypot(1.0, 10 * drift_fraction(days)))
     data["v_drift_error"] = (("y", "x"), np.full((SIDE, SIDE), 10.0))
     assert both(data, "2021-07", "2022-07") == pytest.approx(np.sqrt(2), rel=0.01)
     assert both(data, "2021-01", "2021-07") == pytest.approx(20, rel=0.02)

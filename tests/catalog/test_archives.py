@@ -24,7 +24,7 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import cli
 from ogive.catalog import _trial
-from ogive.cube._io.read import Asset, unpaid_error
+from ogive.cube._io.read import Asset, requester_pays_error
 from ogive.errors import ParameterError, SearchError
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
@@ -195,7 +195,7 @@ def test_every_collection_has_a_line(
 
 def test_who_has_not_agreed_to_pay_is_told_how() -> None:
     asset = Asset("a", "s3://bucket/a.tif", GeoBox((1, 1), Affine.identity(), "EPSG:32632"))
-    assert "AWS_REQUEST_PAYER=requester" in _trial.reason(unpaid_error(asset))
+    assert "AWS_REQUEST_PAYER=requester" in _trial.reason(requester_pays_error(asset))
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ import ogive as og
 from ogive import catalog
 from ogive.core.grid import geobox_of
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
-from ogive.scenes._sources import _file
+from ogive.scenes._sources import _read_json
 from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
@@ -40,7 +40,7 @@ def make(
 
 
 def real(name, number=0):
-    return _file(DATA / "stac" / name, strict=True)[number]
+    return _read_json(DATA / "stac" / name, strict=True)[number]
 
 
 EARTH_SEARCH = "eodag_provider_responses/earth_search_search.json"
@@ -111,7 +111,7 @@ def test_every_item_of_every_recording_is_understood():
         # A collection, an answer that is no STAC, and elevations are no scenes.
         if path.name in ("sentinel-2-l2a.collection.json", "cop_dataspace_search.json") or path.parent.name == "dem":
             continue
-        for item in _file(path, strict=True):
+        for item in _read_json(path, strict=True):
             grid = catalog.scene_geobox(item, catalog.band_asset(item))
             assert grid.crs is not None
             assert catalog.relative_orbit(item)

@@ -272,7 +272,7 @@ def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
         for _ in execute(abs, ((f"{k}", (-k,)) for k in range(300)), client=client):
             seen.append(len(scheduler.tasks))
         assert len(seen) == 300
-        assert max(seen) <= _dispatch.AHEAD * 4 + 2
+        assert max(seen) <= _dispatch.TASKS_PER_THREAD * 4 + 2
 
 
 @contextmanager

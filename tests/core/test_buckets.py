@@ -53,7 +53,7 @@ alike_everywhere = pytest.mark.parametrize("bucket", ["s3", *long("google", "azu
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch):
     COMPUTED.clear()
-    monkeypatch.setattr(lock, "BEAT", 0.2)
+    monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", 0.2)
 
 
 def write(path, ds=None, **how):
@@ -202,7 +202,7 @@ import sys, time
 from ogive.core._storage import lock as _lock
 from ogive.testing.fakes.stores import lazy_velocity
 import ogive as og
-_lock.BEAT = 0.2
+_lock.HEARTBEAT_INTERVAL_S = 0.2
 ds = lazy_velocity()
 def slow(block):
     time.sleep(float(sys.argv[2]))
@@ -237,7 +237,7 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
     storage_of(url + ".lock").put("writer.json", json.dumps(other).encode())
     start = time.monotonic()
     write(url, overwrite=True)
-    assert time.monotonic() - start >= lock.BEAT * lock.TIMEOUT_HEARTBEATS
+    assert time.monotonic() - start >= lock.HEARTBEAT_INTERVAL_S * lock.TIMEOUT_HEARTBEATS
     assert storage_of(url + ".lock").objects() == []
     assert og.verify(url).empty
 
@@ -327,7 +327,7 @@ def test_no_secret_is_written_or_logged(request, caplog, service, name) -> None:
     with pytest.raises(StoreError) as caught:
         write(f"{bucket}-not-there/v.zarr")
     target = storage_of(url)
-    blobs = [s.get(k) for s in (target, target.beside(".ledger")) for k in s.objects()]
+    blobs = [s.get(k) for s in (target, target.sidecar(".ledger")) for k in s.objects()]
     assert len(blobs) > 20
     assert not any(secret.encode() in blob for blob in blobs)
     assert secret not in caplog.text + str(caught.value)

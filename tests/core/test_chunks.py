@@ -23,7 +23,7 @@ def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: p
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
     max_bytes = 4 * velocity.sizes["mid_date"] * 9  # nine cells
     monkeypatch.setattr(_chunks, "BLOCK_BYTES", max_bytes)
-    monkeypatch.setattr(_chunks, "AT_ONCE", 2 * max_bytes)
+    monkeypatch.setattr(_chunks, "MAX_BATCH_BYTES", 2 * max_bytes)
     sizes, median = [], median_map.median_valid
 
     def recording_median(values: np.ndarray) -> np.ndarray:

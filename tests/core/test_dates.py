@@ -19,8 +19,8 @@ from ogive.formats._readings import periods
 from ogive.invert._windows import windows
 from ogive.invert.annual import AnnualOptions
 from ogive.run.config import load
-from ogive.scenes._files.dates import Dates, tagged
-from ogive.scenes._query import interval
+from ogive.scenes._files.dates import Dates, parse_date_tag
+from ogive.scenes._query import parse_interval
 from ogive.validate._why import _date
 
 T1, T2 = np.array(["2017-01-10T10:20"], "M8[ns]"), np.array(["2020-12-20T10:20"], "M8[ns]")
@@ -36,17 +36,17 @@ def image_table(text, folder):
 
 
 PLACES = {
-    "search": lambda value, _: interval((value, None))[0],
+    "search": lambda value, _: parse_interval((value, None))[0],
     "every": lambda value, _: windows(T1, T2, every=[value, "2100"])[0, 0],
     "start": lambda value, _: windows(T1, T2, every="3000D", start=value, end="2100")[0, 0],
     "period": lambda value, _: period([value, "2100"])[0],
     "why": lambda value, _: _date(value),
     "map": lambda value, _: periods((value, "2100"), 1)[0, 0],
     "stakes": lambda value, _: cells(date=[value]).dates("date")[0][0],
-    "all images": lambda value, folder: Dates(value, folder).said(folder / "a.tif"),
-    "dict": lambda value, folder: Dates({"a": value}, folder).said(folder / "a.tif"),
-    "image table": lambda value, folder: image_table(f"name;date\na;{value}\n", folder).said(folder / "a.tif"),
-    "tag": lambda value, _: tagged(str(value), "tag"),
+    "all images": lambda value, folder: Dates(value, folder).lookup(folder / "a.tif"),
+    "dict": lambda value, folder: Dates({"a": value}, folder).lookup(folder / "a.tif"),
+    "image table": lambda value, folder: image_table(f"name;date\na;{value}\n", folder).lookup(folder / "a.tif"),
+    "tag": lambda value, _: parse_date_tag(str(value), "tag"),
 }
 
 
@@ -120,7 +120,7 @@ def test_leftovers_and_two_readings_are_refused_everywhere(value, place, tmp_pat
 def test_a_year_is_a_year(value):
     for place in ("search", "every", "start", "period", "why", "map"):
         assert utc(PLACES[place](value, None)) == pd.Timestamp("2017-01-01"), place
-    assert interval(value)[1].isoformat() == "2017-12-31T23:59:59+00:00"
+    assert parse_interval(value)[1].isoformat() == "2017-12-31T23:59:59+00:00"
     assert period(value)[1] == np.datetime64("2018-01-01")
     assert AnnualOptions(intercept=value).intercept in ("2017", "2017-01-01")
 
@@ -136,8 +136,8 @@ def test_arrays_of_dates_keep_their_values():
     labelled = xr.DataArray(dates)
     for every in (dates, [dates], labelled, list(labelled), pd.Series(dates), pd.DatetimeIndex(dates, tz="UTC")):
         np.testing.assert_array_equal(windows(T1, T2, every=every), [dates])
-    assert interval(labelled[1])[0].year == 2019
-    assert interval("2020/9999")[1].year == 9999
+    assert parse_interval(labelled[1])[0].year == 2019
+    assert parse_interval("2020/9999")[1].year == 9999
     with pytest.raises(ParameterError, match="1678 to 2261"):
         windows(T1, T2, every=np.array(["2018", "3018"], "M8[D]"))
 
@@ -162,7 +162,7 @@ def test_dates_of_one_argument_are_read_together():
 )
 def test_dates_of_a_run_file(written, first, last, tmp_path):
     (tmp_path / "run.yaml").write_text(f"search:\n  source: items.json\n  datetime: {written}\n", encoding="utf-8")
-    assert [f"{end:%Y-%m-%d}" for end in interval(load(tmp_path / "run.yaml").search.datetime)] == [first, last]
+    assert [f"{end:%Y-%m-%d}" for end in parse_interval(load(tmp_path / "run.yaml").search.datetime)] == [first, last]
 
 
 @settings(max_examples=200, deadline=None)
@@ -170,7 +170,7 @@ def test_dates_of_a_run_file(written, first, last, tmp_path):
 def test_any_text_is_read_or_refused(text):
     _dates.readings(text)
     try:
-        span = _dates.span(text, "date")
+        span = _dates.parse_span(text, "date")
     except ParameterError:
         return
     assert span.start <= span.end
@@ -271,14 +271,14 @@ def test_a_length_of_time_needs_its_unit(value):
 )
 def test_a_table_of_images_keeps_its_times(table, tmp_path):
     dates = image_table(table, tmp_path)
-    found = [dates.said(tmp_path / f"{name}.tif") for name in "ab"]
+    found = [dates.lookup(tmp_path / f"{name}.tif") for name in "ab"]
     assert [when.isoformat() for when in found] == ["2021-07-14T08:30:00+00:00", "2021-08-01T16:30:00+00:00"]
     assert all(map(_dates.has_time, found))
 
 
 def test_names_that_are_dates_do_not_replace_the_dates(tmp_path):
     dates = image_table("20210714,2021-07-14T08:30Z\n20210801,2021-08-01T16:30Z\n", tmp_path)
-    assert dates.said(tmp_path / "20210714.tif").hour == 8
+    assert dates.lookup(tmp_path / "20210714.tif").hour == 8
 
 
 @pytest.mark.parametrize(
@@ -329,7 +329,7 @@ def test_a_second_date_in_a_name_is_no_time():
 
 def test_patterns_of_names(tmp_path):
     def read(pattern, name):
-        return Dates(pattern, tmp_path).said(tmp_path / name)
+        return Dates(pattern, tmp_path).lookup(tmp_path / name)
 
     assert read("%d%m%y", "x_030660.tif").year == 1960
     assert not _dates.has_time(read("%d%m%y", "x_030660.tif"))

@@ -21,7 +21,7 @@ from ogive.testing.fakes.stores import lazy_velocity
 @pytest.fixture
 def shared_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     """Locks as one machine sees those of another on a network file system: see flock(2), "NFS details"."""
-    monkeypatch.setattr(_lock, "BEAT", 0.01)
+    monkeypatch.setattr(_lock, "HEARTBEAT_INTERVAL_S", 0.01)
     if sys.platform == "win32":  # its locks are the same on every disk
         return
     import fcntl
@@ -48,9 +48,9 @@ def ledger(tmp_path: Path) -> Folder:
 def test_no_store_is_replaced_while_another_machine_puts_a_block(ledger: Folder) -> None:
     busy = pytest.raises(StoreError, match=r"v\.zarr: .*another run .*still writing")
     # Blocks do not wait for each other.
-    with block_lock(ledger), block_lock(ledger), busy, block_lock(ledger, alone=True):
+    with block_lock(ledger), block_lock(ledger), busy, block_lock(ledger, exclusive=True):
         pass
-    with block_lock(ledger, alone=True), pytest.raises(StoreError, match="still writing"), block_lock(ledger):
+    with block_lock(ledger, exclusive=True), pytest.raises(StoreError, match="still writing"), block_lock(ledger):
         pass
 
 
@@ -68,13 +68,13 @@ def test_a_lock_that_went_with_its_ledger_is_taken_anew(ledger: Folder, monkeypa
         return number
 
     monkeypatch.setattr(_lock, "_open_lock_file", replaced)
-    with block_lock(ledger), pytest.raises(StoreError, match="still writing"), block_lock(ledger, alone=True):
+    with block_lock(ledger), pytest.raises(StoreError, match="still writing"), block_lock(ledger, exclusive=True):
         pass
     assert gone
 
 
 def test_a_store_without_a_ledger_has_nothing_to_lock(tmp_path: Path) -> None:
-    with block_lock(Folder(tmp_path / "none"), alone=True), block_lock(Folder(tmp_path / "none")):
+    with block_lock(Folder(tmp_path / "none"), exclusive=True), block_lock(Folder(tmp_path / "none")):
         assert list(tmp_path.iterdir()) == []
 
 

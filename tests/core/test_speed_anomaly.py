@@ -102,7 +102,7 @@ def test_stray_vectors_of_clouded_pairs_do_not_speed_up_the_map(year) -> None:
 
 def test_thinned_pairs_give_the_same_map_in_any_blocks(year, monkeypatch) -> None:
     monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, "mid_date", 5000)
-    monkeypatch.setattr(_chunks, "AT_ONCE", 50_000)
+    monkeypatch.setattr(_chunks, "MAX_BATCH_BYTES", 50_000)
     pairs = clouded(year[0]).rename(time="mid_date")
     whole, lazy = (map_at(cube, ["v"], adjust_pairs=True) for cube in (pairs, pairs.chunk(mid_date=8, y=25, x=31)))
     xr.testing.assert_identical(whole, lazy)

@@ -170,7 +170,7 @@ def test_elevations_are_read_where_the_grid_is(monkeypatch):
     assert (rows.stop - rows.start) * (columns.stop - columns.start) < dem.size / 20
     for piece in (_clip._MAX_STRIP_PIXELS, 100):
         monkeypatch.setattr(_clip, "_MAX_STRIP_PIXELS", piece)
-        np.testing.assert_allclose(_clip.elevations(dem, BOX), whole, atol=1e-2)
+        np.testing.assert_allclose(_clip.resample_elevations(dem, BOX), whole, atol=1e-2)
     monkeypatch.setattr(limits, "ELEVATIONS", replace(limits.ELEVATIONS, most=100))
     with pytest.raises(MaskError, match="at most 100 pixels"):
         masks.slope(dem, BOX)

@@ -9,7 +9,7 @@ import pytest
 
 import ogive as og
 from ogive import flags
-from ogive.core._runtime.unreadable import noting
+from ogive.core._runtime.unreadable import collect_unreadable
 from ogive.errors import ParameterError, ReadError
 from support.chaos import archive
 
@@ -48,7 +48,7 @@ def test_unreadable_pairs_are_flagged_noted_and_warned_of_once(broken, moving, c
     cube, scene = broken()
     pairs = og.make_pairs(cube)
     lazy = og.track(cube, pairs, KERNEL, tile=16, batch=4)
-    with noting() as notes, caplog.at_level(logging.WARNING, "ogive"):
+    with collect_unreadable() as notes, caplog.at_level(logging.WARNING, "ogive"):
         found = lazy.compute(scheduler="synchronous")
     of_bad = np.array([scene in (a, b) for a, b in zip(found["image_id1"].values, found["image_id2"].values)])
     assert 0 < of_bad.sum() < len(pairs)
@@ -90,7 +90,7 @@ def test_a_stack_with_an_unreadable_scene_is_flagged_as_a_whole(broken) -> None:
 def test_a_fault_that_may_pass_and_a_strict_run_fail(broken, permanent, unreadable) -> None:
     cube, scene = broken(permanent)
     lazy = og.track(cube, og.make_pairs(cube), KERNEL, unreadable=unreadable)
-    with noting() as notes, pytest.raises(ReadError, match=scene) as caught:
+    with collect_unreadable() as notes, pytest.raises(ReadError, match=scene) as caught:
         dask.compute(lazy["vx"], scheduler="synchronous")
     assert notes == []
     assert pickle.loads(pickle.dumps(caught.value)).permanent == permanent

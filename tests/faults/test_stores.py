@@ -7,10 +7,10 @@ import pytest
 
 import ogive as og
 from ogive.core._storage import storage_of
-from ogive.core._storage._ledger import TEMPLATE, Books, Plan
+from ogive.core._storage._ledger import TEMPLATE, Ledger, Plan
 from ogive.errors import StoreError
 from ogive.store._tasks import BlockGrid, run_block
-from ogive.store._template import being_written
+from ogive.store._template import mark_unfinished
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 
 
@@ -24,7 +24,7 @@ def path(tmp_path: Path) -> Path:
 def test_a_driver_that_died_before_its_last_line_is_followed(path: Path) -> None:
     """All blocks are there and the root does not say so yet."""
     before = contents(path)
-    (path / "zarr.json").write_bytes(being_written((path / "zarr.json").read_bytes()))
+    (path / "zarr.json").write_bytes(mark_unfinished((path / "zarr.json").read_bytes()))
     with pytest.raises(StoreError, match="is not finished"):
         og.open_velocity(path)
     og.write(lazy_velocity(), path, progress=False)
@@ -35,7 +35,7 @@ def test_a_driver_that_died_before_its_last_line_is_followed(path: Path) -> None
 @pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_bytes(b"PK")])
 def test_nothing_is_computed_for_a_store_that_cannot_be_completed(damage: Any, path: Path) -> None:
     before = contents(path)
-    Books(storage_of(path)).drop_row("0.0.0")
+    Ledger(storage_of(path)).drop_row("0.0.0")
     damage(path.with_name("v.zarr.ledger") / TEMPLATE)
     with pytest.raises(StoreError, match=r"template.zip: is damaged .*verify the store with repair=True"):
         og.write(lazy_velocity(), path, progress=False)
@@ -57,7 +57,7 @@ def test_what_the_system_refuses_to_read_is_a_store_error(path: Path) -> None:
 def test_a_task_of_a_replaced_store_writes_nothing(path: Path) -> None:
     """The driver is gone, its task goes on."""
     old = lazy_velocity()
-    plan = Books(storage_of(path)).plan()
+    plan = Ledger(storage_of(path)).plan()
     assert isinstance(plan, Plan)
     grid = BlockGrid(old)
     (_, arguments), *_ = grid.tasks()

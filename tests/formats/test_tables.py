@@ -196,7 +196,7 @@ def test_dates_and_times_in_two_columns(tmp_path: Path) -> None:
     assert read(given).dates("date")[0][0] == np.datetime64("2021-06-03T12:30")
     assert given["date"][0] == pd.Timestamp("2021-06-03")
     with pytest.raises(ParameterError, match=r"times of the day.*43200"):  # seconds, and no day of Excel
-        saved(tmp_path, "date,time,v\n2021-06-03,43200,1\n2021-06-04,43230,2\n").has_clocks("time")
+        saved(tmp_path, "date,time,v\n2021-06-03,43200,1\n2021-06-04,43230,2\n").has_times_of_day("time")
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import flags
 from ogive.core._velocity import median_map
-from ogive.core._velocity.baselines import baselines_of, outlasted_pairs
+from ogive.core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ogive.errors import ParameterError
 from ogive.invert import screen, screening
 from support.velocities import coordinates
@@ -39,7 +39,7 @@ def velocity_of(speed, images=SUMMERS, *, lasts=100, success=0.1, chance=True, r
 
 
 def dropped(velocity):
-    return outlasted_pairs(velocity, baselines_of(velocity))
+    return find_decorrelated_pairs(velocity, baselines_of(velocity))
 
 
 @pytest.mark.slow

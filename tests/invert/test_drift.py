@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.invert._drift import estimate_drift, remains
+from ogive.invert._drift import drift_fraction, estimate_drift
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import CUBES, VelocityCubeSpec, velocity_cube
 
@@ -82,4 +82,4 @@ def test_a_season_along_the_flow_is_no_error():
 
 
 def test_means_of_whole_years_hold_no_yearly_drift():
-    np.testing.assert_allclose(remains(np.array([30.0, 365.25, 730.5])), [0.99, 0, 0], atol=0.002)
+    np.testing.assert_allclose(drift_fraction(np.array([30.0, 365.25, 730.5])), [0.99, 0, 0], atol=0.002)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ogive.errors import ParameterError
 from ogive.invert import AdaptiveOptions, Observations, Screening, invert, screen
-from ogive.invert._pairs import pairs_of
+from ogive.invert._pairs import read_pair_fields
 from ogive.invert._screen import find_reasons
 from ogive.invert.screening import (
     DIRECTION,
@@ -273,7 +273,7 @@ def test_the_mission_decides_to_which_group_a_satellite_belongs(missions, groups
     cube = cube.isel(mid_date=slice(5)).assign_coords(
         {f"{kind}_img{k}": ("mid_date", np.array(c)) for kind, c in codes.items() for k in (1, 2)}
     )
-    assert pairs_of(cube)[0]["groups"] == groups
+    assert read_pair_fields(cube)[0]["groups"] == groups
 
 
 @pytest.mark.slow
@@ -310,7 +310,7 @@ def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):
 @pytest.mark.real
 def test_the_real_cube_repeats_pairs(data):
     ds = xr.open_zarr(data / holdout.CUBE, decode_timedelta=False)
-    fields, t1, t2 = pairs_of(ds)
+    fields, t1, t2 = read_pair_fields(ds)
     images = np.stack([fields["image1"], fields["image2"]], 1)
     assert len(np.unique(images, axis=0)) < 0.6 * len(images)
     assert (t2 > t1).all()

@@ -13,7 +13,7 @@ from scipy.signal import savgol_filter
 
 from ogive import export, flags
 from ogive.invert import Observations
-from ogive.invert._pairs import pairs_of
+from ogive.invert._pairs import read_pair_fields
 from ogive.invert._ticoi_fit.prior import savitzky_golay
 from ogive.invert.ticoi import TICOI, TicoiOptions, ticoi
 from ogive.testing.velocity_cubes import velocity_cube
@@ -350,7 +350,7 @@ def test_error_is_that_of_many_repeats():
 
 def observed(cube):
     """Observations of all pixels of a cube."""
-    fields, t1, _ = pairs_of(cube)
+    fields, t1, _ = read_pair_fields(cube)
     vx, vy = (np.ascontiguousarray(cube[name].values.reshape(t1.size, -1)) for name in ("vx", "vy"))
     ex, ey = (cube[f"{name}_error"].values.astype(float)[:, None] for name in ("vx", "vy"))
     return Observations(vx=vx, vy=vy, ex=ex, ey=ey, **fields)

@@ -12,7 +12,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import export, flags, grid
-from ogive.store._schema import completed
+from ogive.store._schema import add_derived
 from ogive.testing.velocity_cubes import velocity_cube
 
 ITS_LIVE = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"
@@ -132,7 +132,7 @@ def test_errors_of_speed_are_those_of_itslive(data: Path) -> None:
     """Theirs are whole metres a year, and of rounded components, which shows where hardly anything moves."""
     path, cells = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr", {"y": slice(10, 20), "x": slice(20, 30)}
     theirs = xr.open_dataset(path, engine="zarr", chunks={}).isel(cells).transpose("mid_date", "y", "x")
-    ours = completed(og.open_velocity(path).isel(cells))["v_error"].values
+    ours = add_derived(og.open_velocity(path).isel(cells))["v_error"].values
     fast = theirs["v"].values > 50
     assert fast.sum() > 5_000
     assert abs(ours - theirs["v_error"].values)[fast].max() < 2

@@ -106,7 +106,8 @@ def test_beside_optical_scenes_radar_is_asked_for_and_has_no_cloud():
     url, levels = endpoints.endpoints()["planetary-computer"].url, tuple(p.name for p in sensors.products())
     for sensor in (None, "sentinel-1"):
         assert (
-            "sentinel-1-rtc" in stac_api._chosen(url, Query(None, (None, None), sensor, levels, None), set())
+            "sentinel-1-rtc"
+            in stac_api._select_collections(url, Query(None, (None, None), sensor, levels, None), set())
         ) == bool(sensor)
 
 

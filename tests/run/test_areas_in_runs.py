@@ -256,7 +256,7 @@ def test_sunlight_that_cannot_be_corrected_changes_nothing() -> None:
     still = velocity.assign(vx=0 * velocity["vx"], vy=0 * velocity["vy"])
     nowhere = og.grid.geobox_of(velocity)
     nowhere = velocity.assign_coords(
-        og.grid.georeference(GeoBox(nowhere.shape, nowhere.affine, local._local_system(None)))
+        og.grid.georeference(GeoBox(nowhere.shape, nowhere.affine, local._make_local_crs(None)))
     )
     few = velocity.isel(mid_date=slice(3))
     for pairs, reason in ((still, "no ice moves"), (few, "too few images"), (nowhere, "no place on Earth")):

@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel
 
 from ogive import limits, run
-from ogive.core._inputs.text import plain_yaml
+from ogive.core._inputs.text import load_plain_yaml
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import runfile
 
@@ -187,7 +187,7 @@ def test_a_large_file_is_refused_unread(said: Any, tmp_path: Path) -> None:
 
 def test_a_deep_file_is_refused(said: Any) -> None:
     """At its 51st level, whatever follows."""
-    assert plain_yaml("[" * limits.YAML_DEPTH.most + "]" * limits.YAML_DEPTH.most)
+    assert load_plain_yaml("[" * limits.YAML_DEPTH.most + "]" * limits.YAML_DEPTH.most)
     with pytest.raises(ParameterError, match="deeper than 50 levels"):
         said("a: " + "[" * 500_000)
 

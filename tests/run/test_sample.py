@@ -61,10 +61,10 @@ def test_a_long_step_says_how_far_it_is_and_that_it_compiles(monkeypatch):
     lines, threads = Queue(), set(threading.enumerate())
     monkeypatch.setattr(progress, "INTERVAL_S", 0.01)
     monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=SimpleNamespace(write=lines.put)))
-    with progress.announcing("hidden", show=False):
+    with progress.show_steps("hidden", show=False):
         assert lines.empty()
-    with progress.announcing("reading"):
-        assert list(progress.counted("ab", 3)) == ["a", "b"]
+    with progress.show_steps("reading"):
+        assert list(progress.count_parts("ab", 3)) == ["a", "b"]
         later = (compile_something() or lines.get(timeout=60) for _ in range(40))
         assert any("still reading, 2 of 3 (compiling" in line for line in later)
     assert set(threading.enumerate()) <= threads

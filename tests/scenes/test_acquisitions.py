@@ -12,10 +12,10 @@ import shapely
 
 from ogive import catalog
 from ogive.cube import open_cube
-from ogive.cube._unreadable import innermost
+from ogive.cube._unreadable import unwrap_lazy
 from ogive.errors import SearchError
-from ogive.scenes._acquisitions import versions_of
-from ogive.scenes._sources import _file
+from ogive.scenes._acquisitions import find_replacements
+from ogive.scenes._sources import _read_json
 from ogive.scenes.search import scene_table, search
 
 SQUARE = shapely.box(10, 46, 11, 47)
@@ -45,7 +45,7 @@ def test_real_halves_of_a_tile_stay_and_all_are_read_where_they_are(data: Path) 
     found = search(None, source=data / "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json")
     assert len(found) == 148
     assert not scene_table(found)["replaced"].any()
-    stack = innermost(open_cube(found, "nir")["image"].variable)
+    stack = unwrap_lazy(open_cube(found, "nir")["image"].variable)
     assert {scene.bands[0].asset.href.split("/")[2] for scene in stack.scenes} == {"sentinel-s2-l1c"}
 
 
@@ -53,7 +53,7 @@ def test_mss_is_left_out_with_a_count(data: Path, caplog) -> None:
     real = data / "stac/planetary_computer/landsat-c2-l1-pc.json"
     with pytest.raises(SearchError, match="removed 4 by Landsat's MSS"):
         search(None, source=real)
-    mss = _file(real, strict=True)
+    mss = _read_json(real, strict=True)
     mss[0].properties["platform"] = "landsat-1"
     tm = scene("LT05_L1TP_193027_20210705_20210713_02_T1")
     assert search(None, source=[*mss, tm]).items[0].id == tm.id
@@ -74,5 +74,5 @@ def test_a_final_version_is_known_by_its_quick_one() -> None:
     quick, final = (f"LC08_L1TP_193027_20210705_2021{end}" for end in ("0705_02_RT", "0713_02_T1"))
     other = "LC08_L1TP_193027_20210721_20210729_02_T1"
     held = {quick: date, "my scene": date}
-    assert versions_of(held, {final: date, other: later, "another": date}) == {final: quick}
-    assert versions_of(held, {quick: date, final: date}) == {}
+    assert find_replacements(held, {final: date, other: later, "another": date}) == {final: quick}
+    assert find_replacements(held, {quick: date, final: date}) == {}

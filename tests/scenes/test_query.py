@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime, timedelta, timezone
 import pytest
 
 from ogive.errors import ParameterError
-from ogive.scenes._query import interval
+from ogive.scenes._query import parse_interval
 
 
 @pytest.mark.parametrize(
@@ -28,13 +28,13 @@ from ogive.scenes._query import interval
 )
 def test_dates(given, first, last) -> None:
     expected = tuple(datetime.fromisoformat(text).replace(tzinfo=UTC) if text else None for text in (first, last))
-    assert interval(given) == expected
+    assert parse_interval(given) == expected
 
 
 @pytest.mark.parametrize("wrong", ["", "soon", "2021/2022/2023", "2022/2021", "2021-13", "2011/12", "../..", 7, []])
 def test_what_is_no_date(wrong) -> None:
     with pytest.raises(ParameterError, match="datetime"):
-        interval(wrong)
+        parse_interval(wrong)
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import grid, store
 from ogive.core._storage import lock, storage_of
-from ogive.core._storage._ledger import Books
+from ogive.core._storage._ledger import Ledger
 from ogive.errors import ParameterError, StoreError
 from ogive.store._append_state import pending_plan
 from ogive.testing.fakes.stores import COMPUTED, contents, velocity_of_pairs
@@ -155,7 +155,7 @@ def test_what_does_not_continue_the_store_is_refused(path, change, message) -> N
     with pytest.raises(StoreError, match=message):
         append(change(velocity_of_pairs(OLD, ALL)), path)
     assert contents(path) == before
-    assert pending_plan(Books(storage_of(path))) is None
+    assert pending_plan(Ledger(storage_of(path))) is None
 
 
 def test_words_may_be_corrected_and_those_of_the_store_stay(path) -> None:
@@ -425,7 +425,7 @@ def test_killed_at_any_step_it_is_the_old_or_the_new_store_and_goes_on(old, tmp_
 
 @pytest.mark.slow
 def test_it_is_the_same_in_a_bucket(whole, monkeypatch) -> None:
-    monkeypatch.setattr(lock, "BEAT", 0.2)
+    monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", 0.2)
     with bucket_server() as bucket:
         url = f"{bucket}/append/v.zarr"
         write(velocity_of_pairs(0, OLD), url)

@@ -139,4 +139,4 @@ def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:
     for span in ({"y": [0, 4], "x": [0, 5]}, {"y": [4, 7], "x": [5, 9]}):
         values = {name: ds[name].values[slice(*span["y"]), slice(*span["x"])] for name in types}
         assert all(_template._encode_one_chunk(arrays[name], block, span) for name, block in values.items())
-        assert _template.encoded(root, values, span) == _template._encode_with_zarr(root, values, span)
+        assert _template.encode_block(root, values, span) == _template._encode_with_zarr(root, values, span)

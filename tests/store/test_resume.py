@@ -24,7 +24,7 @@ from ogive import store
 from ogive.core._tokenize import values
 from ogive.errors import StoreError
 from ogive.store._identity import graph
-from ogive.store._identity.graph import computation
+from ogive.store._identity.graph import identify_computation
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -47,7 +47,7 @@ def times(factor: float) -> xr.Dataset:
 
 
 def steps(ds: xr.Dataset) -> str:
-    return computation(ds).steps
+    return identify_computation(ds).steps
 
 
 def interrupted(ds: xr.Dataset, path: Path, blocks: int) -> None:
@@ -294,10 +294,10 @@ def test_nothing_is_computed_or_read_to_compare(moving: Callable[..., Any]) -> N
 
 
 def test_of_very_large_arrays_a_part_is_compared_and_the_user_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(values, "_LARGE", 10_000)
+    monkeypatch.setattr(values, "_MAX_HASHED_BYTES", 10_000)
     numbers = np.arange(100_000.0)
     one, two = (xr.Dataset({"vx": ("x", da.from_array(n, chunks=50_000))}) for n in (numbers, numbers + 1))
-    assert "999 of 1000 values" in computation(one).unseen[0]
+    assert "999 of 1000 values" in identify_computation(one).unseen[0]
     assert steps(one) != steps(two)
 
 

@@ -11,12 +11,12 @@ import xarray as xr
 import ogive as og
 from ogive.clean.align import moved
 from ogive.core._storage import storage_of
-from ogive.core._storage._ledger import NOTE, Books, seal
+from ogive.core._storage._ledger import COMPUTATION, Ledger, seal
 from ogive.core._tokenize import values
 from ogive.errors import StoreError
 from ogive.store._identity import graph as _computation
 from ogive.store._identity import scene_files
-from ogive.store._resume import noted
+from ogive.store._resume import read_record
 from support import programs
 from support.own_scenes import GRID, save, sentinel, texture
 
@@ -107,7 +107,7 @@ def test_a_replaced_file_is_named_and_a_copy_is_not(images, tmp_path, caplog, na
 def test_files_of_appended_pairs_are_watched_too(images, tmp_path, caplog):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
     og.append(matches(images, slice(1, 2)), path, progress=False)
-    assert len(noted(Books(storage_of(path)))["scenes"]) == 3
+    assert len(read_record(Ledger(storage_of(path)))["scenes"]) == 3
     for day in (0, 40):
         save(images / sentinel(day, "B08"), texture((64, 64), seed=9))
     og.append(matches(images, slice(2, 3)), path, progress=False)
@@ -166,13 +166,13 @@ def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
 def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
-        patch.setattr(_computation, "Look", lambda version=1, rules=(): values.Look(version, rules))
+        patch.setattr(_computation, "Tokenizer", lambda version=1, rules=(): values.Tokenizer(version, rules))
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
-    books = Books(storage_of(path))
-    record = noted(books)
+    books = Ledger(storage_of(path))
+    record = read_record(books)
     del record["built_by"]["checksums"], record["steps_version_1"], record["scenes"]
-    books.place.put(NOTE, seal(record))
+    books.storage.put(COMPUTATION, seal(record))
     with pytest.raises(StoreError, match="other values"):
         write(masked((8, 8)), path)
     write(masked(*DIAGONAL), path)

@@ -6,9 +6,9 @@ import pandas as pd
 import pytest
 
 import ogive as og
-from ogive.cube._unreadable import innermost
+from ogive.cube._unreadable import unwrap_lazy
 from ogive.store import _graph
-from ogive.store._schema import completed
+from ogive.store._schema import add_derived
 from ogive.store._tasks import BlockGrid
 from ogive.track.blocks import MatchJob
 from support.items import GRID
@@ -22,12 +22,12 @@ def test_a_task_carries_its_own_scenes_also_of_a_selection(moving, monkeypatch) 
     expected = lazy["vx"].values
     assert np.isfinite(expected).any((1, 2)).all()
     monkeypatch.delattr(_graph, "get_sync")  # blocks of matches do without the scheduler
-    tasks = list(BlockGrid(completed(lazy)).tasks())
+    tasks = list(BlockGrid(add_derived(lazy)).tasks())
     assert len(tasks) == 4
     for pair, (_, (_, packed, _)) in enumerate(tasks):
         graph, keys = cloudpickle.loads(packed)
         (windows,) = (task.func.source for task in graph.values() if isinstance(getattr(task, "func", 0), MatchJob))
-        assert len(innermost(windows.image).scenes) == len(innermost(windows.mask).scenes) == 2 + 8
+        assert len(unwrap_lazy(windows.image).scenes) == len(unwrap_lazy(windows.mask).scenes) == 2 + 8
         np.testing.assert_array_equal(_graph.compute_keys(graph, [keys["vx"]])[0][0], expected[pair])
 
 

@@ -17,7 +17,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ogive.invert import METHODS, Observations, Screening
-from ogive.invert._pairs import GROUPS, pairs_of
+from ogive.invert._pairs import GROUPS, read_pair_fields
 
 Float = NDArray[np.float64]
 
@@ -134,7 +134,7 @@ def cube(folder: Path, pixels: int = 50) -> HoldOut:
     """
     ds = xr.open_zarr(folder / CUBE, decode_timedelta=False)
     ds = ds.isel(mid_date=np.flatnonzero(ds["acquisition_date_img1"].values >= SINCE))
-    fields, t1, t2 = pairs_of(ds)
+    fields, t1, t2 = read_pair_fields(ds)
     velocities = np.stack([ds[name].values.reshape(t1.size, -1) for name in ("vx", "vy")])
     chosen = moving_pixels(velocities, (t2 - t1) / _DAY, ds["landice"].values.ravel() == 1)
     chosen = chosen[np.linspace(0, chosen.size - 1, min(pixels, chosen.size)).round().astype(int)]

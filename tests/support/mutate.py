@@ -291,7 +291,7 @@ def try_run(bench: Bench, rng: random.Random) -> None:
     """A run file, up to the lazy velocity; sources elsewhere are not asked."""
     config = run.load(bench.written("run.yaml", bench.run, rng))
     source = config.search.source
-    if source not in catalog.endpoints() and not source.startswith(_sources.ADDRESSES):
+    if source not in catalog.endpoints() and not source.startswith(_sources.URL_PREFIXES):
         run.prepare(config, check=False)
 
 

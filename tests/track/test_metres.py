@@ -19,7 +19,7 @@ from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.kernels import Custom
 from ogive.store._append import pair_names
-from ogive.track._metres import lengths_of
+from ogive.track._metres import read_lengths
 from ogive.track.tile import try_tile
 from support import GOLDEN
 from support.places import PLACES, box_at, distance
@@ -123,7 +123,9 @@ def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
     scenes = ["2021-07-01", "2021-07-06", "2021-07-11"]
     with counted_run():
         config = run.load(run_file(tmp_path, scenes, invert=None))
-        with mock.patch.object(run._run, "lengths_of", return_value="map"):  # as before metres on the ground were there
+        with mock.patch.object(
+            run._run, "read_lengths", return_value="map"
+        ):  # as before metres on the ground were there
             run.run(config, progress=False)
         matches = tmp_path / "result" / run.MATCHES
         before = {path: path.stat().st_mtime_ns for path in matches.rglob("*")}
@@ -156,7 +158,7 @@ def test_a_golden_store_is_continued_as_it_began(tmp_path: Path) -> None:
     how = {"kernel": og.NCC(chip=16, search=10, step=8), "tile": 8, "batch": 20, "offset": len(known) % 20}
     with pytest.raises(StoreError, match=r'lengths: ground, .*store map\).* Fix: track\(..., lengths="map"\)'):
         og.append(og.track(cube, pairs, **how), path, progress=False)
-    new = og.track(cube, pairs, **how, lengths=lengths_of(path))
+    new = og.track(cube, pairs, **how, lengths=read_lengths(path))
     whole = og.open_velocity(og.append(new, path, progress=False)).compute()
     assert whole.sizes["mid_date"] == len(known) + len(pairs) > len(known)
     np.testing.assert_array_equal(whole["vx"][: len(known)], old["vx"])

@@ -9,7 +9,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import run
-from ogive.core._inputs.off_map import find_slip
+from ogive.core._inputs.off_map import find_coordinate_mistake
 from ogive.errors import ParameterError
 from ogive.run._steps.areas import check_periods
 
@@ -66,7 +66,7 @@ def test_one_slip_among_sound_stakes_is_named(compare, caplog):
 
 def test_a_neighbour_is_no_slip_where_swapping_moves_it_little():
     polar = GeoBox.from_bbox((1_000_000, 1_010_000, 1_005_000, 1_015_000), "EPSG:3031", resolution=100)
-    assert find_slip(polar, [1_012_000], [1_002_000]) == ""
+    assert find_coordinate_mistake(polar, [1_012_000], [1_002_000]) == ""
 
 
 @pytest.mark.parametrize(("point", "fix"), [((X, Y + 1e7), "subtract"), ((LON, LAT), "degrees"), ((np.nan, Y), "use")])

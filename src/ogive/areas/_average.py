@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ..invert._drift import remains
+from ..invert._drift import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, mean_errors
@@ -157,7 +157,9 @@ class Place:
     def at_times(self) -> Columns:
         """The means at each time."""
         series, spans, rows = self._series, self._source.times.spans[self._times], []
-        noise = (series.noise**2 + series.registration**2 + (remains(np.diff(spans)) * series.drift) ** 2)[..., 0]
+        noise = (series.noise**2 + series.registration**2 + (drift_fraction(np.diff(spans)) * series.drift) ** 2)[
+            ..., 0
+        ]
         for part in self._parts:
             errors = Errors(noise[:, part], series.smoothing[:, part, 0] ** 2)
             rows.append(self._columns(*self._filled(self._vectors(part), part), errors, self._filling[:, part, 0]))

@@ -11,7 +11,7 @@ from scipy.special import erfc
 
 from ..core import grid, provenance
 from ..core._attrs import RATE
-from ..core._chunks import few_cells
+from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
 from ..errors import ParameterError, enough_memory
 from ._average import AT_ONCE, Columns, Place, seen_cells
@@ -84,7 +84,7 @@ def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = M
     if first.chunks is None:
         maps = _change_block(*(array.values for array in source.arrays), **options)
     else:
-        cells = few_cells({"y": first.chunks[1], "x": first.chunks[2]}, first.shape[0])
+        cells = split_spatial_chunks({"y": first.chunks[1], "x": first.chunks[2]}, first.shape[0])
         layers = [
             da.asarray(array.data).rechunk((-1, *(cells[d] if array.sizes[d] > 1 else -1 for d in ("y", "x"))))
             for array in source.arrays

@@ -15,7 +15,7 @@ from ..core._attrs import TIME
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import time_dimension
 from ..errors import MaskError, ParameterError, enough_memory
-from ..invert._pairs import days_of
+from ..invert._pairs import to_epoch_days
 from ._average import AT_ONCE, Columns, Place, seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
@@ -205,9 +205,9 @@ def require_bounds(dataset: xr.Dataset, name: str) -> NDArray[np.datetime64]:
 def within(dataset: xr.Dataset, periods: Iterable[Any], name: str) -> xr.Dataset:
     """The pairs or windows that belong to any of these periods; refused if there is none."""
     bounds = require_bounds(dataset, name)
-    members = np.unique(np.concatenate([members_of(days_of(bounds), period) for period in periods]))
+    members = np.unique(np.concatenate([members_of(to_epoch_days(bounds), period) for period in periods]))
     if not len(members):
-        days, span = np.diff(days_of(bounds)), period_text((bounds.min(), bounds.max()))
+        days, span = np.diff(to_epoch_days(bounds)), period_text((bounds.min(), bounds.max()))
         raise ParameterError(
             name,
             rule=f"must hold a pair or window, of which at most {MOST_OUTSIDE:.0%} of the period's length is outside",

@@ -11,13 +11,13 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ..core._dates import DAY, as_stamps, split_period
-from ..core._dates import spans as read_spans
+from ..core._dates import DAY_NS, as_timestamps, split_period
+from ..core._dates import parse_spans as read_spans
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
 from ..invert._drift import WINDOW_DAYS
-from ..invert._pairs import days_of
-from ..invert._windows import step_of, windows
+from ..invert._pairs import to_epoch_days
+from ..invert._windows import parse_step, windows
 from ._source import Vectors
 
 Float = NDArray[np.float64]
@@ -64,10 +64,10 @@ def period(when: Any, name: str = "period") -> tuple[np.datetime64, np.datetime6
     except ParameterError as error:
         reason = error.problem.removeprefix(f"{name}: ")
         raise ParameterError(name, rule=f"must be a period; {reason}", fix=_FORMS) from error
-    whole = len(dates) == 1 and (dates[0].end - dates[0].start > DAY or isinstance(when, pd.Period))
+    whole = len(dates) == 1 and (dates[0].end - dates[0].start > DAY_NS or isinstance(when, pd.Period))
     if len(dates) != 2 and not whole:
         raise ParameterError(name, rule="must be a period", value=repr(when), fix=_FORMS)
-    start, end = as_stamps([dates[0].start, dates[0].end if whole else dates[1].start], name)
+    start, end = as_timestamps([dates[0].start, dates[0].end if whole else dates[1].start], name)
     if not end > start:
         raise ParameterError(name, rule="must end after it starts", value=repr(when), fix=_FORMS)
     return start, end
@@ -83,7 +83,7 @@ def periods_of(every: Any, bounds: Dates) -> Dates:
     first, last = pd.Timestamp(bounds.min()), pd.Timestamp(bounds.max())
     if not isinstance(every, str):
         return windows(bounds[:, 0], bounds[:, 1], every=every)
-    step = step_of(every)
+    step = parse_step(every)
     # The first and the last period need not be whole: their cover says so.
     edges = windows(bounds[:, 0], bounds[:, 1], every=every, start=step.rollback(first.floor("D")), end=last + step)
     return np.asarray(edges[edges[:, 0] < bounds.max()])
@@ -91,7 +91,7 @@ def periods_of(every: Any, bounds: Dates) -> Dates:
 
 def members_of(spans: Float, bounds: Any) -> NDArray[np.int64]:
     """Positions of the pairs or windows (T, 2) [day] that make up a period with these dates."""
-    start, end = days_of(np.asarray(bounds))
+    start, end = to_epoch_days(np.asarray(bounds))
     inside = np.minimum(spans[:, 1], end) - np.maximum(spans[:, 0], start)
     return np.flatnonzero((inside > 0) & (spans[:, 1] - spans[:, 0] - inside <= MOST_OUTSIDE * (end - start)))
 
@@ -180,7 +180,7 @@ class Period:
     def __init__(self, bounds: Any, spans: Float, pairs: bool) -> None:
         self.members = members_of(spans, bounds)
         self._pairs, own = pairs, spans[self.members]
-        start, end = days_of(np.asarray(bounds))
+        start, end = to_epoch_days(np.asarray(bounds))
         self._span, self._length, self._days = (start, end), end - start, np.diff(own)
         inside = np.clip(own, start, end)
         edges = np.unique(inside)

@@ -17,7 +17,7 @@ from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
 from ..core._files import expand_home
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import MaskError, ParameterError, listed
 from ..scenes.aoi import read_vector, resolve_aoi
 
@@ -81,7 +81,7 @@ def read_places(
 
 def _read(source: Any, what: str, geobox: GeoBox | None, names: str | None, crs: Any) -> gpd.GeoDataFrame:
     """The rows of one source."""
-    with understood(what, MaskError):
+    with wrap_parse_errors(what, MaskError):
         frame = _frame(source, what, geobox, crs)
     if frame.crs is None:
         if crs is None:

@@ -13,12 +13,12 @@ from .. import flags
 from ..clean._correlation import Correlation, read_correlation
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
-from ..core._velocity.baselines import Baselines, baselines_of, outlasted
+from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
-from ..invert._drift import remains
-from ..invert._pairs import days_of
+from ..invert._drift import drift_fraction
+from ..invert._pairs import to_epoch_days
 from ..invert._robust_fit.gap_errors import MEMORY_DAYS
 from ..invert.adaptive import AdaptiveOptions
 
@@ -116,8 +116,12 @@ class Times:
         total = np.where(valid, total, 0.0)
         registration = np.minimum(self.registration[:, times, None], total)
         days, since = np.diff(self.spans[times]), self.since[times, None]
-        noise = np.sqrt(np.maximum(total**2 - registration**2 - smoothing**2 - (remains(days) * drift) ** 2, 0.0))
-        displacement = np.sqrt(np.maximum(displacement**2 - (remains(since) * since / grid.YEAR_DAYS * drift) ** 2, 0))
+        noise = np.sqrt(
+            np.maximum(total**2 - registration**2 - smoothing**2 - (drift_fraction(days) * drift) ** 2, 0.0)
+        )
+        displacement = np.sqrt(
+            np.maximum(displacement**2 - (drift_fraction(since) * since / grid.YEAR_DAYS * drift) ** 2, 0)
+        )
         values = np.where(valid, values, 0.0)
         # A random walk of the velocity by q a day, smoothed over h days, is left with a variance of q h / sqrt(8).
         walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MEMORY_DAYS
@@ -128,7 +132,7 @@ class Times:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
         if self.baselines is not None:
             flag = block[self.layers.index("flag")].T.astype(np.uint16)
-            block[0][outlasted(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
+            block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
 
 
 @dataclass(frozen=True)
@@ -216,7 +220,7 @@ def source_of(dataset: xr.Dataset) -> Source:
     ground.assert_map(geobox)
     time, bounds = time_dimension(dataset), bounds_of(dataset)
     kind = {"mid_date": "pairs", "time": "series", None: "map"}[time]
-    spans = np.zeros((1, 2)) if bounds is None else days_of(bounds)
+    spans = np.zeros((1, 2)) if bounds is None else to_epoch_days(bounds)
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
@@ -228,7 +232,7 @@ def source_of(dataset: xr.Dataset) -> Source:
     if kind == "pairs" and errors:
         registration = np.nan_to_num([registration_error(dataset, name).values for name in _COMPONENTS])
     if "reference_date" in dataset.variables:
-        since = spans[:, 1] - days_of(dataset["reference_date"].values)
+        since = spans[:, 1] - to_epoch_days(dataset["reference_date"].values)
     correlation = read_correlation(dataset.attrs)
     current = correlation is not None and (kind != "pairs" or "vx_registration_error" in dataset)
     if not current and not note:

@@ -10,7 +10,7 @@ import pyogrio
 from ..core._files import replacing
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.extras import assert_installed
-from ..core._tables.table import shielded
+from ..core._tables.table import escape_formula
 from ..errors import ParameterError, StoreError
 
 TABLE_SUFFIXES = (".csv", ".gpkg", ".parquet")
@@ -85,6 +85,6 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
 def _write_csv(rows: pd.DataFrame, path: Path) -> None:
     rows = pd.DataFrame(rows.drop(columns=[name for name in rows if rows[name].dtype.name == "geometry"]))
     for column in rows.select_dtypes(["object", "string", "category"]):
-        rows[column] = rows[column].map(lambda cell: shielded(cell) if isinstance(cell, str) else cell)
+        rows[column] = rows[column].map(lambda cell: escape_formula(cell) if isinstance(cell, str) else cell)
     # The mark lets a spreadsheet read names that are not ASCII.
     rows.to_csv(path, index=False, date_format="%Y-%m-%dT%H:%M:%S", encoding="utf-8-sig")

@@ -15,7 +15,7 @@ from typing import Any
 
 import pandas as pd
 
-from ..core._inputs.untrusted import without_secrets
+from ..core._inputs.urls import strip_secrets
 from ..errors import ParameterError, SearchError
 from ._intake import Mosaic, StacCube, StacItems, Velocity, open_catalog
 
@@ -80,7 +80,7 @@ def table(names: Iterable[str] | None = None) -> pd.DataFrame:
         about = reader.data.metadata
         detail = about.get("title") or ", ".join(about.get("collections") or ())
         gives = _GIVES.get(type(reader), "a table")
-        rows.append((name, f"{gives}: {detail}" if detail else gives, without_secrets(str(reader.data.url))))
+        rows.append((name, f"{gives}: {detail}" if detail else gives, strip_secrets(str(reader.data.url))))
     return pd.DataFrame(rows, columns=["name", "gives", "from"])
 
 
@@ -122,12 +122,12 @@ def check(
         ...
     ogive.errors.SearchError: catalog entry 'rgi70': must be an archive of scenes (found a table). Fix: use one of ...
     """
-    from ..scenes._query import interval
+    from ..scenes._query import parse_interval
     from ..scenes.aoi import resolve_aoi
 
     if not limit > 0:
         raise ParameterError("limit", rule="must be positive [s]", value=limit, fix="use 60")
-    interval(datetime)
+    parse_interval(datetime)
     asked: dict[str, Any] = {} if aoi is None else {"aoi": resolve_aoi(aoi).__geo_interface__}
     asked |= {} if datetime is None else {"datetime": datetime}
     since = pd.Timestamp.now("UTC") - pd.Timedelta(weeks=WEEKS)
@@ -194,6 +194,6 @@ def _tried(tasks: list[dict[str, Any]], limit: float) -> Iterator[Trial]:
         reason = f"no answer within {limit:g} s. Fix: try again later, or check the network, if others fail, too"
         if waiting.pop("begun", None) is not None:
             errors.seek(0)
-            reason = f"could not be tried: {without_secrets(errors.read().strip().rpartition(chr(10))[2])}"
+            reason = f"could not be tried: {strip_secrets(errors.read().strip().rpartition(chr(10))[2])}"
     for task in waiting.values():
         yield Trial(task["archive"], task["query"]["sensor"] or "", False, limit, reason)

@@ -20,8 +20,8 @@ from intake.readers.readers import BaseReader
 
 from ..core import grid
 from ..core._files import expand_home
-from ..core._inputs.text import plain_yaml, read_yaml_file
-from ..core._inputs.untrusted import assert_image, check_href, understood
+from ..core._inputs.text import load_plain_yaml, read_yaml_file
+from ..core._inputs.untrusted import assert_image, check_href, wrap_parse_errors
 from ..core._inputs.urls import is_http
 from ..errors import ParameterError, SearchError, listed
 from ..scenes.sensors import catalog_folder
@@ -103,7 +103,7 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
             fix = f"use one of {sorted(files)} or the path of a YAML file"
             raise SearchError(f"catalog {str(name_or_path)!r}", rule="must be a file on this machine", fix=fix)
         doc, name = _document(path), str(path)
-    with understood(f"catalog {name}", SearchError):
+    with wrap_parse_errors(f"catalog {name}", SearchError):
         doc = {**doc, "user_parameters": _filled_in(doc["user_parameters"], parameters, _choices(doc))}
         # Again: values given here may be templates, too.
         check_catalog(doc, name)
@@ -113,11 +113,11 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
 def _document(path: Path) -> dict[str, Any]:
     """A catalog, read and checked."""
     try:
-        doc = plain_yaml(read_yaml_file(path))
+        doc = load_plain_yaml(read_yaml_file(path))
     except (ValueError, OSError) as error:
         fix = getattr(error, "fix", "") or "correct the file"
         raise SearchError(f"catalog {path}", rule="must be plain YAML", value=error, fix=fix) from error
-    with understood(f"catalog {path}", SearchError):
+    with wrap_parse_errors(f"catalog {path}", SearchError):
         check_catalog(doc, str(path))
     checked: dict[str, Any] = doc
     return checked

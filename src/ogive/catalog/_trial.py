@@ -24,12 +24,12 @@ from odc.geo.geobox import GeoBox
 from rasterio.errors import RasterioError
 
 from ..core import options
-from ..core._inputs.untrusted import without_secrets
+from ..core._inputs.urls import strip_secrets
 from ..cube import open_cube
 from ..cube._io.read import Asset, OdcReader
-from ..cube._unreadable import innermost
+from ..cube._unreadable import unwrap_lazy
 from ..scenes import sensors
-from ..scenes._remote.endpoints import buckets
+from ..scenes._remote.endpoints import requester_pays_buckets
 from ..scenes._remote.signing import Sign
 from ..scenes.search import scene_table, search
 
@@ -94,7 +94,7 @@ def reason(error: Exception) -> str:
     for pattern, meaning, fix in _CAUSES:
         if re.search(pattern, text):
             return f"{meaning}. Fix: {fix}"
-    return " ".join(without_secrets(f"{error}").split())
+    return " ".join(strip_secrets(f"{error}").split())
 
 
 def answers(task: Mapping[str, Any], limit: float) -> list[dict[str, Any]]:
@@ -133,7 +133,7 @@ def _look(items: list[pystac.Item], aoi: Any, load: Mapping[str, Any]) -> str:
     scenes = scene_table(items, aoi).sort_values(["overlap", "datetime"])
     best = next(item for item in items if item.id == scenes["id"].iloc[-1])
     cube = open_cube([best], aoi=aoi, loader=Once(), resampling="nearest", **load)
-    scene = innermost(cube["image"].variable).scenes[0]
+    scene = unwrap_lazy(cube["image"].variable).scenes[0]
     asset = scene.bands[0].asset
     # Here, so that a signer that fails is no reason to fetch the whole file; it keeps its token for the next line.
     address = asset.href if scene.sign is None else scene.sign(asset.href)
@@ -155,7 +155,11 @@ def pays(address: str, sign: Sign | None) -> bool:
     """
     settings = {**os.environ, **getattr(sign, "settings", {})}
     bucket = address.removeprefix("s3://").partition("/")[0]
-    return address.startswith("s3://") and bucket in buckets() and settings.get("AWS_REQUEST_PAYER") == "requester"
+    return (
+        address.startswith("s3://")
+        and bucket in requester_pays_buckets()
+        and settings.get("AWS_REQUEST_PAYER") == "requester"
+    )
 
 
 def main() -> None:

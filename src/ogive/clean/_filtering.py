@@ -12,7 +12,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from .. import flags
 from ..core import grid
-from ..core._attrs import flag_attributes, labelled
+from ..core._attrs import flag_attributes, with_attrs
 from ..core.provenance import record
 from ..kernels import _neighbours as neighbours
 from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, patch_halo, small_patches
@@ -160,8 +160,8 @@ def add(velocity: xr.Dataset, bits: xr.DataArray) -> xr.Dataset:
     out = velocity.copy()
     good = ~flags.invalid(bits)
     for name in ("vx", "vy", "v"):
-        out[name] = labelled(velocity[name].where(good), velocity[name].attrs)
-    out["flag"] = labelled(velocity["flag"] | bits, flag_attributes(velocity["flag"]))
+        out[name] = with_attrs(velocity[name].where(good), velocity[name].attrs)
+    out["flag"] = with_attrs(velocity["flag"] | bits, flag_attributes(velocity["flag"]))
     return out
 
 
@@ -179,5 +179,5 @@ def replaced(velocity: xr.Dataset, where: Any, values: dict[str, Any]) -> xr.Dat
     for name, value in values.items():
         if name in velocity:
             old = velocity[name]
-            out[name] = labelled(old.where(~where, value).transpose(*old.dims).astype(old.dtype), old.attrs)
+            out[name] = with_attrs(old.where(~where, value).transpose(*old.dims).astype(old.dtype), old.attrs)
     return out

@@ -12,7 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
-from ..core._attrs import labelled
+from ..core._attrs import with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
 from ..core._statistics import MAD_TO_SIGMA
@@ -221,11 +221,11 @@ def with_registration(velocity: xr.Dataset, registration: Registration, rock: Ro
         pair = velocity[f"{name}_error"]
         grown = np.hypot(pair, np.sqrt(np.maximum(error**2 - held**2, 0)))
         whole = xr.DataArray(grown).where(xr.Variable("mid_date", rock.corrected), np.fmax(pair, floor))
-        out[f"{name}_error"] = labelled(whole.astype(pair.dtype), pair.attrs)
+        out[f"{name}_error"] = with_attrs(whole.astype(pair.dtype), pair.attrs)
         if f"{name}_error_px" in velocity:
             own = velocity[f"{name}_error_px"]
             sized = np.hypot(own * scale, floor).astype(own.dtype)
-            out[f"{name}_error_px"] = labelled(sized, own.attrs | {"description": _WHOLE})
+            out[f"{name}_error_px"] = with_attrs(sized, own.attrs | {"description": _WHOLE})
             text = f"by what the kernel's errors of {name} were multiplied"
             scale = scale * velocity.get(f"{name}_error_scale", np.float32(1))
             out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": text}
@@ -251,7 +251,7 @@ def with_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
     for name in COMPONENTS:
         whole, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
         rest = whole**2 - velocity[f"{name}_error_floor"] ** 2 - (0 if smoothing is None else smoothing.fillna(0) ** 2)
-        out[f"{name}_error_px"] = labelled(rest.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], whole.attrs)
+        out[f"{name}_error_px"] = with_attrs(rest.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], whole.attrs)
     return out
 
 

@@ -12,7 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, provenance
-from ..core._attrs import labelled
+from ..core._attrs import with_attrs
 from ._filtering import windows
 from ._scales import chip_cells, scales_of
 
@@ -75,10 +75,10 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
     for name in _NAMES:
         attrs = {"units": "meter/year", "grid_mapping": "mapping"}
         attrs["long_name"] = _LONG_NAMES[name.split("_")[-1]].format(name[:2])
-        out[name] = labelled(xr.DataArray(fields[name], dims=inputs.dims), attrs)
+        out[name] = with_attrs(xr.DataArray(fields[name], dims=inputs.dims), attrs)
     for name, error in zip(("vx", "vy"), errors, strict=True):
         total = np.hypot(error, out[f"{name}_smoothing_error"].fillna(0)).astype(error.dtype)
-        out[f"{name}_error_px"] = labelled(total, error.attrs)
+        out[f"{name}_error_px"] = with_attrs(total, error.attrs)
     return out
 
 

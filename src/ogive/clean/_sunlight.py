@@ -15,8 +15,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
-from ..core._attrs import labelled, of_map
-from ..core._chunks import in_memory, uncut
+from ..core._attrs import map_attributes, with_attrs
+from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import median_valid
@@ -152,7 +152,9 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
         out[name].attrs = velocity[name].attrs
     text = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
     out["v_sun_drift_error"] = ("mid_date", drift_error.astype(np.float32), {"units": "meter/year", "long_name": text})
-    out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
+    out["v"] = with_attrs(
+        np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
+    )
     crc = zlib.crc32(np.ascontiguousarray(ice.values).tobytes())
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)
 
@@ -171,13 +173,13 @@ def find_moving_cells(velocity: xr.Dataset) -> xr.DataArray:
         return np.asarray((speed > np.maximum(CERTAIN * error, scatter)) & (np.isfinite(vx).sum(axis=-1) >= 3))
 
     def test(part: xr.Dataset) -> xr.Dataset:
-        components = (uncut(part[name].transpose(..., "mid_date"), "mid_date") for name in ("vx", "vy"))
+        components = (merge_time_chunks(part[name].transpose(..., "mid_date"), "mid_date") for name in ("vx", "vy"))
         cores = [["mid_date"]] * 2
         mask = xr.apply_ufunc(moves, *components, input_core_dims=cores, dask="parallelized", output_dtypes=[bool])
         return xr.Dataset({"ice": mask})
 
     pairs = velocity[["vx", "vy"]].thin(mid_date=-(-velocity.sizes["mid_date"] // MASK_PAIRS))
-    return in_memory(pairs, "mid_date", test)["ice"].transpose("y", "x")
+    return reduce_in_batches(pairs, "mid_date", test)["ice"].transpose("y", "x")
 
 
 def noon_height(dates: NDArray[np.datetime64], latitude: float) -> Float:

@@ -22,13 +22,13 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground
-from ..core._affine import joined
+from ..core._affine import compose_affine
 from ..core._crs import get_transformer
 from ..cube import masks, open_cube, quality
 from ..errors import GridError, MaskError, ParameterError
 from ..kernels import NCC
 from ..scenes import _acquisitions, _assets, sensors
-from ..scenes._missing_band import with_band
+from ..scenes._missing_band import drop_scenes_without_band
 from ._ground.rigid import find_populations
 
 log = logging.getLogger("ogive")
@@ -89,7 +89,7 @@ def align(
     ParameterError
         Neither `ice` nor `rock` is given, no scene has the id `reference`, or `reach` is not positive.
     """
-    ordered = in_date_order(with_band(items, band))
+    ordered = in_date_order(drop_scenes_without_band(items, band))
     if ice is None and rock is None:
         fix = "give ice=<outlines> or rock=<polygons>"
         raise ParameterError("align", rule="needs stable ground, to distinguish a shift from motion", fix=fix)
@@ -258,7 +258,7 @@ def _match_stable_ground(
         prepared.append(kernel.prepare(image, np.isfinite(image)))
     matches = kernel.match(prepared[0], prepared[1])
     # 2. The chips that lie on stable ground.
-    cells = GeoBox(matches["dy"].shape, joined(grid.affine, Affine.scale(_STEP_PX)), grid.crs)
+    cells = GeoBox(matches["dy"].shape, compose_affine(grid.affine, Affine.scale(_STEP_PX)), grid.crs)
     try:
         # A buffer of half a chip, so that no chip includes ice.
         stable = masks.stable(cells, **outlines, buffer=_CHIP_PX / 2 * ground.pixel_size(grid)).values

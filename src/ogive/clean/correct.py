@@ -15,11 +15,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
-from ..core._attrs import ATTRIBUTES, labelled, of_map
+from ..core._attrs import ATTRIBUTES, map_attributes, with_attrs
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.pair_error import modelled_error as modelled_error
-from ..core._velocity.vector_errors import has_bare_errors
+from ..core._velocity.vector_errors import has_matcher_errors
 from ..core.provenance import record
 from ..cube import masks
 from ..errors import MaskError, ParameterError
@@ -164,7 +164,7 @@ def stable_ground(
     table, vectors, ice = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
         tabulate(vectors, days, limits, area=area, floor=floor * floor_scale, pixel=pixel),
         vectors.isel(mid_date=some),
-        sample_ice(velocity, no_ice) if has_bare_errors(velocity) else None,
+        sample_ice(velocity, no_ice) if has_matcher_errors(velocity) else None,
     )
     seen = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
     enough = seen["count"] >= min_count
@@ -184,13 +184,13 @@ def stable_ground(
         out = out.assign_attrs(correlation.attributes())
     # Two bytes where they are enough, as stores have it that may be extended.
     count = seen["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)
-    out["stable_count_stationary"] = labelled(count, {"units": "count", "long_name": "number of stable vectors used"})
+    out["stable_count_stationary"] = with_attrs(count, {"units": "count", "long_name": "number of stable vectors used"})
     basis = {
         "long_name": "what the stable shift was taken from",
         "flag_values": np.array([0, 1], np.uint8),
         "flag_meanings": "no_correction stationary_ground",
     }
-    out["stable_shift_flag"] = labelled(stationary.astype(np.uint8), basis)
+    out["stable_shift_flag"] = with_attrs(stationary.astype(np.uint8), basis)
     warn_of_drift(out, pixel)
     settings: dict[str, Any] = {"min_count": min_count, "max_count": max_count, "floor": floor}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
@@ -206,15 +206,17 @@ def _subtract(velocity: xr.Dataset, seen: dict[str, xr.DataArray], stationary: x
     out = velocity.copy()
     for name in COMPONENTS:
         shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
-        out[name] = labelled((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
+        out[name] = with_attrs((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
         # Our kernels without errors of single vectors need the floor here. Products of others keep the plain scatter.
-        least = seen[f"{name}_floor"] if has_bare_errors(velocity) else 0.0
+        least = seen[f"{name}_floor"] if has_matcher_errors(velocity) else 0.0
         error = seen[f"{name}_error"].clip(least).where(stationary, velocity[f"{name}_error"])
         shift_error = seen[f"{name}_shift_error"].where(stationary)
         out[f"{name}_error"] = _rate(error, ATTRIBUTES[f"{name}_error"]["long_name"], _SEEN)
         out[f"{name}_stable_shift"] = _rate(shift, f"shift subtracted from {name}: median of stable ground")
         out[f"{name}_stable_shift_error"] = _rate(shift_error, f"standard error of {name}_stable_shift")
-    out["v"] = labelled(np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else of_map("v"))
+    out["v"] = with_attrs(
+        np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
+    )
     return out
 
 
@@ -246,4 +248,4 @@ def _stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) ->
 
 def _rate(values: xr.DataArray, long_name: str, description: str = "") -> xr.DataArray:
     attrs = {"long_name": long_name, "description": description}
-    return labelled(values.astype(np.float32), {"units": "meter/year"} | {k: v for k, v in attrs.items() if v})
+    return with_attrs(values.astype(np.float32), {"units": "meter/year"} | {k: v for k, v in attrs.items() if v})

@@ -16,7 +16,7 @@ from rich.logging import RichHandler
 from typer.core import TyperGroup
 
 from ..core._files import expand_home, write_file
-from ..core._runtime.progress import announcing
+from ..core._runtime.progress import show_steps
 from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quoted
 from ._areas import areas, change
 from ._shell import Json, RunFile, StorePath, aside, console, show_table
@@ -82,7 +82,7 @@ def sample(
     as_json: Json = False,
 ) -> None:
     """Start here: a map, a time series and a report of a small synthetic glacier, in a minute; needs no network."""
-    with announcing("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json):
         from ..run.sample import sample as make_sample
 
         result = make_sample(folder, progress=not as_json).run(progress=not as_json)
@@ -98,7 +98,7 @@ def demo(
     as_json: Json = False,
 ) -> None:
     """Run everything on a synthetic glacier with known motion; needs no network."""
-    with announcing("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json):
         from ..run.demo import demo as run_demo
 
         result = run_demo(folder, seed=seed, progress=not as_json)
@@ -258,7 +258,7 @@ def explain(
 @app.command()
 def run(path: RunFile, as_json: Json = False) -> None:
     """Do a run; run it again after an interruption and it goes on where it was."""
-    with announcing("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json):
         from .. import run as runs
 
         result = runs.run(runs.load(path), progress=not as_json)

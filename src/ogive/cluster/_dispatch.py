@@ -23,14 +23,14 @@ from typing import Any
 from uuid import uuid4
 
 from ..core import options
-from ..core._runtime.unreadable import IN_ROW
+from ..core._runtime.unreadable import IN_LEDGER_ROW
 from ..errors import ClusterError
 from ._affinity import Rows, Task
 from ._connect import SCHEDULER, described, differences, mismatch, run_on_nodes, silent_of, some_of, workers_of
 
 log = logging.getLogger("ogive")
 
-AHEAD = 2
+TASKS_PER_THREAD = 2
 """Tasks that are submitted per thread of the cluster: one runs, and the next waits."""
 MAX_WORKER_LOSSES = 3
 """A task that has lost all its workers this many times counts as the cause of their deaths."""
@@ -42,7 +42,7 @@ _QUERY_RETRY_S = 30.0
 """Delay before an unresponsive worker is queried again [s]."""
 _FETCH_TIMEOUT_S = 10.0
 """Longest wait for a result that a worker has reported [s]; its worker may have died since."""
-SHARED = "put it into a folder that all workers share, or into a bucket"
+SHARED_FOLDER_FIX = "put it into a folder that all workers share, or into a bucket"
 """The fix for a folder that workers do not see."""
 _PROCESS_ID = uuid4().hex
 """Distinguishes this process from others; workers may be threads of it."""
@@ -67,7 +67,7 @@ heard = run_capturing_warnings
 def _capture_warning(record: logging.LogRecord) -> bool:
     """Record a warning of this thread's task; as a logging filter, it lets every record pass."""
     warnings = _warnings.get()
-    if warnings is not None and record.levelno >= logging.WARNING and not hasattr(record, IN_ROW):
+    if warnings is not None and record.levelno >= logging.WARNING and not hasattr(record, IN_LEDGER_ROW):
         warnings.append((record.levelno, record.getMessage()))
     return True
 
@@ -161,7 +161,7 @@ class Dispatch:
 
     def _wait_for_room(self) -> Generator[tuple[str, Any], None, str]:
         """Yield results until a worker has room for a task; return its address."""
-        while not (worker := self._least_loaded(AHEAD)):
+        while not (worker := self._least_loaded(TASKS_PER_THREAD)):
             yield from self._next_results()
         return worker
 
@@ -283,7 +283,7 @@ class Dispatch:
                 "%s gets no block: it does not see %s. Fix: %s",
                 worker,
                 _list_folders(self._missing_files[worker]),
-                SHARED,
+                SHARED_FOLDER_FIX,
             )
             self._reported.add(worker)
         if self._slots:
@@ -332,7 +332,7 @@ class Dispatch:
             _list_folders(missing),
             rule="workers must see this folder, as the client does",
             value=f"{len(self._missing_files)} of {len(self._checked) - 1} workers that do not",
-            fix=SHARED,
+            fix=SHARED_FOLDER_FIX,
         )
 
     def _count_slots(self, worker: dict[str, Any]) -> int:

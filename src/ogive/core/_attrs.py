@@ -90,24 +90,24 @@ ORBITS = ("orbit_img1", "orbit_img2")
 """Coordinates that the first stores of schema 3, and all older ones, lack."""
 
 
-def of_map(name: str) -> dict[str, Any]:
+def map_attributes(name: str) -> dict[str, Any]:
     """Return the attributes of a velocity variable, with its grid mapping.
 
     Examples
     --------
-    >>> of_map("v")
+    >>> map_attributes("v")
     {'units': 'meter/year', 'long_name': 'speed, the norm of vx and vy', 'grid_mapping': 'mapping'}
     """
     return {**ATTRIBUTES[name], "grid_mapping": "mapping"}
 
 
-def labelled(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
+def with_attrs(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
     """Return a shallow copy of a DataArray with exactly these attributes; typed to accept the result of a ufunc.
 
     Examples
     --------
     >>> rate = xr.DataArray([1.0], attrs={"units": "meter/year"})
-    >>> labelled(rate > 0, {"long_name": "moving"}).attrs
+    >>> with_attrs(rate > 0, {"long_name": "moving"}).attrs
     {'long_name': 'moving'}
     """
     array: xr.DataArray = values.copy(deep=False)

@@ -9,7 +9,7 @@ import dask.base
 import numpy as np
 import xarray as xr
 
-AT_ONCE = 2**27
+MAX_BATCH_BYTES = 2**27
 """Maximum size of one variable in a batch of blocks that are computed together [bytes]."""
 Array = TypeVar("Array", xr.DataArray, xr.Variable)
 BLOCK_BYTES = 2**27
@@ -17,7 +17,7 @@ BLOCK_BYTES = 2**27
 Smaller blocks decode the same chunks more often."""
 
 
-def uncut(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Array:
+def merge_time_chunks(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Array:
     """Rechunk a lazy array to a single chunk along time. An array in memory is returned unchanged.
 
     Parameters
@@ -31,28 +31,30 @@ def uncut(array: Array, time: str, cells: Mapping[str, Any] | None = None) -> Ar
     Examples
     --------
     >>> lazy = xr.Variable(("time", "x"), [[1, 2], [3, 4], [5, 6]]).chunk({"time": 2, "x": 1})
-    >>> uncut(lazy, "time").chunks, uncut(lazy.compute(), "time").chunks
+    >>> merge_time_chunks(lazy, "time").chunks, merge_time_chunks(lazy.compute(), "time").chunks
     (((3,), (1, 1)), None)
     """
     if array.chunks is None or time not in array.dims:
         return array
     if cells is None:
         spatial = {str(d): n for d, n in zip(array.dims, array.chunks, strict=True) if d != time}
-        cells = few_cells(spatial, array.sizes[time])
+        cells = split_spatial_chunks(spatial, array.sizes[time])
     return array.chunk({time: -1, **cells})
 
 
-def few_cells(chunks: Mapping[str, tuple[int, ...]], n_pairs: int) -> dict[str, tuple[int, ...]]:
+def split_spatial_chunks(chunks: Mapping[str, tuple[int, ...]], n_pairs: int) -> dict[str, tuple[int, ...]]:
     """Split chunks along `y` and `x` evenly until a block with all pairs fits into `BLOCK_BYTES`.
 
     All chunks but the last have the same size, as Zarr requires.
 
     Examples
     --------
-    >>> few_cells({"y": (128, 60), "x": (128,)}, 2000), few_cells({"y": (128, 116), "x": (128,)}, 8000)
-    ({'y': (128, 60), 'x': (128,)}, {'y': (64, 64, 64, 52), 'x': (64, 64)})
+    >>> split_spatial_chunks({"y": (128, 60), "x": (128,)}, 2000)
+    {'y': (128, 60), 'x': (128,)}
+    >>> split_spatial_chunks({"y": (128, 116), "x": (128,)}, 8000)
+    {'y': (64, 64, 64, 52), 'x': (64, 64)}
     """
-    side = side_of_blocks(n_pairs, BLOCK_BYTES)
+    side = max_block_side(n_pairs, BLOCK_BYTES)
     return {name: sizes if max(sizes) <= side else _split_evenly(sizes, side) for name, sizes in chunks.items()}
 
 
@@ -62,7 +64,7 @@ def _split_evenly(sizes: tuple[int, ...], max_size: int) -> tuple[int, ...]:
     return tuple(min(size, length - start) for start in range(0, length, size))
 
 
-def in_memory(dataset: xr.Dataset, time: str, reduce: Callable[[xr.Dataset], xr.Dataset]) -> xr.Dataset:
+def reduce_in_batches(dataset: xr.Dataset, time: str, reduce: Callable[[xr.Dataset], xr.Dataset]) -> xr.Dataset:
     """Compute a reduction over time, one batch of blocks after another, so that memory stays bounded.
 
     Parameters
@@ -77,13 +79,13 @@ def in_memory(dataset: xr.Dataset, time: str, reduce: Callable[[xr.Dataset], xr.
     Examples
     --------
     >>> cube = xr.Dataset({"v": (("time", "y", "x"), np.arange(12.0).reshape(3, 2, 2))}).chunk(y=1)
-    >>> in_memory(cube, "time", lambda ds: ds.max("time"))["v"].values.tolist()
+    >>> reduce_in_batches(cube, "time", lambda ds: ds.max("time"))["v"].values.tolist()
     [[8.0, 9.0], [10.0, 11.0]]
     """
     template = reduce(dataset)
     blocks = _block_indexers(dataset, time)
     cells_per_block = max(prod(span.stop - span.start for span in block.values()) for block in blocks)
-    batch_size = max(1, AT_ONCE // (4 * cells_per_block * dataset.sizes[time]))
+    batch_size = max(1, MAX_BATCH_BYTES // (4 * cells_per_block * dataset.sizes[time]))
     if len(blocks) <= batch_size:
         return template.compute()
     outputs = {name: np.empty(variable.shape, variable.dtype) for name, variable in template.data_vars.items()}
@@ -99,19 +101,19 @@ def in_memory(dataset: xr.Dataset, time: str, reduce: Callable[[xr.Dataset], xr.
 
 
 def _block_indexers(dataset: xr.Dataset, time: str) -> list[dict[str, slice]]:
-    """Return an `isel` indexer for each block of `few_cells`; a dataset in memory is one block."""
+    """Return an `isel` indexer for each block of `split_spatial_chunks`; a dataset in memory is one block."""
     chunksizes = next(
         (v.chunksizes for v in dataset.data_vars.variables.values() if time in v.dims and v.chunks is not None), {}
     )
     spatial_chunks = {str(dim): sizes for dim, sizes in chunksizes.items() if dim in ("y", "x")}
     slices_by_axis = []
-    for dim, sizes in few_cells(spatial_chunks, dataset.sizes[time]).items():
+    for dim, sizes in split_spatial_chunks(spatial_chunks, dataset.sizes[time]).items():
         ends = list(accumulate(sizes))
         slices_by_axis.append([(dim, slice(end - size, end)) for size, end in zip(sizes, ends, strict=True)])
     return [*map(dict, product(*slices_by_axis))]
 
 
-def spans(array: xr.DataArray, time: str, *, max_bytes: int = AT_ONCE) -> list[slice]:
+def slice_along_time(array: xr.DataArray, time: str, *, max_bytes: int = MAX_BATCH_BYTES) -> list[slice]:
     """Split time into slices of full maps to be read together. They follow the chunks, so each is decoded once.
 
     A slice holds as many chunks as fit into `max_bytes`; a chunk is split only if it is larger than that.
@@ -119,7 +121,7 @@ def spans(array: xr.DataArray, time: str, *, max_bytes: int = AT_ONCE) -> list[s
     Examples
     --------
     >>> lazy = xr.DataArray(np.zeros((7, 10, 10)), dims=("time", "y", "x")).chunk(time=3)
-    >>> [(span.start, span.stop) for span in spans(lazy, "time", max_bytes=5000)]
+    >>> [(span.start, span.stop) for span in slice_along_time(lazy, "time", max_bytes=5000)]
     [(0, 6), (6, 7)]
     """
     size = array.sizes[time]
@@ -133,12 +135,12 @@ def spans(array: xr.DataArray, time: str, *, max_bytes: int = AT_ONCE) -> list[s
     return slices
 
 
-def side_of_blocks(n_pairs: int, max_bytes: int) -> int:
+def max_block_side(n_pairs: int, max_bytes: int) -> int:
     """Return the side [cells] of the largest square block with all pairs whose float32 values fit into `max_bytes`.
 
     Examples
     --------
-    >>> side_of_blocks(100, 2**20)
+    >>> max_block_side(100, 2**20)
     51
     """
     return max(1, int((max_bytes / (4 * max(n_pairs, 1))) ** 0.5))

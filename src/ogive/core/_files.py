@@ -21,9 +21,9 @@ T = TypeVar("T")
 
 WINDOWS = os.name == "nt"
 """On Windows, an open file can be neither replaced nor removed, and its folder cannot be renamed."""
-BUSY_TIMEOUT = 5.0
+BUSY_TIMEOUT_S = 5.0
 """Longest wait for another program to close a file [s]."""
-CLOSE_IT = "close it in other programs"
+CLOSE_FILE_FIX = "close it in other programs"
 
 _DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _DISK_FULL_MESSAGE = re.compile(r"no space left|quota exceeded|file too large|disk is full", re.IGNORECASE)
@@ -55,7 +55,7 @@ def expand_home(path: T) -> T:
 
 def retry_while_open(action: Callable[..., T], *arguments: object) -> T:
     """Retry a file operation while Windows denies it: readers and virus scanners soon close their handles."""
-    deadline, pause = time.monotonic() + BUSY_TIMEOUT, 0.001
+    deadline, pause = time.monotonic() + BUSY_TIMEOUT_S, 0.001
     while True:
         try:
             return action(*arguments)
@@ -142,6 +142,6 @@ def _to_write_error(error: Exception, target: Path, folder: Path) -> WriteError 
     if isinstance(error, OSError) and folder.name in f"{error.filename} {error.filename2}":
         fix = "check your permission for its folder, or choose another path"
         if WINDOWS and isinstance(error, PermissionError):
-            fix = f"{CLOSE_IT}, {fix}"
+            fix = f"{CLOSE_FILE_FIX}, {fix}"
         return WriteError(str(target), rule="cannot be written", value=error.strerror, fix=fix)
     return None

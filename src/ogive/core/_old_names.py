@@ -5,7 +5,9 @@ from collections.abc import Sequence
 from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
 from types import CodeType, ModuleType
+from typing import Any
 
 _FORMER_NAMES = {
     "catalog._archives": "_archives",
@@ -235,12 +237,19 @@ MOVED = {f"ogive.{old}": f"ogive.{current}" for current, names in _FORMER_NAMES.
 """Former name -> current name."""
 
 
+class _AliasSpec(ModuleSpec):
+    @property
+    def parent(self) -> str:
+        """The package of the current module, in which `python -m` resolves its relative imports."""
+        return MOVED[self.name].rpartition(".")[0]
+
+
 class OldNames(MetaPathFinder, Loader):
     """Finder and loader that return the current module for a former name."""
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         """Return a spec for a former name, and None for any other."""
-        return ModuleSpec(name, self) if name in MOVED else None
+        return _AliasSpec(name, self) if name in MOVED else None
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """Import the current module."""
@@ -254,9 +263,10 @@ class OldNames(MetaPathFinder, Loader):
         module.__spec__ = None if spec is None else spec.loader_state
 
     def get_code(self, name: str) -> CodeType:
-        """Return the code for `python -m ogive.precompile` and the like: it runs the current module."""
-        program = f"import runpy; runpy.run_module({MOVED[name]!r}, run_name='__main__', alter_sys=True)"
-        return compile(program, name, "exec")
+        """Return the code of the current module, for `python -m ogive.precompile` and the like."""
+        spec: Any = find_spec(MOVED[name])
+        code: CodeType = spec.loader.get_code(spec.name)
+        return code
 
 
 def register() -> None:

@@ -16,7 +16,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ..errors import GridError, MaskError
-from ._affine import joined
+from ._affine import compose_affine
 from ._crs import get_transformer
 
 YEAR_DAYS = 365.0
@@ -35,7 +35,7 @@ def coarsen(geobox: GeoBox, step: int) -> GeoBox:
     (Shape2d(x=10, y=12), 80.0)
     """
     height, width = (int(n) // step for n in geobox.shape)
-    return GeoBox((height, width), joined(geobox.affine, Affine.scale(step)), geobox.crs)
+    return GeoBox((height, width), compose_affine(geobox.affine, Affine.scale(step)), geobox.crs)
 
 
 def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on: str, made_by: str) -> None:

@@ -23,7 +23,7 @@ from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
 
 from ..errors import GridError
-from ._affine import placed
+from ._affine import apply_affine
 from ._crs import get_transformer
 from .grid import coordinates
 
@@ -185,7 +185,7 @@ def metres_per_unit(geobox: GeoBox, tolerance: float = NOMINAL) -> float:
 def _scale_at_centre(geobox: GeoBox) -> float:
     """Return metres on the ground per map unit at the grid's centre, averaged over all directions."""
     assert_map(geobox)
-    x, y = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
+    x, y = apply_affine(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     xx, xy, yy = stretch_at(str(geobox.crs), x, y)
     return math.sqrt(float(xx * yy - xy**2))
 
@@ -279,7 +279,7 @@ def assert_nearly_true(geobox: GeoBox) -> None:
 
 def _choose_projection(geobox: GeoBox) -> str:
     """Choose a projection for a grid in degrees: its UTM zone, or polar stereographic near the poles."""
-    lon, lat = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
+    lon, lat = apply_affine(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     if not -80 <= lat <= 84:
         return "EPSG:3413" if lat > 0 else "EPSG:3031"
     return f"EPSG:{(32601 if lat >= 0 else 32701) + int((lon + 180) // 6) % 60}"

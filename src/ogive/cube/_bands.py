@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..scenes import _assets, sensors
 
 PREFIX = "band_of_"
@@ -19,7 +19,7 @@ def band_attributes(items: Iterable[pystac.Item], band: Bands) -> dict[str, str]
     """Name the band that is read from each sensor's scenes, such as `{"band_of_sentinel-2": "nir"}`."""
     names: dict[str, set[str]] = {}
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             names.setdefault(sensors.sensor_of(item).name, set()).add(band_name(item, band))
     return {PREFIX + sensor: OR.join(sorted(bands)) for sensor, bands in sorted(names.items())}
 
@@ -41,6 +41,6 @@ def _common_name(item: pystac.Item, key: str) -> str:
     for name, keys in sensors.band_keys(item).items():
         if key in keys:
             return name
-    asset, number = _assets.split(item, key)
-    declared = _assets.names_of(item.assets[asset])[max(number - 1, 0) :]
+    asset, number = _assets.split_key(item, key)
+    declared = _assets.band_names(item.assets[asset])[max(number - 1, 0) :]
     return (declared[0][0] or declared[0][1] or key) if declared else key

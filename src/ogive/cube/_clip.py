@@ -19,7 +19,7 @@ from shapely.geometry.base import BaseGeometry
 from ..core import limits
 from ..core._crs import get_transformer
 from ..errors import MaskError
-from ..scenes._antimeridian import lonlat
+from ..scenes._antimeridian import project_to_lonlat
 from ..scenes.aoi import layers_of, read_vector, resolve_aoi
 
 Box = tuple[float, float, float, float]
@@ -114,7 +114,7 @@ def aoi_bounds(aoi: Any, crs: Any, margin: float = 0.0) -> Box:
             frame = read_vector(aoi, f"aoi {str(aoi)!r}")
     parts: Any = []
     if isinstance(frame, gpd.GeoDataFrame | gpd.GeoSeries) and frame.crs is not None:
-        parts = lonlat(frame.geometry[~(frame.geometry.isna() | frame.geometry.is_empty)]).to_numpy()
+        parts = project_to_lonlat(frame.geometry[~(frame.geometry.isna() | frame.geometry.is_empty)]).to_numpy()
     if not len(parts) or np.abs(shapely.total_bounds(parts)).max() > 180:
         parts = shapely.get_parts(resolve_aoi(aoi))  # also explains a bad AOI
     projected = gpd.GeoSeries(parts, crs=4326).to_crs(str(crs)).to_numpy()
@@ -136,7 +136,7 @@ def _outermost(parts: NDArray[Any], margin: float) -> BaseGeometry:
     return united
 
 
-def elevations(heights: xr.DataArray, geobox: GeoBox) -> NDArray[np.float32]:
+def resample_elevations(heights: xr.DataArray, geobox: GeoBox) -> NDArray[np.float32]:
     """Resample elevations to a grid (bilinear), reading only the area of the grid, in strips if it is large.
 
     Parameters

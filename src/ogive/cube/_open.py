@@ -18,12 +18,12 @@ from xarray.core import indexing
 from ..core import grid as grids
 from ..core import ground
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import understood
-from ..core._runtime.progress import counted
-from ..core._runtime.unreadable import note
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._runtime.progress import count_parts
+from ..core._runtime.unreadable import record_unreadable
 from ..errors import ItemError, ParameterError, ReadError, SearchError, enough_memory
 from ..scenes import _acquisitions, _footprints, sensors
-from ..scenes._missing_band import with_band
+from ..scenes._missing_band import drop_scenes_without_band
 from ..scenes._remote import signing
 from ..scenes._remote.signing import Sign
 from ..scenes.aoi import resolve_aoi, sides_of
@@ -34,7 +34,7 @@ from ._grid import check_overlap, choose_grid
 from ._io.assets import Reader, check_asset_href
 from ._io.backscatter import ATTRIBUTES, radar_asset
 from ._io.loaders import READERS, Loader, with_overviews
-from ._io.rasters import OwnReader, adapt_to_grid, asset_of
+from ._io.rasters import OwnReader, adapt_to_grid, asset_from_item
 from ._stack import Band, Scene, SceneStack
 
 log = logging.getLogger("ogive")
@@ -110,7 +110,10 @@ def open_cube(
     # 1. List the files of each scene, and choose the grid.
     band = _normalize_bands(band)
     band_names = band if isinstance(band, tuple) else ()
-    dated = ((_acquisition_time(item), item) for item in with_band(_acquisitions.matchable(items), band))
+    dated = (
+        (_acquisition_time(item), item)
+        for item in drop_scenes_without_band(_acquisitions.select_matchable(items), band)
+    )
     ordered = [item for _, item in sorted(dated, key=lambda t: (t[0], str(t[1].id)))]
     if not ordered:
         raise SearchError("items", rule="must hold at least one scene", value=0, fix="widen the search")
@@ -146,7 +149,7 @@ def open_cube(
     coords = {
         **grids.georeference(geobox),
         **_scene_coordinates(ordered),
-        **_footprints.coordinates(ordered, files, geobox),
+        **_footprints.footprint_coords(ordered, files, geobox),
     }
     coords |= {"band": ("band", np.array(band_names, object))} if band_names else {}
     coords["resampled"] = ("time", np.array(resampled))
@@ -184,7 +187,7 @@ def usable_share(
         items, band, grid=coarse, loader=with_overviews("odc"), resampling="nearest", sign=sign, cloud_mask=masked
     )
     count = preview.sizes["time"]
-    fractions = [_usable_fraction(preview.isel(time=k)) for k in counted(range(count), count)]
+    fractions = [_usable_fraction(preview.isel(time=k)) for k in count_parts(range(count), count)]
     return pd.Series(fractions, index=preview["scene_id"].values, name="usable")
 
 
@@ -194,14 +197,14 @@ def _usable_fraction(scene: xr.Dataset) -> float:
     except ReadError as error:
         if not error.permanent:
             raise
-        note(error)
+        record_unreadable(error)
         return math.nan
     return float(good.mean())
 
 
 def _acquisition_time(item: pystac.Item) -> np.datetime64:
     """Return an item's time in UTC, or the start of its time range."""
-    with understood(f"item {item.id!r:.80}"):
+    with wrap_parse_errors(f"item {item.id!r:.80}"):
         stamp = item.datetime or item.common_metadata.start_datetime
         if stamp is None:
             raise ItemError(f"item {item.id}", rule="needs a datetime", fix="leave the item out")
@@ -233,24 +236,24 @@ def _normalize_bands(band: Any) -> str | tuple[str, ...] | Mapping[str, str] | N
 def _scene_from_item(
     item: pystac.Item, band: str | Sequence[str] | Mapping[str, str] | None, sign: Sign | str | None
 ) -> Scene:
-    with understood(f"item {item.id!r:.80}"):
+    with wrap_parse_errors(f"item {item.id!r:.80}"):
         sensor = sensors.sensor_of(item)
         selected = band.get(sensor.name) if isinstance(band, Mapping) else band
         keys = [sensors.band_asset(item, name) for name in (selected if isinstance(selected, tuple) else (selected,))]
-        describe_asset = radar_asset if sensor.radar else asset_of
+        describe_asset = radar_asset if sensor.radar else asset_from_item
         bands = tuple(
             Band(describe_asset(item, key, partial(_checked_href, item)), *sensors.scale_offset(item, key))
             for key in keys
         )
         mask_key = sensors.mask_asset(item)
-        mask = None if mask_key is None else asset_of(item, mask_key, partial(_checked_href, item))
-        sign = item.properties.get(signing.PROPERTY) if sign is None else sign
+        mask = None if mask_key is None else asset_from_item(item, mask_key, partial(_checked_href, item))
+        sign = item.properties.get(signing.SIGNER_PROPERTY) if sign is None else sign
         sign = signing.signer(sign) if isinstance(sign, str) else sign
         return Scene(bands, mask, sensor.mask_decoder or "", sign)
 
 
 def _checked_href(item: pystac.Item, key: str) -> str:
-    return check_asset_href(item, key, _acquisitions.address(item, key))
+    return check_asset_href(item, key, _acquisitions.asset_href(item, key))
 
 
 def _adapt_scenes(scenes: tuple[Scene, ...], grid: GeoBox) -> tuple[tuple[Scene, ...], list[bool]]:
@@ -268,9 +271,13 @@ def _adapt_scenes(scenes: tuple[Scene, ...], grid: GeoBox) -> tuple[tuple[Scene,
 def _scene_coordinates(items: list[pystac.Item]) -> dict[str, Any]:
     rows = []
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             rows.append(
-                {"scene_id": item.id, **_acquisitions.described(item), "time_error": _acquisitions.time_error(item)}
+                {
+                    "scene_id": item.id,
+                    **_acquisitions.scene_metadata(item),
+                    "time_error": _acquisitions.time_error(item),
+                }
             )
     columns = {k: [row[k] for row in rows] for k in rows[0]}
     return {
@@ -284,7 +291,7 @@ def _warn_if_oversized(grid: GeoBox, items: Iterable[pystac.Item]) -> None:
     box = items.extra_fields.get(SEARCHED) if isinstance(items, pystac.ItemCollection) else None
     if box is None or not ground.is_map(grid):
         return
-    with understood(f"items, field {SEARCHED}"):
+    with wrap_parse_errors(f"items, field {SEARCHED}"):
         width, height = sides_of(box)
     kilometres = ground.pixel_size(grid) / 1000
     ratio = grid.width * grid.height * kilometres**2 / ((width + 2) * (height + 2))

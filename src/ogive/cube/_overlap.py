@@ -6,7 +6,7 @@ import dask.array as da
 from dask.array.overlap import overlap
 
 
-def overlapped(
+def split_with_halo(
     array: da.Array,
     tiles: tuple[tuple[int, ...], ...],
     halo: int,
@@ -20,7 +20,7 @@ def overlapped(
 
     Examples
     --------
-    >>> overlapped(da.ones((3, 9, 9)), ((9,), (8, 1)), halo=2, outside=0).chunks
+    >>> split_with_halo(da.ones((3, 9, 9)), ((9,), (8, 1)), halo=2, outside=0).chunks
     ((3,), (13,), (12, 5))
     """
     other_axes = array.ndim - 2

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from ..core.blocks import Regions
 from ._io.rasters import OwnReader
 from ._io.read import OdcReader
-from ._io.tile_cache import PIECE
+from ._io.tile_cache import CACHE_TILE_PX
 from ._window_reader import Blocks, Windows, read_bytes, stack_behind
 
 FILE_PIXEL_BYTES = 2.25
@@ -79,7 +79,9 @@ def count_cached_scenes(groups: Sequence[NDArray[np.int64]], blocks: Blocks) -> 
 
 def cache_bytes(blocks: Blocks, scenes: int, side: int) -> int:
     """Return the size of the cache for so many scenes in a region of side x side blocks."""
-    height, width = ((-(-max(_region_lengths(blocks, axis, side)) // PIECE) + 1) * PIECE for axis in (0, 1))
+    height, width = (
+        (-(-max(_region_lengths(blocks, axis, side)) // CACHE_TILE_PX) + 1) * CACHE_TILE_PX for axis in (0, 1)
+    )
     return int(_CACHE_OVERHEAD * FILE_PIXEL_BYTES * blocks.bands * scenes * height * width)
 
 

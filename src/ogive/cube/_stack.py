@@ -12,8 +12,8 @@ from odc.geo.geobox import GeoBox
 from xarray.backends.common import BackendArray
 from xarray.core import indexing
 
-from ..core._affine import joined
-from ..core._tokenize.bytecode import state
+from ..core._affine import compose_affine
+from ..core._tokenize.bytecode import object_state
 from ..scenes._remote.signing import Sign
 from . import quality
 from ._io import cache_policy
@@ -99,7 +99,9 @@ class SceneStack(BackendArray):
 
     def _bounding_window(self, selection: _Selection) -> GeoBox:
         y, x = int(selection.rows.min()), int(selection.columns.min())
-        corner = joined(self.geobox.affine, Affine.translation(x, y))  # several times faster than slicing the grid
+        corner = compose_affine(
+            self.geobox.affine, Affine.translation(x, y)
+        )  # several times faster than slicing the grid
         shape = int(selection.rows.max()) + 1 - y, int(selection.columns.max()) + 1 - x
         return GeoBox(shape, corner, self.geobox.crs)
 
@@ -111,15 +113,15 @@ class SceneStack(BackendArray):
         # The usual request is a full window of one scene, where a copy would take as long as the read.
         is_full = window.shape == (rows.size, columns.size)
         if is_full and times.size == bands.size == 1:
-            return self._window(self.scenes[times[0]], bands[0], window).reshape(shape)
+            return self.read_window(self.scenes[times[0]], bands[0], window).reshape(shape)
         out = np.empty((times.size, bands.size, rows.size, columns.size), self.dtype)
         for k, time in enumerate(times):
             for m, band in enumerate(bands):
-                values = self._window(self.scenes[time], band, window)
+                values = self.read_window(self.scenes[time], band, window)
                 out[k, m] = values if is_full else values[np.ix_(rows - rows.min(), columns - columns.min())]
         return out.reshape(shape)
 
-    def _window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
+    def read_window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
         """Read and decode one band of a scene, or its mask, on any window."""
         if self.kind == "mask":
             if scene.mask is None:
@@ -145,7 +147,7 @@ def prefetch(window: xr.Variable, margins: cache_policy.Margins = cache_policy.N
     margins : pairs of int
         Extent of the region beyond the window [px].
     """
-    lazy = state(window)["_data"]  # `.data` would read the pixels
+    lazy = object_state(window)["_data"]  # `.data` would read the pixels
     while hasattr(lazy, "array"):
         if isinstance(lazy, indexing.LazilyIndexedArray) and isinstance(lazy.array, SceneStack):
             with cache_policy.region_scope(margins):

@@ -6,7 +6,7 @@ import numpy as np
 import xarray as xr
 from xarray.core.indexing import LazilyIndexedArray
 
-from ..core._tokenize.bytecode import state
+from ..core._tokenize.bytecode import object_state
 from ._stack import Key, SceneStack, _Selection
 
 _PROBE_SCENES = 8
@@ -27,9 +27,9 @@ class _SomeScenes(SceneStack):
         return super()._select((positions if times.ndim else int(positions[0]), *key[1:]))
 
 
-def with_only(variable: xr.Variable, times: Collection[int]) -> xr.Variable:
+def restrict_scenes(variable: xr.Variable, times: Collection[int]) -> xr.Variable:
     """Return a cube's variable that can be read only at `times`, or the variable itself if that saves little."""
-    lazy = state(variable)["_data"]
+    lazy = object_state(variable)["_data"]
     if type(lazy) is not LazilyIndexedArray or type(lazy.array) is not SceneStack:
         return variable
     count = len(lazy.array.scenes)

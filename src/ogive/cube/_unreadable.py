@@ -11,7 +11,7 @@ from typing import Any
 import xarray as xr
 
 from ..core._inputs.urls import is_url
-from ..core._tokenize.bytecode import state
+from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
 from ._io.assets import Asset
 from ._io.read import is_missing, read
@@ -24,7 +24,7 @@ _reachable_cubes: set[tuple[str, str]] = set()
 """Cubes of which this process has read a scene, by the addresses of their first and last scenes."""
 
 
-def assert_reached(images: Any, error: ReadError) -> None:
+def assert_archive_reachable(images: Any, error: ReadError) -> None:
     """Raise if no scene of a cube can be read, so that an outage is not taken for one missing scene.
 
     Parameters
@@ -38,7 +38,7 @@ def assert_reached(images: Any, error: ReadError) -> None:
     ReadError
     """
     if not is_url(error.url):
-        files = scene_files(images) if is_missing(str(error), error.url) else []
+        files = list_local_files(images) if is_missing(str(error), error.url) else []
         if files and not any(Path(file).exists() for file in files):
             raise _unreachable_error(
                 error,
@@ -46,7 +46,7 @@ def assert_reached(images: Any, error: ReadError) -> None:
                 "mount the disk; for a cluster, put scenes into a folder that all workers share, or into a bucket",
             )
         return
-    stack = innermost(images)
+    stack = unwrap_lazy(images)
     if isinstance(stack, SceneStack) and not _any_other_is_readable(stack, error.scene):
         raise _unreachable_error(
             error,
@@ -73,27 +73,27 @@ def _any_other_is_readable(stack: SceneStack, unreadable_scene: str) -> bool:
     if cube_key not in _reachable_cubes:
         others = [scene for scene, asset in zip(stack.scenes, assets, strict=True) if asset.scene != unreadable_scene]
         sample = others[:: max(1, -(-len(others) // _PROBE_SCENES))]
-        if not any(can_be_read(stack, scene, scene.bands[0].asset) for scene in sample):
+        if not any(is_readable(stack, scene, scene.bands[0].asset) for scene in sample):
             return False
         _reachable_cubes.add(cube_key)
     return True
 
 
-def was_absent(error: str, url: str) -> bool:
+def is_absent_error(error: str, url: str) -> bool:
     """Check whether an error means that a file was missing or forbidden, as opposed to damaged.
 
     Examples
     --------
-    >>> was_absent("HTTP response code: 404", "https://x/a.tif"), was_absent("TIFFReadEncodedTile() failed", "s3://x/a")
+    >>> is_absent_error("HTTP response code: 404", "https://x/a.tif"), is_absent_error("TIFFReadEncodedTile() failed", "s3://x/a")
     (True, False)
     """
     return is_missing(error, url) or (is_url(url) and _ABSENT_PATTERN.search(error) is not None)
 
 
-def can_be_read(stack: SceneStack, scene: Scene, asset: Asset, *, whole: bool = True) -> bool:
-    """Try to read one pixel of a file; a transient ReadError is raised. `whole` as in `read`."""
+def is_readable(stack: SceneStack, scene: Scene, asset: Asset, *, allow_download: bool = True) -> bool:
+    """Try to read one pixel of a file; a transient ReadError is raised. `allow_download` as in `read`."""
     try:
-        read(stack.reader, asset, asset.geobox[:1, :1], "nearest", scene.sign, whole=whole)
+        read(stack.reader, asset, asset.geobox[:1, :1], "nearest", scene.sign, allow_download=allow_download)
     except ReadError as error:
         if not error.permanent:
             raise
@@ -101,24 +101,24 @@ def can_be_read(stack: SceneStack, scene: Scene, asset: Asset, *, whole: bool = 
     return True
 
 
-def scene_files(images: Any) -> list[str]:
+def list_local_files(images: Any) -> list[str]:
     """List the local files of a cube; none unless it is backed by a `SceneStack`.
 
     Parameters
     ----------
     images : xr.Variable, or its array in a Dask graph
     """
-    stack = innermost(images)
+    stack = unwrap_lazy(images)
     if not isinstance(stack, SceneStack):
         return []
     assets = [asset for scene in stack.scenes for asset in (*(band.asset for band in scene.bands), scene.mask)]
     return [asset.href for asset in assets if asset is not None and not is_url(asset.href)]
 
 
-def innermost(value: Any) -> Any:
+def unwrap_lazy(value: Any) -> Any:
     """Return the array inside xarray's lazy indexing wrappers."""
     # `.data` would read the pixels.
-    value = state(value)["_data"] if isinstance(value, xr.Variable) else value
+    value = object_state(value)["_data"] if isinstance(value, xr.Variable) else value
     while not isinstance(value, SceneStack) and hasattr(value, "array"):
         value = value.array
     return value

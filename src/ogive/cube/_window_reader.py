@@ -9,15 +9,15 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core._inputs.urls import is_url
-from ..core._runtime.unreadable import note
-from ..core._tokenize.bytecode import state
+from ..core._runtime.unreadable import record_unreadable
+from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
 from . import quality
 from ._io import cache_policy
 from ._io.cache_policy import Margins
 from ._stack import Scene, SceneStack, prefetch
-from ._subset import with_only
-from ._unreadable import assert_reached, innermost
+from ._subset import restrict_scenes
+from ._unreadable import assert_archive_reachable, unwrap_lazy
 
 Span = tuple[int, int]
 """First and last pixel (exclusive) along an axis."""
@@ -105,7 +105,7 @@ class Windows:
         image = np.asarray(self.image[(scene, ..., *inside)].values, np.float32)
         mask = np.asarray(self.mask[(scene, *inside)].values, np.uint8)
         # The caller may write into its window, so a cube in memory is copied.
-        if np.any(padding) or not isinstance(innermost(self.image), SceneStack):
+        if np.any(padding) or not isinstance(unwrap_lazy(self.image), SceneStack):
             image = np.pad(image, [(0, 0)] * (image.ndim - 2) + padding, constant_values=np.nan)
             mask = np.pad(mask, padding, constant_values=quality.NO_DATA)
         return np.ascontiguousarray(image), np.ascontiguousarray(mask)
@@ -138,7 +138,7 @@ def variables_of(source: Any) -> tuple[Any, ...]:
 
 def stack_behind(source: Any) -> SceneStack | None:
     """Return the files that a job's source reads its images from; None if it is in memory."""
-    stack = innermost(variables_of(source)[0])
+    stack = unwrap_lazy(variables_of(source)[0])
     return stack if isinstance(stack, SceneStack) else None
 
 
@@ -150,7 +150,7 @@ def is_remote(source: Any) -> bool:
 
 def restrict_to_scenes(source: Windows | xr.Variable, scenes: Collection[int]) -> Windows | xr.Variable:
     """Return a job's source in a form that is smaller to pickle, and can read only the scenes at these positions."""
-    variables = [with_only(variable, scenes) for variable in variables_of(source)]
+    variables = [restrict_scenes(variable, scenes) for variable in variables_of(source)]
     return Windows(*variables) if isinstance(source, Windows) else variables[0]
 
 
@@ -179,8 +179,8 @@ def read_window(
             if unreadable == "fail" or not error.permanent:
                 raise
             if isinstance(source, Windows):
-                assert_reached(source.image, error)
-            note(error)
+                assert_archive_reachable(source.image, error)
+            record_unreadable(error)
             return None
 
 
@@ -196,7 +196,7 @@ def _region_margins(blocks: Blocks, y: int, x: int) -> Margins:
 
 def _selected_scenes(variable: xr.Variable) -> list[Scene] | None:
     """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
-    lazy = state(variable)["_data"]  # `.data` would read the pixels
+    lazy = object_state(variable)["_data"]  # `.data` would read the pixels
     while not isinstance(getattr(lazy, "array", None), SceneStack):
         if not hasattr(lazy, "array"):
             return None

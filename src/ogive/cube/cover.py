@@ -18,7 +18,7 @@ from odc.geo.geom import BoundingBox
 from shapely.geometry.base import BaseGeometry
 
 from ..core._files import expand_home
-from ..core._runtime.unreadable import note
+from ..core._runtime.unreadable import record_unreadable
 from ..errors import ParameterError, ReadError, SearchError
 from ..scenes import sensors
 from ..scenes._remote.signing import Sign
@@ -108,7 +108,7 @@ def _read_fractions(
     except ReadError as error:
         if not error.permanent:
             raise
-        note(error)
+        record_unreadable(error)
         return dict.fromkeys(SHARES, math.nan)
     return shares(bits)
 

@@ -28,7 +28,7 @@ from ..core._datasets import standard_input
 from ..core._files import expand_home
 from ..errors import MaskError, ParameterError
 from ..scenes.aoi import resolve_aoi
-from ._clip import elevations, outlines_near, select_near
+from ._clip import outlines_near, resample_elevations, select_near
 
 log = logging.getLogger("ogive")
 
@@ -280,7 +280,9 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
         raise MaskError(str(dem), rule="must be a raster file", value=error, fix="use GeoTIFF") from error
     if heights.odc.crs is None:
         raise MaskError("dem", rule="has no coordinate system", fix="dem.rio.write_crs('EPSG:...')")
-    up, right = np.gradient(elevations(heights.squeeze(drop=True), geobox), geobox.resolution.y, geobox.resolution.x)
+    up, right = np.gradient(
+        resample_elevations(heights.squeeze(drop=True), geobox), geobox.resolution.y, geobox.resolution.x
+    )
     # A metre of height over a unit of the map; the same matrix that makes steps shorter makes slopes steeper.
     rise = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), right, up)
     steepness = np.degrees(np.arctan(np.hypot(*rise))).astype(np.float32)

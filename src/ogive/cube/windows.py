@@ -28,8 +28,8 @@ from ..core._velocity.median_map import time_dimension
 from ..core.blocks import BlockCost, BlockJob, JobContext, pick
 from ..errors import ParameterError
 from . import quality
-from ._overlap import overlapped
-from ._unreadable import innermost
+from ._overlap import split_with_halo
+from ._unreadable import unwrap_lazy
 from ._window_reader import Blocks
 
 __all__ = ["map_windows"]
@@ -312,7 +312,7 @@ def _parse_outputs(
 
 
 def _is_lazily_indexed(variable: xr.Variable) -> bool:
-    return variable.chunks is None and not isinstance(innermost(variable), np.ndarray)
+    return variable.chunks is None and not isinstance(unwrap_lazy(variable), np.ndarray)
 
 
 def _window_dtype(name: str, dtype: np.dtype[Any]) -> np.dtype[Any]:
@@ -349,7 +349,7 @@ def _overlap(name: str, variable: xr.Variable, blocks: Blocks, time: str | None)
         # Without a name, Dask would hash all pixels.
         values = da.from_array(values, (*leading, *blocks.chunks[1:]), name=f"scenes-{uuid4().hex}")
     values = _convert(name, variable, values)
-    return overlapped(values, blocks.chunks[1:], blocks.halo, _outside_value(name, values.dtype), leading=leading)
+    return split_with_halo(values, blocks.chunks[1:], blocks.halo, _outside_value(name, values.dtype), leading=leading)
 
 
 def _check_names(results: Any, dtypes: Mapping[str, Any], function: WindowFunction) -> None:

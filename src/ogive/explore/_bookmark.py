@@ -5,7 +5,7 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import ParameterError
 
 _CHOICES = ("store", "layer", "minus", "scale", "what")
@@ -35,7 +35,7 @@ def restore(look: Any, fields: Mapping[str, str]) -> None:
     ParameterError
         A field cannot be read, or names what is not offered.
     """
-    with understood("address", ParameterError):
+    with wrap_parse_errors("address", ParameterError):
         for name in filter(fields.__contains__, _CHOICES):
             control = getattr(look, name)
             if fields[name] not in control.options:

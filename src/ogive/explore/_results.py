@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from ..core._inputs.text import decoded
-from ..core._inputs.untrusted import understood
+from ..core._inputs.text import decode_text
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import ParameterError
 from ..run import MATCHES, SERIES, VELOCITY
 from ..run.config import RunConfig, checked
@@ -42,8 +42,8 @@ def config_in(folder: Path) -> RunConfig:
         fix = "name the folder that the run wrote"
         raise ParameterError("results", rule=f"must be a folder with {_SETTINGS}", value=str(folder), fix=fix)
     path = folder / _SETTINGS
-    with understood(str(path), ParameterError):
-        return checked({**json.loads(decoded(path.read_bytes(), str(path))), "output": str(folder)}, str(path))
+    with wrap_parse_errors(str(path), ParameterError):
+        return checked({**json.loads(decode_text(path.read_bytes(), str(path))), "output": str(folder)}, str(path))
 
 
 def outlines_of(config: RunConfig) -> str | None:

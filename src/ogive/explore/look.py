@@ -23,8 +23,8 @@ from matplotlib.figure import Figure
 
 from .. import flags, validate
 from ..core import grid
-from ..core._affine import placed
-from ..core._dates import stamp
+from ..core._affine import apply_affine
+from ..core._dates import parse_timestamp
 from ..core._velocity.median_map import locate, map_at
 from ..errors import OgiveError, ParameterError
 from ..products.flowline import flowline
@@ -324,7 +324,7 @@ class Look:
                 # Not the fastest cell, which may be an outlier.
                 distance = abs(shown.values - np.nanpercentile(shown.values, 95))
                 row, column = divmod(int(np.nanargmin(distance)), distance.shape[1])
-                self.session.point = placed(shown.geobox.affine, column + 0.5, row + 0.5)
+                self.session.point = apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
 
     @guarded
     def open_report(self) -> None:
@@ -347,7 +347,7 @@ class Look:
         """A date was typed: show the time next to it."""
         if self.source is None or not self.date.value.strip():
             return
-        day = stamp(self.date.value, "date")
+        day = parse_timestamp(self.date.value, "date")
         with self._silently():
             self.time.value = self.play.value = self.source.order.tolist().index(self.source.nearest(day))
         self._other_time()

@@ -12,7 +12,7 @@ import ipywidgets
 
 from .. import run as runs
 from ..core._files import write_file
-from ..core._inputs.untrusted import without_secrets
+from ..core._inputs.urls import strip_secrets
 from ..core._storage import status
 from ..errors import CancelledError, ParameterError
 from ..run.result import CHECK, FAILED_CHECK
@@ -198,7 +198,7 @@ class Running:
         return config
 
     def _show_file(self, _: Any = None) -> None:
-        text = html.escape(without_secrets(dump(self.session.config)))
+        text = html.escape(strip_secrets(dump(self.session.config)))
         self.file.value = f"<details><summary>The run file of this session</summary><pre>{text}</pre></details>"
 
     def _busy(self, on: bool) -> None:
@@ -220,7 +220,7 @@ class _Progress:
         if count is not None:
             # Not before: a folder that holds another run is refused, and keeps its run file.
             output = Path(store).parent
-            write_file(output.parent / f"{output.name}.yaml", without_secrets(dump(self.config)))
+            write_file(output.parent / f"{output.name}.yaml", strip_secrets(dump(self.config)))
             self.store, self.began, self.first, self.failed = store, time.monotonic(), count["done"], 0
             step.bar.max, step.bar.value = count["blocks"], count["done"]
             step.notice.clear()

@@ -14,7 +14,7 @@ import xarray as xr
 
 from .. import areas
 from ..core._files import write_file
-from ..core._inputs.untrusted import without_secrets
+from ..core._inputs.urls import strip_secrets
 from ..errors import ParameterError
 from ..products import export
 from ..run._sections import AreasSection, ChangeSection
@@ -227,7 +227,7 @@ class TakeAway:
         config, regions = self.session.config, self._chosen_regions()
         if regions is not None:
             config = config.model_copy(update={"areas": regions.areas, "change": regions.change})
-        self._write(path, without_secrets(dump(config)))
+        self._write(path, strip_secrets(dump(config)))
 
     def _script(self, path: Path) -> None:
         config, stores = self.session.config, {n: str(p) for n, p in self.session.stores.items()}

@@ -10,7 +10,7 @@ import pandas as pd
 from shapely.geometry import Point, mapping, shape
 
 from ..errors import SearchError
-from ..scenes._antimeridian import joined
+from ..scenes._antimeridian import join_at_antimeridian
 from ..scenes.aoi import read_aoi, resolve_aoi
 from ..scenes.gazetteer import doubt
 from ..scenes.pathrow import query_pathrow
@@ -206,7 +206,7 @@ def _told(area: Any, scenes: pd.DataFrame) -> str:
         f"<tr><td>{names[sensor]}</td><td><b>{name}</b></td><td>{inside:.0f} km</td></tr>"
         for sensor, name, inside in zip(scenes["sensor"], scenes["name"], scenes["inside"], strict=True)
     )
-    west, south, east, north = joined(area).bounds
+    west, south, east, north = join_at_antimeridian(area).bounds
     return (
         f"<p><b>{_size(area)}</b>, {west:.3f} … {east:.3f} °E, {south:.3f} … {north:.3f} °N</p>"
         "<table class='ogive-table'><tr><th>Shown by</th><th></th><th>to its edge</th></tr>" + rows + "</table>"

@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid, provenance
-from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, RATE, of_map
+from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, RATE, map_attributes
 from ._itslive import token_date
 
 MAPS = ("vx", "vy", "v")
@@ -56,10 +56,10 @@ def assemble(
         flag = flag + (valid & (maps["interp_mask"] == 1)) * np.uint16(flags.INTERPOLATED)
     if "v" not in maps:
         maps["v"] = (maps["vx"] ** 2 + maps["vy"] ** 2) ** 0.5
-    data: dict[str, Any] = {n: (axes, maps[n].data.astype(np.float32), of_map(n)) for n in MAPS if n in maps}
+    data: dict[str, Any] = {n: (axes, maps[n].data.astype(np.float32), map_attributes(n)) for n in MAPS if n in maps}
     data |= {n: (axes, maps[n].data.astype(np.float32), {**RATE, **_named(n)}) for n in ERRORS if n in maps}
     data |= {n: (axes, maps[n].data.astype(np.float32), {**RATE, "long_name": RADAR[n]}) for n in RADAR if n in maps}
-    data |= {n: (axes, maps[n].data, of_map(n)) for n in INTEGERS if n in maps}
+    data |= {n: (axes, maps[n].data, map_attributes(n)) for n in INTEGERS if n in maps}
     data["flag"] = (axes, flag.data, {**flags.attributes(), "grid_mapping": "mapping"})
     # 2. What each pair has one of.
     pairs = _ordered(dict(pairs))

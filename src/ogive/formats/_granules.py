@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from ..core._dates import stamp
+from ..core._dates import parse_timestamp
 from ..errors import StoreError
 from ._assembly import INTEGERS, MAPS, RADAR, assemble
 from ._grids import Sheet, common_projection, on_grid, projection_of, stacked
@@ -51,7 +51,7 @@ def _pair(raw: xr.Dataset, path: str, readings: dict[str, Reading]) -> dict[str,
         date = info.get(f"acquisition_date_img{k}", info.get(f"aquisition_date_img{k}"))  # version 1 spells it so
         if date is None:
             raise StoreError(path, rule=f"has no acquisition date of image {k}", value=sorted(info)[:12])
-        out[f"acquisition_date_img{k}"] = pd.Timestamp(stamp(date, f"{path}, date of image {k}", StoreError))
+        out[f"acquisition_date_img{k}"] = pd.Timestamp(parse_timestamp(date, f"{path}, date of image {k}", StoreError))
         for kind in ("mission", "satellite", "sensor"):
             out[f"{kind}_img{k}"] = info.get(f"{kind}_img{k}", "")
         name = re.sub(r"_G\d{4}V\d\d_P\d+$", "", parts[k - 1]) if len(parts) == 2 else ""

@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
-from ..core._chunks import side_of_blocks
+from ..core._chunks import max_block_side
 from ..errors import GridError
 from ._crs import find_mapping, is_in_kilometres, read_crs, recorded_code
 from ._readings import Reading
@@ -134,7 +134,7 @@ def blocks(vx: xr.DataArray) -> dict[str, int]:
     unit = {d: min(int(native.get(d, 1)), vx.sizes[d]) for d in ("y", "x")}
     if 4 * pairs * unit["y"] * unit["x"] > _UNIT_BYTES:
         unit = {"y": 1, "x": 1}
-    side = side_of_blocks(pairs, _BLOCK_BYTES) if pairs else 1
+    side = max_block_side(pairs, _BLOCK_BYTES) if pairs else 1
     return {**dict.fromkeys(others, -1), **{d: min(max(side // n, 1) * n, vx.sizes[d]) for d, n in unit.items()}}
 
 

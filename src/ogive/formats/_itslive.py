@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid
-from ..core._attrs import labelled
+from ..core._attrs import with_attrs
 from ..core._crs import get_transformer
 from ..errors import ParameterError
 
@@ -147,7 +147,7 @@ def _maps(velocity: xr.Dataset) -> dict[str, xr.DataArray]:
     if "interp_mask" in velocity:
         maps["interp_mask"] = velocity["interp_mask"].where(velocity["interp_mask"] == 1, 0).astype(np.uint8)
     plain = {name: array.drop_vars(list(array.coords)).drop_encoding() for name, array in maps.items()}
-    return {name: labelled(array.transpose("mid_date", "y", "x"), _attrs(name)) for name, array in plain.items()}
+    return {name: with_attrs(array.transpose("mid_date", "y", "x"), _attrs(name)) for name, array in plain.items()}
 
 
 def _attrs(name: str) -> dict[str, Any]:

@@ -7,7 +7,8 @@ from typing import Any
 import xarray as xr
 
 from ..core._files import expand_home
-from ..core._inputs.untrusted import understood, without_secrets
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import strip_secrets
 from ..errors import StoreError
 from . import _ticoi_files
 from ._cf import name_axes, read_component
@@ -43,7 +44,7 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) ->
     ParameterError
         An argument that is not needed, or cannot be understood.
     """
-    with understood(without_secrets(str(path))[:200], StoreError):
+    with wrap_parse_errors(strip_secrets(str(path))[:200], StoreError):
         paths = [expand_home(str(p)) for p in (path if isinstance(path, list | tuple) else [path])]
         if not paths:
             raise StoreError("paths", rule="needs at least one file", value=0)

@@ -15,8 +15,8 @@ from ..core import grid
 from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
 from ..core._datasets.axes import name_mapping
+from ..core._datasets.variables import CELL_VARIABLE_PATTERN, restore_labels
 from ..core._datasets.variables import LABELS as LABELS
-from ..core._datasets.variables import OF_CELLS, restore_labels
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
 from ..core._tables.units import factor_of, per_year, unit_of
@@ -198,7 +198,12 @@ def _with_axis(out: xr.Dataset, axis: str) -> xr.Dataset:
     if axis in ("y", "x"):
         names = _maps(out)
     else:
-        names = {n for n in out.variables if not OF_CELLS.fullmatch(str(n))} - {"y", "x", "mapping", "reference_date"}
+        names = {n for n in out.variables if not CELL_VARIABLE_PATTERN.fullmatch(str(n))} - {
+            "y",
+            "x",
+            "mapping",
+            "reference_date",
+        }
     wider = {n: out[n].variable.set_dims([axis, *out[n].dims]) for n in names if axis not in out[n].dims}
     return (
         out.drop_vars(axis)
@@ -211,7 +216,7 @@ def _in_metres_a_year(array: xr.DataArray, path: str, given: Given, default: str
     """A variable with its velocities in the unit, and along the axis, of ogive; others as they are."""
     name = str(array.name)
     if _RATE.fullmatch(name):
-        factor = factor_of(array.attrs, f"{path}: {name}", given=given.units, default=default)
+        factor = factor_of(array.attrs, f"{path}: {name}", override=given.units, default=default)
     else:
         factor = per_year(unit_of(array.attrs)) or 1.0
     if given.vy_down and name.startswith("vy") and "error" not in name:

@@ -31,7 +31,7 @@ def open_point(name: str, given: Given = NOTHING) -> xr.Dataset:
     missing = [c for c in _NEEDED if c not in table.names]
     if missing:
         rule = f"is no point table of ITS_LIVE: columns {missing} are missing"
-        raise StoreError(name, rule=rule, value=listed(table.written), fix=f"understood are {UNDERSTOOD}")
+        raise StoreError(name, rule=rule, value=listed(table.raw_headings), fix=f"understood are {UNDERSTOOD}")
     table.drop_remarks(["lon", "lat"], ["mid_date"])
     places = pd.DataFrame(
         {"lon": table.numbers("lon", "degree"), "lat": table.numbers("lat", "degree"), "epsg": table.numbers("epsg")}

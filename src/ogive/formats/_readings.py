@@ -13,9 +13,9 @@ import xarray as xr
 import zarr
 from numpy.typing import NDArray
 
-from ..core._dates import stamps
-from ..core._inputs.untrusted import assert_codecs, assert_image, without_secrets
-from ..core._inputs.urls import is_url
+from ..core._dates import parse_timestamps
+from ..core._inputs.untrusted import assert_codecs, assert_image
+from ..core._inputs.urls import is_url, strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._storage.objects import Bucket
 from ..core._tables.units import factor_of
@@ -84,7 +84,7 @@ def periods(dates: Any, count: int) -> NDArray[np.datetime64]:
         ...
     ogive.errors.ParameterError: dates: may be 2018-03-04 or 2018-04-03 (found '04/03/2018'). Fix: write year, ...
     """
-    flat = stamps(dates, "dates")
+    flat = parse_timestamps(dates, "dates")
     shown = np.datetime_as_string(flat[:4], "auto").tolist()
     if len(flat) != 2 * count:
         rule = f"must be two dates for each map, and there are {count}"
@@ -151,7 +151,7 @@ def reading_of(
         The unit where the file has none.
     """
     attrs = variable.attrs if attrs is None else attrs
-    factor = factor_of(attrs, f"{path}: {name}", given=given.units, default=default)
+    factor = factor_of(attrs, f"{path}: {name}", override=given.units, default=default)
     down = given.vy_down and name.startswith("vy") and "error" not in name
     tags = (variable.encoding.get(key) for key in ("_FillValue", "missing_value"))
     tagged = any(tag is not None and bool(np.all(np.isfinite(tag))) for tag in tags)
@@ -195,9 +195,9 @@ def open_geotiff(path: str) -> xr.Dataset:
         assert_image(path)
         bands = rioxarray.open_rasterio(path, masked=True, band_as_variable=True, cache=False)
     except rasterio.errors.RasterioIOError as error:
-        shown = without_secrets(path)
+        shown = strip_secrets(path)
         if not is_url(path) and not Path(path).exists():
             raise StoreError(shown, rule="does not exist", fix="choose another path") from error
-        raise StoreError(shown, rule=f"cannot be read as GeoTIFF: {without_secrets(str(error))}") from error
+        raise StoreError(shown, rule=f"cannot be read as GeoTIFF: {strip_secrets(str(error))}") from error
     assert isinstance(bands, xr.Dataset)
     return bands

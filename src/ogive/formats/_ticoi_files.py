@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid, provenance
-from ..core._attrs import RATE, TIME, labelled, of_map
+from ..core._attrs import RATE, TIME, map_attributes, with_attrs
 from ..core._tables.units import metres_in, unit_of
 from ._assembly import attributes, microseconds
 from ._grids import on_grid
@@ -62,7 +62,7 @@ def open_velocity(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
             "long_name": "weight of the pairs, mean of both components",
         }
         count = (maps.pop("cx") + maps.pop("cy")) / 2
-        maps["count"] = labelled(count.where(maps["vx"].notnull()), attributes)
+        maps["count"] = with_attrs(count.where(maps["vx"].notnull()), attributes)
     return _series(maps, np.stack([start, end], 1), box, layout="TICOI series", path=name)
 
 
@@ -83,7 +83,7 @@ def open_displacement(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
     plain = xr.decode_cf(raw[["dx", "dy"]].drop_vars([dim, "y", "x"], errors="ignore"))
     moved = []
     for component, array in _lazy(plain, dim).items():
-        factor = metres_in(plain[component].attrs, f"{name}: {component}", given=given.units, default="m")
+        factor = metres_in(plain[component].attrs, f"{name}: {component}", override=given.units, default="m")
         down = given.vy_down and component == "dy"
         moved.append(Reading(-factor if down else factor, tagged=False).lazily(array))
     series = xr.apply_ufunc(
@@ -164,9 +164,9 @@ def _series(maps: dict[str, xr.DataArray], bounds: NDArray[Any], box: GeoBox, **
         "dx": {"units": "metre", "long_name": "displacement along x since reference_date", "grid_mapping": "mapping"},
         "dy": {"units": "metre", "long_name": "displacement along y since reference_date", "grid_mapping": "mapping"},
     }
-    others |= {name: of_map(name) for name in ("vx", "vy", "v")}
+    others |= {name: map_attributes(name) for name in ("vx", "vy", "v")}
     others |= {f"{name}_error": {**RATE, "long_name": f"error of {name}, 1 sigma"} for name in ("vx", "vy")}
-    out = xr.Dataset({name: labelled(array, others[name]) for name, array in maps.items()})
+    out = xr.Dataset({name: with_attrs(array, others[name]) for name, array in maps.items()})
     middle = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
     out = out.assign_coords(
         time=("time", middle, {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}),

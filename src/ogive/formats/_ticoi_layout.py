@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid
-from ..core._attrs import PAIR_ATTRIBUTES, TIME, UTC, of_map
+from ..core._attrs import PAIR_ATTRIBUTES, TIME, UTC, map_attributes
 from ..errors import ParameterError
 from ._itslive import DAYS
 
@@ -63,7 +63,7 @@ def layout(dataset: xr.Dataset, author: str) -> tuple[xr.Dataset, dict[str, dict
     for name in ("vx", "vy", *_ERRORS):
         variable = rates[name].variable.transpose(dim, ...).astype(np.float32)
         dims = ("mid_date", *map(str, variable.dims[1:]))
-        data = xr.Variable(dims, variable.data, of_map(NAMES.get(name, name)))
+        data = xr.Variable(dims, variable.data, map_attributes(NAMES.get(name, name)))
         data.attrs.pop("description", None)  # how errors were made may have changed since
         out[name] = data.chunk({d: blocks[d] for d in dims}) if data.ndim == 3 else data
     # 3. What each pair or window has one of.

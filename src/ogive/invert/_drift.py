@@ -41,8 +41,8 @@ DRIFT_VARIABLES = {
         "meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component"
     )
 }
-"""The variable that `add_drift_error` adds; 0 without a series. Errors include it, multiplied by `remains` of their
-window."""
+"""The variable that `add_drift_error` adds; 0 without a series. Errors include it, multiplied by `drift_fraction` of
+their window."""
 _JULIAN_YEAR_DAYS = 365.25
 
 
@@ -128,12 +128,12 @@ def _stagnation(along: Float, valid: NDArray[np.bool_]) -> Float:
     return np.asarray(np.interp(ratio, STAGNANT_RATIOS, (1.0, 0.0)) * np.interp(mean, STAGNANT_SPEEDS_M_YR, (1.0, 0.0)))
 
 
-def remains(days: Float) -> Float:
+def drift_fraction(days: Float) -> Float:
     """Return the fraction of an annual drift that is left in a mean over `days`.
 
     Examples
     --------
-    >>> remains(np.array([0.0, 182.625, 365.25])).round(3).tolist()
+    >>> drift_fraction(np.array([0.0, 182.625, 365.25])).round(3).tolist()
     [1.0, 0.637, 0.0]
     """
     return np.abs(np.sinc(days / _JULIAN_YEAR_DAYS))
@@ -150,9 +150,9 @@ def _widen_errors(out: Outputs, edges: Float, drifts: Float) -> Outputs:
     """Add the drift to the errors of the velocities, and to those of displacement and season if present."""
     days, elapsed_days = edges[:, 1] - edges[:, 0], edges[:, 1] - edges[0, 0]
     drift_errors = {
-        "vx_error": remains(days)[:, None] * drifts,
-        "vy_error": remains(days)[:, None] * drifts,
-        "d_error": (remains(elapsed_days) * np.abs(elapsed_days) / YEAR_DAYS)[:, None] * drifts,
+        "vx_error": drift_fraction(days)[:, None] * drifts,
+        "vy_error": drift_fraction(days)[:, None] * drifts,
+        "d_error": (drift_fraction(elapsed_days) * np.abs(elapsed_days) / YEAR_DAYS)[:, None] * drifts,
         "v_amp_error": drifts,
     }
     for name, shared in drift_errors.items():

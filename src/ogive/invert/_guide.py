@@ -33,7 +33,7 @@ PHASE_SLOPE_RAD = 0.05
 _SEASON_VARIABLES = ("v_amp", "v_phase", "v_amp_error")
 
 
-def guided(guide: xr.Dataset, velocity: xr.Dataset) -> list[xr.DataArray]:
+def read_guide(guide: xr.Dataset, velocity: xr.Dataset) -> list[xr.DataArray]:
     """Return `smoothness` and `timing` of a guide series, (y, x) each; lazy if the velocity is.
 
     Raises

@@ -15,7 +15,7 @@ from ..clean._correlation import correlation_attributes
 from ..clean._smoothing import add_smoothing_error
 from ..core import grid
 from ..core._attrs import TIME
-from ..core._chunks import few_cells
+from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
@@ -23,11 +23,11 @@ from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
-from ._guide import guided
+from ._guide import read_guide
 from ._observations import Method, Observations, Screening
-from ._pairs import by_pixel, days_of, error_of, operands, pairs_of
+from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error, to_epoch_days
 from ._robust_fit.pixel import ENOUGH
-from ._screen import drop_outlasted
+from ._screen import drop_decorrelated
 from ._windows import windows
 from .adaptive import ADAPTIVE
 from .annual import ANNUAL
@@ -113,24 +113,26 @@ def invert(
         raise ParameterError("screening", rule='must be a Screening, "default" or None', value=screening)
     if guide is not None and not estimator.guided:
         raise ParameterError("guide", rule=f"method {method!r} takes none", fix="use method 'adaptive'")
-    pairs, t1, t2 = pairs_of(velocity)
+    pairs, t1, t2 = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])
     every = estimator.every if every is None else every
     bounds = windows(t1, t2, every=every, length=length, start=start, end=end)
     # Raw matches and older stores lack it.
     velocity = add_smoothing_error(velocity)
-    arrays = [velocity[name] for name in ("vx", "vy")] + [error_of(velocity, name) for name in ("vx_error", "vy_error")]
+    arrays = [velocity[name] for name in ("vx", "vy")] + [
+        read_total_error(velocity, name) for name in ("vx_error", "vy_error")
+    ]
     arrays = [a.transpose("mid_date", ...) for a in arrays]
     lazy = any(a.chunks is not None for a in arrays[:2])
     baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
     if baselines is not None:
         arrays.append(velocity["flag"].transpose(*arrays[0].dims))
     if guide is not None:
-        arrays += guided(guide, velocity)
-    if smoothing := _smoothing.smoothing_of(velocity):
+        arrays += read_guide(guide, velocity)
+    if smoothing := _smoothing.read_smoothing(velocity):
         arrays += smoothing
         estimator = replace(estimator, variables={**estimator.variables, **_smoothing.VARIABLES})
-    job = InversionJob(InversionSetup(estimator, pairs, days_of(bounds), options, screening), baselines)
+    job = InversionJob(InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening), baselines)
     data: dict[str, Any] = _map_blocks(job, arrays) if lazy else job(*(array.values for array in arrays))
     spatial = ("y", "x")
     centre = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
@@ -233,16 +235,16 @@ def _block(
     """Compute all variables of one block from (N, y, x) velocities and their errors.
 
     `optional` holds their flags if there are `baselines`, then (y, x) kappa and season if there is a guide, then the
-    four arrays of `smoothing_of` if the pairs have them. Pickled tasks of earlier releases call this function, with a
+    four arrays of `read_smoothing` if the pairs have them. Pickled tasks of earlier releases call this function, with a
     plain tuple for the `InversionSetup`.
     """
     method, pairs, edges, options, screening = InversionSetup(*fixed)
     height, width = vx.shape[1:]
     maps = optional if baselines is None else optional[1:]
-    maps, smoothing = (maps[:-4], [by_pixel(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
+    maps, smoothing = (maps[:-4], [flatten_pixels(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
-    velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
-    dropped = np.zeros(0, np.bool_) if baselines is None else drop_outlasted(velocities, optional[0], baselines)
+    velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
+    dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, optional[0], baselines)
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
     observations = Observations(**velocities, **pairs, **guide)
@@ -293,11 +295,11 @@ def memory(fixed: tuple[Any, ...], read: int) -> int:
 def _map_blocks(job: InversionJob, arrays: list[xr.DataArray]) -> dict[str, da.Array]:
     """Apply the job lazily: one task for each tile of cells, then a cheap task per variable that picks its array."""
     input_chunks = arrays[0].variable.chunksizes or arrays[1].variable.chunksizes
-    chunks = few_cells({dim: input_chunks[dim] for dim in ("y", "x")}, len(arrays[0]))
+    chunks = split_spatial_chunks({dim: input_chunks[dim] for dim in ("y", "x")}, len(arrays[0]))
     blocks = da.blockwise(
         replace(job, block_cells=max(chunks["y"]) * max(chunks["x"])),
         "yx",
-        *operands(arrays, chunks),
+        *make_operands(arrays, chunks),
         token="invert",
         dtype=object,
         concatenate=True,

@@ -9,7 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import provenance
-from ..core._dates import stamps
+from ..core._dates import parse_timestamps
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ._observations import Observations
@@ -23,7 +23,7 @@ _SAME_IMAGE_INTERVAL = np.timedelta64(120, "s")
 _OPEN_FIX = "open it with ogive.open_velocity"
 
 
-def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime64], NDArray[np.datetime64]]:
+def read_pair_fields(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime64], NDArray[np.datetime64]]:
     """Return the per-pair fields of `Observations`, and the dates of both images.
 
     Raises
@@ -46,8 +46,8 @@ def pairs_of(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime6
         velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, "")
     )
     fields = {
-        "t1": days_of(t1),
-        "t2": days_of(t2),
+        "t1": to_epoch_days(t1),
+        "t2": to_epoch_days(t2),
         "image1": image1,
         "image2": image2,
         "group": group,
@@ -93,7 +93,7 @@ def _read_dates(velocity: xr.Dataset, name: str) -> NDArray[np.datetime64]:
     if values.dtype.kind not in "MOSTU" or pd.isna(values).any():
         reason = "a date is missing" if values.dtype.kind in "MOSTU" else "numbers are not dates"
         raise ParameterError(name, rule=f"must be dates of all pairs: {reason}", value=f"dtype {values.dtype}", fix=fix)
-    return stamps(values, name)
+    return parse_timestamps(values, name)
 
 
 def _read_satellites(velocity: xr.Dataset, k: int, n_pairs: int) -> NDArray[np.str_]:
@@ -133,18 +133,18 @@ def _factorize(names: NDArray[np.str_]) -> tuple[NDArray[np.int64], tuple[str, .
     return codes.astype(np.int64), tuple(map(str, unique_names))
 
 
-def days_of(dates: NDArray[np.datetime64]) -> NDArray[np.float64]:
+def to_epoch_days(dates: NDArray[np.datetime64]) -> NDArray[np.float64]:
     """Convert dates to days since 1970-01-01."""
     days: NDArray[np.float64] = (dates - np.datetime64("1970-01-01", "ns")) / np.timedelta64(86400 * 10**9, "ns")
     return days
 
 
-def by_pixel(values: NDArray[Any]) -> NDArray[np.float32]:
+def flatten_pixels(values: NDArray[Any]) -> NDArray[np.float32]:
     """Reshape the values (N, y, x) of a block to (N, P)."""
     return np.ascontiguousarray(values, np.float32).reshape(len(values), -1)
 
 
-def operands(arrays: list[xr.DataArray], chunks: Mapping[Any, Any]) -> list[Any]:
+def make_operands(arrays: list[xr.DataArray], chunks: Mapping[Any, Any]) -> list[Any]:
     """Return arrays and their dimensions for `dask.array.blockwise`, in blocks that hold all pairs of their cells."""
     arguments: list[Any] = []
     for array in arrays:
@@ -153,6 +153,6 @@ def operands(arrays: list[xr.DataArray], chunks: Mapping[Any, Any]) -> list[Any]
     return arguments
 
 
-def error_of(velocity: xr.Dataset, name: str) -> xr.DataArray:
+def read_total_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
     """Return `total_error` by the name of the error, "vx_error" or "vy_error"."""
     return total_error(velocity, name.removesuffix("_error"))

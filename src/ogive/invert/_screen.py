@@ -10,11 +10,11 @@ from numpy.typing import NDArray
 
 from ..clean._smoothing import add_smoothing_error
 from ..core._datasets import standard_input
-from ..core._velocity.baselines import Baselines, baselines_of, outlasted
+from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..errors import ParameterError
 from ._observations import Observations, Screening
-from ._pairs import by_pixel, error_of, operands, pairs_of
-from ._smoothing import smoothing_of, without_smoothing
+from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error
+from ._smoothing import read_smoothing, without_smoothing
 from ._water import find_water
 from .screening import LONG_BASELINE, MEANINGS, RANDOM_MATCH, check_groups, rules_of, screen_pixels
 
@@ -52,7 +52,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
     """
     if not isinstance(screening, Screening):
         raise ParameterError("screening", rule="must be a Screening", value=screening)
-    pairs, _, _ = pairs_of(velocity)
+    pairs, _, _ = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])
     measured = [velocity["vx"], velocity["vy"], *_weighting_errors(velocity)]
     arrays = [array.transpose("mid_date", ...) for array in measured]
@@ -68,7 +68,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
         data = da.blockwise(
             _block,
             ("mid_date", "y", "x"),
-            *operands(arrays, chunks),
+            *make_operands(arrays, chunks),
             fixed=fixed,
             dtype=np.uint8,
             concatenate=True,
@@ -87,8 +87,8 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
 def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
     """Return the errors of vx and vy by which an inversion weights pairs: all parts but the chip's smoothing."""
     velocity = add_smoothing_error(velocity)
-    errors = [error_of(velocity, name) for name in ("vx_error", "vy_error")]
-    for k, part in enumerate(smoothing_of(velocity)[:2]):
+    errors = [read_total_error(velocity, name) for name in ("vx_error", "vy_error")]
+    for k, part in enumerate(read_smoothing(velocity)[:2]):
         total, part = errors[k].astype(np.float32), part.astype(np.float32)
         errors[k] = xr.apply_ufunc(without_smoothing, total, part, dask="parallelized", output_dtypes=[np.float32])
     return errors
@@ -99,8 +99,8 @@ def _block(
 ) -> NDArray[np.uint8]:
     """Return the reasons (N, y, x) of one block. With `flag`, pairs of decorrelated baselines are marked too."""
     pairs, screening, baselines = fixed
-    velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(by_pixel, (vx, vy, ex, ey)), strict=True))
-    dropped = drop_outlasted(velocities, flag[0], baselines) if flag else False
+    velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
+    dropped = drop_decorrelated(velocities, flag[0], baselines) if flag else False
     observations = Observations(**velocities, **pairs)
     on_water = find_water(observations, screening).pairs
     reasons = find_reasons(replace(observations, vx=np.where(on_water, np.float32(np.nan), observations.vx)), screening)
@@ -109,10 +109,10 @@ def _block(
     return reasons.reshape(vx.shape)
 
 
-def drop_outlasted(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
+def drop_decorrelated(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
     """Mask in `velocities["vx"]` (N, P) the baselines over which the surface decorrelates; return the mask."""
     vx, vy = velocities["vx"], velocities["vy"]
-    dropped = outlasted(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
+    dropped = find_decorrelated(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
     if dropped.any():
         velocities["vx"] = np.where(dropped, np.float32(np.nan), vx)
     return dropped

@@ -26,7 +26,7 @@ _MIN_NOISE_FRACTION = 0.01
 """Fraction of a vector's variance that is always left as noise, in case a user has replaced the total error."""
 
 
-def smoothing_of(velocity: xr.Dataset) -> list[xr.DataArray]:
+def read_smoothing(velocity: xr.Dataset) -> list[xr.DataArray]:
     """Return the smoothing errors of vx and vy, then their estimates, on (mid_date, y, x); empty if there are none."""
     if not all(name in velocity for name in VARIABLES):
         return []
@@ -58,7 +58,7 @@ def with_smoothing(
     pairs : Observations
         With errors `without_smoothing`.
     parts : four (N, P) arrays
-        From `smoothing_of` [meter/year].
+        From `read_smoothing` [meter/year].
     edges : (W, 2)
         Start and end of the windows [day].
     """

@@ -11,7 +11,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from pandas.tseries.offsets import BaseOffset
 
-from ..core._dates import as_stamps, midnight, read_days_of_year, stamp, stamps
+from ..core._dates import as_timestamps, midnight, parse_timestamp, parse_timestamps, read_days_of_year
 from ..core._inputs.arguments import accepts_text
 from ..errors import ParameterError
 
@@ -47,7 +47,7 @@ def windows(
     t1, t2 : (N,) datetime64
         Acquisition times of the pairs.
     every : str, sequence of dates, or (W, 2) array of dates
-        Step from window to window, see `step_of`; the edges of contiguous windows; or start and end of each.
+        Step from window to window, see `parse_step`; the edges of contiguous windows; or start and end of each.
     length : str, optional
         Length of the windows, where `every` is an offset; default the step, so that they are contiguous.
     start, end : date, optional
@@ -66,8 +66,8 @@ def windows(
     >>> windows(t1, t2, every="5D", length="30D").shape
     (8, 2)
     """
-    first = pd.Timestamp(t1.min()).floor("D") if start is None else pd.Timestamp(stamp(start, "start"))
-    last = pd.Timestamp(t2.max()).ceil("D") if end is None else pd.Timestamp(stamp(end, "end"))
+    first = pd.Timestamp(t1.min()).floor("D") if start is None else pd.Timestamp(parse_timestamp(start, "start"))
+    last = pd.Timestamp(t2.max()).ceil("D") if end is None else pd.Timestamp(parse_timestamp(end, "end"))
     value = textwrap.shorten(repr(every) if length is None else f"{every!r}, {length!r}", 100)
     try:
         bounds = (
@@ -87,7 +87,7 @@ def windows(
     return bounds
 
 
-def step_of(text: str, what: str = "every") -> BaseOffset:
+def parse_step(text: str, what: str = "every") -> BaseOffset:
     """Parse the step between windows. Calendar periods start on their first day, whatever they are called.
 
     Parameters
@@ -105,7 +105,7 @@ def step_of(text: str, what: str = "every") -> BaseOffset:
 
     Examples
     --------
-    >>> [step_of(text).freqstr for text in ("M", "3ME", "Q", "YE-SEP", "2W", "6 months", "30D")]
+    >>> [parse_step(text).freqstr for text in ("M", "3ME", "Q", "YE-SEP", "2W", "6 months", "30D")]
     ['MS', '3MS', 'QS-JAN', 'YS-OCT', '2W-MON', '6MS', '30D']
     """
     offset = text
@@ -169,7 +169,7 @@ def season(first_year: int, last_year: int, start: str = "04-01", end: str = "05
     edges = []
     for year in range(first_year, last_year + 1):
         edges += [_date_in_year(year, *days[0]), _date_in_year(year + (days[1] <= days[0]), *days[1])]
-    return as_stamps(edges, "first_year, last_year").reshape(-1, 2)
+    return as_timestamps(edges, "first_year, last_year").reshape(-1, 2)
 
 
 def _date_in_year(year: int, month: int, day: int, since_midnight: int) -> int:
@@ -185,12 +185,12 @@ def _windows_from_dates(every: Any, length: str | None) -> NDArray[np.datetime64
         raise ValueError("length can only be combined with an offset such as '30D'")
     shape = _shape(every)
     if len(shape) == 2 and shape[1] == 2:
-        return stamps(every, "every").reshape(shape)
+        return parse_timestamps(every, "every").reshape(shape)
     if isinstance(every, int | float):
         raise ValueError("numbers need a unit")
     if len(shape) != 1 or shape[0] < 2:
         raise ValueError("a window needs two dates")
-    dates = stamps(every, "every")
+    dates = parse_timestamps(every, "every")
     return np.stack([dates[:-1], dates[1:]], 1)
 
 
@@ -207,7 +207,7 @@ def _shape(dates: Any) -> tuple[int, ...]:
 def _windows_from_offset(
     first: pd.Timestamp, last: pd.Timestamp, every: str, length: str | None
 ) -> NDArray[np.datetime64]:
-    step = step_of(every)
+    step = parse_step(every)
     if first + step == first:
         raise ValueError("the step is zero")
     edges = pd.date_range(first, last, freq=step)
@@ -218,7 +218,7 @@ def _windows_from_offset(
 
 def _parse_length(text: str) -> BaseOffset:
     """Parse a window length: a month ends on the same day of the next, not on its first; weeks and years alike."""
-    step = step_of(text, "length")
+    step = parse_step(text, "length")
     if isinstance(step, pd.offsets.Week):
         return pd.DateOffset(weeks=step.n)
     for offset_type, months in ((pd.offsets.MonthBegin, 1), (pd.offsets.QuarterBegin, 3), (pd.offsets.YearBegin, 12)):

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._dates import stamp
+from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.speed import speed
 from ..errors import ParameterError
@@ -116,7 +116,7 @@ class AnnualOptions(Options):
 
 
 def _intercept_day(intercept: object) -> str:
-    return str(stamp(intercept, "AnnualOptions.intercept").astype("M8[D]"))
+    return str(parse_timestamp(intercept, "AnnualOptions.intercept").astype("M8[D]"))
 
 
 def decimal_year(days: Float) -> Float:

@@ -29,7 +29,7 @@ from ..errors import OgiveError, PairError, ParameterError
 from ..kernels._networks.layers import FlowNetwork
 from ..kernels._networks.weights import SUFFIXES, Card, card, network
 from ..kernels.flow import HornSchunck
-from ..track._scenes import located
+from ..track._scenes import locate_pairs
 from . import losses
 from .card import publish
 from .judge import Judge, Score, best, fields, within
@@ -180,7 +180,10 @@ def finetune(
         raise ParameterError("output", rule="its folder must exist", value=str(stem.parent), fix="make it")
     # 1. What is learned from, and by what it is judged.
     ids = [str(name) for name in cube["scene_id"].values]
-    scenes, split = Scenes(cube, tuning.size, tuning.search), Split.of(located(cube, pairs), _positions(held_out, ids))
+    scenes, split = (
+        Scenes(cube, tuning.size, tuning.search),
+        Split.of(locate_pairs(cube, pairs), _positions(held_out, ids)),
+    )
     net, recipe = loaded(about)
     conditions = {
         "parent": {"name": about.path.stem, "sha256": dict(about.sha256)},

@@ -19,7 +19,7 @@ from affine import Affine
 from numpy.typing import NDArray
 
 from ..core import provenance
-from ..core._affine import joined
+from ..core._affine import compose_affine
 from ..core._files import replacing
 from ..errors import ParameterError
 from ._dataset.sources import IDS, TileSource, pairs_of, step_of, tiles_of, windows_of
@@ -203,7 +203,8 @@ def tile_table(path: str | Path) -> pd.DataFrame:
         corners = group["corner"][:]
         table = pd.DataFrame({"split": name, "row": np.arange(len(pairs)), **{c: [p[c] for p in pairs] for c in about}})
         moved = [
-            joined(Affine(*p["transform"]), Affine.translation(x, y)) for p, (y, x) in zip(pairs, corners, strict=True)
+            compose_affine(Affine(*p["transform"]), Affine.translation(x, y))
+            for p, (y, x) in zip(pairs, corners, strict=True)
         ]
         table["transform"] = [tuple(a)[:6] for a in moved]
         table["y"], table["x"] = corners[:, 0], corners[:, 1]

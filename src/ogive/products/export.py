@@ -25,7 +25,7 @@ from ..core._datasets import check_directions, standard_input
 from ..core._files import expand_home
 from ..core._files import replacing as replacing
 from ..core._runtime.extras import assert_installed
-from ..core._tables.table import shielded
+from ..core._tables.table import escape_formula
 from ..core._velocity.median_map import locate as locate
 from ..core._velocity.median_map import map_at
 from ..core._velocity.median_map import median_valid as median_valid
@@ -33,7 +33,7 @@ from ..core._velocity.median_map import time_dimension as time_dimension
 from ..errors import ParameterError, StoreError
 from ..formats import _itslive, _ticoi_layout
 from ..formats._velocity_maps import PERIOD
-from ..store._schema import completed, identity
+from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
 from ._netcdf import COMPRESSED, spans, write_netcdf
 
@@ -167,8 +167,10 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool = False)
     GridError
         The dataset has no coordinate system.
     """
-    whole = completed(dataset)
-    out, encoding = _netcdf.layout(whole.assign_attrs(identity(whole) | provenance.correction_attributes(dataset)))
+    whole = add_derived(dataset)
+    out, encoding = _netcdf.layout(
+        whole.assign_attrs(itslive_attributes(whole) | provenance.correction_attributes(dataset))
+    )
     with replacing(path, overwrite=overwrite) as part:
         write_netcdf(out, encoding, part)
     _log_uncorrected(dataset, path)
@@ -338,7 +340,7 @@ def to_points(
         if suffix == ".csv":
             for i, table in enumerate(tables):
                 for column in table.select_dtypes(["object", "string"]):  # a spreadsheet would compute =1+1
-                    table[column] = table[column].map(shielded, na_action="ignore")
+                    table[column] = table[column].map(escape_formula, na_action="ignore")
                 table.to_csv(part, mode="a", header=i == 0, index=False, date_format="%Y-%m-%dT%H:%M:%S.%f")
         else:
             _write_parquet(part, tables)

@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid, ground
-from ..core._affine import placed
-from ..core._attrs import ATTRIBUTES, labelled
+from ..core._affine import apply_affine
+from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._datasets import standard_input
 from ..core._jit.cache import njit
 from ..core._velocity.median_map import locate, map_at, time_dimension
@@ -87,7 +87,7 @@ def flowline(
         raise ParameterError("step, upstream and downstream", rule="must be positive", value=(step, *ways))
     locate(maps, {"the start": (x, y)})
     # A click on a centre is one, whatever the rounding: its neighbours, which may be missing, have no part in it.
-    column, row = (round(float(place) - 0.5, 6) for place in placed(~a, x, y))
+    column, row = (round(float(place) - 0.5, 6) for place in apply_affine(~a, x, y))
     vx, vy = (maps[c].values.astype(np.float64) for c in ("vx", "vy"))
     right, up = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), vx, vy)
     # Rows grow southwards: the components in cells for each metre on the ground.
@@ -103,7 +103,7 @@ def flowline(
         )
     points = np.concatenate([sides[0][:0:-1], sides[1]])
     distance = step * np.arange(1 - len(sides[0]), len(sides[1]))
-    x_line, y_line = placed(a, points[:, 1] + 0.5, points[:, 0] + 0.5)
+    x_line, y_line = apply_affine(a, points[:, 1] + 0.5, points[:, 0] + 0.5)
     vx, vy = (sample_bilinear(values, points[:, 0], points[:, 1]) for values in (vx, vy))
     return pd.DataFrame({"distance": distance, "x": x_line, "y": y_line, "vx": vx, "vy": vy, "v": np.hypot(vx, vy)})
 
@@ -234,7 +234,7 @@ def along(
     if "flag" in out:
         valid = ~flags.invalid(out["flag"])
         out = out.assign({n: out[n].where(valid) for n in names if n != "flag"})
-    out["v"] = labelled(np.hypot(out["vx"], out["vy"]), ATTRIBUTES["v"])
+    out["v"] = with_attrs(np.hypot(out["vx"], out["vy"]), ATTRIBUTES["v"])
     kept = [n for n in ("time_bnds", "acquisition_date_img1", "acquisition_date_img2") if n in velocity.variables]
     axes = grid.coordinates(geobox)
     for place in axes.values():

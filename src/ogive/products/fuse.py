@@ -19,13 +19,13 @@ from odc.geo.geobox import GeoBox
 from .. import flags
 from ..core import grid, ground, provenance
 from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
-from ..core._chunks import side_of_blocks, uncut
+from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._crs import get_transformer
 from ..core._datasets import projection_attribute, standard_input
 from ..core._velocity.median_map import map_at
 from ..core._velocity.vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
-from ..invert._pairs import pairs_of
+from ..invert._pairs import read_pair_fields
 from ..invert._radar import RADARS
 
 _AXES = ("mid_date", "y", "x")
@@ -107,7 +107,7 @@ def fuse(
         parts.append(_placed(velocity, box, chunks, spread, per_vector).assign_coords(source=("mid_date", source)))
     # 2. One after the other; by position, as the labels of mid_date are neither unique nor sorted.
     out = xr.concat(parts, "mid_date", data_vars="all", coords="all", compat="override", join="override")
-    out = out.assign({n: uncut(v, "mid_date") for n, v in out.variables.items() if v.chunks is not None})
+    out = out.assign({n: merge_time_chunks(v, "mid_date") for n, v in out.variables.items() if v.chunks is not None})
     out = out.assign_coords({**grid.georeference(box), "pair_id": ("mid_date", np.arange(total))})
     if any("stack_count" in v for v in velocities):
         # A pair is a stack of one.
@@ -177,7 +177,7 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: int | None 
 def _chunks(first: xr.Dataset, box: GeoBox, pairs: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Spatial chunks of the result: those of the first source, unless all pairs of one take too much memory."""
     sizes = {d: n[0] for d, n in first["vx"].variable.chunksizes.items()} or {"y": 64, "x": 64}
-    side = side_of_blocks(pairs, _BLOCK_BYTES)
+    side = max_block_side(pairs, _BLOCK_BYTES)
     steps = tuple(min(sizes[d], side) for d in ("y", "x"))
     y, x = da.core.normalize_chunks(steps, tuple(map(int, box.shape)))
     return y, x
@@ -191,7 +191,7 @@ def _own_errors(velocity: xr.Dataset) -> list[str]:
     """
     kinds = [kind for kind in _OF_VECTORS if f"vx_{kind}" in velocity and f"vy_{kind}" in velocity]
     whole = "vx_registration_error" in velocity
-    return kinds if kinds and (whole or np.isin(pairs_of(velocity)[0]["groups"], RADARS).any()) else []
+    return kinds if kinds and (whole or np.isin(read_pair_fields(velocity)[0]["groups"], RADARS).any()) else []
 
 
 def _placed(
@@ -284,7 +284,7 @@ def _attributes(name: str, is_map: bool) -> dict[str, Any]:
 def _in_blocks(maps: xr.Variable, cells: dict[str, Any] | None = None) -> xr.Variable:
     """Maps (pairs, y, x), lazy, in blocks that hold all pairs."""
     maps = maps.transpose(*_AXES)
-    return uncut(maps if maps.chunks is not None else maps.chunk(), "mid_date", cells)
+    return merge_time_chunks(maps if maps.chunks is not None else maps.chunk(), "mid_date", cells)
 
 
 def _codes(velocity: xr.Dataset, name: str, count: int) -> NDArray[Any]:

@@ -12,11 +12,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
-from ..core._attrs import RATE, labelled, of_map
-from ..core._chunks import uncut
+from ..core._attrs import RATE, map_attributes, with_attrs
+from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
-from ..core._velocity.baselines import Baselines, baselines_of, outlasted
+from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import total_error
 from ..core.provenance import correction_attributes, record
@@ -25,8 +25,8 @@ from ..errors import ParameterError
 METHODS = ("mean", "median", "weighted")
 _MAP = {"grid_mapping": "mapping"}
 VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
-    "vx": (np.float32, of_map("vx")),
-    "vy": (np.float32, of_map("vy")),
+    "vx": (np.float32, map_attributes("vx")),
+    "vy": (np.float32, map_attributes("vy")),
     "vx_std": (np.float32, {**RATE, "long_name": "standard deviation of vx between the pairs"}),
     "vy_std": (np.float32, {**RATE, "long_name": "standard deviation of vy between the pairs"}),
     "vx_nmad": (np.float32, {**RATE, "long_name": "1.4826 median absolute deviation of vx between the pairs"}),
@@ -98,15 +98,15 @@ def mosaic(
         inputs += [vector_errors(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
     results = xr.apply_ufunc(
         _mosaic,
-        *(uncut(array, "mid_date") for array in inputs),
+        *(merge_time_chunks(array, "mid_date") for array in inputs),
         kwargs=options,
         dask="parallelized",
         input_core_dims=[["mid_date"]] * len(inputs),
         output_core_dims=[()] * len(VARIABLES),
         output_dtypes=[dtype for dtype, _ in VARIABLES.values()],
     )
-    maps = {name: labelled(array, VARIABLES[name][1]) for name, array in zip(VARIABLES, results, strict=True)}
-    speed = labelled(np.hypot(maps["vx"], maps["vy"]), of_map("v"))
+    maps = {name: with_attrs(array, VARIABLES[name][1]) for name, array in zip(VARIABLES, results, strict=True)}
+    speed = with_attrs(np.hypot(maps["vx"], maps["vy"]), map_attributes("v"))
     out = xr.Dataset({"v": speed, **maps}).reset_coords(drop=True)
     out = out.assign_coords(grid.georeference(grid.geobox_of(velocity)))
     out = out.assign_attrs({**velocity.attrs, **correction_attributes(velocity)}, kind="mosaic")
@@ -138,7 +138,7 @@ def _mosaic(
         errors_there = [e[at] if e.ndim == 3 else e for e in errors]
         kept = vx[at]
         if baselines is not None:
-            kept = np.where(outlasted(kept, vy[at], more[0][at], baselines), np.nan, kept)
+            kept = np.where(find_decorrelated(kept, vy[at], more[0][at], baselines), np.nan, kept)
         parts = _cells(kept, vy[at], first, last, *errors_there, method=method)
         for whole, part in zip(maps, parts, strict=True):
             whole[at] = part

@@ -23,7 +23,7 @@ from ..core import grid, kinds, provenance
 from ..core._datasets import standard_input
 from ..core._jit.cache import njit
 from ..core._storage import opened, storage_of
-from ..core._storage._ledger import Books, is_store
+from ..core._storage._ledger import Ledger, is_store
 from ..core._storage.objects import is_url
 from ..core.blocks import get_output, pick
 from ..errors import ParameterError, StoreError
@@ -167,7 +167,7 @@ def state(source: Any) -> str:
     if not isinstance(source, xr.Dataset):
         is_path = isinstance(source, str | Path)
         # A store that was copied without its ledger is a file like any other.
-        if not is_path or (is_store(storage_of(source)) and Books(storage_of(source)).plan() is not None):
+        if not is_path or (is_store(storage_of(source)) and Ledger(storage_of(source)).plan() is not None):
             return opened(source)[1].fingerprint
         source = open_store(source)
     return fingerprint(source)

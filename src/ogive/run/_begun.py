@@ -12,8 +12,8 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._inputs.text import decoded
-from ..core._inputs.untrusted import understood
+from ..core._inputs.text import decode_text
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..cube._bands import band_name
 from ..errors import ItemError, OgiveError, ParameterError, listed
 from ..store._identity.metadata import cube_changes
@@ -40,8 +40,8 @@ def saved_config(output: Path) -> RunConfig | None:
     path = output / "run.json"
     if not path.is_file():
         return None
-    with understood(f"file {path}", ParameterError):
-        return RunConfig.model_validate_json(decoded(path.read_bytes(), "run.json"))
+    with wrap_parse_errors(f"file {path}", ParameterError):
+        return RunConfig.model_validate_json(decode_text(path.read_bytes(), "run.json"))
 
 
 def changed_setting(config: RunConfig, begun: RunConfig | None, items: Iterable[pystac.Item]) -> tuple[str, str] | None:

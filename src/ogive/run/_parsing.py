@@ -14,7 +14,7 @@ from typing import Any, Union, get_args, get_origin
 
 from pydantic import BaseModel
 
-from ..core._inputs.text import YamlError, plain_yaml, read_yaml_file, written_yaml
+from ..core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_strings, read_yaml_file
 from ..core._inputs.untrusted import is_web
 from ..errors import OgiveError, ParameterError, command
 
@@ -42,7 +42,7 @@ def read(path: Path, model: type[BaseModel]) -> dict[str, Any]:
     """
     try:
         text = read_yaml_file(path)
-        content, written = plain_yaml(text), written_yaml(text)
+        content, written = load_plain_yaml(text), load_yaml_as_strings(text)
     except OgiveError:
         raise
     except (OSError, YamlError) as error:

@@ -11,7 +11,7 @@ from ..core import ground, provenance
 from ..core._velocity.vector_errors import registration_error
 from ..cube import masks
 from ..kernels import Multipass
-from ..track.ladder import ANNUAL, baselines, on_rung
+from ..track.ladder import ANNUAL, describe_baselines, on_rung
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._steps.series import plan_series
 from ._steps.stable import load_ground
@@ -55,7 +55,10 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     else:
         return f"The kernel {kernel.get('name')}, as the settings of the run specify."
     ends = zip(ranges, (days.min(), days.max()), strict=True)
-    speeds = [f"{_rounded(reach * pixel * grids.YEAR_DAYS / end)} m/yr over {baselines([end])}" for reach, end in ends]
+    speeds = [
+        f"{_rounded(reach * pixel * grids.YEAR_DAYS / end)} m/yr over {describe_baselines([end])}"
+        for reach, end in ends
+    ]
     text += f" {' to '.join(dict.fromkeys(map(str, ranges)))} px: up to {', and '.join(dict.fromkeys(speeds))}."
     if choices.max_shift == kernel.get("max_shift", 0) and "max_shift" not in config.kernel and choices.survey.fastest:
         text += f" The range was widened to {choices.max_shift} px for ice of {_rounded(choices.survey.fastest)} m/yr."
@@ -64,7 +67,7 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
 
 def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     days, survey = raw["date_dt"].values, choices.survey
-    text = f"{days.size} pair{'s' * (days.size > 1)} of images {baselines(days)} apart"
+    text = f"{days.size} pair{'s' * (days.size > 1)} of images {describe_baselines(days)} apart"
     if not chooses_pairs(config):
         return f"{text}, by the settings of the run."
     if days.size == 1:
@@ -126,7 +129,9 @@ def _series(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset | None) 
         return plan_series(config, velocity)[1] or "There is no time series yet: the run is not finished."
     days, count = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D"), series.sizes["time"]
     why = "the default of" if config.invert.every is None else "as specified, by"
-    return f"{count} window{'s' * (count > 1)} of {baselines(days)}, {why} the method “{series.attrs['method']}”."
+    return (
+        f"{count} window{'s' * (count > 1)} of {describe_baselines(days)}, {why} the method “{series.attrs['method']}”."
+    )
 
 
 def _rounded(speed: float) -> str:

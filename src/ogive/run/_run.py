@@ -18,8 +18,9 @@ from ..cluster import assert_room, connect
 from ..core import provenance
 from ..core._files import write_file
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import understood, without_secrets
-from ..core._runtime.progress import step
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import strip_secrets
+from ..core._runtime.progress import begin_step
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..cube import open_cube, usable_share
@@ -29,7 +30,7 @@ from ..scenes.aoi import resolve_aoi
 from ..scenes.search import search
 from ..store.explain import explain
 from ..track import radar, track
-from ..track._metres import lengths_of
+from ..track._metres import read_lengths
 from . import _reasons, summary
 from ._begun import changed_setting, refuse_change, saved_config
 from ._defaults.choices import Choices, choose, load_choices, save_choices
@@ -90,7 +91,7 @@ def prepare(
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
     if check:
-        step(f"reading previews of {len(items)} scenes")
+        begin_step(f"reading previews of {len(items)} scenes")
         share = usable_share(items, cube, part.band, sign=part.sign)
         if (share > 0).sum() < 2:
             raise PairError(
@@ -108,7 +109,7 @@ def prepare(
     begun = as_stored(config, cube)
     pairs = pairs_of(config, begun, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel
-    lengths = lengths_of(Path(config.output) / MATCHES)
+    lengths = read_lengths(Path(config.output) / MATCHES)
     velocity = track(begun, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths)
     # What follows the matching is tried on the lazy cube: a wrong filter or mask must not show up hours later.
     check_masks(config, velocity)
@@ -162,7 +163,7 @@ def find(config: RunConfig, *, source: Any = None) -> pystac.ItemCollection:
     left_out = set(query.pop("leave_out"))
     if source is None:
         config.search.require_area()
-    step("searching for scenes")
+    begin_step("searching for scenes")
     scenes = search(**query)
     kept = [item for item in scenes if item.id not in left_out]
     if not kept:
@@ -240,7 +241,7 @@ def run(
                 save_choices(cube.encoding["choices"], output)
                 save_alignment(cube.encoding["alignment"], output)
                 (output / STABLE).unlink(missing_ok=True)
-            step(f"reading and matching {matches.sizes['mid_date']} pairs")
+            begin_step(f"reading and matching {matches.sizes['mid_date']} pairs")
             put(matches, MATCHES)
         except StoreError as error:
             # A run never replaces its matches, so the advice of `write` does not apply.
@@ -256,7 +257,7 @@ def run(
             text = "%d scenes can never be read, their pairs are flagged: %s"
             log.warning(text, lost, command("ogive", "status", output / MATCHES))
         keep(config, output)
-        step("correcting and filtering")
+        begin_step("correcting and filtering")
         # Cheap next to matching: made anew whenever a mask, a filter or the inversion changes.
         raw = store.open_velocity(output / MATCHES)
         keep_ground(config, raw)
@@ -265,7 +266,7 @@ def run(
         warn_if_uncorrected(config, velocity)
         series, _ = plan_series(config, velocity)
         if series is not None:
-            step("computing the time series")
+            begin_step("computing the time series")
             put(series, SERIES, overwrite=True, resume=True)
         return report(output)
 
@@ -296,7 +297,7 @@ def keep(config: RunConfig, output: Path) -> None:
 
     The source may be an address with a password or a token; nothing that follows needs them.
     """
-    path, text = output / "run.json", without_secrets(config.model_dump_json(indent=2))
+    path, text = output / "run.json", strip_secrets(config.model_dump_json(indent=2))
     if not path.exists() or path.read_bytes() != text.encode():
         write_file(path, text)
 
@@ -321,7 +322,7 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     """
     config, velocity, series = open_results(output)
     output = Path(output)
-    step("drawing figures and report")
+    begin_step("drawing figures and report")
     raw = store.open_velocity(output / MATCHES)
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
@@ -388,6 +389,6 @@ def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     for name, parameters in config.filters.items():
         if name not in summary.FILTERS:
             raise ParameterError("filters", rule=f"are {', '.join(summary.FILTERS)}", value=repr(name))
-        with understood(f"filter {name}", ParameterError):
+        with wrap_parse_errors(f"filter {name}", ParameterError):
             velocity = getattr(filters, name)(velocity, **parameters)
     return velocity

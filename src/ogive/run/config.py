@@ -18,7 +18,7 @@ from pydantic import Field, ValidationError, field_validator, model_validator
 
 from ..core._files import expand_home
 from ..core._inputs.arguments import read_text
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of, is_store
 from ..errors import ParameterError, listed
@@ -287,7 +287,7 @@ class RunConfig(Section):
         unknown = [key for key in parameters if key not in accepted]
         if unknown:
             raise ParameterError("kernel", rule=f"has the parameters {', '.join(accepted)}", value=repr(unknown[0]))
-        with understood("kernel", ParameterError):
+        with wrap_parse_errors("kernel", ParameterError):
             return KERNELS[name](**parameters)
 
 
@@ -419,7 +419,7 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
         rules["days"] = min(accepted["days"][0], rules["days"]), rules["days"]
     if "exclude_platforms" in rules:
         rules["exclude_platforms"] = several(rules["exclude_platforms"], always=True)
-    with understood("pairs", ParameterError):
+    with wrap_parse_errors("pairs", ParameterError):
         return PairRules(**{name: tuples(value) for name, value in rules.items()})
 
 

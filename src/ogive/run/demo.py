@@ -16,7 +16,7 @@ from .. import run as runs
 from .. import store, validate, view
 from ..core import grid as grids
 from ..core._files import expand_home, write_file
-from ..core._runtime.progress import announcing, step
+from ..core._runtime.progress import begin_step, show_steps
 from ..invert import invert
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
@@ -57,7 +57,7 @@ def demo(
     """
     folder = Path(expand_home(folder)).resolve()
     folder.mkdir(parents=True, exist_ok=True)
-    with announcing(f"rendering {spec.n_sentinel2 + spec.n_landsat} scenes of a synthetic glacier", progress):
+    with show_steps(f"rendering {spec.n_sentinel2 + spec.n_landsat} scenes of a synthetic glacier", progress):
         world = make_world(folder / "world", spec, seed=seed)
         write_file(folder / "run.yaml", run_file(world))
         config = runs.load(folder / "run.yaml")
@@ -67,7 +67,7 @@ def demo(
 
 def _scored(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
     """The result with the truth in its report and in the figure of its series."""
-    step("comparing with the true motion")
+    begin_step("comparing with the true motion")
     corrected = store.open_velocity(result.velocity)
     assert result.series is not None
     series = store.open_velocity(result.series)

@@ -13,7 +13,7 @@ import pandas as pd
 from shapely.geometry import mapping
 
 from ..areas import read_places
-from ..core._runtime.progress import announcing
+from ..core._runtime.progress import show_steps
 from ..errors import ParameterError
 from ..kernels import KERNELS
 from ..scenes.aoi import resolve_aoi
@@ -113,7 +113,7 @@ def measure(
                 part[name] = _plain(Path(part[name]))
     config = checked(content, "measure", fix="use the names of a run file, which `ogive init` lists")
 
-    with announcing("measuring the ice velocity", progress):
+    with show_steps("measuring the ice velocity", progress):
         items = None if scenes is None else find(config, source=scenes)
         return run(config, client=client, progress=progress, kernel=kernel, items=items)
 

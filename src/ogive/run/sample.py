@@ -8,7 +8,7 @@ import xarray as xr
 
 from .. import run as runs
 from ..core._files import write_file
-from ..core._runtime.progress import announcing
+from ..core._runtime.progress import show_steps
 from ..errors import ParameterError
 from ..store import open_velocity
 from ..testing.glacier import Glacier
@@ -80,7 +80,7 @@ class Sample:
 
     def run(self, *, progress: bool = True) -> runs.RunResult:
         """Do what `run.yaml` says: stores, `map.png`, `series.png` and `report.html` in `result/`."""
-        with announcing("reading run.yaml", progress):
+        with show_steps("reading run.yaml", progress):
             result = runs.run(runs.load(self.folder / "run.yaml"), progress=False)
             errors = self.errors(open_velocity(result.velocity))
         return replace(result, tables={"Pairs against truth": errors, **result.tables})
@@ -122,6 +122,6 @@ def sample(folder: str | Path = "ogive-sample", *, progress: bool = True) -> Sam
         folder.mkdir(parents=True, exist_ok=True)
         write_file(run_file, _RUN_FILE.format(mark=_MARK, rgi_id=made.rgi_id, point=made.point))
     if not made.catalog.exists():  # it is written last
-        with announcing(f"rendering {SPEC.n_sentinel2} scenes of a synthetic glacier", progress):
+        with show_steps(f"rendering {SPEC.n_sentinel2} scenes of a synthetic glacier", progress):
             make_world(world, SPEC)
     return made

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ..core._inputs.untrusted import without_secrets
+from ..core._inputs.urls import strip_secrets
 from ..core.ground import GROUND
 from ..kernels import KERNELS
-from ..track._metres import lengths_of
+from ..track._metres import read_lengths
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._sections import AreasSection, ChangeSection
 from ._steps.areas import CHANGE_BANDS
@@ -104,7 +104,7 @@ def script(
     plain = sorted({line for line in imports if "ogive" not in line})
     head = "\n".join([*plain, *([""] if plain else []), "import ogive as og", *sorted({*imports} - {*plain})])
     text = f"'''A session of ogive.'''\n\n{head}\n\n\ndef main() -> None:\n{body}\n\n"
-    return without_secrets(text + 'if __name__ == "__main__":\n    main()\n')
+    return strip_secrets(text + 'if __name__ == "__main__":\n    main()\n')
 
 
 def _shown(config: RunConfig | None, stores: Mapping[str, Any] | None) -> str:
@@ -150,7 +150,7 @@ def _run(config: RunConfig) -> tuple[list[str], list[str]]:
         lines.append(f"area = resolve_aoi({_text(query.aoi)}, {_text(query.outlines)})")
         grid |= {"buffer": part.buffer}
     area = ", aoi=area" if query.aoi is not None else ""
-    lengths = lengths_of(Path(config.output) / MATCHES)
+    lengths = read_lengths(Path(config.output) / MATCHES)
     begun = f", lengths={_text(lengths)}" if lengths != GROUND else ""
     pairing = _call("og.make_pairs", "cube", rules)
     if chooses_pairs(config):

@@ -13,7 +13,7 @@ import xarray as xr
 from .. import flags, validate
 from ..core import grid as grids
 from ..core import ground
-from ..core._chunks import spans
+from ..core._chunks import slice_along_time
 from ..core._files import write_file
 from ..core._velocity.median_map import map_at
 from ..errors import enough_memory
@@ -128,7 +128,7 @@ def _census(
         return table
 
     cube = cube.transpose("mid_date", "y", "x")
-    parts = [count(cube.isel(mid_date=span).compute()) for span in spans(cube["vx"], "mid_date")]
+    parts = [count(cube.isel(mid_date=span).compute()) for span in slice_along_time(cube["vx"], "mid_date")]
     return pd.concat(parts, ignore_index=True), [cells / cube["flag"].size for cells in flagged.values()]
 
 

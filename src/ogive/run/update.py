@@ -29,25 +29,25 @@ from odc.geo.geobox import GeoBox
 from .. import flags, store
 from ..core import grid as grids
 from ..core import provenance
-from ..core._affine import joined
+from ..core._affine import compose_affine
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import opened, storage_of
-from ..core._storage._ledger import COMPLETE, STATUS, Books, attributes_of, is_store
+from ..core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store
 from ..core._storage.objects import Folder
 from ..cube import open_cube, usable_share
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
 from ..scenes import sensors
-from ..scenes._acquisitions import versions_of
-from ..store._append import announced, append, pair_names, take_back_append
+from ..scenes._acquisitions import find_replacements
+from ..store._append import append, pair_names, pending_pairs, roll_back_append
 from ..store._append_state import APPENDED
-from ..store._identity.graph import computation
+from ..store._identity.graph import identify_computation
 from ..store._identity.metadata import kernel_changes, step_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
-from ..store._resume import noted, noted_scenes, same_release
+from ..store._resume import is_same_release, read_record, read_scene_record
 from ..track import described, stack_of, track
-from ..track._metres import lengths_of
+from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
 from . import _begun
@@ -156,7 +156,7 @@ def _config(config: RunConfig | str | Path) -> RunConfig:
 
 def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     """Match the pairs that the store lacks."""
-    interrupted = announced(path)
+    interrupted = pending_pairs(path)
     stored = store.open_velocity(path, partial=True)
     check_areas(config, stored)
     kernel = (load_choices(config.output) or Choices()).kernel(config)
@@ -179,7 +179,7 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     row_of: dict[tuple[Any, ...], int] = {
         pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
     }
-    plan, lengths = opened(path)[1], lengths_of(path)
+    plan, lengths = opened(path)[1], read_lengths(path)
     tile, batch = max(chunks[0] for chunks in plan.chunks[1:]), plan.chunks[0][0]
 
     def matched(names: Iterable[tuple[Any, ...]], first: int, cube: xr.Dataset) -> xr.Dataset:
@@ -211,7 +211,9 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
         store.write(matched(stored_pairs, 0, as_stored(config, cube)).assign_attrs(stored.attrs), path, **how)
 
     # 3. The new pairs. A scene whose quick version the run has is no other measurement: with old scenes it makes none.
-    earlier = versions_of(stored_dates(stored), dict(zip(cube["scene_id"].values, cube["time"].values, strict=True)))
+    earlier = find_replacements(
+        stored_dates(stored), dict(zip(cube["scene_id"].values, cube["time"].values, strict=True))
+    )
 
     def measured(pair: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(earlier.get(scene, scene) for scene in pair)
@@ -223,14 +225,14 @@ def _matches(config: RunConfig, path: Path, how: dict[str, Any]) -> None:
     if new:
         save_alignment(alignment, path.parent)
     elif is_complete:  # `append` and `write` do this themselves
-        warn_of_replaced(str(path), SceneFiles.of_cube(cube).replaced(noted_scenes(Books(storage_of(path)))))
+        warn_of_replaced(str(path), SceneFiles.of_cube(cube).find_replaced(read_scene_record(Ledger(storage_of(path)))))
 
     # 4. What an interrupted update had begun is finished first, exactly as it was begun.
     parts = [new]
     if set(interrupted) <= set(new):
         parts = [interrupted, [pair for pair in new if pair not in set(interrupted)]]
     elif not new:
-        take_back_append(path)
+        roll_back_append(path)
     for part in filter(None, parts):
         append(matched(part, len(stored_pairs), after(cube, stored_pairs)), path, overwrite=True, **how)
         stored_pairs = [*stored_pairs, *part]
@@ -254,7 +256,7 @@ def _cube(
         begun = _begun.saved_config(Path(config.output))
     cells = grids.geobox_of(stored)
     height, width = (int(n) * kernel.step for n in cells.shape)
-    box = GeoBox((height, width), joined(cells.affine, Affine.scale(1 / kernel.step)), cells.crs)
+    box = GeoBox((height, width), compose_affine(cells.affine, Affine.scale(1 / kernel.step)), cells.crs)
     known = (None, box.crs and box.crs.epsg)
     in_zones = [item for item in items if (sensor := sensors.sensor_of(item)).well_placed and not sensor.radar]
     foreign = [item.id for item in in_zones if sensors.epsg_of(item) not in known]
@@ -318,14 +320,14 @@ def _velocity(config: RunConfig, output: Path, how: dict[str, Any]) -> None:
     raw, path = store.open_velocity(output / MATCHES), output / VELOCITY
     count = 0
     if _complete(path):
-        announced(path)
+        pending_pairs(path)
         stored = store.open_velocity(path)
         names = pair_names(stored)
         # What the steps record of themselves depends on masks and parameters, not on pairs: one pair tells it.
         with _without_log():
             first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
         same = not step_changes(_without_fits(_steps(first_pair)), _without_fits(_steps(stored)))
-        if same and not same_release(noted(Books(storage_of(path))), computation(first_pair)):
+        if same and not is_same_release(read_record(Ledger(storage_of(path))), identify_computation(first_pair)):
             log.info("%s: made by another version of ogive, and made anew with its series", path)
             _remove_series(output)
             same = False
@@ -475,10 +477,10 @@ def _put_in_place(output: Path) -> None:
     assert isinstance(old, Folder)
     if not _complete(new.path):
         return
-    ledger = new.beside(".ledger")
+    ledger = new.sidecar(".ledger")
     if ledger.exists():
         store.remove(old)
-        ledger.rename(old.beside(".ledger"))
+        ledger.rename(old.sidecar(".ledger"))
     new.rename(old)
 
 

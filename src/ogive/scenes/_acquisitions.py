@@ -17,8 +17,8 @@ import shapely
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
-from ..core._inputs.untrusted import understood
-from ..core._inputs.urls import is_rooted, is_web, plain_href, scheme_of
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import is_rooted, is_web, normalise_href, scheme_of
 from ..errors import ItemError, listed
 from . import _passes, _time_of_day, sensors
 
@@ -40,7 +40,7 @@ _MIN_FOOTPRINT_IOU = 0.5
 """Intersection over union from which two footprints count as the same; halves of a tile stay below it."""
 
 
-def matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
+def select_matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
     """Return the scenes that can be matched, with a time of day where one can be estimated.
 
     The slices of a radar pass become one scene. Unsupported instruments and older collections of a Landsat scene are
@@ -59,11 +59,11 @@ def matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
 def _fill_times(items: list[pystac.Item]) -> list[pystac.Item]:
     scenes = []
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             if not (item.datetime or item.common_metadata.start_datetime):
                 return items  # the caller refuses it
             scenes.append(_time_of_day.DatedItem(item, date_of(item), tile_of(item)))
-    with understood("items"):
+    with wrap_parse_errors("items"):
         return _time_of_day.fill_times(scenes)
 
 
@@ -92,7 +92,7 @@ def find_superseded(items: Iterable[pystac.Item]) -> dict[str, str]:
     """Find Landsat scenes that are also present in a later collection: id -> id of the latest version."""
     versions: dict[tuple[Any, ...], list[tuple[int, str]]] = defaultdict(list)
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             number = landsat_collection(item.id, sensors.sensor_of(item).name, sensors.processing_baseline(item))
             if number >= 0 and (tile := tile_of(item)):
                 # Compare dates only, because a version may have no time of day.
@@ -112,22 +112,22 @@ def _merge_passes(items: list[pystac.Item]) -> list[pystac.Item]:
     """Return the items in order, with the slices of each radar pass merged into one."""
     radar = []
     for position, item in enumerate(items):
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             if sensors.sensor_of(item).radar:
                 geometry = item.collection_id or "", sensors.platform_of(item), sensors.relative_orbit(item)
                 radar.append((geometry, date_of(item).timestamp(), item.id, position))
     scenes = {position: [item] for position, item in enumerate(items)}
     pass_geometry, pass_start, first = None, 0.0, 0
     for geometry, time, _, position in sorted(radar):
-        if geometry == pass_geometry and time - pass_start <= _passes.SECONDS:
+        if geometry == pass_geometry and time - pass_start <= _passes.MAX_PASS_DURATION_S:
             scenes[first] += scenes.pop(position)
         else:
             pass_geometry, pass_start, first = geometry, time, position
-    with understood("slices of a radar's pass"):
+    with wrap_parse_errors("slices of a radar's pass"):
         return [_passes.merge_slices(slices) for slices in scenes.values()]
 
 
-def described(item: pystac.Item) -> dict[str, str | float]:
+def scene_metadata(item: pystac.Item) -> dict[str, str | float]:
     """Return the metadata of a scene, under the names that cubes and scene tables use."""
     mission, satellite, instrument = sensors.codes(item)
     azimuth, elevation = sensors.sun_angles(item)
@@ -146,12 +146,12 @@ def described(item: pystac.Item) -> dict[str, str | float]:
     }
 
 
-def address(item: pystac.Item, asset: str) -> str:
+def asset_href(item: pystac.Item, asset: str) -> str:
     """Return the absolute URL or path of an asset, correcting prefixes that an archive is known to have wrong."""
-    href = plain_href(item.assets[asset].href)
+    href = normalise_href(item.assets[asset].href)
     self_href = item.get_self_href()
     if not is_rooted(href) or (self_href and is_web(self_href) and not scheme_of(item.assets[asset].href)):
-        href = plain_href(item.assets[asset].get_absolute_href() or href)
+        href = normalise_href(item.assets[asset].get_absolute_href() or href)
     for product in sensors.sensor_of(item).products:
         if product.moved and item.collection_id in product.collections and href.startswith(product.moved[0]):
             return product.moved[1] + href.removeprefix(product.moved[0])
@@ -168,10 +168,10 @@ def tile_of(item: pystac.Item) -> str:
     >>> [tile_of(pystac.Item(name, None, None, date, {})) for name in names]
     ['01CCV', '32TPS']
     """
-    return tile_named(item.id, sensors.sensor_of(item).name, sensors.relative_orbit(item))
+    return parse_tile(item.id, sensors.sensor_of(item).name, sensors.relative_orbit(item))
 
 
-def tile_named(name: Any, sensor: Any, orbit: Any) -> str:
+def parse_tile(name: Any, sensor: Any, orbit: Any) -> str:
     """Return the same as `tile_of`, from the id, sensor and relative orbit in a scene table."""
     definition = sensors.sensors().get(sensor)
     if definition is None or not definition.tile_pattern:
@@ -184,7 +184,7 @@ def select_best_versions(items: Iterable[pystac.Item]) -> list[pystac.Item]:
     """Select one item for each acquisition, the highest baseline or tier, and record how many it replaces."""
     versions: dict[str, list[list[pystac.Item]]] = defaultdict(list)
     for item in sorted(_fill_times(_merge_passes(list(items))), key=date_of):
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             tile = tile_of(item)
             groups = versions[f"{sensors.platform_of(item)} {tile}"]
             matching = next(
@@ -205,7 +205,7 @@ def is_same_acquisition(item: pystac.Item, other: pystac.Item) -> bool:
     return a is None or b is None or bool(a.intersection(b).area >= _MIN_FOOTPRINT_IOU * a.union(b).area)
 
 
-def versions_of(stored: Mapping[str, np.datetime64], current: Mapping[str, np.datetime64]) -> dict[str, str]:
+def find_replacements(stored: Mapping[str, np.datetime64], current: Mapping[str, np.datetime64]) -> dict[str, str]:
     """Find the scenes that replace stored ones which the source no longer has: new id -> stored id.
 
     Parameters
@@ -216,7 +216,7 @@ def versions_of(stored: Mapping[str, np.datetime64], current: Mapping[str, np.da
     --------
     >>> date = np.datetime64("2024-03-14T10:20:31")
     >>> quick = {"LC08_L1TP_138041_20240314_20240314_02_RT": date}
-    >>> versions_of(quick, {"LC08_L1TP_138041_20240314_20240401_02_T1": date})
+    >>> find_replacements(quick, {"LC08_L1TP_138041_20240314_20240401_02_T1": date})
     {'LC08_L1TP_138041_20240314_20240401_02_T1': 'LC08_L1TP_138041_20240314_20240314_02_RT'}
     """
     vanished: dict[tuple[str, str], list[str]] = defaultdict(list)

@@ -19,13 +19,13 @@ _OUTLINE_POINTS = 400
 """Edges are subdivided into this many points before projecting: a straight edge on a map is a curve in degrees."""
 
 
-def lonlat(shapes: gpd.GeoSeries) -> gpd.GeoSeries:
+def project_to_lonlat(shapes: gpd.GeoSeries) -> gpd.GeoSeries:
     """Project shapes from any coordinate system to longitude and latitude.
 
     Examples
     --------
     >>> chukotka = gpd.GeoSeries([shapely.box(345_000, 7_325_000, 405_000, 7_380_000)], crs=32601)
-    >>> [[round(degrees, 2) for degrees in part.bounds] for part in lonlat(chukotka).iloc[0].geoms]
+    >>> [[round(degrees, 2) for degrees in part.bounds] for part in project_to_lonlat(chukotka).iloc[0].geoms]
     [[179.52, 66.01, 180.0, 66.51], [-180.0, 66.02, -179.1, 66.52]]
     """
     in_degrees = shapes.to_crs(4326)
@@ -62,13 +62,15 @@ def cut_at_antimeridian(shape: BaseGeometry) -> BaseGeometry:
     return _wrap_longitudes(shape) if west < -180.0 or east > 180.0 else shape
 
 
-def joined(area: BaseGeometry) -> BaseGeometry:
+def join_at_antimeridian(area: BaseGeometry) -> BaseGeometry:
     """Rejoin an area that was cut at 180 degrees, with longitudes beyond 180; for bounds and maps.
 
     Examples
     --------
-    >>> joined(cut_at_antimeridian(shapely.box(179, 0, 182, 1))).bounds, joined(shapely.box(-180, 0, 180, 1)).bounds
-    ((179.0, 0.0, 182.0, 1.0), (-180.0, 0.0, 180.0, 1.0))
+    >>> join_at_antimeridian(cut_at_antimeridian(shapely.box(179, 0, 182, 1))).bounds
+    (179.0, 0.0, 182.0, 1.0)
+    >>> join_at_antimeridian(shapely.box(-180, 0, 180, 1)).bounds
+    (-180.0, 0.0, 180.0, 1.0)
     """
     west, south, east, north = area.bounds
     if west > -180.0 or east < 180.0:

@@ -14,10 +14,10 @@ import pystac
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ..core._affine import joined
+from ..core._affine import compose_affine
 from ..errors import ItemError
 
-BLANK = "ogive:blank"
+NODATA = "ogive:blank"
 """Asset field: the nodata value, or None."""
 PARTS = "ogive:parts"
 """Asset field: the keys of the adjacent assets that belong to the same image."""
@@ -33,7 +33,7 @@ _DISPLAY_ROLES = {"visual", "overview", "thumbnail", "metadata"}
 """Roles of assets that are only for display."""
 
 
-def split(item: pystac.Item, asset: str) -> tuple[str, int]:
+def split_key(item: pystac.Item, asset: str) -> tuple[str, int]:
     """Split `image.4` into the asset key and the band number; the number is 0 for a plain asset key.
 
     Raises
@@ -45,7 +45,7 @@ def split(item: pystac.Item, asset: str) -> tuple[str, int]:
     --------
     >>> from datetime import datetime
     >>> item = pystac.Item("a", None, None, datetime(2021, 7, 1), {}, assets={"image": pystac.Asset("a.tif")})
-    >>> split(item, "image"), split(item, "image.4")
+    >>> split_key(item, "image"), split_key(item, "image.4")
     (('image', 0), ('image', 4))
     """
     key, dot, number = asset.rpartition(".")
@@ -58,7 +58,7 @@ def split(item: pystac.Item, asset: str) -> tuple[str, int]:
     return asset, 0
 
 
-def names_of(asset: pystac.Asset) -> list[tuple[str, str]]:
+def band_names(asset: pystac.Asset) -> list[tuple[str, str]]:
     """List the common name and the provider's name of each band of an asset; "" where one is missing."""
     bands = asset.extra_fields.get("eo:bands") or asset.extra_fields.get("bands") or []
     # Some old items list band *numbers* here.
@@ -73,7 +73,7 @@ def find_band(item: pystac.Item, name: str) -> str | None:
     """Find the asset, or the band of an asset, whose band metadata has this name."""
     for wanted in ((name, f"{name}08"), (name,)):
         for key, asset in item.assets.items():
-            names = names_of(asset)
+            names = band_names(asset)
             # Common names are tried first, then the provider's.
             column = 0 if len(wanted) == 2 else 1
             band_number = next((n for n, band in enumerate(names, 1) if band[column] in wanted), 0)
@@ -87,12 +87,12 @@ def find_band(item: pystac.Item, name: str) -> str | None:
 def find_only_image(item: pystac.Item) -> str | None:
     """Return the key of the only image of a user-supplied item, if it has a single band of any name."""
     images = [
-        key for key, asset in item.assets.items() if BLANK in asset.extra_fields and BITS not in asset.extra_fields
+        key for key, asset in item.assets.items() if NODATA in asset.extra_fields and BITS not in asset.extra_fields
     ]
     first = images[:1]
     if not first or len(images) != 1 + len(item.assets[first[0]].extra_fields.get(PARTS, ())):
         return None
-    return first[0] if len(names_of(item.assets[first[0]])) <= 1 else None
+    return first[0] if len(band_names(item.assets[first[0]])) <= 1 else None
 
 
 def raster_fields(asset: pystac.Asset, number: int = 0) -> dict[str, Any]:
@@ -131,13 +131,13 @@ def _squareness(transform: Affine) -> float:
     return float(2 * abs(transform.determinant) / sides) if sides else 0.0
 
 
-def together(grids: Sequence[GeoBox]) -> GeoBox:
+def union_grid(grids: Sequence[GeoBox]) -> GeoBox:
     """Return the grid that covers all grids, aligned with the pixels of the first.
 
     Examples
     --------
     >>> one = GeoBox((10, 10), Affine(10, 0, 600000, 0, -10, 5000000), "EPSG:32632")
-    >>> together([one, GeoBox((10, 10), Affine(10, 0, 600100, 0, -10, 5000000), "EPSG:32632")]).shape
+    >>> union_grid([one, GeoBox((10, 10), Affine(10, 0, 600100, 0, -10, 5000000), "EPSG:32632")]).shape
     Shape2d(x=20, y=10)
     """
     if len(grids) == 1:
@@ -146,12 +146,12 @@ def together(grids: Sequence[GeoBox]) -> GeoBox:
     # Corners of all grids, in pixels of the first.
     corners = []
     for grid in grids:
-        a, (height, width) = joined(~first.affine, grid.affine), grid.shape
+        a, (height, width) = compose_affine(~first.affine, grid.affine), grid.shape
         corners += [(a.a * x + a.b * y + a.c, a.d * x + a.e * y + a.f) for x in (0, width) for y in (0, height)]
     x, y = zip(*corners, strict=True)
     left, top = math.floor(min(x) + 1e-3), math.floor(min(y) + 1e-3)
     shape = (math.ceil(max(y) - 1e-3) - top, math.ceil(max(x) - 1e-3) - left)
-    return GeoBox(shape, joined(first.affine, Affine.translation(left, top)), first.crs)
+    return GeoBox(shape, compose_affine(first.affine, Affine.translation(left, top)), first.crs)
 
 
 def horizontal_crs(wkt: str) -> str:

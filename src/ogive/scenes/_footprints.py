@@ -14,11 +14,11 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core._crs import get_transformer
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from . import _assets, sensors
 from ._acquisitions import OVERPASS, date_of, footprint_of, time_error
 
-DETAILS = "ogive:scenes"
+DETAILS_ATTR = "ogive:scenes"
 """Key of the `Details` in the `attrs` of a scene table."""
 _MIN_BOX_FRACTION = 0.97
 """A footprint that covers this fraction of its file counts as the file's bounding box."""
@@ -41,22 +41,22 @@ def collect_details(items: Sequence[pystac.Item]) -> Details:
     return Details({item.id: (texts[k] or "", bool(loose[k]), time_error(item)) for k, item in enumerate(items)})
 
 
-def coordinates(items: Sequence[pystac.Item], files: Sequence[GeoBox], grid: GeoBox) -> dict[str, Any]:
+def footprint_coords(items: Sequence[pystac.Item], files: Sequence[GeoBox], grid: GeoBox) -> dict[str, Any]:
     """Build a cube's coordinates: the footprint of each item within its file, and whether it is loose."""
 
     @cache
     def box_of(file: GeoBox) -> Any:
         extent = file.extent
         outline = extent.geom if file.crs == grid.crs else shapely.segmentize(extent.geom, extent.geom.length / 64)
-        return moved(np.array([outline]), str(file.crs), str(grid.crs))[0]
+        return reproject_shapes(np.array([outline]), str(file.crs), str(grid.crs))[0]
 
     declared = []
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             # The user's images may have been co-registered since their outline was recorded.
             declared.append(footprint_of(item) if sensors.sensor_of(item).well_placed else None)
     boxes = np.array([box_of(file) for file in files], object)
-    inside = shapely.intersection(moved(np.array(declared, object), "EPSG:4326", str(grid.crs)), boxes)
+    inside = shapely.intersection(reproject_shapes(np.array(declared, object), "EPSG:4326", str(grid.crs)), boxes)
     # An outline that does not overlap its file is ignored.
     shapes = np.where(shapely.area(inside) > 0, inside, boxes)
     is_box = ~(shapely.area(shapes) < _MIN_BOX_FRACTION * shapely.area(boxes))
@@ -89,7 +89,7 @@ def _flag_loose(items: Sequence[pystac.Item], shapes: NDArray[Any], is_box: NDAr
     return loose
 
 
-def moved(shapes: NDArray[Any], source: str, target: str) -> NDArray[Any]:
+def reproject_shapes(shapes: NDArray[Any], source: str, target: str) -> NDArray[Any]:
     """Reproject shapes vertex by vertex; shapes that the target system cannot represent become None."""
     if source != target:
         transformer = get_transformer(source, target)

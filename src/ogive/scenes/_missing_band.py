@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_url
 from ..errors import ItemError, listed
 from . import sensors
@@ -13,7 +13,9 @@ from . import sensors
 log = logging.getLogger("ogive")
 
 
-def with_band(items: Iterable[pystac.Item], band: str | Sequence[str] | Mapping[str, str] | None) -> list[pystac.Item]:
+def drop_scenes_without_band(
+    items: Iterable[pystac.Item], band: str | Sequence[str] | Mapping[str, str] | None
+) -> list[pystac.Item]:
     """Drop local items that lack a band which other scenes of their sensor have.
 
     If no scene of a sensor has the band, the choice of band is wrong: these items remain, and `open_cube` refuses them.
@@ -22,7 +24,7 @@ def with_band(items: Iterable[pystac.Item], band: str | Sequence[str] | Mapping[
     lacking: list[tuple[int, str, ItemError]] = []
     sensors_with_band = set()
     for number, item in enumerate(items):
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             if any(is_url(asset.href) for asset in item.assets.values()):
                 continue
             sensor = sensors.sensor_of(item).name

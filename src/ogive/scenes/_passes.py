@@ -17,7 +17,7 @@ LAYER = "ogive:layer"
 """Asset field: the number of its band in the file."""
 SHADOW = "layover_shadow"
 """Key of the asset that is nonzero in layover and shadow."""
-SECONDS = 240
+MAX_PASS_DURATION_S = 240
 """Slices of one pass over a glacier are closer in time; the times of day of two tracks differ by 8 minutes or more."""
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pystac
 from shapely.geometry.base import BaseGeometry
 
-from ..core._dates import Span, spans, split_period
+from ..core._dates import Span, parse_spans, split_period
 from ..errors import ParameterError
 
 TimeBound = datetime | None
@@ -32,7 +32,7 @@ class Query:
     make_stop_test: Callable[[], Callable[[Sequence[pystac.Item]], bool]] | None = None
 
 
-def interval(value: Any) -> tuple[TimeBound, TimeBound]:
+def parse_interval(value: Any) -> tuple[TimeBound, TimeBound]:
     """Parse a STAC `datetime` into its first and last instant, in the same way for every source.
 
     Parameters
@@ -48,7 +48,7 @@ def interval(value: Any) -> tuple[TimeBound, TimeBound]:
 
     Examples
     --------
-    >>> [f"{moment:%Y-%m-%d %H:%M:%S}" for moment in interval("2020-06/2022")]
+    >>> [f"{moment:%Y-%m-%d %H:%M:%S}" for moment in parse_interval("2020-06/2022")]
     ['2020-06-01 00:00:00', '2022-12-31 23:59:59']
     """
     if value is None:
@@ -56,7 +56,7 @@ def interval(value: Any) -> tuple[TimeBound, TimeBound]:
     parts = split_period(value) if isinstance(value, str) else value
     parts = list(parts) if isinstance(parts, Iterable) and getattr(parts, "ndim", None) != 0 else [parts]
     is_open = [part is None or (isinstance(part, str) and part.strip() in ("", "..")) for part in parts]
-    ends = spans([part for part, skip in zip(parts, is_open, strict=True) if not skip], "datetime")
+    ends = parse_spans([part for part, skip in zip(parts, is_open, strict=True) if not skip], "datetime")
     if len(parts) not in (1, 2) or len(ends) != is_open.count(False):
         rule = "must be one date, or a first and a last one"
         raise ParameterError("datetime", rule=rule, value=value, fix='write "2020-06/2022-10"')

@@ -14,7 +14,8 @@ from typing import Any
 import pystac
 
 from ..core import limits
-from ..core._inputs.untrusted import understood, without_secrets
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import Progress
 from ..errors import OgiveError, SearchError
@@ -22,15 +23,15 @@ from ._query import Query
 from ._remote import endpoints, odata
 from ._remote.documents import (
     FolderIO,
-    absolute,
     collect_items,
     decode_json,
     iter_features,
+    make_hrefs_absolute,
     parse_items,
     read_catalogue,
 )
 
-ADDRESSES = ("http://", "https://")
+URL_PREFIXES = ("http://", "https://")
 
 
 def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
@@ -41,11 +42,11 @@ def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
     SearchError
         The source does not exist, does not respond, or holds no STAC items.
     """
-    if isinstance(source, str) and (source in endpoints.endpoints() or source.startswith(ADDRESSES)):
+    if isinstance(source, str) and (source in endpoints.endpoints() or source.startswith(URL_PREFIXES)):
         from ._remote import stac_api  # only here: pystac-client takes seconds to load
 
         endpoint = endpoints.endpoints().get(source)
-        return stac_api.fetch_candidates(endpoint.url if endpoint else source, query), without_secrets(source)
+        return stac_api.fetch_candidates(endpoint.url if endpoint else source, query), strip_secrets(source)
     if isinstance(source, str | Path):
         try:
             return _read_path(Path(source), query), str(source)
@@ -75,7 +76,7 @@ def _read_path(path: Path, query: Query) -> list[pystac.Item]:
         items: list[pystac.Item] = []
         progress = Progress(f"folder {path}: %d scenes in %d files so far")
         for number, file in enumerate(sorted(path.rglob("*.*json")), 1):
-            items += _file(file, strict=False, files=query.files or path)
+            items += _read_json(file, strict=False, files=query.files or path)
             limits.ITEMS.check(len(items), f"source {path}")
             progress.update(len(items), number)
         return items or list(_read_images(path))
@@ -87,7 +88,7 @@ def _read_path(path: Path, query: Query) -> list[pystac.Item]:
         )
     if path.suffix in (".parquet", ".geoparquet"):
         return _read_parquet(path, query)
-    return _file(path, strict=True, files=query.files)
+    return _read_json(path, strict=True, files=query.files)
 
 
 def _read_images(path: Path) -> Iterable[pystac.Item]:
@@ -102,7 +103,7 @@ def _read_images(path: Path) -> Iterable[pystac.Item]:
         ) from error
 
 
-def _file(path: Path, strict: bool, files: Path | None = None) -> list[pystac.Item]:
+def _read_json(path: Path, strict: bool, files: Path | None = None) -> list[pystac.Item]:
     """Read a JSON file of items. With `strict`, follow catalogues and refuse a file without items."""
     try:
         limits.ITEM_FILE.check(path.stat().st_size, f"source {path}")
@@ -112,16 +113,20 @@ def _file(path: Path, strict: bool, files: Path | None = None) -> list[pystac.It
             f"source {path}", rule="must be JSON", value=error, fix="remove or repair the file"
         ) from error
     resolved = path.resolve()
-    with understood(f"source {path}", SearchError):
+    with wrap_parse_errors(f"source {path}", SearchError):
         catalogued = read_catalogue(doc, path, FolderIO(resolved.parent), f"source {path}") if strict else None
         if catalogued is not None:
             return [
-                absolute(item, item.get_self_href() or str(resolved), files or resolved.parent) for item in catalogued
+                make_hrefs_absolute(item, item.get_self_href() or str(resolved), files or resolved.parent)
+                for item in catalogued
             ]
         # A folder may contain unrelated JSON files; a file that the user names must contain items.
         if not (strict or any(iter_features(doc)) or odata.is_odata(doc)):
             return []
-        return [absolute(item, str(resolved), files or _folder_of(path)) for item in parse_items(doc, str(resolved))]
+        return [
+            make_hrefs_absolute(item, str(resolved), files or _folder_of(path))
+            for item in parse_items(doc, str(resolved))
+        ]
 
 
 def _folder_of(path: Path) -> Path:
@@ -147,9 +152,9 @@ def _read_parquet(path: Path, query: Query) -> list[pystac.Item]:
     if not table.num_rows:
         return []
     limits.ITEMS.check(table.num_rows, f"source {path}")
-    with understood(f"source {path}", SearchError):
+    with wrap_parse_errors(f"source {path}", SearchError):
         resolved, items = path.resolve(), parse_items(rustac.from_arrow(table), str(path))
-        return [absolute(item, str(resolved), query.files or _folder_of(path)) for item in items]
+        return [make_hrefs_absolute(item, str(resolved), query.files or _folder_of(path)) for item in items]
 
 
 def _parquet_filter(columns: list[str], query: Query, pc: Any) -> Any:

@@ -10,7 +10,7 @@ from typing import Any
 import pystac
 
 from ..core._files import write_file
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 
 _EXTENSIONS = {
     prefix: f"https://stac-extensions.github.io/{name}/schema.json"
@@ -45,7 +45,7 @@ def used_extensions(feature: dict[str, Any]) -> list[str]:
     return [url for url in feature.get("stac_extensions", ()) if url in needed or url not in _EXTENSIONS.values()]
 
 
-def link_to(document: Path) -> dict[str, str]:
+def collection_link(document: Path) -> dict[str, str]:
     """Build the link from an item to its local collection document."""
     return {"rel": "collection", "href": str(document), "type": "application/json"}
 
@@ -69,7 +69,7 @@ def add_collections(features: list[dict[str, Any]], path: Path) -> None:
     for name, collection_features in members.items():
         # The name may come from an untrusted document, and must not lead to another folder.
         document = path.resolve().with_name(f"{path.stem}.{re.sub(r'[^A-Za-z0-9_.-]', '-', name)[:100]}.json")
-        with understood(f"items of collection {name!r:.80}"):
+        with wrap_parse_errors(f"items of collection {name!r:.80}"):
             extent = pystac.Extent.from_items([pystac.Item.from_dict(feature) for feature in collection_features])
         if not any(feature.get("bbox") for feature in collection_features):
             extent.spatial = pystac.SpatialExtent([-180, -90, 180, 90])
@@ -77,7 +77,7 @@ def add_collections(features: list[dict[str, Any]], path: Path) -> None:
         collection.set_self_href(str(document))
         write_json(document, collection.to_dict())
         for feature in collection_features:
-            feature["links"].append(link_to(document))
+            feature["links"].append(collection_link(document))
 
 
 def write_json(path: Path, document: dict[str, Any]) -> Path:

@@ -14,14 +14,14 @@ from typing import NamedTuple
 import pystac
 from shapely.geometry import shape
 
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from . import sensors
 
 log = logging.getLogger("ogive")
 
 TIME_ERROR = "ogive:time_error"
 """Item property: the uncertainty of its time [hours]. Without it, exactly midnight UTC counts as unknown."""
-UNKNOWN = 24.0
+DATE_ONLY_ERROR_H = 24.0
 """The time error of a date without a time of day [hours]."""
 _SAME_TRACK_ERROR_H = 0.1
 """Error of a time copied from a scene of the same track."""
@@ -61,15 +61,15 @@ class _Estimate(NamedTuple):
 
 
 def time_error(item: pystac.Item, when: datetime) -> float:
-    """Return the uncertainty of an item's time [hours]: 0 if the time is stated, `UNKNOWN` if only the date is."""
-    return float(item.properties.get(TIME_ERROR, UNKNOWN if when.astimezone(UTC).time() == time() else 0.0))
+    """Return the uncertainty of an item's time [hours]: 0 if it is stated, `DATE_ONLY_ERROR_H` for a bare date."""
+    return float(item.properties.get(TIME_ERROR, DATE_ONLY_ERROR_H if when.astimezone(UTC).time() == time() else 0.0))
 
 
 def fill_times(scenes: Sequence[DatedItem]) -> list[pystac.Item]:
     """Return the items in order; those without a time of day become copies with an estimate, if pairs need it."""
     errors = [time_error(scene.item, scene.when) for scene in scenes]
     items = [scene.item for scene in scenes]
-    if UNKNOWN not in errors:
+    if DATE_ONLY_ERROR_H not in errors:
         return items
     timed: dict[tuple[str, ...], list[DatedItem]] = defaultdict(list)
     for scene, error in zip(scenes, errors, strict=True):
@@ -78,25 +78,25 @@ def fill_times(scenes: Sequence[DatedItem]) -> list[pystac.Item]:
     estimates = {
         k: estimate
         for k, scene in enumerate(scenes)
-        if errors[k] == UNKNOWN
+        if errors[k] == DATE_ONLY_ERROR_H
         and (estimate := _estimate_from_track(scene, timed) or _estimate_from_location(scene.item))
     }
     # Days alone give the right spans, unless midnight UTC falls between the passes of two tracks.
     hours = [estimate.hour for estimate in estimates.values()]
-    if not hours or (set(errors) == {UNKNOWN} and max(hours) - min(hours) < 12):
+    if not hours or (set(errors) == {DATE_ONLY_ERROR_H} and max(hours) - min(hours) < 12):
         return items
     for k, (hour, error) in estimates.items():
         items[k] = items[k].clone()
         items[k].datetime = scenes[k].when + timedelta(seconds=round(hour * 3600))
         # This close to midnight, the scene may belong to the other end of its day.
-        items[k].properties[TIME_ERROR] = error if error < hour < 24 - error else UNKNOWN - error
+        items[k].properties[TIME_ERROR] = error if error < hour < 24 - error else DATE_ONLY_ERROR_H - error
     log.info("%d scenes without a time of day get the time of their satellite's overpass", len(estimates))
     return items
 
 
 def _track_keys(scene: DatedItem) -> Iterable[tuple[tuple[str, ...], float]]:
     """Yield keys that scenes with the same time of day share, each with its time error [hours]; the best first."""
-    with understood(f"item {scene.item.id!r:.80}"):
+    with wrap_parse_errors(f"item {scene.item.id!r:.80}"):
         sensor, platform = sensors.sensor_of(scene.item), sensors.platform_of(scene.item)
         orbit = sensors.relative_orbit(scene.item)
     if not (sensor.orbit_fields and (sensor.radar or sensor.name in _EQUATOR_CROSSING_H)):
@@ -125,7 +125,7 @@ def _estimate_from_track(scene: DatedItem, timed: dict[tuple[str, ...], list[Dat
 
 def _estimate_from_location(item: pystac.Item) -> _Estimate | None:
     """Estimate the daytime overpass of a sun-synchronous satellite at the centre of a scene."""
-    with understood(f"item {item.id!r:.80}"):
+    with wrap_parse_errors(f"item {item.id!r:.80}"):
         crossing = _EQUATOR_CROSSING_H.get(sensors.platform_of(item)) or _EQUATOR_CROSSING_H.get(
             sensors.sensor_of(item).name
         )

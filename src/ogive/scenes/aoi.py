@@ -24,10 +24,10 @@ from shapely.geometry.base import BaseGeometry
 
 from ..core import limits
 from ..core._files import expand_home
-from ..core._inputs.text import decoded
-from ..core._inputs.untrusted import understood
+from ..core._inputs.text import decode_text
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import OgiveError, SearchError, listed
-from ._antimeridian import cut_at_antimeridian, lonlat
+from ._antimeridian import cut_at_antimeridian, project_to_lonlat
 from .gazetteer import if_swapped, whereabouts
 from .sensors import catalog_folder
 
@@ -78,7 +78,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
     (10.7, 46.7, 10.9, 46.9)
     """
     try:
-        with understood("aoi", SearchError):
+        with wrap_parse_errors("aoi", SearchError):
             geometry = _to_geometry(aoi, outlines)
             if geometry is None or geometry.is_empty:
                 fix = "check the file or the selection that it comes from"
@@ -279,8 +279,8 @@ def _read_geojson(path: Path, error_class: type[OgiveError]) -> gpd.GeoDataFrame
 
     GDAL is not used, because it silently drops malformed features, such as one whose type is spelled "feature".
     """
-    with understood(f"file {path}", error_class):
-        doc = json.loads(decoded(path.read_bytes(), f"file {path}", error_class))
+    with wrap_parse_errors(f"file {path}", error_class):
+        doc = json.loads(decode_text(path.read_bytes(), f"file {path}", error_class))
         if isinstance(doc, dict) and "coordinates" in doc:
             doc = {"type": "Feature", "geometry": doc}
         if not isinstance(doc, dict) or "type" not in doc or not ("features" in doc or "geometry" in doc):
@@ -308,7 +308,7 @@ def _union_in_lonlat(frame: gpd.GeoDataFrame | gpd.GeoSeries, what: str) -> Base
     if frame.crs is None:
         raise SearchError(what, rule="needs a coordinate system", fix='set it with set_crs("EPSG:...")')
     shapes = frame.geometry[~(frame.geometry.isna() | frame.geometry.is_empty)]
-    united: BaseGeometry = lonlat(shapes).make_valid().union_all()
+    united: BaseGeometry = project_to_lonlat(shapes).make_valid().union_all()
     return united
 
 

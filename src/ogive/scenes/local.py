@@ -23,14 +23,15 @@ import rasterio
 from affine import Affine
 
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import understood, unsigned
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import strip_signature
 from ..core._runtime.progress import Progress
 from ..errors import ItemError, OgiveError, ParameterError, Quoted, SearchError, listed
 from . import _acquisitions, _assets, _stac_schema
 from ._files import layers, product_names
 from ._files import mtl as _mtl
 from ._files.band_names import name_bands
-from ._files.dates import Dates, require_unambiguous, tagged
+from ._files.dates import Dates, parse_date_tag, require_unambiguous
 from ._files.dimap import Dimap
 from ._files.grouping import Image, drop_images_without_crs, group_into_items
 from ._files.headers import Header, read_header
@@ -188,7 +189,7 @@ class _FolderReader:
     def _attempt(self, what: Any, build: Any) -> Any:
         """Return `build()`; if it fails, record the file as skipped and return None."""
         try:
-            with understood(f"file {what}"):
+            with wrap_parse_errors(f"file {what}"):
                 return build()
         except OgiveError as error:
             self.left_out[str(what)] = str(error)
@@ -262,7 +263,7 @@ class _FolderReader:
         if recording and any(part.endswith(".SAFE") for part in file.parts) and "IMG_DATA" not in file.parts:
             return None
         mask = layers.mask_key(file.stem) if recording else ""
-        if not mask and (layer := layers.layer_named(file.stem, recording.collection if recording else "")):
+        if not mask and (layer := layers.identify_layer(file.stem, recording.collection if recording else "")):
             self.layers[file] = layer
             return None
         header = read_header(file.path, file.member, satellite=recording is not None, mask=bool(mask))
@@ -299,27 +300,27 @@ class _FolderReader:
         if header.crs is None:
             # All pictures of a folder share one local system.
             if self.crs is None and self.local_crs is None:
-                self.local_crs = _local_system(header.transform)
+                self.local_crs = _make_local_crs(header.transform)
             header = replace(header, crs=self.crs or self.local_crs)
         return header
 
     def _find_date(self, file: File, header: Header) -> datetime:
         """Find the acquisition time: from the user, else the tags, else a sidecar document, else the file name."""
-        if specified := self.dates.said(file.path):
+        if specified := self.dates.lookup(file.path):
             return specified
         for tag in _ACQUISITION_TAGS:
             text = header.tags.get(tag, "")
             zone = header.tags.get("EXIF_OffsetTimeOriginal", "") if text and tag.startswith("EXIF") else ""
             # Cameras without a zone write blanks around a colon.
-            if when := tagged(text + zone.strip("\0 :"), f"file {file}, tag {tag}"):
+            if when := parse_date_tag(text + zone.strip("\0 :"), f"file {file}, tag {tag}"):
                 return when
         request = self.requests.get(file.folder)
         if request is not None and (candidates := product_names.read_request_dates(request)):
             return require_unambiguous(candidates, f"file {file}", f"{request} requests a time")
-        return self.dates.named(file.path, file.stem)
+        return self.dates.parse_name(file.path, file.stem)
 
 
-def _local_system(transform: Affine | None) -> str:
+def _make_local_crs(transform: Affine | None) -> str:
     """Define a local CRS for pictures without georeferencing, true to scale around the corner of the first."""
     x, y = (round(value, -5) for value in (transform.c, transform.f)) if transform else (0.0, 0.0)
     crs = pyproj.CRS.from_proj4(f"+proj=tmerc +lat_0=0 +lon_0=0 +k=1 +x_0={x} +y_0={y} +datum=WGS84 +units=m")
@@ -347,7 +348,7 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
     for feature in features:
         feature["stac_extensions"] = _stac_schema.used_extensions(feature)
         for linked in (*feature["assets"].values(), *feature["links"]):
-            linked["href"] = unsigned(linked["href"])
+            linked["href"] = strip_signature(linked["href"])
     _stac_schema.add_collections(features, Path(path))
     return _stac_schema.write_json(Path(path), {"type": "FeatureCollection", "features": features})
 

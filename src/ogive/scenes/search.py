@@ -22,11 +22,11 @@ import pystac
 from shapely.geometry.base import BaseGeometry
 
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import understood
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import ItemError, ParameterError, SearchError
 from . import _acquisitions, _footprints, _sources, gazetteer, sensors
 from ._acquisitions import date_of, footprint_of
-from ._query import Query, interval
+from ._query import Query, parse_interval
 from .aoi import box_of, resolve_aoi
 
 log = logging.getLogger("ogive")
@@ -112,7 +112,7 @@ def search(
         raise ParameterError("limit", rule="must be at least 1", value=limit, fix="leave it out for all scenes")
     levels = _resolve_levels(sensor)
     region = None if aoi is None else resolve_aoi(aoi, outlines)
-    query = Query(region, interval(datetime), sensor, levels, max_cloud, None if files is None else Path(files))
+    query = Query(region, parse_interval(datetime), sensor, levels, max_cloud, None if files is None else Path(files))
     if limit is not None:
         query = replace(query, make_stop_test=partial(_make_stop_test, limit, query))
     if region is not None:
@@ -163,14 +163,14 @@ def scene_table(items: Iterable[pystac.Item], aoi: Any = None) -> pd.DataFrame:
     region = None if aoi is None else resolve_aoi(aoi)
     rows = []
     footprints = []
-    items = _acquisitions.matchable(items)
+    items = _acquisitions.select_matchable(items)
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             rows.append(
                 {
                     "id": item.id,
                     "datetime": pd.Timestamp(date_of(item)).tz_convert(None),
-                    **_acquisitions.described(item),
+                    **_acquisitions.scene_metadata(item),
                     "epsg": sensors.epsg_of(item),
                     "replaced": int(item.properties.get(_acquisitions.REPLACED, 0)),
                 }
@@ -178,8 +178,8 @@ def scene_table(items: Iterable[pystac.Item], aoi: Any = None) -> pd.DataFrame:
             footprints.append(None if region is None else footprint_of(item))
     table = pd.DataFrame(rows, columns=_COLUMNS).astype({"datetime": "datetime64[ns]", "epsg": "Int64"})
     table["overlap"] = np.full(len(table), np.nan) if region is None else _overlap_fractions(footprints, region)
-    with understood("footprints of the items"):
-        table.attrs[_footprints.DETAILS] = _footprints.collect_details(items)
+    with wrap_parse_errors("footprints of the items"):
+        table.attrs[_footprints.DETAILS_ATTR] = _footprints.collect_details(items)
     return table
 
 
@@ -201,7 +201,7 @@ def _filter(items: Iterable[pystac.Item], query: Query) -> tuple[list[pystac.Ite
     removed: Counter[str] = Counter()
     by_id: dict[str, pystac.Item] = {}
     for item in items:
-        with understood(f"item {item.id!r:.80}"):
+        with wrap_parse_errors(f"item {item.id!r:.80}"):
             reason = _rejection_reason(item, query)
         if reason:
             removed[reason] += 1
@@ -252,7 +252,7 @@ def _make_stop_test(limit: int, query: Query) -> Callable[[Sequence[pystac.Item]
     def has_enough(page: Sequence[pystac.Item]) -> bool:
         nonlocal n_filtered
         items.extend(page)
-        with understood("search"):
+        with wrap_parse_errors("search"):
             dates.extend(map(date_of, page))
         # Filtering goes over all items again, so it is repeated only when their number has grown by a quarter.
         if len(items) < max(limit, 1.25 * n_filtered) or len(set(dates)) < _MIN_SORTED_DATES or dates != sorted(dates):

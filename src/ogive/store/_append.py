@@ -19,21 +19,30 @@ from ..core import provenance
 from ..core._attrs import ORBITS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import opened, storage_of
-from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Books, Plan, attributes_of, schema_of
+from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Ledger, Plan, attributes_of, schema_of
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import is_url
 from ..core.kinds import DEFINITION, PAIR_DIMENSION, SERIES, attach_definition, kind_in
 from ..errors import StoreError
 from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish, publish_if_done, roll_back
-from ._identity.graph import Computation, computation
+from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, merge_attributes, suggest_lengths
 from ._identity.scene_files import SceneFiles, warn_of_replaced
 from ._preflight.archives import assert_paid
-from ._rechunk import in_tiles_of
-from ._resume import Comparison, Templates, compare, fingerprint, noted, noted_scenes, same_release, write_record
-from ._runner import Runner, blocks_failed
-from ._schema import completed
+from ._rechunk import adopt_stored_tiles
+from ._resume import (
+    Comparison,
+    Templates,
+    compare,
+    fingerprint,
+    is_same_release,
+    read_record,
+    read_scene_record,
+    write_record,
+)
+from ._runner import Runner, make_failure_error
+from ._schema import add_derived
 from ._tasks import BlockGrid
 from ._template import GROWING_CHUNK_LENGTH, build_template, make_plan, open_template, template_variables
 from .explain import assert_fits
@@ -97,27 +106,27 @@ def append(
         raise StoreError(target.name, rule="a repository is not extended", fix="write all pairs: a new snapshot")
     runner = Runner(ds, target, client=client, workers=workers, progress=progress, cost=cost)
     with only_writer(target) as check_lock:
-        _extend(ds, Books(target), runner, check_lock, overwrite)
+        _extend(ds, Ledger(target), runner, check_lock, overwrite)
     return path if is_url(path) else Path(target.name)
 
 
-def _extend(ds: xr.Dataset, ledger: Books, runner: Runner, check_lock: Callable[[], None], overwrite: bool) -> None:
+def _extend(ds: xr.Dataset, ledger: Ledger, runner: Runner, check_lock: Callable[[], None], overwrite: bool) -> None:
     """Add new layers to a store, unless it has them."""
     store = ledger.target.name
     # 1. Check that the new layers continue the store.
     plan, stored = _open_extensible(ledger)
     dim, old_layers = plan.dims[0], sum(plan.chunks[0])
-    scenes, recorded_scenes = SceneFiles.of(ds), noted_scenes(ledger)
-    _assert_same_pixels(ds, plan, scenes.moved(recorded_scenes), store)
-    warn_of_replaced(store, scenes.replaced(recorded_scenes))
-    new = _match_variables(completed(in_tiles_of(plan, ds), schema_of(plan)), stored, dim, store)
+    scenes, recorded_scenes = SceneFiles.of(ds), read_scene_record(ledger)
+    _assert_same_pixels(ds, plan, scenes.describe_moved(recorded_scenes), store)
+    warn_of_replaced(store, scenes.find_replaced(recorded_scenes))
+    new = _match_variables(add_derived(adopt_stored_tiles(plan, ds), schema_of(plan)), stored, dim, store)
     grid = BlockGrid(new, even=False)
-    origin = computation(grid.ds)
+    origin = identify_computation(grid.ds)
     if not _are_new(grid.ds, stored, dim, store):
         _compare_last_layers(ledger, plan, grid.ds.sizes[dim], origin)
         return
     _assert_compatible(grid.ds, stored, dim, store)
-    if not same_release(noted(ledger), origin):
+    if not is_same_release(read_record(ledger), origin):
         log.warning("%s: its %s were computed by another version of ogive than the new ones", store, _noun(dim))
     # 2. Plan the extended store.
     _assert_blocks_fit(grid, plan, store)
@@ -128,16 +137,16 @@ def _extend(ds: xr.Dataset, ledger: Books, runner: Runner, check_lock: Callable[
     failures = runner.compute(grid, extended, ledger, task, check_lock, first=old_layers // plan.chunks[0][0])
     if failures:
         remainder = "the store is as it was; the others are kept, run the same line to try again"
-        raise blocks_failed(store, failures, grid.count, remainder)
+        raise make_failure_error(store, failures, grid.count, remainder)
     # 4. Show readers all new layers at once.
     publish(ledger, extended)
-    runner.check_range(ledger)
+    runner.check_result(ledger)
 
 
-def announced(path: str | Path) -> list[tuple[Any, ...]]:
+def pending_pairs(path: str | Path) -> list[tuple[Any, ...]]:
     """Return the pairs that an interrupted append still has to compute; if it lacks none, publish it."""
     with only_writer(storage_of(path)):
-        ledger = Books(storage_of(path))
+        ledger = Ledger(storage_of(path))
         opened(path)
         publish_if_done(ledger)
         if pending_plan(ledger) is None:
@@ -148,10 +157,10 @@ def announced(path: str | Path) -> list[tuple[Any, ...]]:
         return pair_names(open_template(objects, pending))[sum(current.chunks[0]) :]
 
 
-def take_back_append(path: str | Path) -> None:
+def roll_back_append(path: str | Path) -> None:
     """Undo an interrupted append, so that the store is what it was before."""
     with only_writer(storage_of(path)):
-        roll_back(Books(storage_of(path)))
+        roll_back(Ledger(storage_of(path)))
 
 
 def pair_names(ds: xr.Dataset) -> list[tuple[Any, ...]]:
@@ -186,7 +195,7 @@ def _noun(dim: str) -> str:
     return "pairs" if dim == PAIR_DIMENSION else "layers"
 
 
-def _open_extensible(ledger: Books) -> tuple[Plan, xr.Dataset]:
+def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
     """Return the plan and the opened template of a store; refuse one that is unfinished or cannot grow."""
     store = ledger.target.name
     opened(store)
@@ -348,7 +357,7 @@ def _assert_blocks_fit(grid: BlockGrid, plan: Plan, store: str) -> None:
 
 
 def _begin_or_resume(
-    ledger: Books, extended: Plan, objects: dict[str, bytes], origin: Computation, scenes: SceneFiles, overwrite: bool
+    ledger: Ledger, extended: Plan, objects: dict[str, bytes], origin: Computation, scenes: SceneFiles, overwrite: bool
 ) -> Plan:
     """Write the pending plan to the ledger, or return the one that an interrupted run of this append has left."""
     store, pending = ledger.target.name, pending_plan(ledger)
@@ -360,15 +369,15 @@ def _begin_or_resume(
             return Templates(new, stored, lazy)
 
         # The pending record covers just the layers that are being compared.
-        record = noted(ledger, NEXT)
+        record = read_record(ledger, NEXT)
         record = record and {**record, "pairs": 0}
         comparison = compare(pending, record, extended.fingerprint, extended.blocks, origin, open_templates)
-        pending_scenes = noted_scenes(ledger, NEXT)
-        if moved := scenes.moved(pending_scenes):
+        pending_scenes = read_scene_record(ledger, NEXT)
+        if moved := scenes.describe_moved(pending_scenes):
             comparison = Comparison(f"alignment: {moved}")
         if not comparison.difference:
-            added = {scene: pending_scenes[scene] for scene in pending_scenes.keys() - noted_scenes(ledger).keys()}
-            warn_of_replaced(store, scenes.replaced(added))
+            added = {scene: pending_scenes[scene] for scene in pending_scenes.keys() - read_scene_record(ledger).keys()}
+            warn_of_replaced(store, scenes.find_replaced(added))
             if comparison.caveat:
                 log.warning("%s: new blocks that are done are kept; %s", store, comparison.caveat)
             return pending
@@ -381,15 +390,15 @@ def _begin_or_resume(
             )
     current = roll_back(ledger)
     new_layers = sum(extended.chunks[0]) - sum(current.chunks[0])
-    write_record(ledger, origin, NEXT, layers=new_layers, scenes=scenes.record(noted_scenes(ledger)))
+    write_record(ledger, origin, NEXT, layers=new_layers, scenes=scenes.record(read_scene_record(ledger)))
     extended = ledger.put_template(extended, objects, NEXT)
     ledger.put_plan(extended, NEXT)
     return extended
 
 
-def _compare_last_layers(ledger: Books, plan: Plan, count: int, origin: Computation) -> None:
+def _compare_last_layers(ledger: Ledger, plan: Plan, count: int, origin: Computation) -> None:
     """Report whether the last `count` layers of a store have the values that are being appended again."""
-    record, store = noted(ledger), ledger.target.name
+    record, store = read_record(ledger), ledger.target.name
     origin, noun = origin.comparable_to(record), _noun(plan.dims[0])
     if record.get("pairs") != (0 if count == sum(plan.chunks[0]) else count):
         log.warning("%s: holds these %s already; whether they have the same values was not compared", store, noun)

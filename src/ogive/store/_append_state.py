@@ -13,8 +13,19 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ..core._storage._ledger import NEXT, NOTE, ROOT, TEMPLATE, Books, Plan, accepted, digest, digests, is_done
-from ..core._storage.objects import for_all, put_all
+from ..core._storage._ledger import (
+    COMPUTATION,
+    NEXT,
+    ROOT,
+    TEMPLATE,
+    Ledger,
+    Plan,
+    accepted_checksums,
+    digest,
+    digests,
+    is_done,
+)
+from ..core._storage.objects import map_keys, put_all
 from ..errors import StoreError
 from ._template import decode_block
 
@@ -22,7 +33,7 @@ APPENDED = "appended"
 """The entry of the provenance that lists the extensions of a store."""
 
 
-def pending_plan(ledger: Books) -> Plan | None:
+def pending_plan(ledger: Ledger) -> Plan | None:
     """Read the plan that a store is being extended to, from its copy if it is damaged."""
     try:
         return ledger.plan(NEXT)
@@ -30,7 +41,7 @@ def pending_plan(ledger: Books) -> Plan | None:
         return ledger.template(NEXT)[0]
 
 
-def publish_if_done(ledger: Books) -> None:
+def publish_if_done(ledger: Ledger) -> None:
     """Finish an append whose blocks are all done."""
     pending, current = pending_plan(ledger), ledger.plan()
     if pending is None or current is None:
@@ -40,7 +51,7 @@ def publish_if_done(ledger: Books) -> None:
         publish(ledger, pending)
 
 
-def publish(ledger: Books, pending: Plan) -> None:
+def publish(ledger: Ledger, pending: Plan) -> None:
     """Make the pending state the current one; the process may be killed after any step."""
     _, objects = ledger.template(NEXT)
     current = ledger.plan()
@@ -51,15 +62,15 @@ def publish(ledger: Books, pending: Plan) -> None:
         put_all(ledger.target, {key: objects[key] for key in changed})
         ledger.target.put(ROOT, objects[ROOT])
         ledger.put_plan(pending)
-    ledger.place.put(TEMPLATE, ledger.place.get(NEXT.template))
+    ledger.storage.put(TEMPLATE, ledger.storage.get(NEXT.template))
     try:
-        ledger.place.put(NOTE, ledger.place.get(NEXT.note))
+        ledger.storage.put(COMPUTATION, ledger.storage.get(NEXT.computation))
     except FileNotFoundError:
-        ledger.place.delete(NOTE)  # it covers the old layers only
+        ledger.storage.delete(COMPUTATION)  # it covers the old layers only
     _delete_pending(ledger)
 
 
-def roll_back(ledger: Books) -> Plan:
+def roll_back(ledger: Ledger) -> Plan:
     """Undo an unfinished append without computing anything; return the plan of what remains."""
     plan, pending = ledger.plan(), pending_plan(ledger)
     assert plan is not None
@@ -83,20 +94,20 @@ def roll_back(ledger: Books) -> Plan:
     for block in [key for key in pending.spans() if key not in spans]:
         chunk_key = "/".join(["c", *block.split(".")])
         keys = [key for name in arrays if (key := f"{name}/{chunk_key}") not in plan.objects]
-        for_all(ledger.target.delete, keys, ledger.target)
+        map_keys(ledger.target.delete, keys, ledger.target)
         ledger.drop_row(block)
     _delete_pending(ledger)
     return plan
 
 
-def grown(
-    ledger: Books, plan: Plan, row: dict[str, Any], values: dict[str, NDArray[Any]], old_layers: int
+def fill_up_batch(
+    ledger: Ledger, plan: Plan, row: dict[str, Any], values: dict[str, NDArray[Any]], old_layers: int
 ) -> tuple[dict[str, NDArray[Any]], dict[str, str]]:
     """Fill up a batch: read its old layers back, check them, and add the new ones.
 
     Parameters
     ----------
-    ledger : Books
+    ledger : Ledger
     plan : Plan
         The plan of the extended store.
     row : dict
@@ -130,9 +141,9 @@ def grown(
     return merged, digests(objects)
 
 
-def _restore_row(ledger: Books, plan: Plan, row: dict[str, Any], span: dict[str, list[int]]) -> None:
+def _restore_row(ledger: Ledger, plan: Plan, row: dict[str, Any], span: dict[str, list[int]]) -> None:
     """Restore the row of a block that was being filled up: old and new objects both hold its old layers."""
-    objects, problem = _read_checked(ledger, accepted(row))
+    objects, problem = _read_checked(ledger, accepted_checksums(row))
     if problem:
         ledger.drop_row(row["block"])
         return
@@ -140,7 +151,7 @@ def _restore_row(ledger: Books, plan: Plan, row: dict[str, Any], span: dict[str,
     ledger.put_row({**unchanged, "span": span, "job": plan.job, "status": "done", "objects": digests(objects)})
 
 
-def _read_checked(ledger: Books, checksums: dict[str, list[str]]) -> tuple[dict[str, bytes], str]:
+def _read_checked(ledger: Ledger, checksums: dict[str, list[str]]) -> tuple[dict[str, bytes], str]:
     """Read objects and compare their checksums; return them and "", or nothing and the problem."""
     objects = {}
     for key, expected in checksums.items():
@@ -159,6 +170,6 @@ def dimensions_of_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
     return {name: tuple(metadata.get("dimension_names") or ()) for name, metadata in arrays.items()}
 
 
-def _delete_pending(ledger: Books) -> None:
+def _delete_pending(ledger: Ledger) -> None:
     for name in NEXT:
-        ledger.place.delete(name)
+        ledger.storage.delete(name)

@@ -17,17 +17,17 @@ from zarr.storage import ObjectStore
 
 from ..core import limits
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import assert_codecs, understood
+from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._storage import opened, storage_of
 from ..core._storage._ledger import (
     COMPLETE,
     ROOT,
     STATUS,
     WRITING,
-    Books,
+    Ledger,
     Plan,
     attributes_of,
-    counts,
+    count_blocks,
     digest,
     is_store,
 )
@@ -154,7 +154,7 @@ def _open_path(
         raise StoreError(target.name, rule="has no snapshots", fix="only Icechunk repositories have them")
     cached, ds = _CachingStorage(target), None
     if isinstance(target, Snapshot) or is_store(cached):
-        with understood(target.name, StoreError):
+        with wrap_parse_errors(target.name, StoreError):
             ds = _open_with_ledger(cached, partial)
     if ds is None:
         ds = open_foreign(path, overrides, partial=partial)
@@ -172,8 +172,8 @@ class _CachingStorage(Storage):
     def __init__(self, storage: Storage) -> None:
         self.storage, self.name, self._cache = storage, storage.name, dict[str, bytes | None]()
 
-    def beside(self, suffix: str) -> "_CachingStorage":
-        return _CachingStorage(self.storage.beside(suffix))
+    def sidecar(self, suffix: str) -> "_CachingStorage":
+        return _CachingStorage(self.storage.sidecar(suffix))
 
     def exists(self) -> bool:
         return self.storage.exists()
@@ -233,13 +233,13 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
         It is unfinished, and `partial` is False.
     """
     is_complete = attributes_of(target).get(STATUS, WRITING) == COMPLETE
-    ledger = Books(target)
+    ledger = Ledger(target)
     plan, template = _read_template(target, ledger)
     if plan is None:
         return None
     limits.STORE.check(sum(plan.blocks.get(PAIR_DIMENSION, ())), target.name)
     if not is_complete and not partial:
-        count = counts(ledger, plan)
+        count = count_blocks(ledger, plan)
         raise StoreError(
             target.name,
             rule="is not finished",
@@ -256,13 +256,13 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
     return drop_derived(ds)
 
 
-def _read_template(target: _CachingStorage, ledger: Books) -> tuple[Plan | None, dict[str, bytes]]:
+def _read_template(target: _CachingStorage, ledger: Ledger) -> tuple[Plan | None, dict[str, bytes]]:
     """Read the plan, None without a ledger, and the template, empty if it does not match the root."""
     with contextlib.suppress(FileNotFoundError, ValueError, StoreError):
         plan, objects = ledger.template()
         if digest(target.get(ROOT)) in (plan.objects[ROOT], plan.unfinished):
             return plan, objects
-    if not isinstance(target.storage, Snapshot) and Books(target.storage).plan() is None:
+    if not isinstance(target.storage, Snapshot) and Ledger(target.storage).plan() is None:
         return None, {}
     return opened(target.storage)[1], {}
 

@@ -8,12 +8,12 @@ from ..core.blocks import Chunks, find_jobs
 _SPATIAL = ("y", "x")
 
 
-def in_tiles_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
+def adopt_stored_tiles(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
     """Rechunk a dataset to a store's tiles; return the dataset itself if they are equal, or must not be adopted."""
     return _adopt(ds, {dim: plan.blocks.get(dim, ()) for dim in _SPATIAL})
 
 
-def in_batches_of(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
+def adopt_stored_batches(plan: Plan, ds: xr.Dataset) -> xr.Dataset:
     """Do the same along the other dimensions: a GPU takes larger batches than a store may have."""
     return _adopt(ds, {dim: sizes for dim, sizes in plan.blocks.items() if dim not in _SPATIAL})
 

@@ -18,10 +18,10 @@ import xarray as xr
 
 from ..core import provenance
 from ..core._attrs import ORBITS
-from ..core._inputs.untrusted import stumbles
+from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE
 from ..core._storage import opened
-from ..core._storage._ledger import PRESENT, Books, Files, Plan, attributes_of, is_store, schema_of, seal, unseal
+from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, schema_of, seal, unseal
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Storage
 from ..core.grid import SCHEMA_VERSION
@@ -29,10 +29,10 @@ from ..cube import _bands
 from ..errors import StoreError
 from . import _schema
 from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
-from ._identity.graph import Computation, computation
+from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
-from ._rechunk import in_batches_of, in_tiles_of
+from ._rechunk import adopt_stored_batches, adopt_stored_tiles
 from ._tasks import BlockGrid
 from ._template import build_template, make_plan, open_template
 
@@ -65,7 +65,7 @@ class Templates(NamedTuple):
 
 
 def write_record(
-    ledger: Books, origin: Computation, files: Files = PRESENT, *, layers: int = 0, scenes: Record | None = None
+    ledger: Ledger, origin: Computation, files: LedgerFiles = PRESENT, *, layers: int = 0, scenes: Record | None = None
 ) -> None:
     """Record what the blocks are computed from.
 
@@ -78,24 +78,24 @@ def write_record(
     """
     # Two runs of one computation may differ in ways that no checksum detects; "writing" tells derived stores so.
     record = {**asdict(origin), "pairs": layers, "scenes": scenes or {}, "writing": uuid4().hex}
-    ledger.place.put(files.note, seal(record))
+    ledger.storage.put(files.computation, seal(record))
 
 
-def noted(ledger: Books, files: Files = PRESENT) -> dict[str, Any]:
+def read_record(ledger: Ledger, files: LedgerFiles = PRESENT) -> dict[str, Any]:
     """Read the record of a store's computation; empty if it is damaged, or the store is too old to have one."""
     try:
-        return unseal(ledger.place.get(files.note))
-    except stumbles(FileNotFoundError):
+        return unseal(ledger.storage.get(files.computation))
+    except parse_error_classes(FileNotFoundError):
         return {}
 
 
-def noted_scenes(ledger: Books, files: Files = PRESENT) -> Record:
+def read_scene_record(ledger: Ledger, files: LedgerFiles = PRESENT) -> Record:
     """Read the record of a store's scenes; empty if it has none."""
-    scenes: Record = noted(ledger, files).get("scenes", {})
+    scenes: Record = read_record(ledger, files).get("scenes", {})
     return scenes
 
 
-def same_release(record: dict[str, Any], origin: Computation) -> bool:
+def is_same_release(record: dict[str, Any], origin: Computation) -> bool:
     """Return True if the record and the computation have the same source in the files of ogive that both use."""
     # A file that no longer exists was renamed or removed since.
     return bool(record) and all(
@@ -104,11 +104,11 @@ def same_release(record: dict[str, Any], origin: Computation) -> bool:
     )
 
 
-def state_token(ledger: Books, plan: Plan, is_complete: bool) -> str:
+def state_token(ledger: Ledger, plan: Plan, is_complete: bool) -> str:
     """Return a token that changes with the values of a store, without reading them: from its job and its run."""
     done = [] if is_complete else sorted(ledger.done(plan))
     job = hashlib.sha256(f"{plan.fingerprint} {done}".encode()).hexdigest()
-    return f"{job}.{noted(ledger).get('writing', '')}"
+    return f"{job}.{read_record(ledger).get('writing', '')}"
 
 
 def compare(
@@ -126,7 +126,7 @@ def compare(
     plan : Plan
         The store's plan.
     record : dict
-        The store's record, from `noted`.
+        The store's record, from `read_record`.
     new_fingerprint : str
         The dataset's fingerprint.
     blocks : dict of str to tuple of int
@@ -137,7 +137,7 @@ def compare(
         Called only if the fingerprints differ.
     """
     caveats, origin = [], origin.comparable_to(record)
-    has_same_source = same_release(record, origin)
+    has_same_source = is_same_release(record, origin)
     if plan.fingerprint != new_fingerprint:
         # 1. The store itself: blocks, coordinates, attributes and provenance.
         if plan.blocks != blocks:
@@ -194,7 +194,7 @@ def fingerprint(ds: xr.Dataset, made: Computation | None = None) -> str:
     made : Computation, optional
         The computation behind its lazy variables, if the caller has it already.
     """
-    digest = hashlib.sha256((computation(ds) if made is None else made).steps.encode())
+    digest = hashlib.sha256((identify_computation(ds) if made is None else made).steps.encode())
     for name, variable in sorted(ds.variables.items(), key=lambda item: str(item[0])):
         digest.update(f"{name} {variable.dims} {variable.dtype} {variable.shape} {variable.chunks}".encode())
         if variable.chunks is None:
@@ -221,8 +221,8 @@ class WriteRequest:
 
     def __init__(self, ds: xr.Dataset, overwrite: bool, resume: bool, schema: int = SCHEMA_VERSION) -> None:
         self.ds, self.overwrite, self.resume, self.schema = ds, overwrite, resume, schema
-        self.grid = BlockGrid(_schema.completed(ds, schema))
-        self.computation = computation(self.grid.ds)
+        self.grid = BlockGrid(_schema.add_derived(ds, schema))
+        self.computation = identify_computation(self.grid.ds)
         self.fingerprint = fingerprint(self.grid.ds, self.computation)
 
     @cached_property
@@ -230,16 +230,16 @@ class WriteRequest:
         """The files of the scenes that the dataset reads."""
         return SceneFiles.of(self.ds)
 
-    def accepts_scene_files(self, ledger: Books) -> bool:
+    def accepts_scene_files(self, ledger: Ledger) -> bool:
         """Compare the scenes' files with a store's record; return False if they changed and it may be replaced."""
-        replaced = self.scenes.replaced(noted_scenes(ledger))
+        replaced = self.scenes.find_replaced(read_scene_record(ledger))
         if not self.overwrite:
             warn_of_replaced(ledger.target.name, replaced)
         return not (replaced and self.overwrite)
 
     def in_layout_of(self, plan: Plan) -> "WriteRequest":
         """Return the same request in the schema and the blocks of an existing store."""
-        schema, ds = schema_of(plan), in_batches_of(plan, in_tiles_of(plan, self.ds))
+        schema, ds = schema_of(plan), adopt_stored_batches(plan, adopt_stored_tiles(plan, self.ds))
         arrays = plan.metadata["consolidated_metadata"]["metadata"]
         if newer := [name for name in ORBITS if name in ds.variables and name not in arrays]:
             ds = ds.drop_vars(newer)  # earlier versions did not record them
@@ -257,7 +257,7 @@ class WriteRequest:
         again = "run the same line to try again" if self.resume else "the same line with resume=True tries again"
         return "nothing was written" if nothing_written else f"the others are written; {again}"
 
-    def can_resume(self, ledger: Books, plan: Plan) -> bool:
+    def can_resume(self, ledger: Ledger, plan: Plan) -> bool:
         """Return True if the store holds this dataset or a part of it; refuse another one that may not be replaced."""
         if not self.accepts_scene_files(ledger):
             return False
@@ -288,11 +288,11 @@ class WriteRequest:
             )
         return True
 
-    def compare_with(self, ledger: Books, plan: Plan) -> Comparison:
+    def compare_with(self, ledger: Ledger, plan: Plan) -> Comparison:
         """Compare a store with this dataset."""
         if difference := find_pixel_difference(self.ds, plan.metadata):
             return Comparison(str(difference))
-        if moved := self.scenes.moved(noted_scenes(ledger)):
+        if moved := self.scenes.describe_moved(read_scene_record(ledger)):
             return Comparison(f"alignment: {moved}")
         adapted = self.in_layout_of(plan)
         grid = adapted.grid
@@ -305,12 +305,12 @@ class WriteRequest:
             new, stored = (ds.assign({name: ds[name].compute() for name in in_memory}) for ds in (new, stored))
             return Templates(new, stored, frozenset(grid.lazy))
 
-        return compare(plan, noted(ledger), adapted.fingerprint, grid.blocks, adapted.computation, open_templates)
+        return compare(plan, read_record(ledger), adapted.fingerprint, grid.blocks, adapted.computation, open_templates)
 
 
 def find_resumable_plan(target: Storage, request: WriteRequest) -> Plan | None:
     """Return the plan of the store at the target if it belongs to the request; None if a new store may be made."""
-    ledger = Books(target)
+    ledger = Ledger(target)
     if not request.resume and is_store(target):
         attributes_of(target)
         return None

@@ -14,14 +14,14 @@ import xarray as xr
 from ..cluster._affinity import Rows, Task
 from ..cluster._execute import execute
 from ..core import options
-from ..core._runtime.allocator import memory_reused
+from ..core._runtime.allocator import retain_freed_memory
 from ..core._runtime.progress import on_compiling
-from ..core._runtime.unreadable import warn_of
-from ..core._storage._ledger import Books, Plan, accepted, key_of
+from ..core._runtime.unreadable import log_unreadable
+from ..core._storage._ledger import Ledger, Plan, accepted_checksums, key_of
 from ..core._storage.objects import Storage, UnwritableError
 from ..core.blocks import BlockIndex, ResultCheck, find_jobs
 from ..cube._io.cache_policy import TileCachePolicy, run_scope
-from ..cube._io.prefetch import end
+from ..cube._io.prefetch import end_run
 from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
 from ._preflight.archives import assert_readable
@@ -54,7 +54,7 @@ class Runner:
     ----------
     block : callable
         `run_block` with the current options.
-    spread : callable
+    execute : callable
         `execute` with the threads or the cluster of this run.
     """
 
@@ -79,20 +79,20 @@ class Runner:
         self._suspects: dict[BlockIndex, list[dict[str, Any]]] = {}
         self._cache = TileCachePolicy(int(1e9 * cost.kept_gigabytes), cost.region) if cost and cost.region else None
         self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._cache)
-        self.spread = partial(
+        self.execute = partial(
             execute,
             client=client,
             workers=workers,
             resources=resources_of(ds) if resources is None else resources,
             files=partial(sample_shared_files, ds, target),
         )
-        check_workers(ds, partial(self.spread, files=list))  # the store is not there yet
+        check_workers(ds, partial(self.execute, files=list))  # the store is not there yet
 
     def compute(
         self,
         grid: BlockGrid,
         plan: Plan,
-        ledger: Books,
+        ledger: Ledger,
         body: Callable[..., Any],
         check_lock: Callable[[], None],
         *,
@@ -129,7 +129,7 @@ class Runner:
         with (
             self._reading(grid, todo),
             _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress) as advance,
-            closing(self.spread(body, self._tasks(grid, todo, plan))) as results,
+            closing(self.execute(body, self._tasks(grid, todo, plan))) as results,
         ):
             for key, result in results:
                 check_lock()
@@ -138,7 +138,7 @@ class Runner:
                     raise UnwritableError(row["error"])
                 advance()
                 for unreadable in row.get("unreadable", ()):
-                    warn_of(unreadable)
+                    log_unreadable(unreadable)
                 if row["status"] != "done":
                     failures.append(row)
                 self._suspects[keys[key]] = row.get("suspects", [])
@@ -146,7 +146,7 @@ class Runner:
                     self.watch(row)
         return failures
 
-    def check_range(self, ledger: Books) -> None:
+    def check_result(self, ledger: Ledger) -> None:
         """Finish the job's result check after `compute`, and record its warning. Never raises."""
         if self._check is None:
             return
@@ -159,13 +159,13 @@ class Runner:
     def _call_on_workers(self, functions: Sequence[Callable[[], Any]]) -> list[Any]:
         settings = asdict(options.current())
         tasks = ((f"check.{k}", (cloudpickle.dumps(function), settings)) for k, function in enumerate(functions))
-        return [outcome for _, outcome in self.spread(run_packed, tasks)] if functions else []
+        return [outcome for _, outcome in self.execute(run_packed, tasks)] if functions else []
 
     @contextmanager
     def _reading(self, grid: BlockGrid, todo: dict[str, BlockIndex]) -> Iterator[None]:
         """Check that the scenes can be read; afterwards stop this process's prefetching and free its pixel cache."""
         cache = self._cache if self._is_local else None
-        with nullcontext() if cache is None else memory_reused():
+        with nullcontext() if cache is None else retain_freed_memory():
             try:
                 if todo and cache is not None:
                     # Checking the archive takes as many round trips as fetching the first pixels, so both overlap.
@@ -173,12 +173,12 @@ class Runner:
                     with run_scope(self._run, replace(cache, is_awaited=True)):
                         read_first_pair(grid.ds, dict(zip(grid.dims, first, strict=True)))
                 if todo:
-                    assert_readable(grid.ds, self.spread)
+                    assert_readable(grid.ds, self.execute)
                 if self.watch is not None:
                     self.watch(None)
                 yield
             finally:
-                end(self._run)
+                end_run(self._run)
 
     def _tasks(self, grid: BlockGrid, todo: dict[str, BlockIndex], plan: Plan) -> Iterator[Task] | Rows:
         """Return the tasks in the order of the ledger or, if blocks share pixels, region by region."""
@@ -191,7 +191,7 @@ class Runner:
         return Rows(rows, arguments) if self._side else ((key, arguments(key)) for key in todo)
 
 
-def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: str) -> StoreError:
+def make_failure_error(name: str, failures: list[dict[str, Any]], count: int, left: str) -> StoreError:
     """Return the error for a run in which blocks failed; `left` describes what became of the others."""
     first = failures[0]["error"]
     return StoreError(
@@ -202,10 +202,10 @@ def blocks_failed(name: str, failures: list[dict[str, Any]], count: int, left: s
     )
 
 
-def _record_death(ledger: Books, key: str, error: BaseException) -> dict[str, Any]:
+def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, Any]:
     """Write and return the row of a block that killed its workers, and so left none."""
     row = {"block": key, "span": {}, "job": "", **describe_failure(error), "seconds": 0.0}
-    checksums = accepted(ledger.row(key) or {})
+    checksums = accepted_checksums(ledger.row(key) or {})
     ledger.put_row(row | ({"kept": checksums} if checksums else {}))
     return row
 

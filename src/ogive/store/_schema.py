@@ -32,7 +32,7 @@ _INNER_CHUNK_CELLS = 32
 """Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
 
 
-def completed(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> xr.Dataset:
+def add_derived(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> xr.Dataset:
     """Add the derived variable that a store of this schema holds for other programs: `v_error` of pairs."""
     has_errors = {*COMPONENTS, *(f"{name}_error" for name in COMPONENTS)} <= set(ds.data_vars)
     if schema < _FIRST_ITSLIVE_SCHEMA or not has_errors or ds[COMPONENTS[0]].dims != (PAIR_DIMENSION, "y", "x"):
@@ -65,7 +65,7 @@ def to_stored_form(ds: xr.Dataset, schema: int) -> xr.Dataset:
         stored = ds.assign({name: v.copy(data=to_fixed_width(v.values, widths[name])) for name, v in texts.items()})
         # The mapping stays a coordinate: without it, a single variable has no coordinate system.
         labels = sorted(str(name) for name in stored.coords if name not in (*stored.dims, "mapping"))
-        stored = stored.reset_coords(labels).assign_attrs({**identity(stored), LABELS: " ".join(labels)})
+        stored = stored.reset_coords(labels).assign_attrs({**itslive_attributes(stored), LABELS: " ".join(labels)})
         is_georeferenced = "mapping" in stored.variables
         for name, variable in stored.variables.items():
             # GDAL needs these for the coordinate system, and decoders for the duration.
@@ -77,7 +77,7 @@ def to_stored_form(ds: xr.Dataset, schema: int) -> xr.Dataset:
     return stored
 
 
-def identity(ds: xr.Dataset) -> dict[str, str]:
+def itslive_attributes(ds: xr.Dataset) -> dict[str, str]:
     """Return the global attributes from which programs for ITS_LIVE cubes read coordinate system and origin."""
     if not {"y", "x", "mapping"} <= set(ds.variables):
         return {}

@@ -9,14 +9,23 @@ from typing import Any
 
 import cloudpickle
 
-from ..core._storage._ledger import ROOT, Books, Plan, digest, is_done
-from ..core._storage.icechunk import MAIN, Snapshot, SnapshotLedger, Versions, branch_of, errors, overtaken, writing
+from ..core._storage._ledger import ROOT, Ledger, Plan, digest, is_done
+from ..core._storage.icechunk import (
+    MAIN,
+    Snapshot,
+    SnapshotLedger,
+    Versions,
+    branch_of,
+    conflict_error,
+    wrap_errors,
+    wrap_write_errors,
+)
 from ..errors import StoreError
 from ._identity.scene_files import Record
-from ._preflight.shared_files import regained
-from ._resume import WriteRequest, find_resumable_plan, noted_scenes, write_record
-from ._runner import Runner, blocks_failed
-from ._template import being_written
+from ._preflight.shared_files import find_blocks_to_redo
+from ._resume import WriteRequest, find_resumable_plan, read_scene_record, write_record
+from ._runner import Runner, make_failure_error
+from ._template import mark_unfinished
 from ._warning import repeat_warning
 
 MIN_SAVE_INTERVAL_S = 60.0
@@ -28,7 +37,7 @@ class Draft:
 
     def __init__(self, versions: Versions, plan: Plan, objects: dict[str, bytes]) -> None:
         self.versions, self.plan, name = versions, plan, versions.name
-        with errors(name):
+        with wrap_errors(name):
             session = versions.repository.writable_session(MAIN)
             self.base: str = session.snapshot_id
             self.snapshot = Snapshot(name, session.fork())
@@ -38,8 +47,8 @@ class Draft:
             self.snapshot.delete(key)
         for key in sorted(objects, key=lambda key: (not key.endswith(ROOT), key)):
             self.snapshot.put(key, objects[key])
-        self.snapshot.papers = SnapshotLedger(f"{name}.ledger", {})
-        self.ledger = Books(self.snapshot)
+        self.snapshot.ledger_files = SnapshotLedger(f"{name}.ledger", {})
+        self.ledger = Ledger(self.snapshot)
         self.ledger.put_plan(plan)
         self.empty_fork = cloudpickle.dumps(self.snapshot)
         self.ledger.put_plan(self.ledger.put_template(plan, objects))
@@ -49,7 +58,7 @@ class Draft:
         """Merge the fork that a worker wrote for a block, and return its row."""
         row, fork = outcome
         if row["status"] == "done":
-            with writing(self.versions.name):
+            with wrap_write_errors(self.versions.name):
                 self.snapshot.session.merge(cloudpickle.loads(fork))
             self.keys |= row["objects"].keys()
             self.done += 1
@@ -83,7 +92,7 @@ class Draft:
         """Move main in one step, and delete the branch of saved blocks."""
         self.snapshot.put_ledger()
         repository, branch = self.versions.repository, branch_of(self.plan.fingerprint)
-        with writing(self.versions.name):
+        with wrap_write_errors(self.versions.name):
             session = _merge_into_main(self.versions, self.snapshot, self.keys, self.base)
             session.commit(f"ogive write, {self.plan.count} blocks", metadata=_commit_metadata(self.plan))
             if branch in repository.list_branches():
@@ -101,11 +110,11 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
     # 1. Compare with main, and with the saved blocks of an unfinished run.
     main = versions.at(MAIN)
     stored = find_resumable_plan(main, request)
-    if stored is not None and (stale := regained(Books(main).rows(), request.grid.ds, versions.name)):
+    if stored is not None and (stale := find_blocks_to_redo(Ledger(main).rows(), request.grid.ds, versions.name)):
         reopen(main, stored, stale)
     saved, scenes = _find_saved_run(versions, request)
     if stored is not None and saved is None:
-        repeat_warning(Books(main))
+        repeat_warning(Ledger(main))
         return
     if saved is not None:
         request = request.in_layout_of(saved)
@@ -119,7 +128,7 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
         write_record(draft.ledger, request.computation, scenes=request.scenes.record(scenes))
         failures = runner.compute(request.grid, plan, draft.ledger, task, check_lock, take=draft.merge_and_save)
         if not failures:
-            runner.check_range(draft.ledger)  # before the commit, after which the ledger cannot change
+            runner.check_result(draft.ledger)  # before the commit, after which the ledger cannot change
     except BaseException:
         with suppress(StoreError) if draft.done else nullcontext():
             draft.abandon(created)
@@ -128,23 +137,23 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
     if failures:
         draft.abandon(created)
         remainder = request.describe_remainder(nothing_written=len(failures) == plan.count)
-        raise blocks_failed(versions.name, failures, plan.count, remainder)
+        raise make_failure_error(versions.name, failures, plan.count, remainder)
     draft.commit()
 
 
 def _find_saved_run(versions: Versions, request: WriteRequest) -> tuple[Plan | None, Record]:
     """Find the plan and the scenes of an unfinished run of this request; without `resume`, that run is deleted."""
-    for name in versions.saved():
+    for name in versions.unfinished_fingerprints():
         earlier = versions.unfinished(name)
-        plan = None if earlier is None else Books(earlier).plan()
+        plan = None if earlier is None else Ledger(earlier).plan()
         if earlier is None or plan is None:
             continue
-        comparison = request.compare_with(Books(earlier), plan)
+        comparison = request.compare_with(Ledger(earlier), plan)
         is_same = not comparison.difference and request.resume and not (request.overwrite and comparison.caveat)
-        if is_same and request.accepts_scene_files(Books(earlier)):
-            return plan, noted_scenes(Books(earlier))
+        if is_same and request.accepts_scene_files(Ledger(earlier)):
+            return plan, read_scene_record(Ledger(earlier))
         if name == request.fingerprint:
-            versions.forget(name)
+            versions.delete_unfinished(name)
     return None, {}
 
 
@@ -154,11 +163,11 @@ def _copy_saved_blocks(draft: Draft, request: WriteRequest, runner: Runner) -> N
     earlier = versions.unfinished(plan.fingerprint)
     if earlier is None:
         return
-    spans, saved_rows = plan.spans(), Books(earlier).rows()
-    stale = regained(saved_rows, request.grid.ds, versions.name)
+    spans, saved_rows = plan.spans(), Ledger(earlier).rows()
+    stale = find_blocks_to_redo(saved_rows, request.grid.ds, versions.name)
     rows = [row for row in saved_rows if is_done(row, plan, spans) and row["block"] not in stale]
     task = partial(copy_to_fork, earlier=Snapshot(versions.name, earlier.session), draft=draft.empty_fork)
-    for _, outcome in runner.spread(task, ((row["block"], (row,)) for row in rows)):
+    for _, outcome in runner.execute(task, ((row["block"], (row,)) for row in rows)):
         if isinstance(outcome, tuple) and outcome[0]["status"] == "done":
             draft.merge(outcome)
 
@@ -190,20 +199,20 @@ computed, carried = compute_in_fork, copy_to_fork
 
 def reopen(main: Snapshot, plan: Plan, bad_blocks: set[str]) -> None:
     """Save the intact blocks of main as if its run had been killed, so that the same `write` recomputes the rest."""
-    with errors(main.name):
+    with wrap_errors(main.name):
         session = main.versions.repository.writable_session(MAIN)
         copy = Snapshot(main.name, session.fork())
     for block in bad_blocks:
-        Books(copy).drop_row(block)
+        Ledger(copy).drop_row(block)
     _save_on_branch(main.versions, copy, set(copy.objects()), session.snapshot_id, plan)
 
 
 def _save_on_branch(versions: Versions, copy: Snapshot, keys: set[str], base: str, plan: Plan) -> None:
     """Save a draft on the branch of its job, as a child of main."""
-    copy.put(ROOT, being_written(copy.get(ROOT)))
+    copy.put(ROOT, mark_unfinished(copy.get(ROOT)))
     copy.put_ledger()
     repository, branch = versions.repository, branch_of(plan.fingerprint)
-    with writing(versions.name):
+    with wrap_write_errors(versions.name):
         saved = _merge_into_main(versions, copy, keys, base).flush(
             "ogive write, unfinished", metadata=_commit_metadata(plan)
         )
@@ -217,7 +226,7 @@ def _merge_into_main(versions: Versions, draft: Snapshot, keys: set[str], base: 
     """Open a session on main with only these objects of a draft; refuse if another writer has committed meanwhile."""
     session = versions.repository.writable_session(MAIN)
     if session.snapshot_id != base:
-        raise overtaken(versions.name)
+        raise conflict_error(versions.name)
     session.merge(draft.session)
     merged = Snapshot(versions.name, session)
     for key in sorted(set(merged.objects()) - keys, key=lambda key: (key.endswith(ROOT), key)):

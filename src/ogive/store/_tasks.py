@@ -18,26 +18,26 @@ from dask.optimization import cull
 from zarr.storage import ObjectStore
 
 from ..cluster._affinity import Task
-from ..cluster._dispatch import SHARED
+from ..cluster._dispatch import SHARED_FOLDER_FIX
 from ..core import options
-from ..core._runtime.unreadable import noting
+from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
-from ..core._storage._ledger import NEXT, PRESENT, Blocks, Books, Plan, accepted, digests, key_of
+from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, accepted_checksums, digests, key_of
 from ..core._storage.lock import block_lock
 from ..core._storage.objects import Storage, UnwritableError, is_url, put_all
 from ..core.blocks import BlockJob
 from ..cube._io import cache_policy
 from ..cube._window_reader import restrict_to_scenes, stack_behind
 from ..errors import StoreError
-from ._append_state import grown
+from ._append_state import fill_up_batch
 from ._graph import compute_keys
-from ._template import encoded
+from ._template import encode_block
 
 _BLOCKS_PER_CULL = 16
 """Blocks whose tasks are culled from the full graph at once: most of that time goes to its layers, not to tasks."""
 
 
-class BlockGrid(Blocks):
+class BlockGrid(BlockLayout):
     """The blocks of a dataset: one per combination of chunks of its Dask variables.
 
     Chunks must be even, as those of a Zarr store are, unless they continue a store.
@@ -193,16 +193,16 @@ def run_packed(blob: bytes, settings: dict[str, float]) -> Any:
         return RuntimeError(f"{type(error).__name__}: {error}")
 
 
-def _open_ledger(path: str | Storage, run: str) -> Books:
+def _open_ledger(path: str | Storage, run: str) -> Ledger:
     if run and isinstance(path, str) and is_url(path):
         return _open_ledger_in_bucket(path, run)
-    return Books(storage_of(path))
+    return Ledger(storage_of(path))
 
 
 @lru_cache(4)
-def _open_ledger_in_bucket(url: str, run: str) -> Books:
+def _open_ledger_in_bucket(url: str, run: str) -> Ledger:
     """Open a ledger once per run: its blocks share connections and login; the next run rereads the environment."""
-    return Books(storage_of(url))
+    return Ledger(storage_of(url))
 
 
 def without_p2p(array: da.Array) -> da.Array:
@@ -272,7 +272,7 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        with options.using(**settings), cache_policy.run_scope(run, pixels), noting() as notes:
+        with options.using(**settings), cache_policy.run_scope(run, pixels), collect_unreadable() as notes:
             values = dict(zip(keys, compute_keys(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row records why.
         row |= {"unreadable": notes} if notes else {}
@@ -282,17 +282,17 @@ def run_block(
         row |= describe_failure(error)
     try:
         ledger = _open_ledger(path, run)
-        with block_lock(ledger.place):
+        with block_lock(ledger.storage):
             plan = _read_current_plan(ledger, job, kept)
             # 2. The last block of a store that is extended has old layers, too: they are read back.
             has_old_layers = span[plan.dims[0]][0] < kept
             if has_old_layers:
-                row["kept"] = accepted(ledger.row(key) or {})
+                row["kept"] = accepted_checksums(ledger.row(key) or {})
             if values:
                 stored: dict[str, str] = {}
                 if has_old_layers:
-                    values, stored = grown(ledger, plan, row, values, kept)
-                objects = encoded(plan.metadata, values, span)
+                    values, stored = fill_up_batch(ledger, plan, row, values, kept)
+                objects = encode_block(plan.metadata, values, span)
                 checksums = digests(objects)
                 if has_old_layers:
                     # Until its objects are there, each may be the old or the new one.
@@ -314,11 +314,13 @@ def run_block(
     return row
 
 
-def _read_current_plan(ledger: Books, job: str, kept: int) -> Plan:
+def _read_current_plan(ledger: Ledger, job: str, kept: int) -> Plan:
     """Read the plan, and refuse it unless it is still this job's: tasks may outlive their driver."""
     plan = ledger.plan(NEXT if kept else PRESENT)
     if plan is None and not ledger.target.exists():
-        raise UnwritableError(ledger.target.name, rule="is not there, or this worker does not see it", fix=SHARED)
+        raise UnwritableError(
+            ledger.target.name, rule="is not there, or this worker does not see it", fix=SHARED_FOLDER_FIX
+        )
     if plan is None or plan.job != job or plan.drafting:
         raise UnwritableError(ledger.target.name, rule="was replaced by another job", fix="let that one finish")
     return plan

@@ -26,7 +26,7 @@ from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
 from ..formats._own_exports import LABELS
 from . import _schema
-from ._identity.graph import STORE
+from ._identity.graph import STORE_PREFIX
 
 GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
@@ -67,7 +67,7 @@ def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, by
 
 
 @lru_cache(1)
-def being_written(root: bytes) -> bytes:
+def mark_unfinished(root: bytes) -> bytes:
     """Return the root object with the status of an unfinished store."""
     document = json.loads(root)
     document["attributes"][STATUS] = WRITING
@@ -79,10 +79,12 @@ def make_plan(
 ) -> Plan:
     """Make the plan of a store from its template; the other arguments are fields of `Plan`."""
     root = objects[ROOT]
-    return Plan(fingerprint, dims, chunks, json.loads(root), digests(objects), digest(being_written(root)), job)
+    return Plan(fingerprint, dims, chunks, json.loads(root), digests(objects), digest(mark_unfinished(root)), job)
 
 
-def encoded(metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[str, list[int]]) -> dict[str, bytes]:
+def encode_block(
+    metadata: dict[str, Any], values: Mapping[str, Any], spans: Mapping[str, list[int]]
+) -> dict[str, bytes]:
     """Encode a block as the objects of a store.
 
     Parameters
@@ -134,7 +136,7 @@ def _encode_with_zarr(
 def decode_block(
     metadata: dict[str, Any], objects: Mapping[str, bytes], spans: Mapping[str, list[int]]
 ) -> dict[str, NDArray[Any]]:
-    """Decode the objects of a block, or a part of it, by variable: the inverse of `encoded`."""
+    """Decode the objects of a block, or a part of it, by variable: the inverse of `encode_block`."""
     names = sorted({key.split("/")[0] for key in objects})
     buffers = to_buffers({ROOT: _root_with_only(metadata, names), **objects})
     return {name: np.asarray(array[region]) for name, (array, region) in _open_regions(buffers, names, spans).items()}
@@ -183,7 +185,7 @@ def open_dataset(
         # A cluster takes equal names for equal results, and may hold those of an earlier store at this path. Dask cuts
         # the name of a fused task to 115 characters and four digits of a hash, so variables must differ early on:
         # otherwise they would now and then share a task, and get each other's values.
-        task_name = f"{STORE}{uuid4().hex}-{state}-{name}-{uuid4().hex}"
+        task_name = f"{STORE_PREFIX}{uuid4().hex}-{state}-{name}-{uuid4().hex}"
         variable = ds.variables[name]
         lazy[name] = variable.chunk({dim: size for dim, size in sizes.items() if dim in variable.dims}, name=task_name)
     ds = ds.assign(lazy)

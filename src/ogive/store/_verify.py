@@ -11,16 +11,27 @@ if TYPE_CHECKING:
     import icechunk
 
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import stumbles, understood
+from ..core._inputs.untrusted import parse_error_classes, wrap_parse_errors
 from ..core._storage import opened, storage_of
-from ..core._storage._ledger import NOTE, PLAN, ROOT, TEMPLATE, Books, Plan, accepted, digest, is_done, unseal
+from ..core._storage._ledger import (
+    COMPUTATION,
+    PLAN,
+    ROOT,
+    TEMPLATE,
+    Ledger,
+    Plan,
+    accepted_checksums,
+    digest,
+    is_done,
+    unseal,
+)
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
-from ..core._storage.objects import for_all
+from ..core._storage.objects import map_keys
 from ..errors import StoreError
 from ._append_state import pending_plan, publish_if_done, roll_back
 from ._snapshots import reopen
-from ._template import being_written
+from ._template import mark_unfinished
 
 Fault = tuple[str, str, str]
 """Block, variable or file, problem."""
@@ -50,14 +61,14 @@ def verify(path: "str | Path | icechunk.Repository", *, repair: bool = False) ->
     StoreError
         It is not an ogive store, its ledger is missing, or (with `repair`) another run is writing to it.
     """
-    ledger = Books(storage_of(path))
+    ledger = Ledger(storage_of(path))
     if repair and isinstance(ledger.target, Snapshot):
-        with ledger.target.versions.only_writer(), understood(ledger.target.name, StoreError):
-            check = _Check(Books(storage_of(path)))
+        with ledger.target.versions.only_writer(), wrap_parse_errors(ledger.target.name, StoreError):
+            check = _Check(Ledger(storage_of(path)))
             if check.faults:
                 reopen(ledger.target, check.plan, check.bad_blocks)
         return _table(check.faults)
-    with only_writer(ledger.target) if repair else nullcontext(), understood(ledger.target.name, StoreError):
+    with only_writer(ledger.target) if repair else nullcontext(), wrap_parse_errors(ledger.target.name, StoreError):
         check = _Check(ledger)
         faults = check.faults
         if repair:
@@ -88,7 +99,7 @@ def _try_read(read: Callable[[], Any], *damaged: type[Exception]) -> tuple[Any, 
 class _Check:
     """The faults of a store, and their repair."""
 
-    def __init__(self, ledger: Books) -> None:
+    def __init__(self, ledger: Ledger) -> None:
         self.ledger, self.target = ledger, ledger.target
         # 1. The ledger: plan and template hold copies of each other.
         template, self.template_fault = _try_read(ledger.template, ValueError)
@@ -107,17 +118,17 @@ class _Check:
             raise StoreError(
                 self.target.name, rule="is not an ogive store yet: making it was interrupted", fix="run the same write"
             )
-        self.record_fault = _try_read(lambda: unseal(ledger.place.get(NOTE)), *stumbles())[1]
+        self.record_fault = _try_read(lambda: unseal(ledger.storage.get(COMPUTATION)), *parse_error_classes())[1]
         if self.record_fault == "missing":  # older stores have none
             self.record_fault = ""
-        ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, NOTE: self.record_fault}
+        ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, COMPUTATION: self.record_fault}
         self.faults: list[Fault] = [("", f"ledger/{name}", fault) for name, fault in ledger_faults.items() if fault]
         # 2. The store.
         self.damaged_keys = self._check_template()
         self.bad_blocks = self._check_blocks()
         self.leftovers = [
             (storage, key, prefix)
-            for storage, prefix in ((self.target, ""), (self.ledger.place, "ledger/"))
+            for storage, prefix in ((self.target, ""), (self.ledger.storage, "ledger/"))
             for key in storage.objects()
             if key.endswith(".partial")
         ]
@@ -139,7 +150,7 @@ class _Check:
             return self._problem(key, expected)
 
         keys = sorted(self.plan.objects)
-        problems = dict(zip(keys, for_all(check, keys, self.target), strict=True))
+        problems = dict(zip(keys, map_keys(check, keys, self.target), strict=True))
         self.faults += [("", key, problem) for key, problem in problems.items() if problem]
         return [key for key, problem in problems.items() if problem]
 
@@ -151,13 +162,15 @@ class _Check:
 
         def check(key: str) -> list[Fault]:
             row = rows.get(key)
-            problems = {name: self._problem(name, checksums) for name, checksums in accepted(row or {}).items()}
+            problems = {
+                name: self._problem(name, checksums) for name, checksums in accepted_checksums(row or {}).items()
+            }
             faults = [(key, name.split("/")[0], problem) for name, problem in problems.items() if problem]
             if row is None or not is_done(row, plan, spans):
                 faults.append((key, "", "failed" if row and row["status"] == "failed" else "not done"))
             return faults
 
-        faults = [fault for block_faults in for_all(check, spans, self.target) for fault in block_faults]
+        faults = [fault for block_faults in map_keys(check, spans, self.target) for fault in block_faults]
         self.faults += faults
         return {block for block, _, _ in faults}
 
@@ -168,7 +181,7 @@ class _Check:
         if self.plan_fault:
             self.ledger.put_plan(self.plan)
         if self.record_fault:
-            self.ledger.place.delete(NOTE)  # the plan's fingerprint covers the same
+            self.ledger.storage.delete(COMPUTATION)  # the plan's fingerprint covers the same
         if self.objects and self.template_fault:
             self.plan = self.ledger.put_template(self.plan, self.objects)
             self.ledger.put_plan(self.plan)
@@ -176,7 +189,7 @@ class _Check:
             self.target.put(key, self.objects[key])
         # The root first: a store that lacks a block must not look complete for a moment.
         if self.bad_blocks and self.objects:
-            self.target.put(ROOT, being_written(self.objects[ROOT]))
+            self.target.put(ROOT, mark_unfinished(self.objects[ROOT]))
         for block in self.bad_blocks:
             self.ledger.drop_row(block)
         for storage, key, _ in self.leftovers:

@@ -4,16 +4,16 @@ import logging
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..core._inputs.untrusted import stumbles
+from ..core._inputs.untrusted import parse_error_classes
 from ..core._storage import storage_of
-from ..core._storage._ledger import Books, seal, unseal
+from ..core._storage._ledger import Ledger, seal, unseal
 
 if TYPE_CHECKING:
     import icechunk
 
 log = logging.getLogger("ogive")
 
-NOTE = "search.txt"
+WARNING_FILE = "search.txt"
 """Name of the warning in the ledger; a `.json` file would be taken for a row."""
 
 
@@ -29,24 +29,24 @@ def search_warning(path: "str | Path | icechunk.Repository") -> str | None:
     str or None
         The motion that was seen, and parameters that are enough; None if there was no warning. No image is read.
     """
-    return _read_warning(Books(storage_of(path)))
+    return _read_warning(Ledger(storage_of(path)))
 
 
-def record_warning(ledger: Books, text: str) -> None:
+def record_warning(ledger: Ledger, text: str) -> None:
     """Log a warning about a store, and put it into the ledger."""
     log.warning("%s: %s", ledger.target.name, text)
-    ledger.place.put(NOTE, seal({"warning": text}))
+    ledger.storage.put(WARNING_FILE, seal({"warning": text}))
 
 
-def repeat_warning(ledger: Books) -> None:
+def repeat_warning(ledger: Ledger) -> None:
     """Log the warning of a finished store again."""
     if text := _read_warning(ledger):
         log.warning("%s: %s", ledger.target.name, text)
 
 
-def _read_warning(ledger: Books) -> str | None:
+def _read_warning(ledger: Ledger) -> str | None:
     """Read the warning in a ledger; None if there is none, or it is damaged."""
     try:
-        return str(unseal(ledger.place.get(NOTE))["warning"])
-    except stumbles(FileNotFoundError):
+        return str(unseal(ledger.storage.get(WARNING_FILE))["warning"])
+    except parse_error_classes(FileNotFoundError):
         return None

@@ -10,19 +10,19 @@ import xarray as xr
 from ..core._datasets import apply_fill_values, check_directions
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import storage_of
-from ..core._storage._ledger import COMPLETE, NEXT, NOTE, ROOT, STATUS, Books, Plan, attributes_of, is_store
+from ..core._storage._ledger import COMPLETE, COMPUTATION, NEXT, ROOT, STATUS, Ledger, Plan, attributes_of, is_store
 from ..core._storage.icechunk import Snapshot, snapshot_of
 from ..core._storage.lock import block_lock, only_writer
 from ..core._storage.objects import Storage, is_url, put_all
 from ..core.kinds import attach_definition
 from ..errors import ClusterError, StoreError
 from ._preflight.archives import OutOfReachError, assert_paid
-from ._preflight.shared_files import regained
-from ._resume import WriteRequest, find_resumable_plan, noted, write_record
-from ._runner import Runner, Watch, blocks_failed
+from ._preflight.shared_files import find_blocks_to_redo
+from ._resume import WriteRequest, find_resumable_plan, read_record, write_record
+from ._runner import Runner, Watch, make_failure_error
 from ._snapshots import write_snapshot
-from ._template import being_written
-from ._warning import NOTE as SEARCH_NOTE
+from ._template import mark_unfinished
+from ._warning import WARNING_FILE as SEARCH_NOTE
 from ._warning import repeat_warning
 from .explain import assert_fits
 
@@ -115,7 +115,7 @@ def write(
         # 1. The store and its ledger: those of an earlier run, or new ones.
         plan, is_new = _prepare(target, request)
         grid = request.in_layout_of(plan).grid
-        ledger = Books(target)
+        ledger = Ledger(target)
         rows = _drop_readable_again(ledger, grid.ds)
         # 2. The missing blocks. Their rows name the job that made the store, which no append changes.
         task = partial(runner.block, path=target.name, job=plan.job)
@@ -129,12 +129,12 @@ def write(
             nothing_written = is_new and len(failures) == plan.count
             if nothing_written:
                 _remove(ledger, plan)
-            raise blocks_failed(target.name, failures, plan.count, request.describe_remainder(nothing_written))
+            raise make_failure_error(target.name, failures, plan.count, request.describe_remainder(nothing_written))
         # 3. The root with the status "complete"; also if an earlier run ended just before this step.
         if attributes_of(target).get(STATUS) != COMPLETE:
             check_lock()
             target.put(ROOT, ledger.root())
-            runner.check_range(ledger)
+            runner.check_result(ledger)
         else:
             repeat_warning(ledger)
     return str(path) if is_url(target.name) else Path(target.name)
@@ -142,10 +142,10 @@ def write(
 
 def _prepare(target: Storage, request: WriteRequest) -> tuple[Plan, bool]:
     """Write the template, or check that the stored one belongs to the request; return the plan, and True if new."""
-    stored, ledger = find_resumable_plan(target, request), Books(target)
+    stored, ledger = find_resumable_plan(target, request), Ledger(target)
     if stored is not None:
         adapted = request.in_layout_of(stored)
-        if stored.fingerprint == adapted.fingerprint and not noted(ledger):  # `verify` removes a damaged record
+        if stored.fingerprint == adapted.fingerprint and not read_record(ledger):  # `verify` removes a damaged record
             write_record(ledger, adapted.computation, scenes=request.scenes.record())
         return stored, False
     if not is_store(target):
@@ -157,30 +157,30 @@ def _prepare(target: Storage, request: WriteRequest) -> tuple[Plan, bool]:
     plan = ledger.put_template(plan, objects)
     # The root comes last, so that a store that can be opened has all its metadata.
     put_all(target, {key: data for key, data in objects.items() if key != ROOT})
-    target.put(ROOT, being_written(objects[ROOT]))
+    target.put(ROOT, mark_unfinished(objects[ROOT]))
     ledger.put_plan(plan)
     return plan, True
 
 
-def _assert_ledger_path_free(ledger: Books) -> None:
-    ledger_suffixes = (".json", ".zip", ".partial", ".lock", NOTE, NEXT.note, SEARCH_NOTE)
-    foreign = [key for key in ledger.place.objects() if not key.endswith(ledger_suffixes)]
+def _assert_ledger_path_free(ledger: Ledger) -> None:
+    ledger_suffixes = (".json", ".zip", ".partial", ".lock", COMPUTATION, NEXT.computation, SEARCH_NOTE)
+    foreign = [key for key in ledger.storage.objects() if not key.endswith(ledger_suffixes)]
     if foreign:
         raise StoreError(
-            ledger.place.name,
+            ledger.storage.name,
             rule="must be free for the ledger, and holds other files",
             value=foreign[:3],
             fix="choose another path",
         )
 
 
-def _drop_readable_again(ledger: Books, ds: xr.Dataset) -> list[dict[str, Any]]:
+def _drop_readable_again(ledger: Ledger, ds: xr.Dataset) -> list[dict[str, Any]]:
     """Drop the rows of blocks that lacked a scene which is readable now, to recompute them; return the other rows."""
     rows = ledger.rows()
-    stale = regained(rows, ds, ledger.target.name)
+    stale = find_blocks_to_redo(rows, ds, ledger.target.name)
     if stale:
         # The root first: a store that lacks a block must not look complete for a moment.
-        ledger.target.put(ROOT, being_written(ledger.root()))
+        ledger.target.put(ROOT, mark_unfinished(ledger.root()))
     for block in stale:
         ledger.drop_row(block)
     return [row for row in rows if row["block"] not in stale]
@@ -188,17 +188,17 @@ def _drop_readable_again(ledger: Books, ds: xr.Dataset) -> list[dict[str, Any]]:
 
 def remove(target: Storage) -> None:
     """Delete a store that `write` made, with its ledger; it is no error if there is none."""
-    ledger = Books(target)
+    ledger = Ledger(target)
     plan = ledger.plan()
     if plan is not None:
         _remove(ledger, plan)
 
 
-def _remove(ledger: Books, plan: Plan) -> None:
+def _remove(ledger: Ledger, plan: Plan) -> None:
     """Delete a store. The plan is marked first, so that half a store is not mistaken for the user's files."""
-    if ledger.place.exists() or ledger.target.exists():
-        with block_lock(ledger.place, alone=True):
+    if ledger.storage.exists() or ledger.target.exists():
+        with block_lock(ledger.storage, exclusive=True):
             ledger.put_plan(replace(plan, drafting=True))
     ledger.target.delete(ROOT)
     ledger.target.clear()
-    ledger.place.clear()
+    ledger.storage.clear()

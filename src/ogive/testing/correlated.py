@@ -16,7 +16,7 @@ from scipy.ndimage import uniform_filter
 
 from ..clean._correlation import Correlation
 from ..core import grid
-from ..core._attrs import of_map
+from ..core._attrs import map_attributes
 from .glacier import season_integral
 
 Float = NDArray[np.float64]
@@ -107,7 +107,7 @@ class Bend:
         )
         variables: dict[str, Any] = {}
         for name, component in zip(("vx", "vy"), values.astype(np.float32), strict=True):
-            variables[name] = (("mid_date", "y", "x"), component, of_map(name))
+            variables[name] = (("mid_date", "y", "x"), component, map_attributes(name))
             variables[f"{name}_error"] = ("mid_date", np.hypot(self.noise, self.shift) * per_year)
             variables[f"{name}_registration_error"] = ("mid_date", self.shift * per_year)
         coords: dict[str, Any] = {f"acquisition_date_img{k + 1}": ("mid_date", bounds[:, k]) for k in (0, 1)}

@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ..core._dates import stamp
+from ..core._dates import parse_timestamp
 from ..errors import ParameterError
 from .glacier import days
 
@@ -76,7 +76,9 @@ class WorldSpec:
         if self.n_sentinel2 + self.n_landsat < 1:
             raise ParameterError("n_sentinel2 + n_landsat", rule="must be at least 1", value=0)
         for name in ("start", "end"):
-            object.__setattr__(self, name, str(np.datetime_as_string(stamp(getattr(self, name), name), "auto")))
+            object.__setattr__(
+                self, name, str(np.datetime_as_string(parse_timestamp(getattr(self, name), name), "auto"))
+            )
         if np.datetime64(self.start) >= np.datetime64(self.end):
             raise ParameterError("end", rule=f"must be after {self.start}", value=self.end)
 

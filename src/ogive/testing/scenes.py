@@ -22,9 +22,9 @@ from odc.geo.geobox import GeoBox
 from scipy.ndimage import binary_dilation, maximum_filter
 
 from ..core._crs import get_transformer
-from ..core._runtime.progress import counted
+from ..core._runtime.progress import count_parts
 from ..core.grid import coordinates
-from ..scenes._stac_schema import link_to
+from ..scenes._stac_schema import collection_link
 from .glacier import Glacier
 from .plan import OFFSET_DATE, ScenePlan, WorldSpec, plan_scenes
 from .render.items import LANDSAT_OFFSET, LANDSAT_SCALE, collections, make_item
@@ -139,7 +139,7 @@ def make_world(folder: str | Path, spec: WorldSpec | None = None, *, seed: int =
     # The first scene alone: it builds the textures that all others share.
     items = [work(plans[0])]
     with ThreadPoolExecutor(min(4, CPU_COUNT)) as pool:
-        items += counted(pool.map(work, plans[1:]), len(plans), done=1)
+        items += count_parts(pool.map(work, plans[1:]), len(plans), done=1)
     outlines, rock = folder / "outlines.geojson", folder / "rock.geojson"
     for frame, path in ((surface.glacier.outline(), outlines), (surface.glacier.rock(), rock)):
         frame.to_crs("EPSG:4326").to_file(path, driver="GeoJSON", engine="pyogrio", COORDINATE_PRECISION=9)
@@ -321,7 +321,7 @@ def write_cog(path: Path, array: NDArray[Any], grid: GeoBox, *, nodata: int, lab
 def _absolute(item: pystac.Item, folder: Path) -> pystac.Item:
     """A free copy of the item: absolute hrefs, and of its links only that to its collection."""
     data = item.to_dict(include_self_link=False, transform_hrefs=False)
-    data["links"] = [link_to(folder / str(item.collection_id) / "collection.json")]
+    data["links"] = [collection_link(folder / str(item.collection_id) / "collection.json")]
     return pystac.Item.from_dict(data)
 
 

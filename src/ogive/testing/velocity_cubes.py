@@ -22,7 +22,7 @@ from scipy.special import erf
 
 from .. import flags
 from ..core import grid
-from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, of_map
+from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, map_attributes
 
 Float = NDArray[np.float64]
 Dates = NDArray[np.datetime64]
@@ -279,7 +279,7 @@ def velocity_of(
     ('mid_date', 'y', 'x')
     """
     dates = {"acquisition_date_img1": first, "acquisition_date_img2": second, "mid_date": first + (second - first) // 2}
-    about_maps = {name: of_map(name) for name in ATTRIBUTES}
+    about_maps = {name: map_attributes(name) for name in ATTRIBUTES}
     about_maps["flag"] |= flags.attributes()
     return xr.Dataset(
         {

@@ -21,7 +21,7 @@ Float = NDArray[np.float32]
 _MAX_CHIP_SIZE_M = np.iinfo(np.uint16).max
 
 
-def in_metres(
+def convert_to_velocity(
     arrays: dict[str, da.Array], geobox: GeoBox, days: NDArray[np.float64], blocks: Blocks, lengths: str
 ) -> dict[str, da.Array]:
     """Convert the outputs of a kernel to velocities, their errors and chip sizes.
@@ -44,7 +44,7 @@ def in_metres(
         `vx`, `vy`, `v`, `vx_error_px`, `vy_error_px` [meter/year], `chip_size_width`, `chip_size_height` [m].
     """
     pixel = float(abs(geobox.resolution.x))
-    per_pixel = of_pairs(pixel * grid.YEAR_DAYS / days, blocks)
+    per_pixel = wrap_pair_factors(pixel * grid.YEAR_DAYS / days, blocks)
     chip = arrays["chip"]
     if lengths == ground.MAP:
         size = da.minimum(da.rint(chip * np.float32(pixel)), _MAX_CHIP_SIZE_M).astype(np.uint16)
@@ -66,13 +66,13 @@ def in_metres(
     return {**out, "v": da.hypot(out["vx"], out["vy"])}
 
 
-def lengths_of(path: str | Path) -> str:
+def read_lengths(path: str | Path) -> str:
     """Return the `lengths` with which `track` continues a store; "ground" if there is no store yet."""
     target = storage_of(path)
     return str(attributes_of(target).get(ground.LENGTHS, ground.MAP)) if is_store(target) else ground.GROUND
 
 
-def of_pairs(values: NDArray[np.float64], blocks: Blocks) -> da.Array:
+def wrap_pair_factors(values: NDArray[np.float64], blocks: Blocks) -> da.Array:
     """Wrap one factor per pair as a Dask array; cast to float32 once, so that every block uses the same number."""
     factors: da.Array = da.from_array(values.astype(np.float32)[:, None, None], chunks=(blocks.chunks[0], 1, 1))
     return factors

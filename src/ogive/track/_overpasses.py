@@ -49,7 +49,7 @@ def number_overpasses(scenes: pd.DataFrame) -> Positions:
     return numbers
 
 
-class Ground:
+class SceneCoverage:
     """The footprints and overpasses of the scenes of a table.
 
     Parameters
@@ -80,17 +80,17 @@ class Ground:
         """True if any overpass has several scenes."""
         return bool(np.unique(self.overpass).size < self.overpass.size)
 
-    def at_once(self, i: Positions, j: Positions) -> Bools:
+    def is_simultaneous(self, i: Positions, j: Positions) -> Bools:
         """Return which pairs come from one overpass, or from satellites that fly together."""
         together = self.satellite[i] & self.satellite[j] & (self.times[j] - self.times[i] <= MIN_SATELLITE_BASELINE)
         return np.asarray(together | (self.overpass[i] == self.overpass[j]))
 
-    def apart(self, i: Positions, j: Positions) -> Bools:
+    def is_disjoint(self, i: Positions, j: Positions) -> Bools:
         """Return which pairs do not overlap."""
         shape_index, shapes = self._intersect(i, j)
         return np.asarray(shapely.area(shapes) == 0)[shape_index]
 
-    def repeated(self, i: Positions, j: Positions, stored: Bools | None = None) -> Bools:
+    def is_redundant(self, i: Positions, j: Positions, stored: Bools | None = None) -> Bools:
         """Return which pairs are covered by a better pair of the same two overpasses; `stored` pairs rank first."""
         dropped = np.zeros(i.size, bool)
         if not (self.is_tiled and i.size):
@@ -141,7 +141,7 @@ def earlier_pairs(scenes: pd.DataFrame, pairs: Positions, before: Iterable[tuple
     Parameters
     ----------
     scenes : pd.DataFrame
-        As for `Ground`.
+        As for `SceneCoverage`.
     pairs : (pairs, 2) int64
         Positions of scenes.
     before : iterable of (int, int)
@@ -152,7 +152,7 @@ def earlier_pairs(scenes: pd.DataFrame, pairs: Positions, before: Iterable[tuple
     (pairs, 2 n) int64
         Rows that would be shorter repeat their own pair.
     """
-    ground = Ground(scenes)
+    ground = SceneCoverage(scenes)
     if not ground.is_tiled:
         return pairs
     shape_index, shapes = ground._intersect(*np.array([*before, *pairs.tolist()], np.int64).T)

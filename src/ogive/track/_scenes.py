@@ -13,10 +13,10 @@ from numpy.typing import NDArray
 
 from ..core import grid as grids
 from ..core import ground
-from ..core._dates import stamps
+from ..core._dates import parse_timestamps
 from ..errors import GridError, PairError, listed
 from ..scenes import _acquisitions, _footprints
-from ..scenes._time_of_day import UNKNOWN
+from ..scenes._time_of_day import DATE_ONLY_ERROR_H
 from ..scenes.search import scene_table
 from ._overpasses import earlier_pairs
 
@@ -24,17 +24,17 @@ log = logging.getLogger("ogive")
 
 Scenes = xr.Dataset | pd.DataFrame | Iterable[pystac.Item]
 
-BEFORE = "before"
+MATCHED_PAIRS = "before"
 """Key in the `encoding` of a cube: ids of pairs that are matched already, and whose cells further pairs leave out."""
 _TEXT_COLUMNS = ("platform", "sensor", "relative_orbit", "processing_baseline")
 _NUMERIC_COLUMNS = ("cloud_cover", "cloud_cover_land", "sun_azimuth", "sun_elevation", "time_error")
 """Numeric properties of a scene; NaN where its table lacks them."""
-TOLERATED = 0.01
+MAX_BASELINE_ERROR_FRACTION = 0.01
 """Largest error of a baseline that gives no warning, as a fraction of the baseline."""
 _REMAKE_FIX = "make the pairs from this cube: make_pairs(cube, ...)"
 
 
-def table_of(scenes: Scenes) -> pd.DataFrame:
+def build_scene_table(scenes: Scenes) -> pd.DataFrame:
     """Return one row per scene, with all columns that pairing needs; `footprint` holds shapes in metres, or None."""
     if isinstance(scenes, xr.Dataset):
         columns = {"id": "scene_id", "datetime": "time", "loose": "footprint_is_loose"}
@@ -49,7 +49,7 @@ def table_of(scenes: Scenes) -> pd.DataFrame:
         table["footprint"] = _footprints_in_cube(scenes)
     else:
         table = scenes.reset_index(drop=True).copy() if isinstance(scenes, pd.DataFrame) else scene_table(scenes)
-        details = table.attrs.pop(_footprints.DETAILS, {})
+        details = table.attrs.pop(_footprints.DETAILS_ATTR, {})
         texts, loose, errors = ([details.get(name, ("", True, 0.0))[k] for name in table["id"]] for k in range(3))
         table["footprint"], table["loose"], table["time_error"] = _project_footprints(texts), loose, errors
     table["datetime"] = _to_utc(table["datetime"], "scenes")
@@ -58,7 +58,7 @@ def table_of(scenes: Scenes) -> pd.DataFrame:
     for column in _NUMERIC_COLUMNS:
         table[column] = table.get(column, pd.Series(np.nan, index=table.index)).astype(float)
     table["loose"] = table.get("loose", True)
-    table["tile"] = [_acquisitions.tile_named(*row) for row in table[["id", "sensor", "relative_orbit"]].to_numpy()]
+    table["tile"] = [_acquisitions.parse_tile(*row) for row in table[["id", "sensor", "relative_orbit"]].to_numpy()]
     orbits = table["relative_orbit"].astype(str)
     table["track"] = orbits.where(table["sensor"] != "landsat", orbits.str[:3])
     return table
@@ -70,7 +70,7 @@ def _to_utc(column: "pd.Series[Any]", table: str) -> "pd.Series[Any]":
         return column if column.dt.tz is None else column.dt.tz_convert("UTC").dt.tz_localize(None)
     dates, has_date = np.full(len(column), np.datetime64("NaT", "ns")), column.notna().to_numpy()
     if has_date.any():
-        dates[has_date] = stamps(column[has_date].to_numpy(), f"{table}, column {column.name}")
+        dates[has_date] = parse_timestamps(column[has_date].to_numpy(), f"{table}, column {column.name}")
     return pd.Series(dates, column.index)
 
 
@@ -88,7 +88,7 @@ def _footprints_in_cube(cube: xr.Dataset) -> NDArray[Any]:
     except GridError:  # pairs need no grid; `track` refuses the cube
         return unknown
     shape_index, texts = pd.factorize(np.atleast_1d(cube["footprint"].values), use_na_sentinel=False)
-    shapes = _footprints.moved(_parse_wkt(texts), cube["footprint"].attrs["crs"], str(grid.crs))
+    shapes = _footprints.reproject_shapes(_parse_wkt(texts), cube["footprint"].attrs["crs"], str(grid.crs))
     area: Any = grid.extent.geom
     shapes = np.where(shapely.covers(shapes, area), area, shapely.intersection(shapes, area))
     if not (ground.is_map(grid) and (shapely.area(shapes) > 0).any()):
@@ -104,7 +104,9 @@ def _project_footprints(texts: list[Any]) -> NDArray[Any]:
     if not corners.size:
         return shapes
     longitude, latitude = corners[np.lexsort(corners.T)[len(corners) // 2]]
-    return _footprints.moved(shapes, "EPSG:4326", f"+proj=laea +lat_0={latitude} +lon_0={longitude} +datum=WGS84")
+    return _footprints.reproject_shapes(
+        shapes, "EPSG:4326", f"+proj=laea +lat_0={latitude} +lon_0={longitude} +datum=WGS84"
+    )
 
 
 def warn_of_mixtures(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
@@ -112,12 +114,12 @@ def warn_of_mixtures(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
     i, j = pairs["i1"].to_numpy(), pairs["i2"].to_numpy()
     names, errors = scenes["id"].to_numpy(), scenes["time_error"].to_numpy()
     # Two times that were estimated in the same way have the same error, unless midnight may lie between them.
-    near_midnight = (errors > UNKNOWN / 2) & (errors < UNKNOWN)
+    near_midnight = (errors > DATE_ONLY_ERROR_H / 2) & (errors < DATE_ONLY_ERROR_H)
     across_midnight = (near_midnight[i] | near_midnight[j]) & ~pairs["same_orbit"].to_numpy()
     relative_error = (
-        np.where(across_midnight, UNKNOWN, np.abs(errors[i] - errors[j])) / 24 / pairs["date_dt"].to_numpy()
+        np.where(across_midnight, DATE_ONLY_ERROR_H, np.abs(errors[i] - errors[j])) / 24 / pairs["date_dt"].to_numpy()
     )
-    if (uncertain := relative_error > TOLERATED).any():
+    if (uncertain := relative_error > MAX_BASELINE_ERROR_FRACTION).any():
         log.warning(
             "the time of day of %s is not known, so the speeds of %d of %d pairs may be off by up to %.0f %%. "
             "Fix: give the times (dates=, the MTL file of Landsat, or the item's datetime), or take longer pairs",
@@ -140,7 +142,7 @@ def warn_of_mixtures(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
         )
 
 
-def located(cube: xr.Dataset, pairs: pd.DataFrame) -> pd.DataFrame:
+def locate_pairs(cube: xr.Dataset, pairs: pd.DataFrame) -> pd.DataFrame:
     """Update the pairs with the positions of their scenes in this cube, which may have other scenes or another order.
 
     Raises
@@ -164,7 +166,7 @@ def located(cube: xr.Dataset, pairs: pd.DataFrame) -> pd.DataFrame:
             cube_date, pair_date = pd.Timestamp(in_cube[row]), pd.Timestamp(stated[row])
             value = f"{names[positions[row]]} is dated {cube_date} in the cube, but {pair_date} in the pairs"
             raise PairError("pairs", rule="must be made from this cube (dates differ)", value=value, fix=_REMAKE_FIX)
-        if (improved := (stated != in_cube) & (errors[positions] < UNKNOWN)).any():
+        if (improved := (stated != in_cube) & (errors[positions] < DATE_ONLY_ERROR_H)).any():
             updated[f"t{k}"] = np.where(improved, in_cube, stated)
             updated["date_dt"] = (updated["t2"] - updated["t1"]).dt.total_seconds() / 86400.0
     return updated
@@ -189,8 +191,10 @@ def _find_positions(names: NDArray[Any], pairs: pd.DataFrame, k: str) -> NDArray
     return np.where(fits, stated, np.array([position[name] for name in ids], np.int64))
 
 
-def with_earlier(cube: xr.Dataset, pairs: pd.DataFrame) -> NDArray[np.int64]:
+def list_earlier_pairs(cube: xr.Dataset, pairs: pd.DataFrame) -> NDArray[np.int64]:
     """Return `earlier_pairs` of located pairs, in their order, after those that the cube lists as matched."""
     position = {name: number for number, name in enumerate(cube["scene_id"].values)}
-    before = [(position[a], position[b]) for a, b in cube.encoding.get(BEFORE, ()) if a in position and b in position]
-    return earlier_pairs(table_of(cube), pairs[["i1", "i2"]].to_numpy(np.int64), before)
+    before = [
+        (position[a], position[b]) for a, b in cube.encoding.get(MATCHED_PAIRS, ()) if a in position and b in position
+    ]
+    return earlier_pairs(build_scene_table(cube), pairs[["i1", "i2"]].to_numpy(np.int64), before)

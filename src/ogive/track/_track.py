@@ -19,9 +19,9 @@ from ..core import grid as grids
 from ..core import ground
 from ..core._attrs import ATTRIBUTES as ATTRIBUTES
 from ..core._attrs import PAIR_ATTRIBUTES as PAIR_ATTRIBUTES
-from ..core._attrs import of_map
+from ..core._attrs import map_attributes
 from ..core._datasets import standard_input
-from ..core._dates import duration
+from ..core._dates import parse_duration
 from ..core._tokenize.bytecode import is_library
 from ..core._tokenize.values import code_of
 from ..core._velocity.pair_error import modelled_error
@@ -30,8 +30,8 @@ from ..errors import GridError, PairError, ParameterError
 from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
 from . import blocks as block_layer
 from . import radar
-from ._metres import in_metres, of_pairs
-from ._scenes import located, with_earlier
+from ._metres import convert_to_velocity, wrap_pair_factors
+from ._scenes import list_earlier_pairs, locate_pairs
 
 
 @standard_input(north_up=True)
@@ -113,7 +113,7 @@ def track(
     stack = stack_of(kernel, stack) if stack is not None or prior is None else None
     if len(pairs) == 0:
         raise PairError("pairs", rule="at least one pair is needed", value=0, fix="relax the rules of make_pairs")
-    pairs = located(cube, pairs)
+    pairs = locate_pairs(cube, pairs)
     geobox = grids.geobox_of(cube)
     if not np.isclose(abs(geobox.resolution.x), abs(geobox.resolution.y)):
         raise GridError("cube", rule="pixels must be square", value=tuple(geobox.resolution.xy))
@@ -146,7 +146,7 @@ def track(
     if isinstance(kernel, Multipass):
         pixel_size = ground.pixel_size(geobox)
         ranges = np.array([kernel.search_range(days, pixel_size) for days in pairs["date_dt"]], np.int64)
-    scenes = with_earlier(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
+    scenes = list_earlier_pairs(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
     groups = [scenes[row] for row in rows]
     arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, prior_shifts, unreadable, ranges)
     # 4. Units, coordinates and provenance.
@@ -214,7 +214,7 @@ def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> lis
         if not rows or any(not group or min(group) < 0 or max(group) >= len(pairs) for group in rows):
             raise ParameterError("stack", rule=f"must list rows 0 ... {len(pairs) - 1} of the pairs", value=stack)
         return rows
-    window = duration(stack, "stack")
+    window = parse_duration(stack, "stack")
     if not window > pd.Timedelta(0):
         raise ParameterError("stack", rule="must be a time span", value=repr(stack), fix="'30D'")
     days = pairs["date_dt"].to_numpy(np.float64)
@@ -302,20 +302,20 @@ def _build_dataset(
     days = pairs["date_dt"].to_numpy()
     dims = ("mid_date", "y", "x")
     data = {
-        **in_metres(arrays, geobox, days, blocks, lengths),
+        **convert_to_velocity(arrays, geobox, days, blocks, lengths),
         **{name: arrays[name] for name in ("corr", "snr", "peak_ratio", "valid_fraction")},
         # A dense kernel may fill a cell from its neighbours.
         "interp_mask": (arrays["flag"] & np.uint16(flags.INTERPOLATED) != 0).astype(np.uint8),
         "flag": arrays["flag"],
     }
     if set(GRADIENT) <= set(kernel.extras):
-        per_year = of_pairs(grids.YEAR_DAYS / days, blocks)
+        per_year = wrap_pair_factors(grids.YEAR_DAYS / days, blocks)
         # Both axes along y point the other way on the map.
         data |= {"exx": arrays["dxdx"] * per_year, "eyy": arrays["dydy"] * per_year}
         data["exy"] = (arrays["dxdy"] + arrays["dydx"]) * (per_year * np.float32(-0.5))
     error = pair_error(geobox, days, lengths)
     velocity = xr.Dataset(
-        {name: xr.Variable(dims, array, of_map(name)) for name, array in data.items()}
+        {name: xr.Variable(dims, array, map_attributes(name)) for name, array in data.items()}
         | {name: ("mid_date", error, ATTRIBUTES[name]) for name in ("vx_error", "vy_error")},
         coords={**_pair_coordinates(cube, pairs), **grids.georeference(output)},
         attrs=_global_attributes(cube, pairs, kernel, output, settings),

@@ -24,11 +24,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._runtime.allocator import memory_reused
+from ..core._runtime.allocator import retain_freed_memory
 from ..core.blocks import BlockCost, BlockJob, Chunks, JobContext, Regions, ResultCheck, find_jobs, get_output
 from ..core.blocks import pick as pick
 from ..cube import quality
-from ..cube._overlap import overlapped
+from ..cube._overlap import split_with_halo
 from ..cube._regions import pixels_read, plan_regions
 from ..cube._window_reader import Blocks as Blocks
 from ..cube._window_reader import Window, read_window
@@ -185,7 +185,10 @@ def map_overlapping(
     if source is None:
         tiles = tuple(tuple(n * blocks.step for n in cells) for cells in blocks.chunks[1:])
         for variable, outside in ((image, np.nan), (mask, quality.NO_DATA)):
-            inputs += [overlapped(variable.data, tiles, blocks.halo, outside), "tcyx" if variable.ndim == 4 else "tyx"]
+            inputs += [
+                split_with_halo(variable.data, tiles, blocks.halo, outside),
+                "tcyx" if variable.ndim == 4 else "tyx",
+            ]
     matches = da.blockwise(
         MatchJob(source=source, kernel=kernel, blocks=blocks, prior=prior, unreadable=unreadable, ranges=ranges),
         "byx",
@@ -222,7 +225,7 @@ class MatchJob(BlockJob):
     def __call__(self, *inputs: Any) -> dict[str, NDArray[Any]]:
         """Match a block, given its groups, its indices along the three axes, and without `source` image and mask."""
         groups, batch, y, x, *pixels = inputs
-        with memory_reused(_MEMORY_HOLD_S) if getattr(self.kernel, "reuses_memory", False) else nullcontext():
+        with retain_freed_memory(_MEMORY_HOLD_S) if getattr(self.kernel, "reuses_memory", False) else nullcontext():
             return self._match_block(groups, int(batch[0]), int(y[0]), int(x[0]), pixels)
 
     def _match_block(

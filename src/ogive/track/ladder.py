@@ -37,7 +37,7 @@ SEASONAL = Rung(101, 299, 2)
 """Rung for slow ice where no scenes are a year apart."""
 ANNUAL = Rung(300, 430, 3)
 """Rung for the same season of the next year, when sun and snow are alike."""
-USUAL = (*SHORT, ANNUAL)
+DEFAULT_RUNGS = (*SHORT, ANNUAL)
 """Default ladder, for ice of unknown speed."""
 
 _MAX_SCENES_FOR_ALL_PAIRS = 500
@@ -49,7 +49,7 @@ _CLOUD_CLASS_PERCENT = 20.0
 
 
 def ladder_pairs(
-    scenes: Scenes, rungs: Sequence[Sequence[float]] = USUAL, rules: PairRules | None = None
+    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_RUNGS, rules: PairRules | None = None
 ) -> pd.DataFrame:
     """Pair each scene with a few later ones on every rung.
 
@@ -99,7 +99,7 @@ def ladder_pairs(
         if rules.max_per_scene is not None:
             pairs = select_pairs(scenes, replace(rules, days=(pairs["date_dt"].min(), pairs["date_dt"].max())))
     n_scenes = len(set(pairs["id1"]) | set(pairs["id2"]))
-    report = f"{len(pairs)} pairs of {n_scenes} scenes, {baselines(pairs['date_dt'])} apart"
+    report = f"{len(pairs)} pairs of {n_scenes} scenes, {describe_baselines(pairs['date_dt'])} apart"
     recorded_rules = asdict(replace(rules, season=candidates.attrs["rules"]["season"])) | {
         "rungs": [list(rung) for rung in ladder]
     }
@@ -148,12 +148,12 @@ def on_rung(pairs: pd.DataFrame, rung: Rung) -> "pd.Series[bool]":
     return pairs["date_dt"].between(rung.shortest - TOLERANCE_DAYS, rung.longest + TOLERANCE_DAYS, inclusive="left")
 
 
-def baselines(days: Any) -> str:
+def describe_baselines(days: Any) -> str:
     """Describe the shortest and the longest baseline in words.
 
     Examples
     --------
-    >>> baselines([16.002]), baselines([0.25, 365])
+    >>> describe_baselines([16.002]), describe_baselines([0.25, 365])
     ('16 days', '0.25 to 365 days')
     """
     ends = (f"{end:.0f}" if end >= 1 else f"{end:.2g}" for end in (np.min(days), np.max(days)))

@@ -20,9 +20,9 @@ from ..core import limits
 from ..core._inputs.arguments import accepts_text, read_fields
 from ..errors import PairError, ParameterError, enough_memory
 from . import radar
-from ._overpasses import Ground
+from ._overpasses import SceneCoverage
 from ._partners import NS_PER_SECOND, PairTest, Partners, Positions, limit_per_scene, take_shortest
-from ._scenes import table_of, warn_of_mixtures
+from ._scenes import build_scene_table, warn_of_mixtures
 
 log = logging.getLogger("ogive")
 
@@ -198,7 +198,7 @@ def select_pairs(
     # 2. Their pairs that pass every rule, found without listing all combinations.
     eligible_scenes = table.iloc[eligible]
     every_tile = isinstance(scenes, xr.Dataset) and scenes.encoding.get(EVERY_TILE)
-    i, j, removed = _apply_rules(eligible_scenes, rules, None if every_tile else Ground(eligible_scenes))
+    i, j, removed = _apply_rules(eligible_scenes, rules, None if every_tile else SceneCoverage(eligible_scenes))
     report = (
         f"{len(table)} scenes, {len(table) - eligible.size} dropped by cloud, platform or season"
         f"{_describe_years(table, eligible, rules)}; "
@@ -242,7 +242,7 @@ def select_pairs(
 
 def pairing_table(scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item]) -> pd.DataFrame:
     """Return the scene table with the columns `view` and `instrument`; the orbit of a radar scene is its view."""
-    table = table_of(scenes)
+    table = build_scene_table(scenes)
     table["view"] = radar.views(table)
     optical = table["view"] == ""
     table["relative_orbit"] = table["relative_orbit"].astype(object).where(optical, table["view"])
@@ -303,7 +303,9 @@ def _describe_years(table: pd.DataFrame, eligible: np.ndarray[Any, np.dtype[np.i
     return f" ({', '.join(f'{year}: {count}' for year, count in counts.items())} left)"
 
 
-def _apply_rules(scenes: pd.DataFrame, rules: PairRules, ground: Ground | None) -> tuple[Positions, Positions, str]:
+def _apply_rules(
+    scenes: pd.DataFrame, rules: PairRules, ground: SceneCoverage | None
+) -> tuple[Positions, Positions, str]:
     """Return the first and second scenes of the pairs that follow the rules, sorted, and a text on those removed.
 
     Parameters
@@ -320,7 +322,7 @@ def _apply_rules(scenes: pd.DataFrame, rules: PairRules, ground: Ground | None) 
     if rules.max_sun_difference is not None:
         tests["max_sun_difference"] = lambda i, j: _angle_between(sun[i], sun[j]) > rules.max_sun_difference
     if ground is not None:
-        tests |= {"lying within one overpass": ground.at_once, "having no common ground": ground.apart}
+        tests |= {"lying within one overpass": ground.is_simultaneous, "having no common ground": ground.is_disjoint}
     removed |= dict.fromkeys(tests, 0)
 
     def passes(i: Positions, j: Positions) -> np.ndarray[Any, np.dtype[np.bool_]]:
@@ -347,7 +349,7 @@ def _apply_rules(scenes: pd.DataFrame, rules: PairRules, ground: Ground | None) 
                 limits.PAIRS.check(sum(part[0].size for part in parts), "pairs")
         i, j = (np.concatenate([part[side] for part in parts] or [id_ranks[:0]]) for side in (0, 1))
         if ground is not None:
-            repeated = ground.repeated(i, j)
+            repeated = ground.is_redundant(i, j)
             i, j, removed["repeating the ground of another tile"] = i[~repeated], j[~repeated], int(repeated.sum())
         if rules.max_per_scene is not None:
             taken = take_shortest(i, j, partners.times, id_ranks, [0] * id_ranks.size, rules.max_per_scene)

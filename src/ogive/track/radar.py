@@ -12,10 +12,10 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core._datasets import standard_input
 from ..cube import SceneStack, masks
-from ..cube._unreadable import innermost
+from ..cube._unreadable import unwrap_lazy
 from ..errors import PairError, ParameterError, ReadError, listed
 from ..scenes import _passes, sensors
-from ._scenes import located
+from ._scenes import locate_pairs
 
 log = logging.getLogger("ogive")
 
@@ -58,8 +58,10 @@ def views(scenes: pd.DataFrame) -> "pd.Series[str]":
     labels = scenes.loc[radar, "sensor"].astype(str) + " " + orbits
     times = scenes.loc[orbits.index[~orbits.str.match(r"R?\d")], "datetime"].dropna()
     if len(times):
-        phase = ((times - times.min()).dt.total_seconds().add(_passes.SECONDS) % _HALF_REPEAT_S).sort_values()
-        track = (phase.diff() > _passes.SECONDS).cumsum()
+        phase = (
+            (times - times.min()).dt.total_seconds().add(_passes.MAX_PASS_DURATION_S) % _HALF_REPEAT_S
+        ).sort_values()
+        track = (phase.diff() > _passes.MAX_PASS_DURATION_S).cumsum()
         labels[track.index] += " track " + track.astype(str)
     return labels.reindex(scenes.index, fill_value="")
 
@@ -91,7 +93,7 @@ def without_melt(
     """
     if not max_change > 0:
         raise ParameterError("max_change", rule="must be positive [dB]", value=max_change, fix="use 3")
-    pairs, full = located(cube, pairs), grids.geobox_of(cube)
+    pairs, full = locate_pairs(cube, pairs), grids.geobox_of(cube)
     stride = max(1, max(full.shape) // _PREVIEW_SIDE_PX)
     coarse = full.zoom_out(stride)
     on_ice = np.ones(tuple(coarse.shape), bool) if ice is None else masks.outlines(ice, coarse, crs=crs).values
@@ -114,13 +116,13 @@ def without_melt(
 
 def _read_preview(cube: xr.Dataset, position: int, coarse: GeoBox, stride: int) -> Any:
     """Read a scene on a coarse grid; NaN if it is unreadable, which `track` reports."""
-    stack = innermost(cube["image"].variable)
+    stack = unwrap_lazy(cube["image"].variable)
     if not isinstance(stack, SceneStack):
         return cube["image"][position, ..., ::stride, ::stride].values
     name = cube["scene_id"].values[position]
     scene = next(scene for scene in stack.scenes if scene.bands[0].asset.scene == name)
     try:
-        return SceneStack((scene,), coarse, "image", stack.reader, "nearest")._window(scene, 0, coarse)
+        return SceneStack((scene,), coarse, "image", stack.reader, "nearest").read_window(scene, 0, coarse)
     except ReadError as error:
         if not error.permanent:
             raise

@@ -9,14 +9,14 @@ import pandas as pd
 import xarray as xr
 
 from ..core import grid as grids
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
 from ..kernels.multipass import COARSE_CELL, Multipass
-from ._scenes import located
+from ._scenes import locate_pairs
 from ._track import matcher, pair_error, track
 
 
@@ -92,7 +92,7 @@ def try_tile(
     if crs is not None:
         x, y = get_transformer(crs, str(geobox.crs)).transform(x, y)
     step, cell_grid = kernel.step, grids.coarsen(geobox, kernel.step)
-    column, row = placed(~cell_grid.affine, x, y)
+    column, row = apply_affine(~cell_grid.affine, x, y)
     if not (0 <= row < cell_grid.shape[0] and 0 <= column < cell_grid.shape[1]):
         raise GridError("point", rule="must lie inside the cube", value=(round(y), round(x)), fix="click on the image")
     # 1. The cells around the point (`inner`), and a window of the cube (`outer`) that is wider by as many cells as the
@@ -106,7 +106,7 @@ def try_tile(
         inner.append(slice(first - start, min(count, first + cells) - start))
         outer.append(slice(start * step, stop * step))
     # 2. Match them, in a window of the cube.
-    selected, window = located(cube, pairs.iloc[[pair]]), geobox[outer[0], outer[1]]
+    selected, window = locate_pairs(cube, pairs.iloc[[pair]]), geobox[outer[0], outer[1]]
     clipped = cube.isel(y=outer[0], x=outer[1]).assign_coords(mapping=grids.mapping(window))
     tile = track(clipped, selected, kernel).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
     # The error of a pair follows from the pixel size in the middle of the full cube, not of the tile.

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from ..core import grid, ground
 from ..core._crs import get_transformer
-from ..core._dates import duration
+from ..core._dates import parse_duration
 from ..core._inputs.arguments import accepts_text
 from ..core._tables.table import Table
 from ..errors import ParameterError, listed
@@ -71,9 +71,9 @@ def gps(
     >>> round(float(table["v"][0]), 2), round(float(table["azimuth"][0]), 1), round(float(table["v_error"][0]), 3)
     (111.32, 90.0, 0.707)
     """
-    shortest = None if interval is None else duration(interval, "interval")
+    shortest = None if interval is None else parse_duration(interval, "interval")
     table = read_table(positions)
-    places, times = table.need("lon, lat", find(table, "lon", "lat")), find_dates(table)
+    places, times = table.require_columns("lon, lat", find(table, "lon", "lat")), find_dates(table)
     table.drop_remarks(places, times[:1])
     lon, lat = (table.numbers(column, "degree") for column in places)
     given = pd.DataFrame({"lon": lon, "lat": lat, "time": _times(table, times)})

@@ -10,7 +10,7 @@ import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
 from ..core import grid
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import map_at
 from ..errors import GridError, ParameterError
@@ -187,7 +187,7 @@ def _sampled(given: xr.Dataset, read: pd.DataFrame, at: Place, how: Sampling) ->
     box, layers = grid.geobox_of(maps), np.stack([maps[n].values.astype(np.float64) for n in names])
     means = np.full((len(names), len(read)), np.nan)
     for k, stake in enumerate(read.to_dict("records")):
-        columns, rows = placed(~box.affine, *_way(stake, at, abs(box.resolution.x)))
+        columns, rows = apply_affine(~box.affine, *_way(stake, at, abs(box.resolution.x)))
         places = list(zip(rows - 0.5, columns - 0.5, strict=True))
         samples = np.stack([_sample(layers, *place, how) for place in places])
         seen = np.isfinite(samples[:, :2]).all(1)

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._velocity.vector_errors import total_error
 from ..errors import MaskError, ParameterError
-from ..invert._pairs import pairs_of
+from ..invert._pairs import read_pair_fields
 from ._scores import Float
 
 Index = NDArray[np.int64]
@@ -55,7 +55,7 @@ def read_network(velocity: xr.Dataset) -> Network:
     ParameterError
         The dataset is no velocity with errors.
     """
-    fields, t1, t2 = pairs_of(velocity)
+    fields, t1, t2 = read_pair_fields(velocity)
     network = Network(fields["image1"], fields["image2"], t1, t2, np.arange(t1.size))
     return network.select(np.lexsort((t2, t1)))
 

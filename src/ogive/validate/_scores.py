@@ -9,7 +9,7 @@ import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
 from ..core import _statistics
-from ..core._chunks import spans
+from ..core._chunks import slice_along_time
 from ..core._datasets import standard_input
 from ..errors import GridError, ParameterError, enough_memory
 
@@ -97,7 +97,7 @@ def masks_of(velocity: xr.Dataset, **masks: xr.DataArray) -> list[NDArray[np.boo
 def table_of_pairs(velocity: xr.Dataset, row_of: Callable[..., dict[str, Any]]) -> pd.DataFrame:
     """What a function of vx and vy (y, x) says of each pair, a few in memory at a time; with `pair_id`, if there."""
     both, rows = velocity[["vx", "vy"]].transpose("mid_date", "y", "x"), []
-    for span in spans(both["vx"], "mid_date"):
+    for span in slice_along_time(both["vx"], "mid_date"):
         pairs = both.isel(mid_date=span).compute()
         rows += [row_of(vx, vy) for vx, vy in zip(pairs["vx"].values, pairs["vy"].values, strict=True)]
     table = pd.DataFrame(rows)

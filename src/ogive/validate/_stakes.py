@@ -15,11 +15,11 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid, ground
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._files import expand_home
-from ..core._inputs.off_map import advise, find_slip, on_map
+from ..core._inputs.off_map import find_coordinate_mistake, is_on_grid, suggest_coordinate_fix
 from ..core._tables.table import Table
 from ..core._velocity.speed import speed
 from ..errors import ParameterError, listed
@@ -151,11 +151,13 @@ def warn_off_map(stake: pd.DataFrame, geobox: GeoBox, what: str) -> None:
     known = stake[stake["x"].notna() & stake["y"].notna()]
     # Of two positions the first: a slip in the second spoils their middle, and is looked for by itself.
     for x, y in (("x0", "y0"), ("x1", "y1")) if "x0" in known else (("x", "y"),):
-        off = known[~on_map(geobox, known[x], known[y])]
-        nothing = not on_map(geobox, known["x"], known["y"]).any()
-        if len(off) and (nothing or find_slip(geobox, off[x], off[y])):
+        off = known[~is_on_grid(geobox, known[x], known[y])]
+        nothing = not is_on_grid(geobox, known["x"], known["y"]).any()
+        if len(off) and (nothing or find_coordinate_mistake(geobox, off[x], off[y])):
             text = "%d of %d stakes lie outside %s and get no value: %s. Fix: %s"
-            log.warning(text, len(off), len(known), what, listed(off["name"]), advise(geobox, off[x], off[y]))
+            log.warning(
+                text, len(off), len(known), what, listed(off["name"]), suggest_coordinate_fix(geobox, off[x], off[y])
+            )
             return
 
 
@@ -163,12 +165,12 @@ def _read(table: str | Path | pd.DataFrame, crs: str) -> tuple[pd.DataFrame, dic
     """What is known of the stakes: name, place and interval; and the measured velocities with their errors."""
     given = read_table(expand_home(table))
     flat, round_ = find(given, "x", "y"), find(given, "lon", "lat")
-    ends = given.need("t1, t2", *INTERVALS)
+    ends = given.require_columns("t1, t2", *INTERVALS)
     components, speed_column = find(given, "vx", "vy"), find(given, "v")
     second_position = find(given, "x1", "y1") or find(given, "lon1", "lat1")
-    given.need("vx, vy or v, or x1, y1", components, speed_column, second_position)
+    given.require_columns("vx, vy or v, or x1, y1", components, speed_column, second_position)
     name = find(given, "name")
-    given.drop_remarks(given.need("x, y or lon, lat", flat, round_), ends, name)
+    given.drop_remarks(given.require_columns("x, y or lon, lat", flat, round_), ends, name)
     x, y = _positions(given, crs, "")
     out = pd.DataFrame({"name": given.labels(name[0]) if name else given.index.astype(str)}, index=given.index)
     out["x"], out["y"], out["t1"], out["t2"] = x, y, *given.dates(*ends)
@@ -201,7 +203,7 @@ def _errors(given: Table, name: str, of: Float) -> Float:
 def _positions(given: Table, crs: str, which: str) -> tuple[Float, Float]:
     """x, y of the stakes on the map, from columns x, y or lon, lat with this ending."""
     flat, round_ = find(given, f"x{which}", f"y{which}"), find(given, f"lon{which}", f"lat{which}")
-    given.need(f"x{which}, y{which} or lon{which}, lat{which}", flat, round_)
+    given.require_columns(f"x{which}, y{which} or lon{which}, lat{which}", flat, round_)
     if round_ and not (flat and _on_this_map(given, crs, which)):
         return _projected(given, round_, crs)
     if not _on_this_map(given, crs, ""):
@@ -230,7 +232,8 @@ def _places(stake: pd.DataFrame, geobox: Any) -> tuple[NDArray[np.int64], NDArra
     x, y = (stake[name].to_numpy(np.float64) for name in ("x", "y"))
     positioned = np.isfinite(x) & np.isfinite(y)
     column, row = (
-        np.floor(a) for a in placed(~geobox.affine, np.where(positioned, x, np.nan), np.where(positioned, y, np.nan))
+        np.floor(a)
+        for a in apply_affine(~geobox.affine, np.where(positioned, x, np.nan), np.where(positioned, y, np.nan))
     )
     inside = (row >= 0) & (row < geobox.shape.y) & (column >= 0) & (column < geobox.shape.x)
     dated = (stake["t1"].notna() & stake["t2"].notna()).to_numpy()

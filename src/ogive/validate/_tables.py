@@ -74,8 +74,8 @@ def find(table: Table, *names: str) -> list[str]:
 def find_dates(table: Table) -> list[str]:
     """The columns that say when a position was measured: one of dates, or year, month and, if there, day."""
     columns = find(table, "time")
-    if columns == ["time"] and "date" in table.names and table.has_clocks("time"):
+    if columns == ["time"] and "date" in table.names and table.has_times_of_day("time"):
         columns = ["date"]
     if not columns and {"year", "month"} <= set(table.names):
         columns = [part for part in _PARTS if part in table.names]
-    return list(table.need("time, or year and month", columns))
+    return list(table.require_columns("time, or year and month", columns))

@@ -10,11 +10,11 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._datasets import standard_input
-from ..core._dates import stamp
-from ..core._inputs.off_map import advise
-from ..core._velocity.baselines import baselines_of, outlasted_pairs
+from ..core._dates import parse_timestamp
+from ..core._inputs.off_map import suggest_coordinate_fix
+from ..core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ..errors import ParameterError
 from ..invert import screening
 from ..invert._annual_fit.itslive import LEAST
@@ -163,24 +163,24 @@ def _window_limits(series: xr.Dataset) -> str:
 
 
 def _date(time: Any) -> np.datetime64 | None:
-    return None if time is None else stamp(time, "time")
+    return None if time is None else parse_timestamp(time, "time")
 
 
 def _cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
     """The one cell of a place, in memory."""
     geobox = grid.geobox_of(data)
-    column, line = (int(np.floor(v)) for v in placed(~geobox.affine, float(x), float(y)))
+    column, line = (int(np.floor(v)) for v in apply_affine(~geobox.affine, float(x), float(y)))
     if not (0 <= line < data.sizes["y"] and 0 <= column < data.sizes["x"]):
         box = geobox.boundingbox
         rule = f"must lie on the grid: x {box.left:.0f} to {box.right:.0f}, y {box.bottom:.0f} to {box.top:.0f}"
-        raise ParameterError("x, y", rule=rule, value=(x, y), fix=advise(geobox, [x], [y]))
+        raise ParameterError("x, y", rule=rule, value=(x, y), fix=suggest_coordinate_fix(geobox, [x], [y]))
     wanted = ("vx", "vy", "v", "v_error", "flag", "count", "screened", "n_pairs", "n_screened", "n_rejected", "dt_max",
               "kappa", "residual", "stack_count", "date_dt", "time_bnds", "acquisition_date_img1",
               "acquisition_date_img2")  # fmt: skip
     present = [name for name in wanted if name in data.variables]
     cell = data[present].isel(y=line, x=column).compute()
     baselines = baselines_of(cell)
-    return cell if baselines is None else cell.assign(outlasted=outlasted_pairs(cell, baselines))
+    return cell if baselines is None else cell.assign(outlasted=find_decorrelated_pairs(cell, baselines))
 
 
 def _listed(counts: dict[str, int]) -> str:

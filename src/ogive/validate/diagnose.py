@@ -14,11 +14,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
-from ..core._chunks import uncut
+from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
 from ..core._statistics import nmad
 from ..errors import GridError, ParameterError
-from ..invert._pairs import days_of, pairs_of
+from ..invert._pairs import read_pair_fields, to_epoch_days
 from ._why import why
 
 __all__ = ["closure", "coherence", "gaps", "residuals", "why"]
@@ -97,11 +97,11 @@ def gaps(series: xr.Dataset) -> xr.DataArray:
     >>> float(gaps(series)[0, 0])
     90.0
     """
-    bounds = days_of(series["time_bnds"].values)
+    bounds = to_epoch_days(series["time_bnds"].values)
     valid = series["vx"].notnull() & series["vy"].notnull()
     out: xr.DataArray = xr.apply_ufunc(
         _longest_gap,
-        uncut(valid, "time"),
+        merge_time_chunks(valid, "time"),
         kwargs={"bounds": bounds},
         input_core_dims=[["time"]],
         dask="parallelized",
@@ -165,16 +165,22 @@ def residuals(velocity: xr.Dataset, series: xr.Dataset) -> xr.Dataset:
         if not np.array_equal(velocity[name].values, series[name].values):
             fix = "invert this velocity, or select the same cells of both"
             raise GridError(f"coordinate {name!r}", rule="must be the same in velocity and series", fix=fix)
-    _, t1, t2 = pairs_of(velocity)
+    _, t1, t2 = read_pair_fields(velocity)
     nodes, rows, given = _nodes(series)
-    kwargs = {"t1": days_of(t1), "t2": days_of(t2), "nodes": days_of(nodes), "rows": rows, "given": given}
+    kwargs = {
+        "t1": to_epoch_days(t1),
+        "t2": to_epoch_days(t2),
+        "nodes": to_epoch_days(nodes),
+        "rows": rows,
+        "given": given,
+    }
     out = {}
     for component in ("x", "y"):
         known = series[f"d{component}" if given else f"v{component}"].drop_vars("reference_date", errors="ignore")
         out[f"{component}_residual"] = xr.apply_ufunc(
             _away,
-            uncut(velocity[f"v{component}"], "mid_date"),
-            uncut(known, "time"),
+            merge_time_chunks(velocity[f"v{component}"], "mid_date"),
+            merge_time_chunks(known, "time"),
             kwargs=kwargs,
             input_core_dims=[["mid_date"], ["time"]],
             output_core_dims=[["mid_date"]],
@@ -279,7 +285,7 @@ def closure(velocity: xr.Dataset, *, triangles: int = 10_000, pixels: int = 400)
     for name, value in (("triangles", triangles), ("pixels", pixels)):
         if value < 1:
             raise ParameterError(name, rule="must be at least 1", value=value)
-    fields, t1, t2 = pairs_of(velocity)
+    fields, t1, t2 = read_pair_fields(velocity)
     step = max(int(np.ceil(np.sqrt(velocity.sizes["y"] * velocity.sizes["x"] / pixels))), 1)
     sample = velocity[["vx", "vy"]].isel(y=slice(None, None, step), x=slice(None, None, step)).compute()
     moved = np.stack([sample[name].transpose("mid_date", "y", "x").values for name in ("vx", "vy")])

@@ -20,7 +20,7 @@ from odc.geo.geobox import GeoBox
 from PIL import Image
 
 from ..core import grid, provenance
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._datasets import check_directions, standard_input
 from ..core._velocity.median_map import map_at
 from ..core._velocity.speed import with_speed_error
@@ -82,7 +82,7 @@ class Layer:
 
     def text_at(self, x: float, y: float) -> str:
         """The value of the cell at a place of the grid, with its unit; "" outside the grid."""
-        column, row = placed(~self.geobox.affine, x, y)
+        column, row = apply_affine(~self.geobox.affine, x, y)
         if not (0 <= row < self.values.shape[0] and 0 <= column < self.values.shape[1]):
             return ""
         value = self.values[int(row), int(column)]

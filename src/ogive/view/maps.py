@@ -25,7 +25,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid, provenance
-from ..core._chunks import spans
+from ..core._chunks import slice_along_time
 from ..core._datasets import check_directions, standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import map_at, time_dimension
@@ -388,7 +388,7 @@ def reasons(dataset: xr.Dataset, when: int | None = None) -> tuple[NDArray[np.in
     layers = dataset["flag"]
     if time is not None and when is not None:
         layers, time = layers.isel({time: when}), None
-    for part in [layers] if time is None else [layers.isel({time: span}) for span in spans(layers, time)]:
+    for part in [layers] if time is None else [layers.isel({time: span}) for span in slice_along_time(layers, time)]:
         for flag in np.asarray(part.values, np.uint16).reshape(-1, *counts.shape[1:]):
             reason, present = flags.first_reason(flag), int(np.bitwise_or.reduce(flag, axis=None))
             counts[0] += flag == 0

@@ -18,11 +18,11 @@ from scipy.sparse.csgraph import connected_components
 
 from .. import flags
 from ..core import grid, ground, provenance
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._datasets import standard_input
-from ..core._inputs.off_map import advise
+from ..core._inputs.off_map import suggest_coordinate_fix
 from ..core._statistics import MAD_TO_SIGMA
-from ..core._tables.dates import dates_of
+from ..core._tables.dates import parse_date_columns
 from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
@@ -259,7 +259,7 @@ def _truth_at(
 def _draw_stakes(ax: Axes, stakes: pd.DataFrame) -> float:
     if stakes.empty:
         return np.nan
-    start, stop = map(style.day_number, dates_of([stakes["t1"], stakes["t2"]], [], "stakes", ParameterError))
+    start, stop = map(style.day_number, parse_date_columns([stakes["t1"], stakes["t2"]], [], "stakes", ParameterError))
     parts = [stakes[c].to_numpy(np.float64) for c in (("v",) if "v" in stakes else ("vx", "vy"))]
     v = np.hypot(*parts) if len(parts) == 2 else parts[0]
     error = stakes["v_error"].to_numpy(np.float64) if "v_error" in stakes else None
@@ -380,13 +380,15 @@ def speed_profile(
     if length - distance[-1] > 1e-6 * spacing:
         end = curve.coords[-1]
         distance, x, y = np.append(distance, length), np.append(x, end[0]), np.append(y, end[1])
-    column, row = placed(~geobox.affine, x, y)
+    column, row = apply_affine(~geobox.affine, x, y)
     sampled = {n: sample_bilinear(a, row - 0.5, column - 0.5) for n, a in _profile_maps(velocity, maps, when).items()}
     vx, vy = sampled["vx"], sampled["vy"]
     v = np.hypot(vx, vy)
     table = pd.DataFrame({"distance": distance, "x": x, "y": y, "vx": vx, "vy": vy, "v": v})
     if not np.isfinite(v).any():
-        raise ParameterError("line", rule="must cross valid pixels", value=curve.bounds, fix=advise(geobox, *curve.xy))
+        raise ParameterError(
+            "line", rule="must cross valid pixels", value=curve.bounds, fix=suggest_coordinate_fix(geobox, *curve.xy)
+        )
     band = "v_spread" if when is None and time is not None else "v_error"
     if "ex" in sampled:
         safe = np.where(v > 0, v, 1.0)

@@ -28,7 +28,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import ground
-from ..core._affine import placed
+from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._files import write_file
 from ..errors import ParameterError
@@ -213,7 +213,7 @@ def north_direction(geobox: GeoBox) -> tuple[float, float]:
     >>> abs(dx) < 1e-6, round(dy, 6)
     (True, 1.0)
     """
-    x, y = placed(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
+    x, y = apply_affine(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
     to_degrees = get_transformer(crs, crs.geodetic_crs or 4326)
     lon, lat = to_degrees.transform(x, y)

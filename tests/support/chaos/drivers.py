@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from ogive.core._storage import lock, status, storage_of
-from ogive.core._storage._ledger import COMPLETE, STATUS, Books, attributes_of
+from ogive.core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of
 from ogive.store import write
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._verify import verify
@@ -49,7 +49,7 @@ _PHASES = ("before the first block", "between blocks", "after the last block")
 
 def kill_often(folder: str, url: str, count: int, seed: int) -> list[list[str]]:
     """Trials in a folder, or in a bucket where there is a URL; needs an interpreter that has no threads yet."""
-    lock.BEAT = 0.2
+    lock.HEARTBEAT_INTERVAL_S = 0.2
     draw, place = random.Random(seed), url or folder
     log = Path(folder, "log")
     blocks = 8
@@ -92,7 +92,7 @@ def kill_often(folder: str, url: str, count: int, seed: int) -> list[list[str]]:
 
 
 def _phase(path: str) -> str:
-    plan = Books(storage_of(path)).plan()
+    plan = Ledger(storage_of(path)).plan()
     if plan is None or plan.drafting:
         return _PHASES[0]
     return _PHASES[2] if status(path)["done"] == plan.count else _PHASES[1]
@@ -105,14 +105,14 @@ def judged(path: str, whole: dict[str, str]) -> tuple[list[str], bool]:
     target = storage_of(path)
     if attributes_of(target)[STATUS] != COMPLETE:
         problems.append("not complete")
-    if target.beside(".lock").exists():
+    if target.sidecar(".lock").exists():
         problems.append("lock left behind")
     found = contents(path)
     return problems + sorted(key for key in found.keys() ^ whole.keys()), found == whole
 
 
 def _removed(path: str) -> None:
-    for storage in (storage_of(path), storage_of(path).beside(".ledger")):
+    for storage in (storage_of(path), storage_of(path).sidecar(".ledger")):
         storage.clear()
 
 
@@ -189,7 +189,7 @@ def replace_often(folder: str, count: int, seed: int) -> list[list[str]]:
 
     def orphans(path: str) -> None:
         """What the workers of a dead driver do: its tasks, over and over, in no order."""
-        plan = Books(storage_of(path)).plan()
+        plan = Ledger(storage_of(path)).plan()
         assert plan is not None
         grid = BlockGrid(old)
         tasks = [arguments for _, arguments in grid.tasks()]

@@ -18,7 +18,7 @@ import numpy as np
 import xarray as xr
 
 from ogive.core._storage import ledger, storage_of
-from ogive.core._storage._ledger import Books
+from ogive.core._storage._ledger import Ledger
 from ogive.core._storage.objects import UnwritableError
 from ogive.errors import StoreError
 from ogive.store import open_velocity, write
@@ -110,7 +110,7 @@ def _whole(place: Path, log: Path, shape: Shape = _SMALL) -> dict[str, str]:
 
 
 def _clear(path: Path) -> None:
-    for storage in (storage_of(path), storage_of(path).beside(".ledger")):
+    for storage in (storage_of(path), storage_of(path).sidecar(".ledger")):
         storage.clear()
 
 
@@ -153,7 +153,7 @@ def _outcome(path: Path, log: Path, error: str) -> list[str]:
     if "\n" in error or "cannot be written" not in error:
         wrong.append(f"UNCLEAR: {error}")
     with suppress(StoreError):  # a plan that was never written is no fault
-        plan = Books(storage_of(path)).plan()
+        plan = Ledger(storage_of(path)).plan()
         if plan is None or plan.drafting:
             return wrong or ["full before the first block, finished later"]
     open_velocity(path, partial=True).compute()
@@ -256,7 +256,7 @@ def clock_jumps(short: bool, seed: int) -> Row:
             with mock.patch("time.time", side_effect=lambda: real() + draw.uniform(-3e6, 3e6)):
                 write(paced_velocity(log), path, progress=False, workers=THREADS)
                 if number % 2:
-                    books = Books(storage_of(path))
+                    books = Ledger(storage_of(path))
                     for row in draw.sample(ledger(path), 4):
                         books.drop_row(row["block"])
                     for file in path.parent.rglob(f"{number}.zarr*/*"):

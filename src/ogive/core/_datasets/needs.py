@@ -7,8 +7,8 @@ import xarray as xr
 
 from ... import flags
 from ...errors import GridError, ParameterError
-from .._attrs import PAIR_ATTRIBUTES, labelled, of_map
-from .variables import DATES, OF_CELLS, OF_PAIRS, is_missing
+from .._attrs import PAIR_ATTRIBUTES, map_attributes, with_attrs
+from .variables import CELL_VARIABLE_PATTERN, DATES, PAIR_VARIABLE_PATTERN, is_missing
 
 Need = Literal["cells", "times", "windows", "layers", "dates", "pairs", "flags"]
 """The axes y and x; any time axis; a series with the bounds of its windows; the axis `mid_date`; with the dates of the
@@ -60,10 +60,10 @@ def _with_flags(dataset: xr.Dataset, name: str) -> xr.Dataset:
         raise ParameterError(name, rule="needs vx and vy", value=list(dataset), fix="keep both when you select")
     out = dataset
     if "v" not in out:
-        out = out.assign(v=labelled(np.hypot(out["vx"], out["vy"]), of_map("v")))
+        out = out.assign(v=with_attrs(np.hypot(out["vx"], out["vy"]), map_attributes("v")))
     if "flag" not in out:
         attrs = {**flags.attributes(), "grid_mapping": "mapping"}
-        out = out.assign(flag=labelled(is_missing(out) * np.uint16(flags.NO_DATA), attrs))
+        out = out.assign(flag=with_attrs(is_missing(out) * np.uint16(flags.NO_DATA), attrs))
     return out
 
 
@@ -72,7 +72,11 @@ def _with_time_axis(dataset: xr.Dataset) -> xr.Dataset:
     axis = next((name for name in ("mid_date", "time") if name in dataset.coords), None)
     if axis is None or {"mid_date", "time"} & set(dataset.dims):
         return dataset
-    labels = [n for n in dataset.coords if n in (*PAIR_ATTRIBUTES, "time", "time_bnds") or OF_PAIRS.fullmatch(str(n))]
-    timed = [n for n in (*dataset.data_vars, *labels) if n != "mapping" and not OF_CELLS.fullmatch(str(n))]
+    labels = [
+        n
+        for n in dataset.coords
+        if n in (*PAIR_ATTRIBUTES, "time", "time_bnds") or PAIR_VARIABLE_PATTERN.fullmatch(str(n))
+    ]
+    timed = [n for n in (*dataset.data_vars, *labels) if n != "mapping" and not CELL_VARIABLE_PATTERN.fullmatch(str(n))]
     expanded = {name: dataset[name].variable.set_dims([axis, *dataset[name].dims]) for name in timed}
     return dataset.drop_vars(timed).assign(expanded).set_coords(labels)

@@ -12,16 +12,16 @@ import xarray as xr
 
 from ... import flags
 from .. import kinds
-from .._attrs import PAIR_ATTRIBUTES, flag_attributes, labelled
+from .._attrs import PAIR_ATTRIBUTES, flag_attributes, with_attrs
 
 MASK_NO_DATA = 16
 """`cube.quality.NO_DATA`, which cannot be imported from its higher layer."""
-OF_PAIRS = re.compile(
+PAIR_VARIABLE_PATTERN = re.compile(
     r"v[xy]_(stable_shift\w*|registration_error|error_scale|error_floor|sun_shift)"
     r"|v_sun_drift_error|stable_(shift_flag|count_\w+)|registration_source|stack_count"
 )
 """Variables with one value for each pair."""
-OF_CELLS = re.compile(
+CELL_VARIABLE_PATTERN = re.compile(
     r"n_(pairs|screened|rejected|prior)|dt_max|count0|outlier_percent|kappa|residual|shared|passes"
     r"|v[xy]?(0|_amp|_phase)(_error)?|dv[xy]?_dt(_error)?|v_drift_error|landice|floatingice"
 )
@@ -61,9 +61,9 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     if LABELS in out.attrs:
         out = _restore_store_coords(out)
     if "flag" in out and out["flag"].dtype.kind == "f":
-        out = out.assign(flag=labelled(_restore_flag(out).astype(np.uint16), flag_attributes(out["flag"])))
+        out = out.assign(flag=with_attrs(_restore_flag(out).astype(np.uint16), flag_attributes(out["flag"])))
     dtypes = {name: dtype for name, dtype in _INTEGER_MAP_DTYPES.items() if name in out and out[name].dtype.kind == "f"}
-    integers = {name: labelled(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in dtypes.items()}
+    integers = {name: with_attrs(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in dtypes.items()}
     return out.assign(integers) if integers else out
 
 
@@ -72,7 +72,9 @@ def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
     blanked = {}
     for name, values in dataset.data_vars.items():
         # Only the user knows which value means no data in their own integer variables.
-        is_standard = name in (*_FILL_VALUES, *_INTEGER_MAP_DTYPES, "count") or OF_CELLS.fullmatch(str(name))
+        is_standard = name in (*_FILL_VALUES, *_INTEGER_MAP_DTYPES, "count") or CELL_VARIABLE_PATTERN.fullmatch(
+            str(name)
+        )
         can_replace = values.dtype.kind == "f" or (
             values.dtype.kind in "iu" and is_standard and _has_measurements(dataset)
         )
@@ -82,7 +84,7 @@ def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
             blank = values.dtype.type(np.nan if values.dtype.kind == "f" else _FILL_VALUES.get(str(name), 0))
             # In a bit field, 0 is a valid value even if a library declares it the fill value.
             is_same = np.isnan(fill) or (fill == 0 and values.dtype.kind != "f")
-            blanked[name] = labelled(values if is_same else values.where(values != fill, blank), attrs)
+            blanked[name] = with_attrs(values if is_same else values.where(values != fill, blank), attrs)
     return dataset.assign(blanked) if blanked else dataset
 
 
@@ -118,7 +120,7 @@ def _restore_mask(cube: xr.Dataset) -> xr.Dataset:
     if "band" in mask.dims:
         mask = mask.max("band", skipna=False)
     classes = mask.where(abs(mask - mask.round()) < 1e-3, MASK_NO_DATA).round()
-    return cube.assign(mask=labelled(classes.astype(np.uint8), cube["mask"].attrs))
+    return cube.assign(mask=with_attrs(classes.astype(np.uint8), cube["mask"].attrs))
 
 
 def is_missing(dataset: xr.Dataset) -> xr.DataArray:
@@ -164,8 +166,10 @@ def _is_averaged(dataset: xr.Dataset) -> bool:
 def _restore_cells(dataset: xr.Dataset) -> xr.Dataset:
     """Remove the time dimension from the maps that do not depend on time."""
     time = {"time", "mid_date"} & set(dataset.dims)
-    broadcast = [n for n, v in dataset.data_vars.items() if time & set(v.dims) and OF_CELLS.fullmatch(str(n))]
-    single = {name: labelled(_largest(dataset[name], time), dataset[name].attrs) for name in broadcast}
+    broadcast = [
+        n for n, v in dataset.data_vars.items() if time & set(v.dims) and CELL_VARIABLE_PATTERN.fullmatch(str(n))
+    ]
+    single = {name: with_attrs(_largest(dataset[name], time), dataset[name].attrs) for name in broadcast}
     return dataset.assign(single) if single else dataset
 
 
@@ -183,7 +187,7 @@ def _restore_pairs(velocity: xr.Dataset) -> xr.Dataset:
     """Take y and x out of the variables that have one value for each pair."""
     out = restore_labels(velocity)
     is_selected = "flag" in out and out["flag"].dtype.kind == "f"
-    broadcast = [n for n, v in out.data_vars.items() if v.ndim > 1 and OF_PAIRS.fullmatch(str(n))]
+    broadcast = [n for n, v in out.data_vars.items() if v.ndim > 1 and PAIR_VARIABLE_PATTERN.fullmatch(str(n))]
     # Errors may be true maps. Lazy matches keep them broadcast, because inspecting them would match all pairs now.
     errors = [
         n for n in ("vx_error", "vy_error") if n in out and (out[n].ndim == 2 or (is_selected and out[n].ndim > 2))
@@ -195,7 +199,7 @@ def _restore_pairs(velocity: xr.Dataset) -> xr.Dataset:
         extremes |= {(n, -1): _largest(-out[n], cells) for n in errors}
         computed = xr.Dataset(extremes).compute()
         broadcast += [n for n in errors if computed[n, 1].variable.equals(-computed[n, -1].variable)]  # type: ignore[no-untyped-call]
-        out = out.assign({n: labelled(computed[n, 1], out[n].attrs) for n in broadcast})
+        out = out.assign({n: with_attrs(computed[n, 1], out[n].attrs) for n in broadcast})
     codes = {
         n: _fill_pairs(out[n]).astype(t) for n, t in _PAIR_CODE_DTYPES.items() if n in out and out[n].dtype.kind == "f"
     }
@@ -213,7 +217,7 @@ def _largest(values: xr.DataArray, dims: set[Any]) -> xr.DataArray:
 def _fill_pairs(codes: xr.DataArray) -> xr.DataArray:
     """Give the pairs without any remaining cell the most common code, so that they cause no warning."""
     usual = pd.Series(codes.values.ravel()).mode()
-    return labelled(codes.fillna(usual.iloc[0] if len(usual) else 1).round(), codes.attrs)
+    return with_attrs(codes.fillna(usual.iloc[0] if len(usual) else 1).round(), codes.attrs)
 
 
 def _first_value(label: xr.DataArray) -> xr.Variable:

@@ -4,9 +4,9 @@ A text is parsed completely or refused; an ambiguous one is refused too. Times a
 zone are taken as UTC. A number is a year or a day (2017, 20170601), never a count of nanoseconds.
 """
 
-from .names import readings, whole_reading
+from .names import parse_name_date, readings
 from .spellings import (
-    DAY,
+    DAY_NS,
     Day,
     Span,
     full_year,
@@ -17,11 +17,23 @@ from .spellings import (
     read_days_of_year,
     tidy,
 )
-from .together import FIX, FIX_TIME, is_spelled, read_together
-from .values import EARLIEST_NS, LATEST_NS, Dates, as_stamps, duration, moment, span, spans, split_period, stamp, stamps
+from .together import FIX, FIX_TIME, is_date_text, read_together
+from .values import (
+    EARLIEST_NS,
+    LATEST_NS,
+    Dates,
+    as_timestamps,
+    parse_datetime,
+    parse_duration,
+    parse_span,
+    parse_spans,
+    parse_timestamp,
+    parse_timestamps,
+    split_period,
+)
 
 __all__ = [
-    "DAY",
+    "DAY_NS",
     "EARLIEST_NS",
     "FIX",
     "FIX_TIME",
@@ -29,23 +41,23 @@ __all__ = [
     "Dates",
     "Day",
     "Span",
-    "as_stamps",
-    "duration",
+    "as_timestamps",
     "full_year",
     "has_time",
     "heading_offset",
-    "is_spelled",
+    "is_date_text",
     "midnight",
-    "moment",
+    "parse_datetime",
+    "parse_duration",
+    "parse_name_date",
+    "parse_span",
+    "parse_spans",
+    "parse_timestamp",
+    "parse_timestamps",
     "read_clock",
     "read_days_of_year",
     "read_together",
     "readings",
-    "span",
-    "spans",
     "split_period",
-    "stamp",
-    "stamps",
     "tidy",
-    "whole_reading",
 ]

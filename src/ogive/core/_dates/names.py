@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from datetime import datetime
 
-from .spellings import DAY, SECOND_NS, Span, full_year, midnight, parse_month, read_clock, read_unambiguous
+from .spellings import DAY_NS, SECOND_NS, Span, full_year, midnight, parse_month, read_clock, read_unambiguous
 
 _YEAR = r"(?P<year>(?:18|19|20)\d\d)"
 _WORD = r"(?P<word>[^\W\d_]{3,})"
@@ -45,7 +45,7 @@ _SPELLINGS = (
     _compile_patterns(r"(?P<a>\d\d)(?P<mark>[-_.]?)(?P<b>\d\d)(?P=mark)(?P<c>\d\d)(?!\d)"),
 )
 """Groups of spellings, the most reliable first."""
-_FIRST_IMAGE_NS = (1850 - 1970) * 365 * DAY
+_FIRST_IMAGE_NS = (1850 - 1970) * 365 * DAY_NS
 _FIRST_TWO_DIGIT_YEAR = 1951
 """Six digits alone are not read as an earlier year: 210731 would otherwise be a day of 1931, too."""
 
@@ -68,14 +68,14 @@ def readings(name: str) -> list[datetime]:
     return [span.to_datetime() for span in _find_spans(name, full_match=False)]
 
 
-def whole_reading(text: str) -> Span | None:
+def parse_name_date(text: str) -> Span | None:
     """Parse a text that is only a date as in file names (25072021, 21JUL01101530); None unless it is unambiguous."""
     spans = _find_spans(text, full_match=True) if re.fullmatch(r"[\w-]+", text) else []
     return spans[0] if len(spans) == 1 else None
 
 
 def _find_spans(name: str, *, full_match: bool) -> list[Span]:
-    latest = time.time_ns() + DAY
+    latest = time.time_ns() + DAY_NS
     for patterns in _SPELLINGS:
         by_day: dict[int, list[int]] = {}
         for match in (match for pattern in patterns for match in pattern.finditer(name)):
@@ -92,8 +92,8 @@ def _find_spans(name: str, *, full_match: bool) -> list[Span]:
 
 def _recording_span(day: int, times: list[int]) -> Span:
     """Return the first of a recording's times as an instant; 00:00 to 23:59 means a day without a time."""
-    if not times or max(times) - min(times) >= DAY - 60 * SECOND_NS:
-        return Span(day, day + DAY)
+    if not times or max(times) - min(times) >= DAY_NS - 60 * SECOND_NS:
+        return Span(day, day + DAY_NS)
     return Span(day + min(times), day + min(times))
 
 

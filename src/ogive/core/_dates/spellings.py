@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 SECOND_NS = 10**9
-DAY = 86400 * SECOND_NS
+DAY_NS = 86400 * SECOND_NS
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
 
@@ -158,7 +158,7 @@ def full_year(digits: str) -> int:
 def midnight(year: int, month: int, day: int) -> int | None:
     """Return the start of a day [ns since 1970]; None if there is no such day."""
     try:
-        return (dt.date(year, month, day).toordinal() - _EPOCH.toordinal()) * DAY
+        return (dt.date(year, month, day).toordinal() - _EPOCH.toordinal()) * DAY_NS
     except ValueError:
         return None
 
@@ -169,7 +169,7 @@ def month_span(year: int, month: int, count: int) -> Span | None:
     start = midnight(year, month, 1)
     ends = (midnight(year + years, last + 1, day) for day in (31, 30, 29, 28))
     end = next((day for day in ends if day is not None), None)
-    return None if start is None or end is None else Span(start, end + DAY)
+    return None if start is None or end is None else Span(start, end + DAY_NS)
 
 
 def heading_offset(heading: str) -> int:
@@ -225,7 +225,7 @@ def read_clock(text: str, joint: str = "", offset: int = 0) -> int | None:
     hour = hour % 12 + 12 * (am_pm == "p") if am_pm and hour < 24 else hour
     clock_ns = (hour * 3600 + minute * 60) * SECOND_NS + round(second * SECOND_NS)
     utc_offset = _utc_offset(match) if match["zone"] else offset
-    if utc_offset is None or minute > 59 or second >= 61 or clock_ns > DAY + (SECOND_NS if second >= 60 else 0):
+    if utc_offset is None or minute > 59 or second >= 61 or clock_ns > DAY_NS + (SECOND_NS if second >= 60 else 0):
         return None
     # 08:30-09:00 may as well be the start and the end of a flight.
     if (match["zone"] or "").startswith("-") and not iso and not match["second"] and -utc_offset > clock_ns:
@@ -238,7 +238,7 @@ def span_on_day(start: int | None, rest: str, offset: int = 0) -> Span | None:
     if start is None:
         return None
     if rest.strip().upper() in ("", "Z", "UTC", "GMT"):
-        return Span(start, start + DAY)
+        return Span(start, start + DAY_NS)
     joint = _JOINT.match(rest)
     clock_ns = read_clock(rest[joint.end() :], joint[0], offset) if joint else read_clock(rest, "T", offset)
     return None if clock_ns is None else Span(start + clock_ns, start + clock_ns)
@@ -262,7 +262,7 @@ def read_unambiguous(text: str, offset: int = 0) -> Span | None:
             if span := span_on_day(day, match["rest"], offset):
                 return span
     if (match := _ORDINAL.fullmatch(text)) and (year := month_span(int(match["year"]), 1, 12)):
-        day = year.start + (int(match["day"]) - 1) * DAY
+        day = year.start + (int(match["day"]) - 1) * DAY_NS
         return span_on_day(day, match["rest"], offset) if year.start <= day < year.end else None
     return None
 

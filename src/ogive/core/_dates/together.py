@@ -8,7 +8,7 @@ import numpy as np
 
 from ...errors import OgiveError
 from .spellings import (
-    DAY,
+    DAY_NS,
     YEAR_LAST,
     Span,
     full_year,
@@ -24,8 +24,8 @@ from .spellings import (
 FIX = "write dates as 2021-06-03 (ISO 8601)"
 FIX_TIME = f"{FIX}, and times as 2021-06-03 14:30 (UTC) or 2021-06-03T16:30+02:00, with nothing else beside them"
 _NUMBER = re.compile(r"(?P<whole>\d{4,5})(?:[.,](?P<part>\d*))?")
-_EXCEL_EPOCH_NS = (dt.date(1899, 12, 30) - dt.date(1970, 1, 1)).days * DAY
-_MJD_EPOCH_NS = (dt.date(1858, 11, 17) - dt.date(1970, 1, 1)).days * DAY
+_EXCEL_EPOCH_NS = (dt.date(1899, 12, 30) - dt.date(1970, 1, 1)).days * DAY_NS
+_MJD_EPOCH_NS = (dt.date(1858, 11, 17) - dt.date(1970, 1, 1)).days * DAY_NS
 _MAX_EXCEL_DAY = 50_000
 """2036-11-21; a larger number may as well be a Modified Julian Day, 1995-10-10 or later."""
 _MAX_CHARACTERS = 100
@@ -83,7 +83,7 @@ def read_together(
     return spans
 
 
-def is_spelled(text: str) -> bool:
+def is_date_text(text: str) -> bool:
     """Return whether a text is only a day or an instant, in any order of its parts; a day number is not."""
     text = tidy(text[: _MAX_CHARACTERS + 1])
     match = YEAR_LAST.fullmatch(text)
@@ -127,7 +127,7 @@ def _day_number_span(match: re.Match[str], hints: str, offset: int, what: str, e
         rule = f"may be a day number of Excel, {excel}, or a Modified Julian Day, {julian}"
         raise error_class(what, rule=rule, value=match[0], fix=f"{FIX}, or add MJD to the heading")
     start = elapsed_ns + (_MJD_EPOCH_NS if is_julian else _EXCEL_EPOCH_NS)
-    return Span(start - offset, start - offset) if elapsed_ns % DAY else Span(start, start + DAY)
+    return Span(start - offset, start - offset) if elapsed_ns % DAY_NS else Span(start, start + DAY_NS)
 
 
 def _infer_orders(
@@ -162,4 +162,4 @@ def _infer_orders(
 
 
 def _format_day(stamp: int) -> str:
-    return str(np.datetime64(stamp // DAY, "D"))
+    return str(np.datetime64(stamp // DAY_NS, "D"))

@@ -10,7 +10,7 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from ...errors import OgiveError, ParameterError
-from .spellings import DAY, Span, midnight
+from .spellings import DAY_NS, Span, midnight
 from .together import FIX, FIX_TIME, read_together
 
 Dates = NDArray[np.datetime64]
@@ -19,7 +19,7 @@ EARLIEST_NS, LATEST_NS = (int(np.datetime64(year, "ns").astype(np.int64)) for ye
 _MISSING = ("", "NaT", "nan", "None", "<NA>")
 
 
-def spans(values: Any, what: str, error_class: type[OgiveError] = ParameterError) -> list[Span]:
+def parse_spans(values: Any, what: str, error_class: type[OgiveError] = ParameterError) -> list[Span]:
     """Parse each value to the year, month, day or instant that it names. Times without a zone are UTC.
 
     Parameters
@@ -38,12 +38,13 @@ def spans(values: Any, what: str, error_class: type[OgiveError] = ParameterError
 
     Examples
     --------
-    >>> [(span.end - span.start) // DAY for span in spans([2020, "Feb 2020", 20200229, "29.2.2020 8:30"], "dates")]
+    >>> spans = parse_spans([2020, "Feb 2020", 20200229, "29.2.2020 8:30"], "dates")
+    >>> [(span.end - span.start) // DAY_NS for span in spans]
     [366, 29, 1, 0]
     """
     flat = list(_flatten(values))
     typed = [_span_of_object(value) for value in flat]
-    texts = [_as_text(value) for value, span in zip(flat, typed, strict=True) if span is None]
+    texts = [_as_text(value) for value, span in zip(flat, typed, strict=True) if parse_span is None]
     parsed = read_together(texts, None, what, error_class)
     for text, span in zip(texts, parsed, strict=True):
         if span is None:
@@ -53,51 +54,52 @@ def spans(values: Any, what: str, error_class: type[OgiveError] = ParameterError
     return [span or next(remaining) for span in typed]
 
 
-def span(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> Span:
-    """Parse one value to the year, month, day or instant that it names; see `spans`."""
-    parsed = spans(value, what, error_class)
+def parse_span(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> Span:
+    """Parse one value to the year, month, day or instant that it names; see `parse_spans`."""
+    parsed = parse_spans(value, what, error_class)
     if len(parsed) != 1:
         raise error_class(what, rule="must be one date", value=repr(value), fix=FIX)
     return parsed[0]
 
 
-def moment(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> dt.datetime:
-    """Parse one date to its start in UTC; a `Day` if it has no time of day. See `spans`.
+def parse_datetime(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> dt.datetime:
+    """Parse one date to its start in UTC; a `Day` if it has no time of day. See `parse_spans`.
 
     Examples
     --------
-    >>> print(moment("14.07.2021 8.30 PM +02:00", "date"))
+    >>> print(parse_datetime("14.07.2021 8.30 PM +02:00", "date"))
     2021-07-14 18:30:00+00:00
     """
-    return span(value, what, error_class).to_datetime()
+    return parse_span(value, what, error_class).to_datetime()
 
 
-def stamps(values: Any, what: str, error_class: type[OgiveError] = ParameterError) -> Dates:
-    """Parse dates to their starts, as (N,) datetime64[ns] in UTC; see `spans`.
+def parse_timestamps(values: Any, what: str, error_class: type[OgiveError] = ParameterError) -> Dates:
+    """Parse dates to their starts, as (N,) datetime64[ns] in UTC; see `parse_spans`.
 
     Examples
     --------
-    >>> stamps([2017, "01.06.2017", pd.Timestamp("2020-01-01", tz="Asia/Tokyo")], "dates").astype("M8[h]").astype(str)
+    >>> dates = [2017, "01.06.2017", pd.Timestamp("2020-01-01", tz="Asia/Tokyo")]
+    >>> parse_timestamps(dates, "dates").astype("M8[h]").astype(str)
     array(['2017-01-01T00', '2017-06-01T00', '2019-12-31T15'], dtype=...)
     """
     if isinstance(values, np.ndarray) and values.dtype.kind == "M" and values.size:
-        spans_of_ends = spans([values.min(), values.max()], what, error_class)  # NaT if any is
-        as_stamps([span.start for span in spans_of_ends], what, error_class)
+        spans_of_ends = parse_spans([values.min(), values.max()], what, error_class)  # NaT if any is
+        as_timestamps([span.start for span in spans_of_ends], what, error_class)
         return values.astype("M8[ns]").ravel()
-    return as_stamps([span.start for span in spans(values, what, error_class)], what, error_class)
+    return as_timestamps([span.start for span in parse_spans(values, what, error_class)], what, error_class)
 
 
-def stamp(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> np.datetime64:
-    """Parse one date to its start, as datetime64[ns] in UTC; see `spans`."""
-    first: np.datetime64 = as_stamps([span(value, what, error_class).start], what, error_class)[0]
+def parse_timestamp(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> np.datetime64:
+    """Parse one date to its start, as datetime64[ns] in UTC; see `parse_spans`."""
+    first: np.datetime64 = as_timestamps([parse_span(value, what, error_class).start], what, error_class)[0]
     return first
 
 
-def as_stamps(instants: list[int], what: str, error_class: type[OgiveError] = ParameterError) -> Dates:
+def as_timestamps(instants: list[int], what: str, error_class: type[OgiveError] = ParameterError) -> Dates:
     """Convert nanoseconds since 1970 to datetime64[ns]; raise `error_class` for years outside that type's range."""
     for instant in instants:
         if not EARLIEST_NS <= instant <= LATEST_NS:
-            value = np.datetime64(instant // DAY, "D")
+            value = np.datetime64(instant // DAY_NS, "D")
             raise error_class(what, rule="not a date of the years 1678 to 2261", value=value, fix=FIX)
     return np.array(instants, np.int64).view("M8[ns]")
 
@@ -116,7 +118,7 @@ def split_period(text: str) -> list[str]:
     return [text] if len(parts) in (2, 3) and re.fullmatch(r"\d\d?", parts[-2]) else parts
 
 
-def duration(value: Any, what: str) -> pd.Timedelta:
+def parse_duration(value: Any, what: str) -> pd.Timedelta:
     """Parse a length of time with its unit: "90D", "12h", or a timedelta.
 
     Raises
@@ -126,7 +128,7 @@ def duration(value: Any, what: str) -> pd.Timedelta:
 
     Examples
     --------
-    >>> duration("90 days", "interval").days
+    >>> parse_duration("90 days", "interval").days
     90
     """
     rule, fix = "must be a length of time with its unit", "use '90D' for 90 days, '12h' or '30min'"
@@ -162,12 +164,12 @@ def _span_of_object(value: Any) -> Span | None:
     if isinstance(value, np.datetime64) and not np.isnat(value):
         unit = np.datetime_data(value.dtype)[0]
         if unit in ("Y", "M", "W", "D"):
-            return Span(*(int(day.astype("M8[D]").astype(np.int64)) * DAY for day in (value, value + 1)))
+            return Span(*(int(day.astype("M8[D]").astype(np.int64)) * DAY_NS for day in (value, value + 1)))
         value = pd.Timestamp(value)
     if not isinstance(value, dt.date) or (start := midnight(value.year, value.month, value.day)) is None:
         return None
     if not isinstance(value, dt.datetime):
-        return Span(start, start + DAY)
+        return Span(start, start + DAY_NS)
     clock = dt.timedelta(hours=value.hour, minutes=value.minute, seconds=value.second, microseconds=value.microsecond)
     clock_us = (clock - (value.utcoffset() or dt.timedelta())) // dt.timedelta(microseconds=1)
     start += clock_us * 1000 + getattr(value, "nanosecond", 0)

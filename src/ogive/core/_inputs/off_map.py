@@ -7,7 +7,7 @@ import pyproj
 from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
 
-from .._affine import placed
+from .._affine import apply_affine
 from .._crs import get_transformer
 
 Float = NDArray[np.float64]
@@ -17,33 +17,33 @@ _FALSE_NORTHING_M = 10_000_000
 """False northing of southern UTM zones."""
 
 
-def on_map(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> NDArray[np.bool_]:
+def is_on_grid(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> NDArray[np.bool_]:
     """Test which points fall into a cell of the grid; non-finite points never do."""
     x, y = (np.where(np.isfinite(a), a, np.nan) for a in (np.asarray(x, np.float64), np.asarray(y, np.float64)))
-    column, row = placed(~geobox.affine, x, y)
+    column, row = apply_affine(~geobox.affine, x, y)
     return np.asarray((row >= 0) & (row < geobox.shape.y) & (column >= 0) & (column < geobox.shape.x))
 
 
-def find_slip(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
+def find_coordinate_mistake(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
     """Name the mistake whose correction puts one of these points, all off the map, on it; "" if there is none.
 
     Examples
     --------
     >>> box = GeoBox.from_bbox((600_000, 5_100_000, 610_000, 5_110_000), "EPSG:32632", resolution=100)
-    >>> find_slip(box, [5_105_000], [605_000]), find_slip(box, [620_000], [5_105_000])
+    >>> find_coordinate_mistake(box, [5_105_000], [605_000]), find_coordinate_mistake(box, [620_000], [5_105_000])
     ('x and y seem to be swapped', '')
     """
     x, y = np.asarray(x, np.float64), np.asarray(y, np.float64)
     left, bottom, right, top = geobox.boundingbox.buffered(_MARGIN_M).bbox
     far = (x < left) | (x > right) | (y < bottom) | (y > top)
     corrections = _try_corrections(pyproj.CRS(str(geobox.crs)), x[far], y[far])
-    return next((mistake for mistake, points in corrections if on_map(geobox, *points).any()), "")
+    return next((mistake for mistake, points in corrections if is_on_grid(geobox, *points).any()), "")
 
 
-def advise(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
+def suggest_coordinate_fix(geobox: GeoBox, x: ArrayLike, y: ArrayLike) -> str:
     """Suggest a fix for points off the map: the likely mistake, if any, and the map's coordinate system and bounds."""
     box = tuple(round(float(v), 1) for v in geobox.boundingbox.bbox)
-    mistake = find_slip(geobox, x, y)
+    mistake = find_coordinate_mistake(geobox, x, y)
     return f"{mistake}{'; ' if mistake else ''}use {geobox.crs} coordinates inside left, bottom, right, top = {box}"
 
 

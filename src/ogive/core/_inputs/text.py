@@ -40,7 +40,7 @@ class YamlError(ValueError):
         self.fix = fix
 
 
-def decoded(data: bytes, name: str, error_class: type[OgiveError] = ParameterError) -> str:
+def decode_text(data: bytes, name: str, error_class: type[OgiveError] = ParameterError) -> str:
     """Decode a file by its byte-order mark, as UTF-8, or as Windows code page 1252; lines end in a line feed.
 
     Raises
@@ -50,9 +50,9 @@ def decoded(data: bytes, name: str, error_class: type[OgiveError] = ParameterErr
 
     Examples
     --------
-    >>> decoded("Höhe".encode("cp1252"), "a.txt"), decoded("Höhe".encode("utf-16"), "a.txt")
+    >>> decode_text("Höhe".encode("cp1252"), "a.txt"), decode_text("Höhe".encode("utf-16"), "a.txt")
     ('Höhe', 'Höhe')
-    >>> decoded("Ледник".encode("cp1251"), "a.txt")
+    >>> decode_text("Ледник".encode("cp1251"), "a.txt")
     Traceback (most recent call last):
         ...
     ogive.errors.ParameterError: a.txt: must be text in UTF-8, or in code page 1252 (found line 1). Fix: ...
@@ -86,12 +86,12 @@ def read_yaml_file(path: Path) -> str:
         It exceeds `limits.YAML_FILE`, or uses an unknown code page.
     """
     limits.YAML_FILE.check(path.stat().st_size, str(path))
-    text = decoded(path.read_bytes(), str(path))
+    text = decode_text(path.read_bytes(), str(path))
     # Text copied from a web page has no-break spaces, which YAML treats as letters.
     return re.sub(r"(?m)^[ \xa0]+|(?<=:)\xa0+", lambda spaces: " " * len(spaces[0]), text)
 
 
-def plain_yaml(text: str) -> Any:
+def load_plain_yaml(text: str) -> Any:
     """Load YAML as plain data: no tags, which build objects, and no aliases, which can expand beyond any memory.
 
     Raises
@@ -101,9 +101,9 @@ def plain_yaml(text: str) -> Any:
 
     Examples
     --------
-    >>> plain_yaml("a: [1, 2]")
+    >>> load_plain_yaml("a: [1, 2]")
     {'a': [1, 2]}
-    >>> plain_yaml("a: 1\\nb: 2\\na: 3")
+    >>> load_plain_yaml("a: 1\\nb: 2\\na: 3")
     Traceback (most recent call last):
         ...
     ogive.core._inputs.text.YamlError: 'a' appears in line 1 and again in line 3
@@ -111,12 +111,12 @@ def plain_yaml(text: str) -> Any:
     return _load(text, _TypedLoader)
 
 
-def written_yaml(text: str) -> Any:
-    """Load YAML like `plain_yaml`, but with every key and scalar as the string that was written; "" if it is empty.
+def load_yaml_as_strings(text: str) -> Any:
+    """Load YAML like `load_plain_yaml`, but with every key and scalar as the written string; "" if it is empty.
 
     Examples
     --------
-    >>> written_yaml("title: 2022\\ndatetime: 2022-05-01\\naoi:")
+    >>> load_yaml_as_strings("title: 2022\\ndatetime: 2022-05-01\\naoi:")
     {'title': '2022', 'datetime': '2022-05-01', 'aoi': ''}
     """
     return _load(text, _StringLoader)

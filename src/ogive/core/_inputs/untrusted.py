@@ -14,13 +14,10 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ...errors import ItemError, OgiveError, StoreError
-from .text import plain_yaml as plain_yaml
 from .urls import is_web as is_web
 from .urls import local_path as local_path
 from .urls import redact as redact
-from .urls import scheme_of
-from .urls import unsigned as unsigned
-from .urls import without_secrets as without_secrets
+from .urls import scheme_of, strip_secrets
 
 if TYPE_CHECKING:
     import zarr
@@ -76,7 +73,7 @@ _verified_images: set[str] = set()
 """URLs, without queries, of the scenes that have been verified to be images."""
 
 
-def stumbles(*extra: type[Exception]) -> tuple[type[Exception], ...]:
+def parse_error_classes(*extra: type[Exception]) -> tuple[type[Exception], ...]:
     """Return the exceptions that a malformed document can cause, plus `extra`. No library is imported for this."""
     return (
         *extra,
@@ -86,12 +83,12 @@ def stumbles(*extra: type[Exception]) -> tuple[type[Exception], ...]:
 
 
 @contextmanager
-def understood(what: str, error_class: type[OgiveError] = ItemError) -> Iterator[None]:
+def wrap_parse_errors(what: str, error_class: type[OgiveError] = ItemError) -> Iterator[None]:
     """Turn the exceptions that a malformed third-party document causes into an error that names the document.
 
     Examples
     --------
-    >>> with understood("item 'S2A_1'"):
+    >>> with wrap_parse_errors("item 'S2A_1'"):
     ...     float("many")
     Traceback (most recent call last):
         ...
@@ -101,13 +98,13 @@ def understood(what: str, error_class: type[OgiveError] = ItemError) -> Iterator
         yield
     except OgiveError:
         raise
-    except stumbles() as error:
+    except parse_error_classes() as error:
         if "requests" in sys.modules and isinstance(error, sys.modules["requests"].RequestException):
             raise
         if isinstance(error.__cause__, OgiveError):  # pystac wraps ogive's errors
             raise error.__cause__ from None
         text = f"{type(error).__name__}: {error}"
-        redacted = without_secrets(text)
+        redacted = strip_secrets(text)
         raise error_class(
             what,
             rule="has content that cannot be parsed",
@@ -146,7 +143,7 @@ def check_href(href: Any, what: str) -> str:
             raise ItemError(
                 what,
                 rule="its address must not hold a user or a password",
-                value=without_secrets(text),
+                value=strip_secrets(text),
                 fix="leave them out and pass sign=, or set GDAL_HTTP_USERPWD",
             )
     else:
@@ -155,7 +152,7 @@ def check_href(href: Any, what: str) -> str:
         raise ItemError(
             what,
             rule="must be a path or an address of a file (http, https, s3, gs, file)",
-            value=repr(without_secrets(str(href))),
+            value=repr(strip_secrets(str(href))),
             fix="correct the item",
         )
     return text

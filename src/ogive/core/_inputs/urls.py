@@ -32,12 +32,12 @@ _URL_LOGGERS = (
 """Loggers of libraries that log every URL they request; one of them logs the headers too."""
 
 
-def without_secrets(text: str) -> str:
+def strip_secrets(text: str) -> str:
     """Remove queries, users and passwords from the URLs in a text, so that it can be shown or stored.
 
     Examples
     --------
-    >>> without_secrets("GET https://me:pw@host.org/a.tif?sig=abc failed (url: /a.tif?sig=abc)")
+    >>> strip_secrets("GET https://me:pw@host.org/a.tif?sig=abc failed (url: /a.tif?sig=abc)")
     'GET https://host.org/a.tif failed (url: /a.tif'
     """
     for pattern, replacement in _SECRETS:
@@ -45,12 +45,12 @@ def without_secrets(text: str) -> str:
     return text
 
 
-def unsigned(href: str) -> str:
+def strip_signature(href: str) -> str:
     """Remove the user, password and signature parameters from a URL, so that it can be signed again.
 
     Examples
     --------
-    >>> unsigned("https://host.org/get?id=5&X-Amz-Signature=abc&X-Amz-Expires=60")
+    >>> strip_signature("https://host.org/get?id=5&X-Amz-Signature=abc&X-Amz-Expires=60")
     'https://host.org/get?id=5'
     """
     base, separator, query = href.partition("?")
@@ -62,7 +62,7 @@ def unsigned(href: str) -> str:
 
 def redact(record: logging.LogRecord) -> bool:
     """Strip secrets from a log record; a filter for `_URL_LOGGERS`."""
-    record.msg, record.args = without_secrets(record.getMessage()), None
+    record.msg, record.args = strip_secrets(record.getMessage()), None
     return True
 
 
@@ -116,12 +116,12 @@ def is_rooted(href: str) -> bool:
     return href.startswith(("/", "\\")) or _DRIVE.match(href) is not None
 
 
-def plain_href(href: str, windows: bool = os.name == "nt") -> str:
+def normalise_href(href: str, windows: bool = os.name == "nt") -> str:
     """Normalise an href to the form that is checked and read: `file:` URLs become paths, with forward slashes.
 
     Examples
     --------
-    >>> plain_href("file:///C:/my%20ice/a.tif", windows=True), plain_href("file://nas/ice/a.tif", windows=True)
+    >>> normalise_href("file:///C:/my%20ice/a.tif", windows=True), normalise_href("file://nas/ice/a.tif", windows=True)
     ('C:/my ice/a.tif', '//nas/ice/a.tif')
     """
     scheme = scheme_of(href)
@@ -139,10 +139,10 @@ def plain_href(href: str, windows: bool = os.name == "nt") -> str:
 
 def local_path(href: str) -> Path:
     """Return the path of a local href."""
-    return Path(plain_href(href))
+    return Path(normalise_href(href))
 
 
-def lies_in(href: str, folder: Path) -> bool:
+def is_in_folder(href: str, folder: Path) -> bool:
     """Test whether an href points into a local folder; symbolic links are followed."""
     if scheme_of(href) not in ("", "file"):
         return False

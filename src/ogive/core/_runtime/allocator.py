@@ -80,7 +80,7 @@ def _mallopt(parameters: Mapping[int, int]) -> None:
 
 
 @contextmanager
-def memory_reused(linger_s: float = 0.0) -> Iterator[None]:
+def retain_freed_memory(linger_s: float = 0.0) -> Iterator[None]:
     """Retain freed memory within this context, and return it to the system at the end.
 
     Nothing changes if the user has tuned the allocator, or has turned the option `tune_allocator` off.

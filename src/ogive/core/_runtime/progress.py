@@ -85,15 +85,15 @@ _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progre
 
 
 @contextmanager
-def announcing(first_step: str, show: bool = True) -> Iterator[None]:
+def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
     """Show the steps of this context, beginning with `first_step`. Nested contexts use the outermost clock."""
     if not show or _step_progress.get() is not None:
-        step(first_step)
+        begin_step(first_step)
         yield
         return
     progress = _StepProgress()
     token = _step_progress.set(progress)
-    step(first_step)
+    begin_step(first_step)
     repeater = Thread(target=progress.repeat_until_finished, daemon=True)
     repeater.start()
     try:
@@ -105,13 +105,13 @@ def announcing(first_step: str, show: bool = True) -> Iterator[None]:
         _step_progress.reset(token)
 
 
-def step(description: str) -> None:
-    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `announcing`."""
+def begin_step(description: str) -> None:
+    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `show_steps`."""
     if (progress := _step_progress.get()) is not None:
         progress.begin(description)
 
 
-def counted(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
+def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
     """Yield the parts of the current step, and add the number of finished parts to its lines."""
     progress = _step_progress.get()
     for number, part in enumerate(parts, done + 1):

@@ -23,27 +23,30 @@ from math import prod
 from typing import Any, NamedTuple
 
 from ...errors import StoreError
-from .._inputs.untrusted import stumbles
+from .._inputs.untrusted import parse_error_classes
 from ..grid import SCHEMA_VERSION
-from .objects import Storage, for_all
+from .objects import Storage, map_keys
 
 log = logging.getLogger("ogive")
 
 ROOT = "zarr.json"
 
 
-class Files(NamedTuple):
+class LedgerFiles(NamedTuple):
     """The names of the ledger files that describe one state of a store."""
 
     plan: str
-    note: str
+    computation: str
     """The record of what the blocks are computed from. It must not end in `.json`, which marks a row."""
     template: str
 
 
-PRESENT, NEXT = Files("plan.json", "computation.txt", "template.zip"), Files("next.json", "next.txt", "next.zip")
+PRESENT, NEXT = (
+    LedgerFiles("plan.json", "computation.txt", "template.zip"),
+    LedgerFiles("next.json", "next.txt", "next.zip"),
+)
 """The files of a store's current state, and of the state to which it is being extended."""
-PLAN, NOTE, TEMPLATE = PRESENT
+PLAN, COMPUTATION, TEMPLATE = PRESENT
 _ROW_KEYS = {"done": {"span", "job", "objects"}, "failed": {"span", "job", "error"}, "growing": {"span", "job", "kept"}}
 """The keys that a row must have, by its status."""
 _REQUIRED_ATTRIBUTES = {"schema_version", "kind"}
@@ -55,7 +58,7 @@ WRITING, COMPLETE = "being written", "complete"
 """The values of the global attribute `status`; setting `complete` is the last step of a write."""
 
 
-class Blocks:
+class BlockLayout:
     """The blocks of a dataset or store: one for each combination of its chunks."""
 
     dims: tuple[str, ...]
@@ -91,7 +94,7 @@ class Blocks:
 
 
 @dataclass(frozen=True)
-class Plan(Blocks):
+class Plan(BlockLayout):
     """The planned contents of a store.
 
     Parameters
@@ -190,14 +193,14 @@ def unseal(data: bytes) -> dict[str, Any]:
     return content
 
 
-class Books:
+class Ledger:
     """The ledger of one store."""
 
     def __init__(self, target: Storage) -> None:
         self.target = target
-        self.place = target.beside(".ledger")
+        self.storage = target.sidecar(".ledger")
 
-    def plan(self, files: Files = PRESENT) -> Plan | None:
+    def plan(self, files: LedgerFiles = PRESENT) -> Plan | None:
         """Read the plan, or the `NEXT` one; None if there is none.
 
         Raises
@@ -206,32 +209,32 @@ class Books:
             The plan is damaged.
         """
         try:
-            data = self.place.get(files.plan)
+            data = self.storage.get(files.plan)
         except FileNotFoundError:
             return None
         try:
             return _parse_plan(data, self.target.name)
-        except stumbles() as error:
+        except parse_error_classes() as error:
             raise StoreError(
-                f"{self.place.name}/{files.plan}",
+                f"{self.storage.name}/{files.plan}",
                 rule="is damaged",
                 value=error,
                 fix="verify the store with repair=True, its template holds a copy",
             ) from None
 
-    def put_plan(self, plan: Plan, files: Files = PRESENT) -> None:
+    def put_plan(self, plan: Plan, files: LedgerFiles = PRESENT) -> None:
         """Write the plan."""
-        self.place.put(files.plan, _serialize_plan(plan))
+        self.storage.put(files.plan, _serialize_plan(plan))
 
-    def put_template(self, plan: Plan, objects: dict[str, bytes], files: Files = PRESENT) -> Plan:
+    def put_template(self, plan: Plan, objects: dict[str, bytes], files: LedgerFiles = PRESENT) -> Plan:
         """Store the objects outside blocks with a copy of the plan; return the plan with the template's checksum."""
         data = pack_zip({**objects, PLAN: _serialize_plan(replace(plan, template=""))})
-        self.place.put(files.template, data)
+        self.storage.put(files.template, data)
         return replace(plan, template=digest(data))
 
-    def template(self, files: Files = PRESENT) -> tuple[Plan, dict[str, bytes]]:
+    def template(self, files: LedgerFiles = PRESENT) -> tuple[Plan, dict[str, bytes]]:
         """Read the plan and the objects that `put_template` stored; raise ValueError if they are damaged."""
-        data = self.place.get(files.template)
+        data = self.storage.get(files.template)
         try:
             objects = unpack_zip(data)
             plan = _parse_plan(objects.pop(PLAN), self.target.name)
@@ -255,16 +258,19 @@ class Books:
             return self.template()[1][ROOT]
         except (FileNotFoundError, ValueError) as error:
             raise StoreError(
-                f"{self.place.name}/{TEMPLATE}", rule="is damaged", value=error, fix="verify the store with repair=True"
+                f"{self.storage.name}/{TEMPLATE}",
+                rule="is damaged",
+                value=error,
+                fix="verify the store with repair=True",
             ) from None
 
     def put_row(self, row: dict[str, Any]) -> None:
         """Write the row of a block."""
-        self.place.put(f"{row['block']}.json", seal(row))
+        self.storage.put(f"{row['block']}.json", seal(row))
 
     def drop_row(self, block: str) -> None:
         """Delete the row of a block."""
-        self.place.delete(f"{block}.json")
+        self.storage.delete(f"{block}.json")
 
     def row(self, block: str) -> dict[str, Any] | None:
         """Read the row of a block; None if it is missing or invalid."""
@@ -272,21 +278,23 @@ class Books:
 
     def rows(self) -> list[dict[str, Any]]:
         """Read all valid rows, in block order."""
-        names = [k for k in self.place.objects() if k.endswith(".json") and k not in (PLAN, NEXT.plan) and "/" not in k]
-        rows = [row for row in for_all(self._read_row, names, self.place) if row is not None]
+        names = [
+            k for k in self.storage.objects() if k.endswith(".json") and k not in (PLAN, NEXT.plan) and "/" not in k
+        ]
+        rows = [row for row in map_keys(self._read_row, names, self.storage) if row is not None]
         return sorted(rows, key=lambda row: [int(k) for k in row["block"].split(".")])
 
     def _read_row(self, name: str) -> dict[str, Any] | None:
         try:
-            row = unseal(self.place.get(name))
+            row = unseal(self.storage.get(name))
             is_block_key = all(k.isdigit() for k in row["block"].split("."))
             if f"{row['block']}.json" == name and is_block_key and row.keys() >= _ROW_KEYS[row["status"]]:
                 return row
         except FileNotFoundError:
             return None
-        except stumbles():
+        except parse_error_classes():
             pass
-        log.warning("%s/%s: not a ledger row, its block counts as not done", self.place.name, name)
+        log.warning("%s/%s: not a ledger row, its block counts as not done", self.storage.name, name)
         return None
 
     def done(self, plan: Plan, rows: list[dict[str, Any]] | None = None) -> set[str]:
@@ -300,13 +308,17 @@ def is_done(row: dict[str, Any], plan: Plan, spans: dict[str, dict[str, list[int
     return (row["status"], row["job"], row["span"]) == ("done", plan.job, spans.get(row["block"]))
 
 
-def accepted(row: dict[str, Any]) -> dict[str, list[str]]:
+def accepted_checksums(row: dict[str, Any]) -> dict[str, list[str]]:
     """Return the valid checksums of each object of a block: two while the block is being extended, else one.
 
     Examples
     --------
-    >>> accepted({"objects": {"vx/c/0": "a"}}), accepted({"kept": {"vx/c/0": ["a", "b"]}}), accepted({})
-    ({'vx/c/0': ['a']}, {'vx/c/0': ['a', 'b']}, {})
+    >>> accepted_checksums({"objects": {"vx/c/0": "a"}})
+    {'vx/c/0': ['a']}
+    >>> accepted_checksums({"kept": {"vx/c/0": ["a", "b"]}})
+    {'vx/c/0': ['a', 'b']}
+    >>> accepted_checksums({})
+    {}
     """
     return row.get("kept") or {name: [checksum] for name, checksum in row.get("objects", {}).items()}
 
@@ -331,7 +343,7 @@ def _parse_plan(data: bytes, name: str) -> Plan:
     return Plan(**content)
 
 
-def counts(ledger: Books, plan: Plan) -> dict[str, int]:
+def count_blocks(ledger: Ledger, plan: Plan) -> dict[str, int]:
     """Count the blocks of a plan, or of the next plan if there is one, and the rows by their status."""
     next_plan = ledger.plan(NEXT)
     latest = next_plan or plan
@@ -384,5 +396,5 @@ def is_store(target: Storage) -> bool:
 def _read_attributes(target: Storage) -> dict[str, Any]:
     try:
         return dict(json.loads(target.get(ROOT))["attributes"])
-    except stumbles(FileNotFoundError):
+    except parse_error_classes(FileNotFoundError):
         return {}

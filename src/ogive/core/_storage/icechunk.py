@@ -71,10 +71,10 @@ class Snapshot(Storage):
         """Restore a pickle; in those of earlier releases, the key of the ledger files is "papers"."""
         vars(self).update(state)
         if "papers" in state:
-            self.papers = vars(self).pop("papers")
+            self.ledger_files = vars(self).pop("papers")
 
     @cached_property
-    def papers(self) -> SnapshotLedger:
+    def ledger_files(self) -> SnapshotLedger:
         """The ledger files."""
         files = {}
         try:
@@ -85,16 +85,16 @@ class Snapshot(Storage):
             raise StoreError(f"{self.name}/{_LEDGER_KEY}", rule="is damaged", value=error) from None
         return SnapshotLedger(f"{self.name}.ledger", files)
 
-    def beside(self, suffix: str) -> Any:
+    def sidecar(self, suffix: str) -> Any:
         """Return the ledger, the only sidecar of a snapshot."""
-        return self.papers
+        return self.ledger_files
 
     def exists(self) -> bool:
         return self.has(ROOT)
 
     def get(self, key: str) -> bytes:
         if self.session is not None:
-            with errors(f"{self.name}/{key}"):
+            with wrap_errors(f"{self.name}/{key}"):
                 buffer = sync(self.session.store.get(key, default_buffer_prototype()))
                 if buffer is not None:
                     return bytes(buffer.to_bytes())
@@ -108,11 +108,11 @@ class Snapshot(Storage):
 
     def put(self, key: str, data: bytes) -> None:
         """Write an object; readers see it once a snapshot holds it."""
-        with writing(f"{self.name}/{key}"):
+        with wrap_write_errors(f"{self.name}/{key}"):
             sync(self.session.store.set(key, default_buffer_prototype().buffer.from_bytes(data)))
 
     def delete(self, key: str) -> None:
-        with writing(f"{self.name}/{key}"):
+        with wrap_write_errors(f"{self.name}/{key}"):
             sync(self.session.store.delete(key))
 
     def objects(self) -> list[str]:
@@ -123,11 +123,11 @@ class Snapshot(Storage):
 
         if self.session is None:
             return []
-        with errors(self.name):
+        with wrap_errors(self.name):
             return sorted(key for key in sync(list_keys()) if not key.startswith("ledger/"))
 
     def clear(self) -> None:
-        with writing(self.name):
+        with wrap_write_errors(self.name):
             sync(self.session.store.clear())
 
     def zarr(self) -> Any:
@@ -135,7 +135,7 @@ class Snapshot(Storage):
 
     def put_ledger(self) -> None:
         """Write the ledger as the only chunk of an array of bytes."""
-        data = pack_zip(self.papers.files, zipfile.ZIP_DEFLATED)
+        data = pack_zip(self.ledger_files.files, zipfile.ZIP_DEFLATED)
         size = {"chunk_shape": [len(data)]}
         group = {"zarr_format": 3, "node_type": "group", "attributes": {}}
         array = {
@@ -161,36 +161,36 @@ class Versions:
         self, name: str, repository: Any, storage: Any = None, location: Folder | Bucket | None = None
     ) -> None:
         self.name, self.repository, self.storage = name, repository, storage
-        self.place = location
+        self.location = location
 
     def only_writer(self) -> Any:
         """Hold the writer's lock. A repository that was passed open has none; its second commit is refused instead."""
-        return only_writer(self.place) if self.place is not None else nullcontext(lambda: None)
+        return only_writer(self.location) if self.location is not None else nullcontext(lambda: None)
 
     def create(self) -> bool:
         """Create the repository unless it exists; return whether it was created."""
         if self.repository is not None:
             return False
-        if self.place is not None and self.place.exists():
+        if self.location is not None and self.location.exists():
             raise StoreError(self.name, rule="is no Icechunk repository", fix="choose another path")
         icechunk = import_icechunk()
         # Repositories of format 1 are read and written by Icechunk 1 and 2.
         format_options = {} if icechunk.__version__.startswith("1.") else {"spec_version": 1}
-        with writing(self.name):
+        with wrap_write_errors(self.name):
             self.repository = icechunk.Repository.create(self.storage, **format_options)
         return True
 
     def remove(self) -> None:
         """Delete a repository that was created but not used."""
-        if self.place is not None:
-            self.place.clear()
+        if self.location is not None:
+            self.location.clear()
             self.repository = None
 
     def at(self, reference: str | datetime) -> Snapshot:
         """Return the snapshot of a branch, tag or id, or of main at a time. Later commits do not change it."""
         if self.repository is None:
             return Snapshot(self.name, None, self)
-        with errors(self.name, rule=f"has no snapshot {reference}"):
+        with wrap_errors(self.name, rule=f"has no snapshot {reference}"):
             if isinstance(reference, datetime):
                 session = self.repository.readonly_session(MAIN, as_of=reference)
             elif reference in self.repository.list_branches():
@@ -207,7 +207,7 @@ class Versions:
         heads = {} if main.exists() else self._unfinished_heads()
         return self.at(max(heads, key=lambda branch: heads[branch].written_at)) if heads else main
 
-    def saved(self) -> list[str]:
+    def unfinished_fingerprints(self) -> list[str]:
         """Return the fingerprints of the jobs that have saved blocks outside main."""
         head_metadata = [head.metadata for head in self._unfinished_heads().values()]
         return [str(metadata["fingerprint"]) for metadata in head_metadata if "fingerprint" in metadata]
@@ -216,15 +216,15 @@ class Versions:
         """Return the latest snapshot of each branch that holds an unfinished run."""
         if self.repository is None:
             return {}
-        with errors(self.name):
+        with wrap_errors(self.name):
             branches = sorted(
                 branch for branch in self.repository.list_branches() if branch.startswith(_WORK_BRANCH_PREFIX)
             )
             return {branch: next(self.repository.ancestry(branch=branch)) for branch in branches}
 
-    def forget(self, fingerprint: str) -> None:
+    def delete_unfinished(self, fingerprint: str) -> None:
         """Delete the branch that a run of this job has saved."""
-        with writing(self.name):
+        with wrap_write_errors(self.name):
             self.repository.delete_branch(branch_of(fingerprint))
 
     def unfinished(self, fingerprint: str) -> Snapshot | None:
@@ -232,7 +232,7 @@ class Versions:
         branch = branch_of(fingerprint)
         if self.repository is None or branch not in self.repository.list_branches():
             return None
-        with errors(self.name):
+        with wrap_errors(self.name):
             newest, *_ = self.repository.ancestry(branch=MAIN)
             saved, *_ = self.repository.ancestry(branch=branch)
             if newest.metadata.get("fingerprint") == fingerprint and saved.parent_id != newest.id:
@@ -256,7 +256,7 @@ def snapshot_of(path: Any) -> Snapshot:
     if not isinstance(path, str | Path):
         raise StoreError("path", rule="must be a path, a URL or an icechunk.Repository", value=type(path).__name__)
     location = folder_or_bucket(str(path).rstrip("/"))
-    with errors(location.name):
+    with wrap_errors(location.name):
         storage = _icechunk_storage(location)
         is_repository = location.exists() and icechunk.Repository.exists(storage)
         repository = icechunk.Repository.open(storage) if is_repository else None
@@ -305,7 +305,7 @@ def import_icechunk() -> Any:
     return icechunk
 
 
-def overtaken(name: str) -> StoreError:
+def conflict_error(name: str) -> StoreError:
     """Return the error for a run during which another run has committed to main."""
     return StoreError(
         name,
@@ -315,16 +315,16 @@ def overtaken(name: str) -> StoreError:
 
 
 @contextmanager
-def errors(name: str, error_class: type[StoreError] = StoreError, rule: str = "cannot be read") -> Iterator[None]:
+def wrap_errors(name: str, error_class: type[StoreError] = StoreError, rule: str = "cannot be read") -> Iterator[None]:
     """Convert Icechunk's errors to a StoreError."""
     icechunk = import_icechunk()
     try:
         yield
     except icechunk.ConflictError:
-        raise overtaken(name) from None
+        raise conflict_error(name) from None
     except icechunk.IcechunkError as error:
         raise error_class(name, rule=rule, value=_first_line(error)) from None
 
 
-writing = partial(errors, error_class=UnwritableError, rule="cannot be written")
+wrap_write_errors = partial(wrap_errors, error_class=UnwritableError, rule="cannot be written")
 """Convert Icechunk's errors to an UnwritableError."""

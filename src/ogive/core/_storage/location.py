@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...errors import StoreError
-from .._inputs.untrusted import understood
-from ._ledger import Books, Plan, attributes_of, counts
+from .._inputs.untrusted import wrap_parse_errors
+from ._ledger import Ledger, Plan, attributes_of, count_blocks
 from .icechunk import snapshot_of
 from .objects import Bucket, Folder, Storage, folder_or_bucket
 
@@ -42,16 +42,16 @@ def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
     StoreError
         Not an ogive store.
     """
-    with understood(str(path), StoreError):
-        return counts(*opened(path))
+    with wrap_parse_errors(str(path), StoreError):
+        return count_blocks(*opened(path))
 
 
 def ledger(path: "str | Path | icechunk.Repository") -> list[dict[str, Any]]:
     """Return all ledger rows of a store in block order, skipping those that cannot be read."""
-    return Books(storage_of(path)).rows()
+    return Ledger(storage_of(path)).rows()
 
 
-def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Books, Plan]:
+def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Ledger, Plan]:
     """Return the ledger and the plan of an existing store.
 
     Raises
@@ -61,13 +61,13 @@ def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Books, P
     """
     target = storage_of(path)
     attributes_of(target)
-    store_ledger = Books(target)
+    store_ledger = Ledger(target)
     plan = store_ledger.plan()
     if plan is None:
         raise StoreError(
             target.name,
             rule="its ledger is missing",
-            value=store_ledger.place.name,
+            value=store_ledger.storage.name,
             fix="copy it together with the store",
         )
     return store_ledger, plan

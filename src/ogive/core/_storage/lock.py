@@ -25,7 +25,7 @@ from .objects import Bucket, Folder, Storage, Tag, UnwritableError
 
 log = logging.getLogger("ogive")
 
-BEAT = 5.0
+HEARTBEAT_INTERVAL_S = 5.0
 """Interval between two heartbeats of a writer in a bucket [s]."""
 TIMEOUT_HEARTBEATS = 4
 """Number of missed heartbeats after which a writer counts as dead."""
@@ -49,7 +49,7 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
         Another run is writing.
     """
     if isinstance(target, Folder):
-        with _locked_file(target.beside(".lock").path):
+        with _locked_file(target.sidecar(".lock").path):
             yield lambda: None
     else:
         assert isinstance(target, Bucket)
@@ -59,11 +59,11 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
                 rule="is on a web server, which is for reading only",
                 fix="write to a folder, or to s3://, gs:// or az://",
             )
-        with _lease(target.beside(".lock")) as assert_held:
+        with _lease(target.sidecar(".lock")) as assert_held:
             yield assert_held
 
 
-def _me() -> dict[str, Any]:
+def _holder_record() -> dict[str, Any]:
     return {
         "host": socket.gethostname(),
         "pid": os.getpid(),
@@ -98,7 +98,7 @@ def _locked_file(path: Path) -> Iterator[None]:
     try:
         with suppress(OSError):  # the disk is full: the lock holds without the holder's name
             os.ftruncate(descriptor, 0)
-            os.write(descriptor, json.dumps(_me()).encode())
+            os.write(descriptor, json.dumps(_holder_record()).encode())
         yield
     finally:
         # Windows removes no open file: neither this one, nor that of a writer that starts between these steps.
@@ -125,7 +125,7 @@ def _try_lock(descriptor: int, path: Path) -> bool:
 
 
 @contextmanager
-def block_lock(ledger: Storage, *, alone: bool = False) -> Iterator[None]:
+def block_lock(ledger: Storage, *, exclusive: bool = False) -> Iterator[None]:
     """Hold a shared lock while the objects of one block are written; many blocks can hold it at once.
 
     The lock makes checking the plan and writing one step, so a task of an earlier run cannot write into a store that
@@ -133,7 +133,7 @@ def block_lock(ledger: Storage, *, alone: bool = False) -> Iterator[None]:
 
     Parameters
     ----------
-    alone : bool
+    exclusive : bool
         Wait until no block is being written, and keep all blocks from writing.
 
     Raises
@@ -141,7 +141,7 @@ def block_lock(ledger: Storage, *, alone: bool = False) -> Iterator[None]:
     StoreError
         A task of another run does not finish in time.
     """
-    descriptor = _acquire_block_lock(ledger.path / BLOCKS, alone) if isinstance(ledger, Folder) else None
+    descriptor = _acquire_block_lock(ledger.path / BLOCKS, exclusive) if isinstance(ledger, Folder) else None
     try:
         yield
     finally:
@@ -149,12 +149,12 @@ def block_lock(ledger: Storage, *, alone: bool = False) -> Iterator[None]:
             os.close(descriptor)
 
 
-def _acquire_block_lock(path: Path, alone: bool) -> int | None:
+def _acquire_block_lock(path: Path, exclusive: bool) -> int | None:
     """Return the descriptor that holds the lock; None if there is no ledger or the lock file cannot be opened."""
-    deadline = time.monotonic() + BEAT * TIMEOUT_HEARTBEATS
+    deadline = time.monotonic() + HEARTBEAT_INTERVAL_S * TIMEOUT_HEARTBEATS
     while (descriptor := _open_lock_file(path)) is not None:
         try:
-            lock_now(descriptor, shared=not alone)
+            lock_now(descriptor, shared=not exclusive)
             if _is_linked(descriptor, path):
                 return descriptor
             os.close(descriptor)  # the file was deleted with the ledger of a replaced store
@@ -194,21 +194,21 @@ def _is_linked(descriptor: int, path: Path) -> bool:
 @contextmanager
 def _lease(bucket: Bucket) -> Iterator[Callable[[], None]]:
     # A heartbeat that is retried for obstore's default of three minutes would come too late.
-    bucket = Bucket(bucket.url, give_up=max(BEAT, 5.0))
-    holder = _me() | {"run": uuid.uuid4().hex}
+    bucket = Bucket(bucket.url, retry_timeout=max(HEARTBEAT_INTERVAL_S, 5.0))
+    holder = _holder_record() | {"run": uuid.uuid4().hex}
     first_tag = _acquire_lease(bucket, holder)
     stop, lost = threading.Event(), threading.Event()
 
     def send_heartbeats(tag: Tag | None) -> None:
         last_heartbeat = time.monotonic()
         for count in itertools.count(1):
-            if stop.wait(BEAT):
+            if stop.wait(HEARTBEAT_INTERVAL_S):
                 return
             try:
                 tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, count), tag) or _recover_tag(bucket, holder)
             except StoreError as error:
                 log.warning("%s", error)
-                if time.monotonic() - last_heartbeat > BEAT * (TIMEOUT_HEARTBEATS - 1):
+                if time.monotonic() - last_heartbeat > HEARTBEAT_INTERVAL_S * (TIMEOUT_HEARTBEATS - 1):
                     break
                 continue
             if tag is None:
@@ -243,8 +243,8 @@ def _acquire_lease(bucket: Bucket, holder: dict[str, Any]) -> Tag:
         previous, previous_tag = bucket.get_with_tag(_LEASE_KEY)
     except FileNotFoundError:
         return _acquire_lease(bucket, holder)
-    if not _dead(previous):
-        timeout_s = BEAT * TIMEOUT_HEARTBEATS
+    if not _is_dead(previous):
+        timeout_s = HEARTBEAT_INTERVAL_S * TIMEOUT_HEARTBEATS
         log.warning("%s: locked by another run; waiting %.0f s for a heartbeat", bucket.name, timeout_s)
         time.sleep(timeout_s)
     tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), previous_tag)
@@ -266,7 +266,7 @@ def _lease_entry(holder: dict[str, Any], count: int) -> bytes:
     return json.dumps(holder | {"beat": count}).encode()
 
 
-def _dead(holder: bytes) -> bool:
+def _is_dead(holder: bytes) -> bool:
     """Return whether the holder was a process on this machine that has ended."""
     import psutil  # comes with distributed; os.kill(pid, 0) would send Ctrl-C on Windows
 

@@ -24,7 +24,7 @@ from obstore.store import HTTPStore, from_url
 
 from ...errors import StoreError
 from .. import _files
-from .._files import CLOSE_IT, expand_home, retry_while_open
+from .._files import CLOSE_FILE_FIX, expand_home, retry_while_open
 from .._inputs.urls import is_url as is_url
 from .._inputs.urls import local_path, scheme_of
 from . import credentials
@@ -49,7 +49,7 @@ class Storage(Protocol):
     name: str
     """Path or URL, as users write it."""
 
-    def beside(self, suffix: str) -> "Storage":
+    def sidecar(self, suffix: str) -> "Storage":
         """Return the storage whose name is this one's plus a suffix."""
 
     def exists(self) -> bool:
@@ -80,7 +80,7 @@ class Folder(Storage):
     def __init__(self, path: Path) -> None:
         self.path, self.name = path, str(path)
 
-    def beside(self, suffix: str) -> "Folder":
+    def sidecar(self, suffix: str) -> "Folder":
         return Folder(self.path.with_name(self.path.name + suffix))
 
     def exists(self) -> bool:
@@ -166,19 +166,19 @@ class Bucket(Storage):
     Parameters
     ----------
     url : str
-    give_up : float, optional
+    retry_timeout : float, optional
         Time for which a request is retried [s]; the default is obstore's three minutes.
     """
 
-    def __init__(self, url: str, give_up: float | None = None) -> None:
+    def __init__(self, url: str, retry_timeout: float | None = None) -> None:
         self.url = url.rstrip("/")
         self.name = self.url.split("?")[0]
         self.service = ""
         try:
             self.service = credentials.service_of(self.url)
             settings = credentials.settings_for(self.url, self.service)
-            if give_up is not None:
-                settings["retry_config"] = {"retry_timeout": timedelta(seconds=give_up)}
+            if retry_timeout is not None:
+                settings["retry_config"] = {"retry_timeout": timedelta(seconds=retry_timeout)}
             self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **settings)
         except Exception as error:
             raise StoreError(
@@ -188,7 +188,7 @@ class Bucket(Storage):
                 fix=credentials.LOGIN_FIXES.get(self.service, "begin it with s3://, gs:// or az://"),
             ) from None
 
-    def beside(self, suffix: str) -> "Bucket":
+    def sidecar(self, suffix: str) -> "Bucket":
         path, mark, query = self.url.partition("?")
         return Bucket(f"{path}{suffix}{mark}{query}")
 
@@ -237,7 +237,7 @@ class Bucket(Storage):
             return sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk)
 
     def clear(self) -> None:
-        for_all(self.delete, self.objects(), self)
+        map_keys(self.delete, self.objects(), self)
 
     def zarr(self) -> Any:
         from zarr.storage import ObjectStore
@@ -274,7 +274,7 @@ def folder_or_bucket(path: str | Path) -> Folder | Bucket:
     return Bucket(str(path)) if is_url(path) else Folder(Path(expand_home(path)).absolute())
 
 
-def for_all(function: Callable[[str], Any], keys: Iterable[str], storage: Storage) -> list[Any]:
+def map_keys(function: Callable[[str], Any], keys: Iterable[str], storage: Storage) -> list[Any]:
     """Call a function for each key: one by one in a folder, concurrently where each call takes a round trip."""
     if isinstance(storage, Folder):
         return [function(key) for key in keys]
@@ -285,7 +285,7 @@ def for_all(function: Callable[[str], Any], keys: Iterable[str], storage: Storag
 def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
     """Write many objects."""
     if not isinstance(storage, Folder):
-        for_all(lambda key: storage.put(key, objects[key]), objects, storage)
+        map_keys(lambda key: storage.put(key, objects[key]), objects, storage)
         return
     entries = list(objects.items())
     for first in range(0, len(entries), _MAX_OPEN_FILES):
@@ -344,7 +344,7 @@ def _wrap_write_errors(path: Path | str) -> Iterator[None]:
 
 def _write_error(name: str, error: Exception, fix: str = _WRITE_FIX) -> UnwritableError:
     if _files.WINDOWS and isinstance(error, PermissionError) and fix == _WRITE_FIX:
-        fix = f"{CLOSE_IT} or get write access"
+        fix = f"{CLOSE_FILE_FIX} or get write access"
     again = "then run the same line again; what is written stays valid"
     return UnwritableError(name, rule="cannot be written", value=_first_line(error), fix=f"{fix}, {again}")
 

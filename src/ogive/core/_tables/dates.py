@@ -18,7 +18,7 @@ _NAT = np.iinfo(np.int64).min
 """The integer that stands for NaT in pandas and NumPy."""
 
 
-def dates_of(
+def parse_date_columns(
     columns: Sequence[pd.Series], headings: Sequence[str], what: str, error_class: type[OgiveError]
 ) -> list[Dates]:
     """Parse columns to datetime64[ns] in UTC, with NaT for empty cells.
@@ -42,7 +42,8 @@ def dates_of(
     Examples
     --------
     >>> def days(*dates, note=""):
-    ...     return dates_of([pd.Series(dates)], [note], "date", OgiveError)[0].astype("M8[D]").astype(str).tolist()
+    ...     (column,) = parse_date_columns([pd.Series(dates)], [note], "date", OgiveError)
+    ...     return column.astype("M8[D]").astype(str).tolist()
     >>> days("2021-06-03", "3 Jun 2021", "20210603", "44350", "Jun 3, 2021 14:05")
     ['2021-06-03', '2021-06-03', '2021-06-03', '2021-06-03', '2021-06-03']
     >>> days(2018.0, 2018.5), days("03/06/2021", "14/09/2021"), days("03/06/2021", note="mm/dd/yyyy")

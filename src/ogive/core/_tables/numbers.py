@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from ...errors import OgiveError
 
-NOTHING = frozenset(("", "nan", "na", "n/a", "none", "null", "<na>", "nat", "-", "--", "–", "—", "#n/a", "#na"))
+MISSING_VALUES = frozenset(("", "nan", "na", "n/a", "none", "null", "<na>", "nat", "-", "--", "–", "—", "#n/a", "#na"))
 """The texts of cells without a value, in lower case."""
 _UNAMBIGUOUS = (
     r"[+-]?(?:\d{1,3}(?:T\d{3})+D\d*|0?D\d+|\d+D(?:\d{1,2}|\d{4,})|\d{4,}D\d+|\d{1,3}(?:T\d{3}){2,})(?:e[+-]?\d+)?"
@@ -32,7 +32,7 @@ def cell_texts(cells: Iterable[object]) -> list[str]:
     >>> cell_texts(pd.Series([None, "n/a", " ", "0 "])), cell_texts(pd.Series([1.5, np.nan]))
     (['', '', '', '0'], ['1.5', ''])
     """
-    return ["" if (text := str(cell).strip()).lower() in NOTHING else text for cell in cells]
+    return ["" if (text := str(cell).strip()).lower() in MISSING_VALUES else text for cell in cells]
 
 
 def find_decimal_signs(texts: Iterable[str]) -> set[str]:

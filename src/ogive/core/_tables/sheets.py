@@ -17,8 +17,9 @@ from numpy.typing import NDArray
 from ...errors import OgiveError, listed
 from .. import limits
 from .._files import expand_home
-from .._inputs.text import decoded
-from .._inputs.untrusted import understood, without_secrets
+from .._inputs.text import decode_text
+from .._inputs.untrusted import wrap_parse_errors
+from .._inputs.urls import strip_secrets
 from .._runtime.extras import assert_installed
 from .._storage.objects import folder_or_bucket, is_url
 
@@ -62,9 +63,9 @@ def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveE
         The file cannot be read, or is larger than `ogive.limits` allows.
     """
     path = expand_home(path)
-    what = without_secrets(str(path))
+    what = strip_secrets(str(path))
     data = _read_bytes(path, what, error_class)
-    with understood(what, error_class):
+    with wrap_parse_errors(what, error_class):
         try:
             if data.startswith(b"PK\x03\x04"):
                 return _parse_workbook(data, what, is_heading, error_class)
@@ -72,7 +73,7 @@ def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveE
                 raise error_class(
                     what, rule="is a workbook of Excel 2003 or older", fix="save it as .xlsx or as CSV UTF-8"
                 )
-            text = decoded(data, what, error_class)
+            text = decode_text(data, what, error_class)
             del data
             return _parse_text(text, what, is_heading, error_class)
         except zipfile.BadZipFile as error:
@@ -97,8 +98,8 @@ def read_rows(path: str | Path, error_class: type[OgiveError]) -> list[list[str]
         The file cannot be read, or is larger than `ogive.limits` allows.
     """
     path = expand_home(path)
-    what = f"table {without_secrets(str(path))}"
-    lines = decoded(_read_bytes(path, what, error_class), what, error_class).splitlines()
+    what = f"table {strip_secrets(str(path))}"
+    lines = decode_text(_read_bytes(path, what, error_class), what, error_class).splitlines()
     n_lines = {separator: sum(separator in line for line in lines) for separator in ";\t,|"}
     separator = max(n_lines, key=n_lines.__getitem__)
     split = (

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from ...errors import OgiveError, ParameterError, listed
 from .._dates import Dates
-from .dates import dates_of, parse_times_of_day
+from .dates import parse_date_columns, parse_times_of_day
 from .numbers import cell_texts, find_decimal_signs, parse_numbers
 from .sheets import read_sheet
 from .units import factor_to
@@ -111,12 +111,12 @@ class Table:
             frozenset(column_names) - frozenset(text_columns),
         )
         if isinstance(source, pd.DataFrame):
-            self.written = [str(column) for column in source.columns]
+            self.raw_headings = [str(column) for column in source.columns]
             self._cells = source.set_axis(range(source.shape[1]), axis=1)
         else:
             sheet = read_sheet(source, lambda text: parse_heading(text, column_names).name in column_names, error_class)
-            self.written, self._cells, self._separator, self._has_commas = sheet
-        self._headings = [parse_heading(text, column_names) for text in self.written]
+            self.raw_headings, self._cells, self._separator, self._has_commas = sheet
+        self._headings = [parse_heading(text, column_names) for text in self.raw_headings]
         self._merge_unit_row()
         if not isinstance(source, pd.DataFrame):
             self._cells = self._cells.reset_index(drop=True)
@@ -135,7 +135,7 @@ class Table:
         """Return the unit in a column's heading; "" if there is none."""
         return next(iter(self._notes(column)), "")
 
-    def need(self, description: str, *choices: Sequence[str]) -> Sequence[str]:
+    def require_columns(self, description: str, *choices: Sequence[str]) -> Sequence[str]:
         """Return the first choice of columns that the table has.
 
         Raises
@@ -147,7 +147,7 @@ class Table:
             if columns and set(columns) <= set(self.names):
                 return columns
         fix = "name them in the first row"
-        raise self._error_class("table", rule=f"needs columns {description}", value=listed(self.written), fix=fix)
+        raise self._error_class("table", rule=f"needs columns {description}", value=listed(self.raw_headings), fix=fix)
 
     def labels(self, column: str) -> NDArray[np.object_]:
         """Return a column of names as they are written, "" where empty; NA, None and 01 are names."""
@@ -204,7 +204,7 @@ class Table:
         """
         headings = [self._raw_heading(column) for column in columns]
         what = f"column {headings[0]!r}" if len(headings) == 1 else f"columns {headings}"
-        stamps = dates_of([self._column(column) for column in columns], headings, what, self._error_class)
+        stamps = parse_date_columns([self._column(column) for column in columns], headings, what, self._error_class)
         for k, column in enumerate(columns):
             time_column = column.replace("date", "time")
             if time_column != column and time_column in self.names and time_column not in columns:
@@ -216,7 +216,7 @@ class Table:
                     stamps[k] = stamps[k] + np.where(is_midnight, times, np.timedelta64(0, "ns"))
         return stamps
 
-    def has_clocks(self, column: str) -> bool:
+    def has_times_of_day(self, column: str) -> bool:
         """Return whether a column holds times of day instead of dates.
 
         Raises
@@ -291,7 +291,7 @@ class Table:
     def _position(self, column: str) -> int:
         positions = [k for k, name in enumerate(self.names) if name == column]
         if len(positions) > 1:
-            headings = listed(self.written[k] for k in positions)
+            headings = listed(self.raw_headings[k] for k in positions)
             raise self._error_class(
                 f"column {column!r}", rule="must be there once", value=headings, fix="delete or rename one"
             )
@@ -304,22 +304,28 @@ class Table:
         return self._headings[self._position(column)].notes
 
     def _raw_heading(self, column: str) -> str:
-        return self.written[self._position(column)][:100]
+        return self.raw_headings[self._position(column)][:100]
 
 
-def shielded(text: str) -> str:
+def escape_formula(text: str) -> str:
     """Escape a text so that no spreadsheet evaluates it as a formula; `Table.labels` restores it.
 
     Examples
     --------
-    >>> shielded("=1+1"), unescape_formula(shielded("=1+1")), shielded("A-1"), unescape_formula(shielded("'=1"))
-    ("'=1+1", '=1+1', 'A-1', "'=1")
+    >>> escape_formula("=1+1")
+    "'=1+1"
+    >>> unescape_formula(escape_formula("=1+1"))
+    '=1+1'
+    >>> escape_formula("A-1")
+    'A-1'
+    >>> unescape_formula(escape_formula("'=1"))
+    "'=1"
     """
     return f"'{text}" if _FORMULA.match(text) else text
 
 
 def unescape_formula(text: str) -> str:
-    """Undo `shielded`."""
+    """Undo `escape_formula`."""
     return text[1:] if text[:1] == "'" and _FORMULA.match(text) else text
 
 

@@ -102,7 +102,7 @@ def factor_to(target: str, unit: str) -> float | None:
     return per_year(text)
 
 
-def factor_of(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, default: str = "") -> float:
+def factor_of(attrs: Mapping[Any, Any], what: str, *, override: str | None = None, default: str = "") -> float:
     """Return the factor that converts a velocity variable to meter/year.
 
     Parameters
@@ -111,7 +111,7 @@ def factor_of(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, 
         The variable's attributes.
     what : str
         The variable and its file, for the error.
-    given : str, optional
+    override : str, optional
         The unit that the user specified; it overrides the attributes.
     default : str
         The unit of the product, for a variable that declares none.
@@ -126,11 +126,11 @@ def factor_of(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, 
     >>> factor_of({"units": "m/d"}, "vx")
     365.0
     """
-    unit = given or unit_of(attrs, default)
+    unit = override or unit_of(attrs, default)
     return _require_factor(per_year(unit), unit, what, "m/day", "m/yr")
 
 
-def metres_in(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, default: str = "") -> float:
+def metres_in(attrs: Mapping[Any, Any], what: str, *, override: str | None = None, default: str = "") -> float:
     """Return the factor that converts a displacement variable to metres; the arguments are those of `factor_of`.
 
     Examples
@@ -138,7 +138,7 @@ def metres_in(attrs: Mapping[Any, Any], what: str, *, given: str | None = None, 
     >>> metres_in({"unit": "cm"}, "dx")
     0.01
     """
-    unit = given or unit_of(attrs, default)
+    unit = override or unit_of(attrs, default)
     return _require_factor(_LENGTH_M.get(_symbol(unit.lower())), unit, what, "m")
 
 

@@ -153,7 +153,7 @@ def _mutated_names(code: CodeType) -> Iterator[str]:
                 yield from (i.argval for i in before[:1] if i.opname in _VARIABLE_LOADS)
 
 
-def state(value: Any) -> dict[str, Any]:
+def object_state(value: Any) -> dict[str, Any]:
     """Return the attributes of an object, without its cached properties."""
     attributes = dict(getattr(value, "__dict__", {}))
     for cls in type(value).__mro__:

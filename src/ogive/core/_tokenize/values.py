@@ -23,9 +23,9 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .._jit.cache import PACKAGE
-from .bytecode import class_members, function_tokens, is_library, state
+from .bytecode import class_members, function_tokens, is_library, object_state
 
-Rule = Callable[["Look", Any], Iterable[bytes]]
+Rule = Callable[["Tokenizer", Any], Iterable[bytes]]
 """A function that splits a value into the tokens of its parts."""
 
 _REPR_TYPES = (
@@ -52,7 +52,7 @@ _REPR_TYPES = (
 """Types whose `repr` identifies their values."""
 _STATELESS_MODULES = frozenset({"_abc", "_thread", "itertools", "logging", "threading"})
 """Modules whose objects do not affect a result: locks, counters, loggers, caches of abstract classes."""
-_LARGE = 2**30
+_MAX_HASHED_BYTES = 2**30
 """Bytes of arrays that are hashed in full, in a third of a second; beyond them, every thousandth value is hashed."""
 _CHUNK_BYTES = 2**20
 """Larger arrays are hashed by a CRC of each part of this size, which is several times faster than SHA-256."""
@@ -69,14 +69,14 @@ def code_of(function: Any) -> dict[str, str]:
     >>> code_of(one) == code_of(two)
     False
     """
-    name, tokenizer = f"python {sys.version_info[0]}.{sys.version_info[1]} code", Look(version=1)
+    name, tokenizer = f"python {sys.version_info[0]}.{sys.version_info[1]} code", Tokenizer(version=1)
     checksums = {name: tokenizer(function).hex()[:16]}
     if tokenizer.saw_large:
-        checksums[f"{name} and arrays"] = Look()(function).hex()[:16]
+        checksums[f"{name} and arrays"] = Tokenizer()(function).hex()[:16]
     return checksums
 
 
-class Look:
+class Tokenizer:
     """Computes the tokens of the values in a Dask graph, and records what it meets on the way.
 
     Parameters
@@ -89,8 +89,8 @@ class Look:
 
     Examples
     --------
-    >>> by_length = Look(rules=[(list, lambda tokenizer, value: [tokenizer(len(value))])])
-    >>> by_length([1, 2]) == by_length([3, 4]), Look()([1, 2]) == Look()([3, 4])
+    >>> by_length = Tokenizer(rules=[(list, lambda tokenizer, value: [tokenizer(len(value))])])
+    >>> by_length([1, 2]) == by_length([3, 4]), Tokenizer()([1, 2]) == Tokenizer()([3, 4])
     (True, False)
     """
 
@@ -103,15 +103,15 @@ class Look:
         """The tokens of layers, by their names in Dask's graph."""
         self.files: set[Path] = set()
         """Source files of the ogive functions and classes that were hashed by name."""
-        self.writings: set[str] = set()
+        self.write_ids: set[str] = set()
         """Identifiers of the writes that produced the stores which the graph reads."""
-        self.unseen: set[str] = set()
+        self.unhashed: set[str] = set()
         """Descriptions of the values that could not be hashed in full."""
         self._cache: dict[int, tuple[Any, bytes]] = {}
         """Tokens by `id`, each with its value: a value that was freed would pass its `id` on to another."""
         self._ancestors: list[int] = []
         """The `id` of each value that contains the current one, outermost first."""
-        self._bytes_left = _LARGE
+        self._bytes_left = _MAX_HASHED_BYTES
 
     def __call__(self, value: Any) -> bytes:
         """Return the token of a value: its checksum, or its text if it is a string or a scalar."""
@@ -126,7 +126,7 @@ class Look:
         if id(value) in self._ancestors:  # a reference cycle
             return f"above {len(self._ancestors) - self._ancestors.index(id(value))}".encode()
         self._ancestors.append(id(value))
-        checksum = joined(value_type.__name__, rule(self, value))
+        checksum = hash_parts(value_type.__name__, rule(self, value))
         self._ancestors.pop()
         if value_type is not tuple:
             self._cache[id(value)] = value, checksum
@@ -157,7 +157,7 @@ class Look:
         return sorted(map(self, value))
 
     def _items(self, value: Mapping[Any, Any]) -> Iterable[bytes]:
-        return sorted(joined("item", (self(key), self(item))) for key, item in value.items())
+        return sorted(hash_parts("item", (self(key), self(item))) for key, item in value.items())
 
     def _array(self, value: NDArray[Any]) -> Iterable[bytes]:
         header = f"{value.dtype} {value.shape}".encode()
@@ -165,7 +165,7 @@ class Look:
             return [header, *map(self, value.ravel().tolist())]
         self._bytes_left -= value.nbytes
         if self._bytes_left < 0:
-            self.unseen.add("999 of 1000 values of what is in memory beyond 1 GB")
+            self.unhashed.add("999 of 1000 values of what is in memory beyond 1 GB")
             value = value.reshape(-1)[::1000]
         data = np.ascontiguousarray(value).reshape(-1).view(np.uint8)
         is_large = data.size > _CHUNK_BYTES
@@ -179,7 +179,7 @@ class Look:
 
     def _variable(self, value: xr.Variable) -> Iterable[bytes]:
         # Accessing `.data` would load lazily read data.
-        return [self(value.dims), self(state(value)["_data"])]
+        return [self(value.dims), self(object_state(value)["_data"])]
 
     def _dataset(self, value: xr.DataArray | xr.Dataset) -> Iterable[bytes]:
         dataset = value if isinstance(value, xr.Dataset) else value.to_dataset(name="values")
@@ -198,7 +198,7 @@ class Look:
         if package == "dask":
             # The key of a task is its arbitrary name; the key of a reference identifies another task.
             contents = {
-                name: item for name, item in state(value).items() if not name.startswith("_") and name != "name"
+                name: item for name, item in object_state(value).items() if not name.startswith("_") and name != "name"
             }
             contents = {name: item for name, item in contents.items() if name != "key" or len(contents) == 1}
         elif package == "xarray":
@@ -206,10 +206,10 @@ class Look:
         elif is_dataclass(value):
             contents = {f.name: getattr(value, f.name, None) for f in fields(value)}
         elif package == "ogive" or not is_library(value_type):
-            contents = state(value)
+            contents = object_state(value)
         else:
             if package not in _STATELESS_MODULES:
-                self.unseen.add(f"{value_type.__module__}.{value_type.__qualname__}")
+                self.unhashed.add(f"{value_type.__module__}.{value_type.__qualname__}")
             return self._name(value_type)
         return [self(value_type), *self._items(contents)]
 
@@ -220,23 +220,23 @@ class Look:
             return map(self, inner)
         file, name = _file_of(value)
         if file is None:
-            self.unseen.add(f"{type(value).__module__}.{type(value).__qualname__}")
+            self.unhashed.add(f"{type(value).__module__}.{type(value).__qualname__}")
         return [str(file).encode(), str(name).encode()]
 
 
 _RULES: tuple[tuple[Any, Rule], ...] = (
-    (FunctionType, Look._function),
-    (type, Look._class),
+    (FunctionType, Tokenizer._function),
+    (type, Tokenizer._class),
     (MethodType, lambda tokenizer, value: (tokenizer(value.__func__), tokenizer(value.__self__))),
     (partial, lambda tokenizer, value: (tokenizer(value.func), tokenizer(value.args), tokenizer(value.keywords))),
-    ((BuiltinFunctionType, np.ufunc, ModuleType), Look._builtin),
-    (np.ndarray, Look._array),
-    ((list, tuple), Look._sequence),
-    ((set, frozenset), Look._set),
-    (dict, Look._items),
-    ((pd.Index, pd.Series, pd.DataFrame), Look._table),
-    (xr.Variable, Look._variable),
-    ((xr.DataArray, xr.Dataset), Look._dataset),
+    ((BuiltinFunctionType, np.ufunc, ModuleType), Tokenizer._builtin),
+    (np.ndarray, Tokenizer._array),
+    ((list, tuple), Tokenizer._sequence),
+    ((set, frozenset), Tokenizer._set),
+    (dict, Tokenizer._items),
+    ((pd.Index, pd.Series, pd.DataFrame), Tokenizer._table),
+    (xr.Variable, Tokenizer._variable),
+    ((xr.DataArray, xr.Dataset), Tokenizer._dataset),
     (np.random.SeedSequence, lambda tokenizer, value: (tokenizer(value.entropy), tokenizer(value.spawn_key))),
     (np.random.BitGenerator, lambda tokenizer, value: (tokenizer(value.state),)),
     (np.random.Generator, lambda tokenizer, value: (tokenizer(value.bit_generator),)),
@@ -249,7 +249,7 @@ def _find_rule(rules: Sequence[tuple[Any, Rule]], value_type: type) -> Rule | No
     """Return the first rule that matches a type; None if `repr` identifies its values."""
     if issubclass(value_type, _REPR_TYPES):
         return None
-    return next((rule for types, rule in rules if issubclass(value_type, types)), Look._object)
+    return next((rule for types, rule in rules if issubclass(value_type, types)), Tokenizer._object)
 
 
 def _file_of(value: Any) -> tuple[str | None, Any]:
@@ -280,7 +280,7 @@ def _file_signature(file: Path) -> str:
 def _hash_large(data: NDArray[np.uint8]) -> bytes:
     """Hash every byte of a large array."""
     chunks = (data[start : start + _CHUNK_BYTES] for start in range(0, data.size, _CHUNK_BYTES))
-    return joined("parts", (zlib.crc32(chunk.data).to_bytes(4, "little") for chunk in chunks))
+    return hash_parts("parts", (zlib.crc32(chunk.data).to_bytes(4, "little") for chunk in chunks))
 
 
 def _hash_version_1(data: NDArray[np.uint8]) -> bytes:
@@ -293,7 +293,7 @@ def _hash_version_1(data: NDArray[np.uint8]) -> bytes:
     return digest.digest()
 
 
-def joined(label: str, parts: Iterable[bytes]) -> bytes:
+def hash_parts(label: str, parts: Iterable[bytes]) -> bytes:
     """Hash a label and several parts. Lengths are hashed too, so moving a boundary between parts changes the hash."""
     digest = hashlib.sha256(label.encode())
     for part in parts:

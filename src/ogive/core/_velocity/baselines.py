@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from .. import grid, provenance
-from .._chunks import uncut
+from .._chunks import merge_time_chunks
 
 MIN_RELATIVE_SUCCESS = 0.5
 """A baseline is suspect below this fraction of the success rate of shorter ones. Chance gives 0.2 before any filter."""
@@ -41,7 +41,7 @@ class Baselines(NamedTuple):
     """Pixel size [m], 10 if it is not recorded. Displacements that differ by less agree."""
 
 
-def outlasted(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines: Baselines) -> Mask:
+def find_decorrelated(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines: Baselines) -> Mask:
     """Return a mask of the vectors to drop because the surface has decorrelated.
 
     Parameters
@@ -54,7 +54,7 @@ def outlasted(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines:
     Examples
     --------
     >>> vx, days = np.array([600.0, 610, 590, 70, np.nan, np.nan]), np.array([10.0, 10, 20, 360, 365, 370])
-    >>> outlasted(vx, 0 * vx, np.isnan(vx) * np.uint16(flags.LOW_CORRELATION), Baselines(days, 10.0)).tolist()
+    >>> find_decorrelated(vx, 0 * vx, np.isnan(vx) * np.uint16(flags.LOW_CORRELATION), Baselines(days, 10.0)).tolist()
     [False, False, False, True, False, False]
     """
     (days, pixel), shape = baselines, vx.shape
@@ -76,7 +76,7 @@ def outlasted(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines:
 
 
 def _find_unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]) -> Mask:
-    """Apply `outlasted` to some cells. Vectors are complex; `precision` is each pair's velocity of one pixel."""
+    """Apply `find_decorrelated` to some cells. Vectors are complex; `precision` is one pixel as a velocity."""
     # A filled vector can be dropped, but confirms no other.
     present = np.isfinite(vectors)
     valid = present & ~failed
@@ -163,11 +163,11 @@ def baselines_of(velocity: xr.Dataset) -> Baselines | None:
     return Baselines(grid.pair_days(velocity).values, provenance.pixel_size(velocity) or 10.0)
 
 
-def outlasted_pairs(velocity: xr.Dataset, baselines: Baselines, time: str = "mid_date") -> xr.DataArray:
-    """Apply `outlasted` to a velocity; a lazy one stays lazy, in blocks with all pairs."""
-    arrays = [uncut(velocity[name].transpose(..., time), time) for name in ("vx", "vy", "flag")]
+def find_decorrelated_pairs(velocity: xr.Dataset, baselines: Baselines, time: str = "mid_date") -> xr.DataArray:
+    """Apply `find_decorrelated` to a velocity; a lazy one stays lazy, in blocks with all pairs."""
+    arrays = [merge_time_chunks(velocity[name].transpose(..., time), time) for name in ("vx", "vy", "flag")]
     dropped: xr.DataArray = xr.apply_ufunc(
-        outlasted,
+        find_decorrelated,
         *arrays,
         kwargs={"baselines": baselines},
         input_core_dims=[[time]] * 3,

@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 from ... import flags
 from ...errors import ParameterError, enough_memory
 from .. import grid
-from .._affine import placed
+from .._affine import apply_affine
 from .._attrs import ATTRIBUTES
-from .._chunks import in_memory, uncut
-from .._inputs.off_map import advise, on_map
-from .baselines import Baselines, baselines_of, outlasted_pairs
+from .._chunks import merge_time_chunks, reduce_in_batches
+from .._inputs.off_map import is_on_grid, suggest_coordinate_fix
+from .baselines import Baselines, baselines_of, find_decorrelated_pairs
 from .speed_anomaly import fit_relative_speed, interpolate_tiles
 
 _MAX_LOADED_VALUES = 2**22
@@ -102,7 +102,7 @@ def map_at(
         part = _mask_decorrelated(part, time, baselines_of(part)) if time and {"vx", "vy"} & set(unadjusted) else part
         return xr.Dataset({source: _reduce_variable(part, source, time) for source in unadjusted})
 
-    computed = in_memory(dataset, time, maps) if time and unadjusted else maps(dataset).compute()
+    computed = reduce_in_batches(dataset, time, maps) if time and unadjusted else maps(dataset).compute()
     computed = computed.assign(adjusted)
     if "v" in names and "vx" in dataset:
         speed = np.hypot(computed["vx"].values, computed["vy"].values)
@@ -131,13 +131,13 @@ def _gap_adjusted_medians(dataset: xr.Dataset, time: str) -> xr.Dataset:
         sample = sample.compute()
     sample = _mask_decorrelated(sample, "time", baselines)
     sample = xr.Dataset({name: _mask_invalid(sample, name) for name in ("vx", "vy")})
-    medians = in_memory(sample, "time", lambda part: part.map(_median, time="time"))
+    medians = reduce_in_batches(sample, "time", lambda part: part.map(_median, time="time"))
     trusted = _find_above_noise(sample, medians) if pairs else True
     # The first round makes the medians comparable, the second fits relative speeds to them; a third changes nothing.
     for cells in (sample, sample if stride == 1 else cube):
         tiles = fit_relative_speed(sample, medians.where(trusted), pairs=pairs)
         reduce = partial(_reduce_adjusted, tiles=tiles, baselines=None if cells is sample else baselines)
-        medians = in_memory(cells, "time", reduce)
+        medians = reduce_in_batches(cells, "time", reduce)
     return xr.Dataset({name: medians[name].assign_attrs(dataset[name].attrs) for name in ("vx", "vy")})
 
 
@@ -186,15 +186,15 @@ _paced_median = _adjusted_median  # the name in pickled tasks of earlier release
 
 def _time_last(values: xr.DataArray, time: str) -> xr.DataArray:
     """Make all times of a cell contiguous in memory, where sorting is fastest."""
-    return uncut(values.transpose(..., time), time)
+    return merge_time_chunks(values.transpose(..., time), time)
 
 
 def _mask_decorrelated(dataset: xr.Dataset, time: str, baselines: Baselines | None) -> xr.Dataset:
     """Mask the vectors of pairs in which the surface has decorrelated; a series is returned unchanged."""
     if baselines is None:
         return dataset
-    cube = dataset.assign({name: uncut(dataset[name], time) for name in ("vx", "vy", "flag")})
-    correlated = ~outlasted_pairs(cube, baselines, time)
+    cube = dataset.assign({name: merge_time_chunks(dataset[name], time) for name in ("vx", "vy", "flag")})
+    correlated = ~find_decorrelated_pairs(cube, baselines, time)
     return cube.assign({name: cube[name].where(correlated) for name in ("vx", "vy")})
 
 
@@ -245,10 +245,10 @@ def locate(dataset: xr.Dataset, points: Mapping[str, tuple[float, float]]) -> tu
     geobox = grid.geobox_of(dataset)
     cells = []
     for name, (x, y) in points.items():
-        if not on_map(geobox, x, y):
-            fix = advise(geobox, [x], [y])
+        if not is_on_grid(geobox, x, y):
+            fix = suggest_coordinate_fix(geobox, [x], [y])
             raise ParameterError(f"point {name!r}", rule="must lie on the grid", value=(x, y), fix=fix)
-        column, row = (int(np.floor(v)) for v in placed(~geobox.affine, x, y))
+        column, row = (int(np.floor(v)) for v in apply_affine(~geobox.affine, x, y))
         cells.append((row, column))
     rows, columns = np.array(cells).T
     return rows, columns

@@ -7,7 +7,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...errors import ParameterError
-from .._attrs import RATE, labelled
+from .._attrs import RATE, with_attrs
 from .vector_errors import error_parts
 
 
@@ -55,7 +55,7 @@ def with_speed_error(velocity: xr.Dataset) -> xr.Dataset:
     vectors = (velocity["vx"], velocity["vy"], *parts)
     error = xr.apply_ufunc(_total_speed_error, *vectors, dask="parallelized", output_dtypes=[np.float32])
     attrs = {**RATE, "long_name": "error of v, propagated from vx and vy"}
-    return velocity.assign(v_error=labelled(error.transpose(*velocity["vx"].dims), attrs))
+    return velocity.assign(v_error=with_attrs(error.transpose(*velocity["vx"].dims), attrs))
 
 
 def _total_speed_error(vx: Any, vy: Any, *parts: Any) -> Any:

@@ -11,7 +11,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from .._chunks import spans
+from .._chunks import slice_along_time
 
 _TILE_SIDE_CELLS = 8
 """Side of the tiles for which a relative speed is fitted."""
@@ -43,7 +43,7 @@ def fit_relative_speed(series: xr.Dataset, medians: xr.Dataset, *, pairs: bool =
     median_vector = np.stack([medians[name].values for name in ("vx", "vy")])
     speed_squared = (median_vector**2).sum(0)
     fits, weights = (np.zeros((series.sizes["time"], *shape)) for _ in range(2))
-    for span in spans(series["vx"], "time"):
+    for span in slice_along_time(series["vx"], "time"):
         part = series[["vx", "vy"]].isel(time=span).transpose("time", "y", "x").compute()
         along = part["vx"].values * median_vector[0] + part["vy"].values * median_vector[1]
         with np.errstate(invalid="ignore", divide="ignore"):

@@ -125,7 +125,7 @@ def is_corrected(velocity: xr.Dataset) -> xr.DataArray:
     return xr.DataArray(velocity["stable_shift_flag"].values == 1, dims=dates.dims)
 
 
-def has_bare_errors(velocity: xr.Dataset) -> bool:
+def has_matcher_errors(velocity: xr.Dataset) -> bool:
     """Test whether the errors come straight from a matcher. Other products state their scatter, which is a total."""
     history = _read_provenance(velocity)
     return "kernel" in history or any(step.get("layout") == "NISAR GOFF" for step in history.get("steps", []))
@@ -133,7 +133,7 @@ def has_bare_errors(velocity: xr.Dataset) -> bool:
 
 def _lacks_registration(velocity: xr.Dataset, name: str) -> bool:
     dated = all(f"acquisition_date_img{k}" in velocity.variables for k in (1, 2))
-    if not dated or f"{name}_registration_error" in velocity or not has_bare_errors(velocity):
+    if not dated or f"{name}_registration_error" in velocity or not has_matcher_errors(velocity):
         return False
     # A selection of variables may have dropped those that record a correction.
     steps = {step.get("step") for step in _read_provenance(velocity).get("steps", [])}

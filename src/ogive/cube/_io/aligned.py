@@ -11,7 +11,7 @@ import rasterio
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ...core._affine import joined
+from ...core._affine import compose_affine
 from ...core._inputs.untrusted import driver_of_scene
 from ...core._inputs.urls import is_url
 from . import cache_policy
@@ -202,7 +202,7 @@ def _locate(file: GeoBox, window: GeoBox) -> _Position | None:
     """
     if file.crs != window.crs:
         return None
-    a = joined(~file.affine, window.affine)
+    a = compose_affine(~file.affine, window.affine)
     factor = round(1 / a.a) if 0 < a.a < 1.5 else 0
     row, column = a.f * factor, a.c * factor
     is_aligned = max(abs(row - round(row)), abs(column - round(column))) <= _ALIGNMENT_TOLERANCE_PX

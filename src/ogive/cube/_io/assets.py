@@ -8,7 +8,7 @@ import pystac
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ...core._affine import joined, placed
+from ...core._affine import apply_affine, compose_affine
 from ...core._inputs.untrusted import check_href, is_web
 from ...errors import GridError, ItemError
 
@@ -57,7 +57,7 @@ def compare_grids(grid: GeoBox, scene: GeoBox, tolerance: float = 1e-3) -> str:
     """
     if scene.crs != grid.crs:
         return "resample"
-    a = joined(~grid.affine, scene.affine)
+    a = compose_affine(~grid.affine, scene.affine)
     scale = max(abs(a.a - 1), abs(a.e - 1))
     shift = max(abs(a.c - round(a.c)), abs(a.f - round(a.f)))
     if max(abs(a.b), abs(a.d)) > 1e-9 or scale >= 1e-3:
@@ -78,7 +78,7 @@ def touches(scene: GeoBox, window: GeoBox) -> bool:
     """Check whether a scene overlaps a window; if not, its file need not be opened."""
     if scene.crs == window.crs:
         # The centre of the window usually decides, which avoids building polygons.
-        column, row = placed(~scene.affine, *placed(window.affine, window.width / 2, window.height / 2))
+        column, row = apply_affine(~scene.affine, *apply_affine(window.affine, window.width / 2, window.height / 2))
         if 0 <= row <= scene.height and 0 <= column <= scene.width:
             return True
     return bool(scene.extent.to_crs(str(window.crs)).intersects(window.pad(2).extent))

@@ -68,9 +68,9 @@ class RadarFile(OwnFile):
     def read_window(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         """Read a window of the file at `href`."""
         if self.term:
-            with gcov.opened(self.href) as file:
+            with gcov.open_file(self.href) as file:
                 layer = gcov.dataset(file, f"{gcov.GRIDS}/{self.term}")
-                return self._read_on_window(layer, gcov.grid_of(file), window, resampling)
+                return self._read_on_window(layer, gcov.read_grid(file), window, resampling)
         if self.is_plain:
             stored = read_aligned(
                 self.href, self.name or self.href, self.geobox.crs, window, resampling, self._to_power
@@ -107,7 +107,7 @@ def radar_asset(item: pystac.Item, key: str, address: Callable[[str], str]) -> R
     """Describe one polarisation of all slices of an item; parameters as in `asset_of`."""
     slices = tuple(_slice_asset(item, name, address) for name in _passes.slices_of(item, key))
     crs: Any = slices[0].geobox.crs
-    grid = _assets.together([part.geobox if part.geobox.crs == crs else part.geobox.to_crs(crs) for part in slices])
+    grid = _assets.union_grid([part.geobox if part.geobox.crs == crs else part.geobox.to_crs(crs) for part in slices])
     # Stores identify a scene by the names of its tiles.
     return replace(slices[0], geobox=grid, slices=slices, tiles=tuple(Tile(part.href, part.geobox) for part in slices))
 

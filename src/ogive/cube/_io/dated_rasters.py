@@ -21,19 +21,19 @@ from odc.geo.geobox import GeoBox
 
 from ...core import limits
 from ...core._files import expand_home
-from ...core._inputs.untrusted import check_href, understood, without_secrets
-from ...core._inputs.urls import is_url
+from ...core._inputs.untrusted import check_href, wrap_parse_errors
+from ...core._inputs.urls import is_url, strip_secrets
 from ...errors import ItemError, ParameterError, SearchError, listed
 from ...scenes import _acquisitions, _assets, sensors
 from ...scenes._files import layers
 from ...scenes._files.dates import Dates
 from ...scenes._remote import signing
-from ...scenes._remote.signing import Sign, unpaid
+from ...scenes._remote.signing import Sign, needs_payment_consent
 from .assets import Asset, check_asset_href
 from .environment import read_environment
 from .quantities import QuantityFile
 from .rasters import open_raster
-from .read import READ_ERRORS, unpaid_error
+from .read import READ_ERRORS, requester_pays_error
 
 log = logging.getLogger("ogive")
 
@@ -109,7 +109,7 @@ def _geotiffs_in(folder: Path) -> list[Path]:
         limits.FOLDER.check(count, f"folder {folder}")
         if path.suffix.lower() not in _GEOTIFF_SUFFIXES or path.name.startswith(".") or not path.is_file():
             continue
-        layer = layers.layer_named(path.stem)
+        layer = layers.identify_layer(path.stem)
         is_picture = path.stem.lower().endswith(("shade", "shade_masked", "ortho", "browse"))
         if is_picture or (layer is not None and layer.kind != layers.HEIGHTS):
             skipped.append(path.name)
@@ -169,11 +169,11 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
     what = f"file {href.partition('?')[0] if is_url(href) else href}"
     if isinstance(band, str) and not band.isdecimal():
         raise ParameterError("band", rule="must be a number for files", value=repr(band), fix="band=1")
-    time = dates.said(path) or dates.named(path)
+    time = dates.lookup(path) or dates.parse_name(path)
     signer = signing.signer(sign) if isinstance(sign, str) else sign
     asset = Asset(scene_id, href, _NO_GRID)
-    if unpaid(href, signer):
-        raise unpaid_error(asset)
+    if needs_payment_consent(href, signer):
+        raise requester_pays_error(asset)
     # A local header includes its sidecar files (.aux.xml, .tfw); later reads ignore them.
     sidecars = {} if is_url(href) else {"GDAL_DISABLE_READDIR_ON_OPEN": "TRUE"}
     try:
@@ -183,7 +183,7 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
     except ItemError:
         raise
     except READ_ERRORS as error:
-        cause = without_secrets(str(error))
+        cause = strip_secrets(str(error))
     # Not chained: the cause may show a signed address.
     raise ItemError(what, rule="must be a readable raster", value=cause, fix="check it, or convert it to a GeoTIFF")
 
@@ -210,11 +210,11 @@ def _describe_file(source: Any, asset: Asset, band: int | None, what: str) -> Qu
 
 
 def _from_item(item: pystac.Item, dates: Dates, band: int | str | None, sign: Sign | str | None) -> DatedRaster:
-    with understood(f"item {item.id!r:.80}"):
-        time = dates.said(_name(item)) or item.datetime or item.common_metadata.start_datetime
+    with wrap_parse_errors(f"item {item.id!r:.80}"):
+        time = dates.lookup(_name(item)) or item.datetime or item.common_metadata.start_datetime
         if time is None:
             raise ItemError(f"item {item.id!r}", rule="needs a datetime", fix="pass dates=, or leave the item out")
-        key, number = _assets.split(item, band if isinstance(band, str) else _default_asset(item))
+        key, number = _assets.split_key(item, band if isinstance(band, str) else _default_asset(item))
         what, fields = f"item {item.id!r}, asset {key!r}", item.assets[key].extra_fields
         number = band if isinstance(band, int) else number
         bands = fields.get("raster:bands") or fields.get("bands") or [{}]
@@ -225,12 +225,12 @@ def _from_item(item: pystac.Item, dates: Dates, band: int | str | None, sign: Si
         sensorless = _without_sensor(item, key, time)
         file = QuantityFile(
             item.id,
-            check_asset_href(item, key, _acquisitions.address(sensorless, key)),
+            check_asset_href(item, key, _acquisitions.asset_href(sensorless, key)),
             sensors.file_geobox(sensorless, key),
             bands=(number or 1,),
             **_encoding(what, *(declared.get(name) for name in ("nodata", "scale", "offset", "unit"))),
         )
-        sign = item.properties.get(signing.PROPERTY) if sign is None else sign
+        sign = item.properties.get(signing.SIGNER_PROPERTY) if sign is None else sign
         wkt = fields.get("proj:wkt2") or item.properties.get("proj:wkt2")
         vertical_crs = _vertical_crs(wkt) if wkt else ""
         return DatedRaster(file, time, vertical_crs, signing.signer(sign) if isinstance(sign, str) else sign)

@@ -9,8 +9,8 @@ from urllib.request import urlopen
 
 from ...core import options
 from ...core._inputs.urls import is_url
-from ...scenes._remote.endpoints import buckets
-from ...scenes._remote.signing import AWS
+from ...scenes._remote.endpoints import requester_pays_buckets
+from ...scenes._remote.signing import AWS_HOST
 
 
 def download(href: str, path: Path, settings: Mapping[str, str]) -> None:
@@ -42,9 +42,9 @@ def _open_s3(href: str, settings: Mapping[str, str]) -> tuple[Iterable[Any], int
 
     bucket, _, key = href.removeprefix("s3://").partition("/")
     store: dict[str, Any] = {"retry_config": {"max_retries": 0}}
-    if settings.get("AWS_S3_ENDPOINT") == AWS:
+    if settings.get("AWS_S3_ENDPOINT") == AWS_HOST:
         # GDAL follows an object store to the region of a bucket, obstore does not.
-        region = buckets().get(bucket) or os.environ.get("AWS_REGION", "us-east-1")
+        region = requester_pays_buckets().get(bucket) or os.environ.get("AWS_REGION", "us-east-1")
         store |= {"region": region, "endpoint": f"https://s3.{region}.amazonaws.com"}
     elif "AWS_S3_ENDPOINT" in settings:
         is_plain_http = settings["AWS_HTTPS"] == "NO"

@@ -11,7 +11,7 @@ from rasterio.session import DummySession
 
 from ...core import options
 from ...core._inputs.urls import is_http, is_url
-from ...scenes._remote.rate_limits import TOLD, Limit
+from ...scenes._remote.rate_limits import GDAL_LOG_REQUESTS, Limit
 from ...scenes._remote.signing import Sign, s3_settings
 from .assets import Asset
 
@@ -38,7 +38,7 @@ def read_environment(asset: Asset, sign: Sign | None, attempt: int = 1) -> Itera
     limit: Limit | None = getattr(sign, "limit", None)
     gdal = dict(GDAL_OPTIONS)
     if is_url(signed.href) or signed.href.startswith("/vsi"):
-        counting = {} if limit is None else TOLD  # the rate limit has to count GDAL's requests
+        counting = {} if limit is None else GDAL_LOG_REQUESTS  # the rate limit has to count GDAL's requests
         gdal |= (
             _timeout_options(attempt)
             | _no_credential_lookup(signed.href)

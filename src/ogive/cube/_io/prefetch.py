@@ -59,7 +59,7 @@ def _thread_pool(_process: int) -> ThreadPoolExecutor:
     return ThreadPoolExecutor(_MAX_THREADS, "ogive-prefetch")
 
 
-def end(run: str) -> None:
+def end_run(run: str) -> None:
     """Cancel the prefetching of a run that has ended in this process, and free its cache."""
     _ended_runs.add(run)
     TILE_CACHE.clear()

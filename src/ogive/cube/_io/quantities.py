@@ -16,7 +16,7 @@ from odc.geo.geobox import GeoBox
 from rasterio.enums import MaskFlags
 from rasterio.windows import Window
 
-from ...core._affine import joined
+from ...core._affine import compose_affine
 from ...core._tables.units import same_unit
 from .rasters import OwnFile, warp, window_offset
 
@@ -67,7 +67,7 @@ class QuantityFile(OwnFile):
         (top, left), (height, width) = corner, window.shape
         out = np.empty((height, width), np.float32)
         for y, x in product(range(-(top % _TILE_PX), height, _TILE_PX), range(-(left % _TILE_PX), width, _TILE_PX)):
-            transform = joined(self.target.affine, Affine.translation(left + x, top + y))
+            transform = compose_affine(self.target.affine, Affine.translation(left + x, top + y))
             tile = GeoBox((_TILE_PX, _TILE_PX), transform, self.target.crs)
             values = super()._read_on_window(source, grid, tile, resampling)
             inside = values[max(0, -y) : height - y, max(0, -x) : width - x]
@@ -111,7 +111,7 @@ class QuantityFile(OwnFile):
         if resampling != "nearest":
             # The surroundings of the file are a void, too.
             voids = np.pad(np.isnan(values), _KERNEL_RADIUS_PX, constant_values=True).astype(np.float32)
-            padded = joined(transform, Affine.translation(-_KERNEL_RADIUS_PX, -_KERNEL_RADIUS_PX))
+            padded = compose_affine(transform, Affine.translation(-_KERNEL_RADIUS_PX, -_KERNEL_RADIUS_PX))
             out[np.abs(warp(voids, padded, crs, window, resampling, 1.0)) > _MAX_VOID_WEIGHT] = np.nan
         return out
 

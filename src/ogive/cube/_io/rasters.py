@@ -28,12 +28,12 @@ from rasterio.vrt import WarpedVRT
 from rasterio.warp import reproject
 from rasterio.windows import Window
 
-from ...core._affine import joined, placed
+from ...core._affine import apply_affine, compose_affine
 from ...core._crs import get_transformer
 from ...core._inputs.urls import is_url
 from ...errors import GridError, ItemError
 from ...scenes import _assets, sensors
-from ...scenes._files.drivers import assert_virtual, driver_of
+from ...scenes._files.drivers import assert_safe_vrt, driver_of
 from .assets import Asset, Reader, compare_grids
 
 _PASTE_TOLERANCE_PX = 1e-3
@@ -114,7 +114,7 @@ class OwnFile(Asset):
                 )
             transform = tile.geobox.affine if source.transform.is_identity else source.transform
             if not source.transform.is_identity:
-                transform = joined(Affine.translation(*self.shift), transform)
+                transform = compose_affine(Affine.translation(*self.shift), transform)
             return self._read_on_window(source, GeoBox(source.shape, transform, tile.geobox.crs), window, resampling)
 
     def _read_on_window(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
@@ -149,7 +149,9 @@ class OwnFile(Asset):
             return empty
         values = self._downsample(source, (first[0], first[1]), (height, width), side, resampling)
         # 2. Warp them to the window.
-        transform = joined(joined(grid.affine, Affine.translation(first[1], first[0])), Affine.scale(side))
+        transform = compose_affine(
+            compose_affine(grid.affine, Affine.translation(first[1], first[0])), Affine.scale(side)
+        )
         return self._warp(values, transform, grid.crs, window, resampling, min(1.0, side / ratio))
 
     def _warp(
@@ -192,7 +194,7 @@ class OwnFile(Asset):
         return np.where(valid, values, np.float32(np.nan)).astype(np.float32, copy=False)
 
 
-def asset_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> Asset:
+def asset_from_item(item: pystac.Item, key: str, address: Callable[[str], str]) -> Asset:
     """Describe how to read an item's asset, or one band of it (`image.4`).
 
     Parameters
@@ -202,9 +204,9 @@ def asset_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> Asse
     address : callable
         Returns the address of an asset by its key.
     """
-    name, number = _assets.split(item, key)
+    name, number = _assets.split_key(item, key)
     fields, grid = item.assets[name].extra_fields, sensors.scene_geobox(item, key)
-    plain = {_assets.BLANK, _assets.PARTS, _assets.MEMBER, _assets.SHIFT, _assets.BITS}.isdisjoint(fields)
+    plain = {_assets.NODATA, _assets.PARTS, _assets.MEMBER, _assets.SHIFT, _assets.BITS}.isdisjoint(fields)
     if plain and not number and grid.crs and grid.crs.epsg is not None:
         return Asset(item.id, address(name), grid)
     parts = fields.get(_assets.PARTS, ())
@@ -215,7 +217,7 @@ def asset_of(item: pystac.Item, key: str, address: Callable[[str], str]) -> Asse
         grid,
         bands=tuple(map(int, fields.get(_assets.BITS) or (number or 1,))),
         # Without this field the file is a satellite product, in which 0 is no data.
-        blank=None if fields.get(_assets.BLANK, 0) is None else float(fields.get(_assets.BLANK, 0)),
+        blank=None if fields.get(_assets.NODATA, 0) is None else float(fields.get(_assets.NODATA, 0)),
         shift=(float(dx), float(dy)),
         tiles=tuple(Tile(address(part), sensors.file_geobox(item, part)) for part in (name, *parts)) if parts else (),
         member=str(fields.get(_assets.MEMBER, "")),
@@ -279,7 +281,7 @@ def warp(
         reproject(
             values,
             out,
-            src_transform=joined(origin, joined(~window.affine, transform)),
+            src_transform=compose_affine(origin, compose_affine(~window.affine, transform)),
             src_crs=_PLANAR_CRS,
             src_nodata=np.nan,
             dst_transform=origin,
@@ -315,7 +317,7 @@ def window_offset(grid: GeoBox, window: GeoBox) -> tuple[int, int] | None:
     """Return the row and column of a window's corner in a file; None unless their pixels coincide."""
     if grid.crs != window.crs:
         return None
-    a = joined(~grid.affine, window.affine)
+    a = compose_affine(~grid.affine, window.affine)
     height, width = window.shape
     # The offset that counts is that at the far end of the window.
     misfit_px = max(
@@ -339,7 +341,7 @@ def pixel_ratio(grid: GeoBox, window: GeoBox) -> float:
     2.5
     """
     height, width = grid.shape
-    x, y = placed(grid.affine, np.array([0, 1, 0]) + width / 2, np.array([0, 0, 1]) + height / 2)
+    x, y = apply_affine(grid.affine, np.array([0, 1, 0]) + width / 2, np.array([0, 0, 1]) + height / 2)
     if grid.crs != window.crs:
         x, y = get_transformer(str(grid.crs), str(window.crs)).transform(x, y)
     file_pixel = math.sqrt(abs((x[1] - x[0]) * (y[2] - y[0]) - (x[2] - x[0]) * (y[1] - y[0])))
@@ -369,6 +371,6 @@ def open_raster(href: str, member: str = "") -> Iterator[Any]:
         name = href = f"/vsitar/{{{href}}}/{member.removeprefix('./')}"
     driver = driver_of(name)
     if driver == "VRT":
-        assert_virtual(name)
+        assert_safe_vrt(name)
     with rasterio.open(href, driver=driver) as source:
         yield source

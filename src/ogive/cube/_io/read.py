@@ -20,10 +20,9 @@ from odc.geo.geobox import GeoBox
 from rasterio.errors import RasterioError
 
 from ...core import options
-from ...core._inputs.untrusted import without_secrets
-from ...core._inputs.urls import is_url
+from ...core._inputs.urls import is_url, strip_secrets
 from ...errors import GridError, Quoted, ReadError, diagnosis, quoted
-from ...scenes._remote.signing import PAY, Sign, s3_settings, unpaid
+from ...scenes._remote.signing import REQUESTER_PAYS_FIX, Sign, needs_payment_consent, s3_settings
 from . import cache_policy
 from .assets import Asset, Reader, touches
 from .download import download
@@ -31,7 +30,7 @@ from .environment import read_environment
 from .loaders import READERS, OdcReader, StackstacReader
 
 # Pickled tasks of earlier releases look for the classes in this module.
-__all__ = ["READERS", "Asset", "OdcReader", "Reader", "StackstacReader", "read", "unpaid_error"]
+__all__ = ["READERS", "Asset", "OdcReader", "Reader", "StackstacReader", "read", "requester_pays_error"]
 
 log = logging.getLogger("ogive")
 
@@ -42,7 +41,13 @@ _HTTP_DENIED = (401, 403)
 
 
 def read(
-    reader: Reader, asset: Asset, window: GeoBox, resampling: str, sign: Sign | None = None, *, whole: bool = True
+    reader: Reader,
+    asset: Asset,
+    window: GeoBox,
+    resampling: str,
+    sign: Sign | None = None,
+    *,
+    allow_download: bool = True,
 ) -> NDArray[np.float32]:
     """Read a window, with retries.
 
@@ -50,7 +55,7 @@ def read(
     fails, the cache is bypassed and the counted attempts begin.
 
     A file that no attempt could read is downloaded and read locally: this gets past a flaky connection, and a file that
-    fails even then is damaged. Set `whole` to False to skip the download when only checking that a file exists.
+    fails even then is damaged. `allow_download=False` skips the download, to check only that a file exists.
 
     Raises
     ------
@@ -59,8 +64,8 @@ def read(
     """
     if not touches(asset.geobox, window):
         return np.full(window.shape, np.nan, np.float32)
-    if unpaid(asset.href, sign):
-        raise unpaid_error(asset)
+    if needs_payment_consent(asset.href, sign):
+        raise requester_pays_error(asset)
     settings = options.current()
     # Attempt 0 relies on GDAL's cache.
     for attempt in range(0 if cache_policy.is_fresh(asset.href) else 1, settings.attempts + 1):
@@ -80,7 +85,7 @@ def read(
         if attempt == 0:
             continue
         # Never chained: the signed address would be printed below ours, and GDAL's exceptions do not pickle.
-        if skip_retries or (attempt == settings.attempts and not whole):
+        if skip_retries or (attempt == settings.attempts and not allow_download):
             raise failure
         if attempt == settings.attempts:
             return _read_download(reader, asset, window, resampling, sign, failure)
@@ -88,13 +93,13 @@ def read(
     raise AssertionError("unreachable")
 
 
-def unpaid_error(asset: Asset) -> ReadError:
+def requester_pays_error(asset: Asset) -> ReadError:
     """Build the error for a scene in a requester-pays bucket, when the user has not agreed to pay."""
     return ReadError(
         f"scene {asset.scene}",
         rule="lies where the requester pays",
         value=asset.url,
-        fix=PAY,
+        fix=REQUESTER_PAYS_FIX,
         scene=asset.scene,
         url=asset.url,
         window="",
@@ -143,7 +148,7 @@ def _read_error(error: Exception, asset: Asset, window: GeoBox, sign: Sign | Non
     causes: list[str] = []
     link: BaseException | None = error
     while link is not None:
-        text = without_secrets(str(link))
+        text = strip_secrets(str(link))
         causes += [] if any(text in earlier for earlier in causes) else [text]
         link = link.__cause__
     cause = ": ".join(causes)

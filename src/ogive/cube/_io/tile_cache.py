@@ -20,10 +20,10 @@ import numpy as np
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ...core._affine import placed
+from ...core._affine import apply_affine
 from .cache_policy import TileCachePolicy
 
-PIECE = 256
+CACHE_TILE_PX = 256
 """Side of a cache tile [px]; small, because only a few rows of a file's tile at a region's edge are needed again."""
 _IDLE_TIMEOUT_S = 60.0
 """The cache is cleared after this time without a request."""
@@ -41,7 +41,7 @@ class Layout:
     geobox : GeoBox
     nodata : float or None
     unit : (int, int)
-        Rows and columns that are decoded together; multiples of `PIECE`.
+        Rows and columns that are decoded together; multiples of `CACHE_TILE_PX`.
     """
 
     geobox: GeoBox
@@ -50,15 +50,15 @@ class Layout:
 
 
 def unit_side(block: int) -> int:
-    """Return the side of a read unit [px]: a multiple of `PIECE`, and of the file's tile if that adds little.
+    """Return the side of a read unit [px]: a multiple of `CACHE_TILE_PX`, and of the file's tile if that adds little.
 
     Examples
     --------
     >>> [unit_side(block) for block in (1024, 640, 128, 1, 10980)]
     [1024, 1280, 256, 256, 11008]
     """
-    both = math.lcm(block, PIECE)
-    return both if both <= 2 * max(block, PIECE) else -(-block // PIECE) * PIECE
+    both = math.lcm(block, CACHE_TILE_PX)
+    return both if both <= 2 * max(block, CACHE_TILE_PX) else -(-block // CACHE_TILE_PX) * CACHE_TILE_PX
 
 
 class TileCache:
@@ -86,7 +86,7 @@ class TileCache:
     def announce(self, file: Any, policy: TileCachePolicy, window: GeoBox) -> bool:
         """Register that a thread will `fill` the region around a window; False if that is already registered."""
         (up, _), (left, _) = policy.margins
-        region = (file, *placed(window.affine, -left, -up))
+        region = (file, *apply_affine(window.affine, -left, -up))
         with self._lock:
             if region in self._regions:
                 return False
@@ -110,7 +110,7 @@ class TileCache:
 
         Each row of units is available to other threads as soon as it is read.
         """
-        rows, columns = (_intervals(side, PIECE) for side in region)
+        rows, columns = (_intervals(side, CACHE_TILE_PX) for side in region)
         _, claimed, _ = self._claim(file, product(rows, columns), unit)
         self.mark_started(file)
         urgent = [
@@ -149,10 +149,10 @@ class TileCache:
         """
         tiles: dict[Index, NDArray[Any]] = {}
         region = [
-            (max(0, side.start - before) // PIECE, -(-(side.stop + after) // PIECE))
+            (max(0, side.start - before) // CACHE_TILE_PX, -(-(side.stop + after) // CACHE_TILE_PX))
             for side, (before, after) in zip((rows, columns), policy.margins, strict=True)
         ]
-        missing = set(product(_intervals(rows, PIECE), _intervals(columns, PIECE)))
+        missing = set(product(_intervals(rows, CACHE_TILE_PX), _intervals(columns, CACHE_TILE_PX)))
         disposable = set(product(*map(_unshared_tiles, (rows, columns), policy.margins, [policy.shared_border_px] * 2)))
         while missing:
             # Missing tiles are read here, unless another thread is already reading them.
@@ -185,7 +185,7 @@ class TileCache:
         with self._lock:
             self._last_used = time.monotonic()
             for index in indices:
-                at = (index[0] * PIECE // unit[0], index[1] * PIECE // unit[1])
+                at = (index[0] * CACHE_TILE_PX // unit[0], index[1] * CACHE_TILE_PX // unit[1])
                 if (file, index) in self._tiles:
                     self._tiles.move_to_end((file, index))
                     cached[index] = self._tiles[file, index]
@@ -247,7 +247,7 @@ def _unshared_tiles(side: slice, margins: Index, border_px: int | None) -> range
     if border_px is None:
         return range(0)
     before, after = (border_px if margin else 0 for margin in margins)
-    return range(-(-(side.start + before) // PIECE), (side.stop - after) // PIECE)
+    return range(-(-(side.start + before) // CACHE_TILE_PX), (side.stop - after) // CACHE_TILE_PX)
 
 
 def _copy_to_pages(tile: NDArray[Any]) -> NDArray[Any]:
@@ -255,7 +255,7 @@ def _copy_to_pages(tile: NDArray[Any]) -> NDArray[Any]:
 
     The allocator retains freed memory per thread, so that eight readers would each stay at their peak.
     """
-    if tile.nbytes < PIECE**2 or not hasattr(mmap, "MAP_POPULATE"):
+    if tile.nbytes < CACHE_TILE_PX**2 or not hasattr(mmap, "MAP_POPULATE"):
         return tile.copy()
     pages = mmap.mmap(-1, tile.nbytes, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
     copy = np.frombuffer(pages, tile.dtype).reshape(tile.shape)
@@ -293,11 +293,11 @@ def _read_part(part: tuple[Index, Index], unit: Index, read: Read) -> dict[Index
 
 def _split(pixels: NDArray[Any], area: Area) -> dict[Index, NDArray[Any]]:
     """Split complete units into cache tiles; those at the edges of a file are smaller."""
-    top, left = (side.start // PIECE for side in area)
+    top, left = (side.start // CACHE_TILE_PX for side in area)
     return {
-        (top + i // PIECE, left + j // PIECE): pixels[i : i + PIECE, j : j + PIECE]
-        for i in range(0, pixels.shape[0], PIECE)
-        for j in range(0, pixels.shape[1], PIECE)
+        (top + i // CACHE_TILE_PX, left + j // CACHE_TILE_PX): pixels[i : i + CACHE_TILE_PX, j : j + CACHE_TILE_PX]
+        for i in range(0, pixels.shape[0], CACHE_TILE_PX)
+        for j in range(0, pixels.shape[1], CACHE_TILE_PX)
     }
 
 
@@ -305,9 +305,9 @@ def assemble(tiles: dict[Index, NDArray[Any]], rows: slice, columns: slice) -> N
     """Assemble a window from the tiles under it."""
     out = np.empty((rows.stop - rows.start, columns.stop - columns.start), next(iter(tiles.values())).dtype)
     for (i, j), tile in tiles.items():
-        top, left = i * PIECE - rows.start, j * PIECE - columns.start
+        top, left = i * CACHE_TILE_PX - rows.start, j * CACHE_TILE_PX - columns.start
         inside = tile[max(0, -top) : out.shape[0] - top, max(0, -left) : out.shape[1] - left]
-        out[max(0, top) : top + PIECE, max(0, left) : left + PIECE] = inside
+        out[max(0, top) : top + CACHE_TILE_PX, max(0, left) : left + CACHE_TILE_PX] = inside
     return out
 
 

@@ -14,7 +14,7 @@ import shapely
 from shapely.affinity import scale
 
 from ...cube.cover import thumbnails
-from ...scenes._antimeridian import joined
+from ...scenes._antimeridian import join_at_antimeridian
 from .._session import Session
 from . import basemap as _ground
 from .page import named
@@ -120,7 +120,7 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
 
     def put_area(self, area: Any, pixels: int = 420) -> None:
         """Show the area of interest, and move there."""
-        area = joined(area)
+        area = join_at_antimeridian(area)
         self.put(layer(area, AREA, "area"))
         self.show_area(area.bounds, pixels)
 

@@ -9,7 +9,7 @@ from typing import Any, Union, get_args, get_origin
 
 import ipywidgets
 
-from ...core._inputs.text import plain_yaml
+from ...core._inputs.text import load_plain_yaml
 from ...core.parameters import Parameter, parameters
 from ...errors import ParameterError
 from ...run._parsing import several
@@ -152,6 +152,6 @@ def value(parameter: Parameter, widget: Any) -> Any:
     if str in kinds and not bracketed:
         return text
     try:
-        return tuples(several(plain_yaml(text)))
+        return tuples(several(load_plain_yaml(text)))
     except ValueError as error:
         raise ParameterError(parameter.name, rule="cannot be read", value=f"{text!r}: {error}") from None

@@ -13,10 +13,10 @@ from odc.geo.geobox import GeoBox
 
 from ... import flags
 from ...core import grid, ground
-from ...core._attrs import of_map
+from ...core._attrs import map_attributes
 from ...core._inputs.urls import is_url
 from ...core._velocity.pair_error import modelled_error
-from ...cube._clip import elevations
+from ...cube._clip import resample_elevations
 from ...errors import GridError, ParameterError
 from .._assembly import ERRORS, assemble
 from .._grids import Sheet, overlap, union
@@ -63,9 +63,9 @@ def open_goff(paths: list[str], dem: Any) -> xr.Dataset:
     origin = {"path": ", ".join(paths[:3]), "dem": tokenize(dem) if isinstance(dem, xr.DataArray) else str(dem or "")}
     velocity = assemble(maps, pairs, box, np.array("NISAR"), layout="NISAR GOFF", **origin)
     velocity["flag"] = velocity["flag"].copy(data=maps["flag"].data)
-    velocity["corr"] = maps["corr"].assign_attrs(of_map("corr"))
+    velocity["corr"] = maps["corr"].assign_attrs(map_attributes("corr"))
     for name in ("vx_error_px", "vy_error_px"):
-        velocity[name] = maps[name].assign_attrs(of_map(name), description="from the covariance of the offsets")
+        velocity[name] = maps[name].assign_attrs(map_attributes(name), description="from the covariance of the offsets")
     return velocity.assign_attrs({ground.LENGTHS: ground.GROUND})
 
 
@@ -168,7 +168,7 @@ def _terrain(surface: xr.DataArray | None, box: GeoBox) -> tuple[Float, Float]:
     """Heights (y, x) [m], and their rise along x and y (2, y, x) [m per metre on the ground]."""
     if surface is None:
         return np.zeros(tuple(box.shape)), np.zeros((2, *box.shape))
-    heights = elevations(surface, box.pad(_REACH)).astype(np.float64)
+    heights = resample_elevations(surface, box.pad(_REACH)).astype(np.float64)
     inner, span = slice(_REACH, -_REACH), 2 * _REACH
     along_x = (heights[inner, span:] - heights[inner, :-span]) / (span * box.resolution.x)
     along_y = (heights[span:, inner] - heights[:-span, inner]) / (span * box.resolution.y)

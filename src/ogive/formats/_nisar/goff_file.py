@@ -18,7 +18,7 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ...core import grid
-from ...core._inputs.untrusted import understood
+from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.extras import assert_installed
 from ...errors import GridError, StoreError
 from .._grids import on_grid
@@ -87,7 +87,7 @@ def opened(path: str) -> Iterator[Any]:
 
     if not Path(path).is_file():
         raise StoreError(path, rule="must be a file on this machine", fix="download it, or check the path")
-    with understood(path, StoreError):
+    with wrap_parse_errors(path, StoreError):
         try:
             with h5py.File(path, "r") as file:
                 yield file

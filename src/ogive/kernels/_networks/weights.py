@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._files import expand_home
-from ...core._inputs.untrusted import understood
+from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.extras import assert_installed
 from ...errors import OgiveError, ParameterError
 
@@ -76,7 +76,7 @@ def card(weights: str, kernel: str) -> Card:
     if not path.is_file():
         shipped = ", ".join(sorted(p.stem for p in MODELS.glob(f"{kernel.replace('_', '-')}-*.json")))
         raise ParameterError("weights", rule=f"must be one of {shipped}, or the path of a card (.json)", value=weights)
-    with understood(f"weights {weights}", ParameterError):
+    with wrap_parse_errors(f"weights {weights}", ParameterError):
         about = json.loads(path.read_text(encoding="utf-8"))
         if about.get("kernel") != kernel:
             raise ParameterError(

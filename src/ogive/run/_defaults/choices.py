@@ -16,12 +16,12 @@ from pydantic import TypeAdapter
 from ...core import grid as grids
 from ...core import ground
 from ...core._files import replacing
-from ...core._inputs.untrusted import understood
+from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...errors import ParameterError
 from ...kernels import Kernel, Multipass
-from ...track.ladder import ANNUAL, DAILY, SEASONAL, SHORT, USUAL, Rung, candidate_pairs, ladder_pairs, on_rung
+from ...track.ladder import ANNUAL, DAILY, DEFAULT_RUNGS, SEASONAL, SHORT, Rung, candidate_pairs, ladder_pairs, on_rung
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
 from .survey import MAX_SHIFT, Survey
@@ -52,7 +52,7 @@ class Choices:
         What both follow from.
     """
 
-    rungs: tuple[Rung, ...] = USUAL
+    rungs: tuple[Rung, ...] = DEFAULT_RUNGS
     max_shift: int | None = None
     survey: Survey = field(default_factory=Survey)
 
@@ -142,7 +142,7 @@ def choose_rungs(
     [(5, 12, 1), (13, 25, 1), (26, 50, 1), (51, 100, 1), (300, 430, 3)]
     """
     if daily is None:
-        return USUAL if search is None else SHORT
+        return DEFAULT_RUNGS if search is None else SHORT
     reach = _USEFUL_SHIFT if search is None else max(1.0, search - _OFFSET)
     has_annual = bool(on_rung(candidates, ANNUAL).any())
     only_slow = daily * SHORT[-1].longest < _SLOW_SHIFT
@@ -165,7 +165,7 @@ def load_choices(output: str | Path) -> Choices | None:
     path = Path(output) / CHOICES
     if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
         return None
-    with understood(f"file {path}", ParameterError):
+    with wrap_parse_errors(f"file {path}", ParameterError):
         return TypeAdapter(Choices).validate_json(path.read_bytes())
 
 

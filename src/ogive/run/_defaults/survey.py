@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from ...clean import filters
 from ...core import grid as grids
 from ...core import ground
-from ...core._runtime.progress import step
+from ...core._runtime.progress import begin_step
 from ...cube import open_cube
 from ...kernels import Multipass
 from ...track import track
@@ -83,7 +83,7 @@ def survey_speed(
     pairs = _clearest(candidates, share)
     if min(rows, columns) < 4 * _CHIP or pairs.empty:
         return Survey()
-    step(f"measuring the speed of the ice in {len(pairs)} pairs")
+    begin_step(f"measuring the speed of the ice in {len(pairs)} pairs")
     used = set(pairs["id1"]) | set(pairs["id2"])
     grid = full[: rows * factor, : columns * factor].zoom_to((rows, columns))
     scenes = [item for item in items if item.id in used]

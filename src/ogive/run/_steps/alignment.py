@@ -15,10 +15,10 @@ from pydantic import TypeAdapter
 from ...clean.align import align_onto, choose_reference, in_date_order, moved
 from ...core import provenance
 from ...core._files import write_file
-from ...core._inputs.untrusted import understood
+from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
-from ...cube._io.rasters import asset_of
+from ...cube._io.rasters import asset_from_item
 from ...errors import ItemError, ParameterError, listed
 from ...scenes import _acquisitions, _assets, sensors
 from ...store._append import pair_names
@@ -149,7 +149,7 @@ def load_alignment(output: str | Path) -> Alignment | None:
     path = Path(output) / ALIGNMENT
     if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
         return None
-    with understood(f"file {path}", ParameterError):
+    with wrap_parse_errors(f"file {path}", ParameterError):
         return TypeAdapter(Alignment).validate_json(path.read_bytes())
 
 
@@ -201,18 +201,18 @@ def _band_key(config: RunConfig, item: pystac.Item) -> str:
 
 
 def _image(config: RunConfig, item: pystac.Item) -> pystac.Asset:
-    return item.assets[_assets.split(item, _band_key(config, item))[0]]
+    return item.assets[_assets.split_key(item, _band_key(config, item))[0]]
 
 
 def _paths(config: RunConfig, item: pystac.Item) -> list[Path]:
-    return list(local_paths(asset_of(item, _band_key(config, item), partial(_acquisitions.address, item))))
+    return list(local_paths(asset_from_item(item, _band_key(config, item), partial(_acquisitions.asset_href, item))))
 
 
 def _usable(config: RunConfig, items: Iterable[pystac.Item]) -> list[pystac.Item]:
     """Sort the scenes that have the run's band by date; `open_cube` reports the others."""
     usable = []
     for item in items:
-        with suppress(ItemError), understood(f"item {item.id!r:.80}"):
+        with suppress(ItemError), wrap_parse_errors(f"item {item.id!r:.80}"):
             _band_key(config, item)
             usable.append(item)
     return in_date_order(usable)

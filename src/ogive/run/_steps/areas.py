@@ -19,7 +19,7 @@ from ...areas._means import require_bounds, within
 from ...areas._periods import period_text, periods_of
 from ...core import grid
 from ...core._runtime.extras import assert_installed
-from ...core._runtime.progress import step
+from ...core._runtime.progress import begin_step
 from ...core._velocity.median_map import locate
 from ...errors import MaskError, ParameterError, StoreError
 from ...products.export import to_geotiff
@@ -155,7 +155,7 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
         results.places[kind] = _read_places(config, kind, grid.geobox_of(dataset))
         source = part.sources()[kind]
         options: dict[str, Any] = {"names": part.column(kind), "crs": part.crs, "min_cover": part.min_cover}
-        step(f"computing the means of the {kind}")
+        begin_step(f"computing the means of the {kind}")
         results.means[kind] = save(areas.table(dataset, source, every=part.every, **options), kind)
         if config.change.wanted:
             results.changes[kind] = save(areas.change_table(dataset, source, **periods, **options), f"{kind}-change")

@@ -10,7 +10,7 @@ import xarray as xr
 from ...clean import correct
 from ...core import grid as grids
 from ...core._files import replacing
-from ...core._inputs.untrusted import understood
+from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube import masks
 from ...errors import MaskError, ParameterError
 from ..config import STABLE, RunConfig
@@ -99,7 +99,7 @@ def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     path = Path(config.output) / STABLE
     if not (config.stable.finds and path.is_file()):
         return None
-    with understood(f"file {path}", ParameterError), np.load(path) as saved:
+    with wrap_parse_errors(f"file {path}", ParameterError), np.load(path) as saved:
         values, reason = saved["mask"], str(saved["reason"])
     geobox = grids.geobox_of(grid)
     if values.shape != tuple(geobox.shape):

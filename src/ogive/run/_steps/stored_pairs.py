@@ -14,8 +14,8 @@ from ...core._attrs import ORBITS
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...store._append import pair_names
-from ...track._overpasses import Ground
-from ...track._scenes import BEFORE, TOLERATED, table_of
+from ...track._overpasses import SceneCoverage
+from ...track._scenes import MATCHED_PAIRS, MAX_BASELINE_ERROR_FRACTION, build_scene_table
 from ...track.ladder import candidate_pairs
 from ...track.pairs import EVERY_TILE, select_pairs
 from .._defaults.choices import chooses_pairs
@@ -68,14 +68,16 @@ def with_stored(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame, stored
         if any(rows := [pair in missing for pair in _names(every)]):
             table = pd.concat([pairs, every.loc[rows, pairs.columns]], ignore_index=True)
     is_stored = np.array([pair in known for pair in _names(table)])
-    table = table[~Ground(table_of(cube)).repeated(table["i1"].to_numpy(), table["i2"].to_numpy(), is_stored)]
+    table = table[
+        ~SceneCoverage(build_scene_table(cube)).is_redundant(table["i1"].to_numpy(), table["i2"].to_numpy(), is_stored)
+    ]
     table.attrs = pairs.attrs
     return table
 
 
 def after(cube: xr.Dataset, stored: Names) -> xr.Dataset:
     """The cube whose pairs leave to the stored ones the cells that these have measured."""
-    return _noted(cube, BEFORE, stored)
+    return _noted(cube, MATCHED_PAIRS, stored)
 
 
 def _noted(cube: xr.Dataset, key: str, value: Any) -> xr.Dataset:
@@ -99,12 +101,14 @@ def _warn_of_faults(cube: xr.Dataset, stored: xr.Dataset, path: Path) -> None:
     position = {name: k for k, name in enumerate(cube["scene_id"].values)}
     places = np.array([[position.get(name, -1) for name in pair] for pair in pair_names(stored)], np.int64)
     found = (places >= 0).all(axis=1)
-    (i, j), ground, times = places[found].T, Ground(table_of(cube)), cube["time"].values
-    if count := int((ground.at_once(i, j) | ground.repeated(i, j)).sum()):
+    (i, j), ground, times = places[found].T, SceneCoverage(build_scene_table(cube)), cube["time"].values
+    if count := int((ground.is_simultaneous(i, j) | ground.is_redundant(i, j)).sum()):
         text = "%s: %d of its %d pairs lie within one overpass or repeat the ground of another tile, and stay. %s"
         log.warning(text, path, count, found.size, _NEW_RUN)
     days = (times[j] - times[i]) / np.timedelta64(1, "D")
     estimated = np.maximum(*(cube["time_error"].values[k] for k in (i, j))) > 0
-    if count := int((estimated & (np.abs(stored["date_dt"].values[found] - days) > TOLERATED * days)).sum()):
+    if count := int(
+        (estimated & (np.abs(stored["date_dt"].values[found] - days) > MAX_BASELINE_ERROR_FRACTION * days)).sum()
+    ):
         text = "%s: %d of its %d pairs count from midnight for want of a time of day, so their speeds are wrong. %s"
         log.warning(text, path, count, found.size, _NEW_RUN)

@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from ...core._dates import (
-    DAY,
+    DAY_NS,
     FIX_TIME,
     Day,
     Span,
     full_year,
-    is_spelled,
+    is_date_text,
+    parse_name_date,
+    parse_spans,
     read_clock,
     read_together,
-    spans,
     tidy,
-    whole_reading,
 )
 from ...core._dates import readings as readings
 from ...core._files import expand_home
@@ -44,7 +44,7 @@ _CLOCK_SUFFIX = re.compile(r"[ap]\.?m\.?|Z|(?:UTC|GMT)(?:[+-][\d:]+)?|[+-]\d\d:?
 _EMPTY_CELLS = ("", "none", "nan", "nat", "<na>")
 
 
-def tagged(text: str, what: str) -> datetime | None:
+def parse_date_tag(text: str, what: str) -> datetime | None:
     """Parse the date in an image tag; return None if the tag holds none.
 
     Raises
@@ -54,11 +54,11 @@ def tagged(text: str, what: str) -> datetime | None:
 
     Examples
     --------
-    >>> print(tagged("2021:07:14 10:30:00+02:00", "tag"), tagged("0000:00:00 00:00:00", "tag"))
+    >>> print(parse_date_tag("2021:07:14 10:30:00+02:00", "tag"), parse_date_tag("0000:00:00 00:00:00", "tag"))
     2021-07-14 08:30:00+00:00 None
     """
     text = text.strip("\0 ")
-    if not (is_spelled(text) or readings(text.replace(":", "-", 2)) or readings(text)):
+    if not (is_date_text(text) or readings(text.replace(":", "-", 2)) or readings(text)):
         return None
     (span,) = _parse_dates([text], "", what, ItemError)
     if span is None:
@@ -69,7 +69,7 @@ def tagged(text: str, what: str) -> datetime | None:
 
 def _parse_dates(texts: Sequence[str], heading: str, what: str, error_class: type[OgiveError]) -> list[Span | None]:
     """Parse dates in one common format; each may also be spelled as in file names."""
-    as_names = [whole_reading(text) for text in texts]
+    as_names = [parse_name_date(text) for text in texts]
     try:
         parsed = read_together(texts, heading, what, error_class)
     except error_class:
@@ -81,7 +81,7 @@ def _parse_dates(texts: Sequence[str], heading: str, what: str, error_class: typ
 
 def _to_acquisition_time(span: Span | None) -> datetime | None:
     """Return a span as an acquisition time; None unless it is at most a day long and between 1850 and tomorrow."""
-    when = span.to_datetime() if span and span.end - span.start <= DAY else None
+    when = span.to_datetime() if span and span.end - span.start <= DAY_NS else None
     return when if when and when.year >= 1850 and when <= datetime.now(UTC) + timedelta(days=1) else None
 
 
@@ -107,8 +107,8 @@ def _format_date(value: Any) -> str:
     """Format a date of any type as unambiguous text; return text unchanged."""
     if isinstance(value, str) or str(value).lower() in _EMPTY_CELLS:
         return str(value)
-    parsed = spans(value, "dates")
-    if len(parsed) != 1 or parsed[0].end - parsed[0].start > DAY:
+    parsed = parse_spans(value, "dates")
+    if len(parsed) != 1 or parsed[0].end - parsed[0].start > DAY_NS:
         return str(value)
     when = parsed[0].to_datetime()
     return (when.date() if isinstance(when, Day) else when).isoformat()
@@ -157,7 +157,7 @@ class Dates:
 
         self._keys_by_lowercase = {name.lower(): name for name in self._table}
 
-    def said(self, path: Path) -> datetime | None:
+    def lookup(self, path: Path) -> datetime | None:
         """Return the date that the user, or a table in the folder, specifies for an image; None if there is none.
 
         Raises
@@ -187,7 +187,7 @@ class Dates:
             raise ItemError(f"file {path}", rule=f"needs a date, and dates has none for {key!r}", fix=_FIX_DATES)
         return self._table[key]
 
-    def named(self, path: Path, text: str | None = None) -> datetime:
+    def parse_name(self, path: Path, text: str | None = None) -> datetime:
         """Parse the date in the name of an image, else in the names of its folders.
 
         Raises
@@ -298,7 +298,7 @@ def _find_first_date(rows: list[list[str]], column: int) -> int | None:
     for number, row in enumerate(rows):
         cell, above = row[column], rows[number - 1][column] if number else ""
         is_day_number = re.fullmatch(r"\d{5}([.,]\d*)?", cell) and _DATE_HEADING.search(above)
-        if sum(map(bool, row)) > 1 and (is_day_number or is_spelled(cell) or readings(cell)):
+        if sum(map(bool, row)) > 1 and (is_day_number or is_date_text(cell) or readings(cell)):
             return number
     return None
 
@@ -306,7 +306,7 @@ def _find_first_date(rows: list[list[str]], column: int) -> int | None:
 def _score_date_column(rows: list[list[str]], column: int, first: int) -> tuple[int, ...]:
     """Score a column as the date column. File names may contain dates, too, but have more letters around them."""
     heading, cells = rows[first - 1][column] if first else "", [row[column] for row in rows[first:]]
-    pure = [cell for cell in cells if is_spelled(cell) or whole_reading(cell)]
+    pure = [cell for cell in cells if is_date_text(cell) or parse_name_date(cell)]
     embedded = [cell for cell in set(cells) - set(pure) if readings(cell)]
     n_timed = sum(":" in cell for cell in (*pure, *embedded))
     return (
@@ -325,7 +325,9 @@ def _find_clock_columns(headings: list[str], rows: list[list[str]], date_column:
     zones = [k for k in cells if _ZONE_HEADING.match(headings[k])]
     suffixes = [k for k in cells if k in zones or all(map(_CLOCK_SUFFIX.fullmatch, cells[k]))]
     candidates = [
-        k for k in cells if k not in suffixes and not _NAME_HEADING.search(headings[k]) and not is_spelled(cells[k][0])
+        k
+        for k in cells
+        if k not in suffixes and not _NAME_HEADING.search(headings[k]) and not is_date_text(cells[k][0])
     ]
     clocks = [k for k in candidates if _CLOCK_HEADING.match(headings[k])]
     clocks = clocks or [k for k in candidates if any(re.match(r"\d\d?:\d\d", cell) for cell in cells[k])]

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from ...core._dates import moment
+from ...core._dates import parse_datetime
 from ...errors import ItemError, OgiveError
 from .. import sensors
 from .listing import File
-from .product_names import Recording, first_text, parsed
+from .product_names import Recording, first_text, parse_xml
 from .raw_geometry import raw_geometry_error
 
 _BANDS = {
@@ -61,7 +61,7 @@ class Dimap:
     def _add(self, document: File) -> None:
         if not document.header_contains(b"Dimap_Document"):
             return
-        root = parsed(document.read(), f"file {document}")
+        root = parse_xml(document.read(), f"file {document}")
         groups = [group for group in root.iter("Data_Files") if any(_file_names(group))] or [root]
         if not any(_file_names(groups[0])):
             return  # the volume's list of contents
@@ -106,7 +106,7 @@ def _read_recording(root: ET.Element, document: File) -> Recording:
     date, time = first_text(root, "IMAGING_DATE"), first_text(root, "IMAGING_TIME")
     if not date:
         raise ItemError(f"file {document}", rule="must hold IMAGING_DATE", fix="copy the document again")
-    when = moment(f"{date} {time}".strip(), f"file {document}, IMAGING_DATE and IMAGING_TIME", ItemError)
+    when = parse_datetime(f"{date} {time}".strip(), f"file {document}, IMAGING_DATE and IMAGING_TIME", ItemError)
     mission, number = first_text(root, "MISSION").upper(), first_text(root, "MISSION_INDEX").upper()
     sensor = "spot" if mission.startswith("SPOT") else "pleiades"
     platform = f"{sensor}-{'neo' if 'NEO' in mission else ''}{number}".lower()

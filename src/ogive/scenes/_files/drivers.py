@@ -5,9 +5,9 @@ from pathlib import Path
 
 import rasterio
 
-from ...core._inputs.urls import is_url, lies_in
+from ...core._inputs.urls import is_in_folder, is_url
 from ...errors import ItemError
-from .product_names import parsed
+from .product_names import parse_xml
 
 _DRIVERS = {".jp2": "JP2OpenJPEG", ".j2k": "JP2OpenJPEG", ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT"}
 """Drivers of images that are not GeoTIFF. Other GDAL formats are excluded: they can refer to other files and URLs."""
@@ -25,7 +25,7 @@ def driver_of(name: str) -> str:
 
 
 @lru_cache(maxsize=4096)
-def assert_virtual(path: str) -> None:
+def assert_safe_vrt(path: str) -> None:
     """Refuse a VRT that refers to anything but images in its own folder.
 
     Raises
@@ -36,7 +36,7 @@ def assert_virtual(path: str) -> None:
     what = f"file {path}"
     if is_url(path):
         raise ItemError(what, rule="must be a local file", fix="name the images themselves")
-    root = parsed(Path(path).read_bytes(), what)
+    root = parse_xml(Path(path).read_bytes(), what)
     if any(
         part.tag in ("PixelFunctionCode", "PixelFunctionType", "SourceDataset", "Algorithm") for part in root.iter()
     ):
@@ -49,7 +49,7 @@ def assert_virtual(path: str) -> None:
         is_anchored = source.get("relativeToVRT") == "1" or Path(name).is_absolute()
         if (
             not is_anchored
-            or not lies_in(str(folder / name), folder)
+            or not is_in_folder(str(folder / name), folder)
             or not (target := (folder / name).resolve()).is_file()
         ):
             raise ItemError(

@@ -17,7 +17,7 @@ INVALID = (0, 255)
 
 
 @contextmanager
-def opened(path: str) -> Iterator[Any]:
+def open_file(path: str) -> Iterator[Any]:
     """Open the file for reading."""
     assert_installed(f"file {path}", "h5py", extra="netcdf", error=ItemError)
     import h5py  # type: ignore[import-untyped, unused-ignore]
@@ -50,7 +50,7 @@ def read_identification(file: Any, name: str) -> str:
     return value.decode() if isinstance(value, bytes) else str(value)
 
 
-def grid_of(file: Any) -> GeoBox:
+def read_grid(file: Any) -> GeoBox:
     """Read the grid; the file's coordinates are pixel centres."""
     x, y = (dataset(file, f"{GRIDS}/{axis}Coordinates") for axis in "xy")
     dx, dy = float(x[1] - x[0]), float(y[1] - y[0])

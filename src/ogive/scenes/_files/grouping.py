@@ -18,7 +18,7 @@ from shapely.geometry import mapping
 from ...core._dates import has_time
 from ...errors import ItemError
 from .. import _assets, _stac_schema
-from .._antimeridian import lonlat
+from .._antimeridian import project_to_lonlat
 from .._time_of_day import TIME_ERROR
 from . import layers
 from .headers import Header
@@ -304,7 +304,7 @@ def _image_asset(image: Image) -> pystac.Asset:
             extra |= {"raster:bands": [{"scale": 1.0, "offset": 0.0}] * len(image.bands)}
     is_nonstandard = header.path.suffix.lower() not in (".tif", ".tiff", ".jp2") or header.code is None
     if not satellite or is_multiband or is_nonstandard or "raster:bands" in extra:
-        extra[_assets.BLANK] = header.nodata
+        extra[_assets.NODATA] = header.nodata
     return file_asset(header, extra)
 
 
@@ -346,7 +346,7 @@ def build_item(
 ) -> pystac.Item:
     """Build an item whose footprint is that of its first asset, including all its tiles."""
     first = next(iter(assets.values())).extra_fields
-    grid = _assets.together(
+    grid = _assets.union_grid(
         [
             GeoBox(
                 tuple(fields["proj:shape"]),
@@ -356,7 +356,7 @@ def build_item(
             for fields in (first, *(assets[part].extra_fields for part in first.get(_assets.PARTS, ())))
         ]
     )
-    footprint = lonlat(gpd.GeoSeries([grid.extent.geom], crs=str(grid.crs))).iloc[0]
+    footprint = project_to_lonlat(gpd.GeoSeries([grid.extent.geom], crs=str(grid.crs))).iloc[0]
     properties |= {key: first[key] for key in ("proj:code", "proj:wkt2") if key in first}
     return pystac.Item(
         name,

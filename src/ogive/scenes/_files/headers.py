@@ -16,7 +16,7 @@ from rasterio.windows import Window
 
 from ...errors import ItemError
 from .. import _assets
-from .drivers import assert_virtual, driver_of
+from .drivers import assert_safe_vrt, driver_of
 from .raw_geometry import assert_not_raw
 
 _CORNER_PX = 8
@@ -115,7 +115,7 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
         with warnings.catch_warnings():  # missing georeferencing is reported later, with a better message
             warnings.simplefilter("ignore", NotGeoreferencedWarning)
             if driver_of(path.name) == "VRT":
-                assert_virtual(str(path))
+                assert_safe_vrt(str(path))
             with rasterio.open(
                 f"/vsitar/{{{path}}}/{member.removeprefix('./')}" if member else path,
                 driver=driver_of(member or path.name),

@@ -115,7 +115,7 @@ def mask_key(stem: str) -> str:
     return next((key for key, words in _MASKS.items() if words.search(_to_snake_case(stem))), "")
 
 
-def layer_named(stem: str, collection: str = "") -> Layer | None:
+def identify_layer(stem: str, collection: str = "") -> Layer | None:
     """Find the layer that a file's name stands for; None for an image.
 
     Parameters
@@ -126,7 +126,7 @@ def layer_named(stem: str, collection: str = "") -> Layer | None:
 
     Examples
     --------
-    >>> layer_named("HLS.S30.T32TLR.2021182T103031.v2.0.SZA"), layer_named("Demmagletscher_2021-07-01")
+    >>> identify_layer("HLS.S30.T32TLR.2021182T103031.v2.0.SZA"), identify_layer("Demmagletscher_2021-07-01")
     (Layer(kind='a map of angles', delivered=True), None)
     """
     name = _to_snake_case(stem)
@@ -156,7 +156,7 @@ def is_layer_band(description: str) -> bool:
 
 def ambiguous_words(file: File) -> set[str]:
     """Find the words in the name of a file, and of its folder, that may stand for a layer."""
-    folder = layer_named(Path(file.folder).name)
+    folder = identify_layer(Path(file.folder).name)
     return set(_AMBIGUOUS_WORDS.findall(_to_snake_case(file.stem))) | ({folder.kind} if folder else set())
 
 

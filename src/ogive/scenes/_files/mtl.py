@@ -8,13 +8,13 @@ from typing import Any
 
 import pystac
 
-from ...core._inputs.text import decoded
+from ...core._inputs.text import decode_text
 from ...errors import ItemError
 from .. import sensors
 from .grouping import build_item, file_asset
 from .headers import read_header
 from .listing import File
-from .product_names import parsed
+from .product_names import parse_xml
 
 _STAC_NAMES = {
     "CLOUD_COVER": "eo:cloud_cover",
@@ -35,9 +35,9 @@ def parse_fields(data: bytes, path: Any) -> dict[str, str]:
         The XML or JSON is malformed.
     """
     what = f"file {path}"
-    text = decoded(data, what, ItemError).lstrip()
+    text = decode_text(data, what, ItemError).lstrip()
     if text.startswith("<"):
-        groups = parsed(data, what).iter()
+        groups = parse_xml(data, what).iter()
         entries = [(group.tag, part.tag, part.text or "") for group in groups for part in group if len(part) == 0]
     elif text.startswith("{"):
         try:

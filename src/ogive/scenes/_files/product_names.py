@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from ...core._dates import has_time, moment
-from ...core._inputs.text import decoded
+from ...core._dates import has_time, parse_datetime
+from ...core._inputs.text import decode_text
 from ...errors import ItemError
 from .. import sensors
 from .._remote import odata
@@ -151,7 +151,7 @@ def parse_planet(file: File, documents: Mapping[str, File]) -> Recording | None:
         if "eo:cloud_cover" not in properties and isinstance(metadata.get("cloud_cover"), int | float):
             properties["eo:cloud_cover"] = 100.0 * float(metadata["cloud_cover"])  # a fraction in Planet's JSON
         if metadata.get("acquired"):
-            acquired = moment(metadata["acquired"], f"file {sidecar}, field acquired", ItemError)
+            acquired = parse_datetime(metadata["acquired"], f"file {sidecar}, field acquired", ItemError)
             when = acquired.replace(microsecond=0) if has_time(acquired) else when
     return Recording("planetscope", when, "", match[1], properties)
 
@@ -174,7 +174,7 @@ def read_safe_metadata(documents: Iterable[File]) -> dict[str, dict[str, float]]
         product = _SAFE.search(document.member or str(document.path))
         if not product or not re.fullmatch(r"MTD_(TL|MSIL\w\w)\.xml", document.name):
             continue
-        root = parsed(document.read(), f"file {document}")
+        root = parse_xml(document.read(), f"file {document}")
         sun = next(root.iter("Mean_Sun_Angle"), None)
         values = by_product.setdefault(product[0], {})
         if sun is not None:
@@ -193,14 +193,14 @@ def read_request_dates(document: File) -> list[datetime]:
     return readings(f"{time_range[1]} {time_range[2]}") if time_range else []
 
 
-def parsed(data: bytes, what: str) -> ET.Element:
+def parse_xml(data: bytes, what: str) -> ET.Element:
     """Parse an XML document, refusing entities and document types.
 
     Raises
     ------
     ItemError
     """
-    text = decoded(data, what, ItemError)
+    text = decode_text(data, what, ItemError)
     if "<!ENTITY" in text or "<!DOCTYPE" in text:
         raise ItemError(what, rule="must be plain XML", value="a document type", fix="leave it out")
     try:
@@ -216,7 +216,7 @@ def first_text(root: ET.Element, tag: str) -> str:
 
 def _read_json(file: File) -> dict[str, Any]:
     try:
-        document = json.loads(decoded(file.read(), f"file {file}", ItemError))
+        document = json.loads(decode_text(file.read(), f"file {file}", ItemError))
     except ValueError as error:
         raise ItemError(f"file {file}", rule="must be JSON", value=error, fix="copy it again") from error
     return document if isinstance(document, dict) else {}

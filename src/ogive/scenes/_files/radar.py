@@ -111,7 +111,7 @@ def _other_layer(file: File) -> _layers.Layer | None:
         return None
     # Processing steps may precede the polarisation: `_TC_dem_VV`.
     polarisation = _POLARISATION_IN_NAME.search(file.stem)
-    return _layers.layer_named(file.stem[polarisation.end() :] if polarisation else file.stem)
+    return _layers.identify_layer(file.stem[polarisation.end() :] if polarisation else file.stem)
 
 
 def _build_assets(file: File, existing: dict[str, pystac.Asset]) -> dict[str, pystac.Asset]:
@@ -163,8 +163,8 @@ def _sentinel_1_item(name: str, assets: dict[str, pystac.Asset]) -> pystac.Item:
 
 def _gcov_item(path: Path) -> pystac.Item:
     try:
-        with gcov.opened(str(path)) as file:
-            grid, field = gcov.grid_of(file), partial(gcov.read_identification, file)
+        with gcov.open_file(str(path)) as file:
+            grid, field = gcov.read_grid(file), partial(gcov.read_identification, file)
             present = [name for name in _POLARISATIONS if name.upper() * 2 in file[gcov.GRIDS]]
             start = datetime.fromisoformat(field("zeroDopplerStartTime")).replace(tzinfo=UTC)
             properties = {

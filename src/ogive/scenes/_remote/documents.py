@@ -14,7 +14,7 @@ import pystac
 from pystac.stac_io import DefaultStacIO
 
 from ...core import limits
-from ...core._inputs.urls import is_rooted, is_web, lies_in, local_path, scheme_of, without_secrets
+from ...core._inputs.urls import is_in_folder, is_rooted, is_web, local_path, scheme_of, strip_secrets
 from ...core._runtime.progress import Progress
 from ...errors import ItemError, SearchError
 from . import odata
@@ -29,11 +29,11 @@ class FolderIO(DefaultStacIO):
 
     def read_text_from_href(self, href: str) -> str:
         """Read the document at a path."""
-        if not lies_in(href, self.folder):
+        if not is_in_folder(href, self.folder):
             raise SearchError(
                 f"catalogue in {self.folder}",
                 rule="must not lead out of its folder",
-                value=without_secrets(href),
+                value=strip_secrets(href),
                 fix="use that location as the source, if you trust it",
             )
         return decode_json(local_path(href).read_bytes())
@@ -98,7 +98,7 @@ def iter_features(doc: Any) -> Iterator[dict[str, Any]]:
         yield doc
 
 
-def absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
+def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
     """Make asset paths absolute, so that workers can use them; they are relative to the item or to `origin`.
 
     Raises
@@ -115,7 +115,7 @@ def absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
             asset.href = href = urljoin(base, href) if is_web(base) else (local_path(base).parent / href).as_posix()
         if scheme_of(href) not in ("", "file"):
             continue  # `open_cube` decides which URL schemes are allowed
-        if files is None or not lies_in(href, files):
+        if files is None or not is_in_folder(href, files):
             raise ItemError(
                 f"item {item.id!r}, asset {key!r}",
                 rule="names a file of this machine, and comes from elsewhere"

@@ -43,12 +43,12 @@ def endpoints() -> dict[str, Endpoint]:
 
 
 @cache
-def buckets() -> dict[str, str]:
+def requester_pays_buckets() -> dict[str, str]:
     """Return the AWS region of each requester-pays bucket.
 
     Examples
     --------
-    >>> buckets()["usgs-landsat"]
+    >>> requester_pays_buckets()["usgs-landsat"]
     'us-west-2'
     """
     return dict(_load_catalog()["metadata"].get("buckets", {}))

@@ -11,7 +11,7 @@ from pystac_client.stac_api_io import StacApiIO
 from urllib3.util import Retry
 
 from ...core import limits, options
-from ...core._inputs.untrusted import without_secrets
+from ...core._inputs.urls import strip_secrets
 from ...errors import SearchError
 from .documents import decode_json
 
@@ -100,7 +100,7 @@ class HostIO(StacApiIO):
             raise SearchError(
                 f"source at {self.host}",
                 rule="must not lead to another host or to a file",
-                value=without_secrets(href),
+                value=strip_secrets(href),
                 fix="use that address as the source, if you trust it",
             )
 

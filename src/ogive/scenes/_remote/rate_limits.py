@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 from weakref import WeakKeyDictionary
 
-TOLD = {"CPL_DEBUG": "VSICURL,S3"}
+GDAL_LOG_REQUESTS = {"CPL_DEBUG": "VSICURL,S3"}
 """GDAL options that make it log each request; there is no other way to count them."""
 _REQUEST_MESSAGE = re.compile(r"(VSICURL|S3): (Downloading |GetFileSize\()|Retrying again in")
 _GDAL_LOGGERS = ("rasterio._env", "rasterio._err")

@@ -20,19 +20,19 @@ from ...core import options
 from ...errors import ParameterError
 from .. import sensors
 from . import endpoints
-from .endpoints import buckets
+from .endpoints import requester_pays_buckets
 from .rate_limits import Limit
 
 Sign = Callable[[str], str]
 """Turns an unsigned URL into a readable one, at read time."""
-PROPERTY = "ogive:signer"
+SIGNER_PROPERTY = "ogive:signer"
 """Item property: the name of the signer of the archive in which `search` found the item."""
 _EXPIRY_MARGIN_S = 60.0
 """A token is renewed this long before it expires, because a read may take that long."""
 _tokens: dict[str, tuple[str, float]] = {}
 _lock = threading.Lock()
-AWS = "s3.amazonaws.com"
-PAY = 'use open_cube(items, sign="aws-requester-pays"), if you agree to pay for the transfer'
+AWS_HOST = "s3.amazonaws.com"
+REQUESTER_PAYS_FIX = 'use open_cube(items, sign="aws-requester-pays"), if you agree to pay for the transfer'
 """The fix that errors about requester-pays buckets suggest."""
 
 
@@ -129,24 +129,28 @@ def s3_settings(endpoint: str = "") -> dict[str, str]:
     endpoint = endpoint or next((os.environ[name] for name in names if os.environ.get(name)), "")
     if not endpoint:
         return {}
-    if endpoint.endswith(AWS):
-        return {"AWS_S3_ENDPOINT": AWS, "AWS_HTTPS": "YES", "AWS_VIRTUAL_HOSTING": "TRUE"}
+    if endpoint.endswith(AWS_HOST):
+        return {"AWS_S3_ENDPOINT": AWS_HOST, "AWS_HTTPS": "YES", "AWS_VIRTUAL_HOSTING": "TRUE"}
     scheme, _, host = endpoint.rstrip("/").rpartition("://")
     defaults = {"AWS_HTTPS": "NO" if scheme == "http" else "YES", "AWS_VIRTUAL_HOSTING": "FALSE"}
     return {"AWS_S3_ENDPOINT": host, **{name: os.environ.get(name, value) for name, value in defaults.items()}}
 
 
-def unpaid(href: str, sign: Any) -> bool:
+def needs_payment_consent(href: str, sign: Any) -> bool:
     """Return True if a URL is in a requester-pays bucket and the user has not agreed to pay.
 
     Examples
     --------
-    >>> unpaid("s3://usgs-landsat/a.TIF", None), unpaid("s3://usgs-landsat/a.TIF", signer("usgs"))
-    (True, False)
+    >>> needs_payment_consent("s3://usgs-landsat/a.TIF", None)
+    True
+    >>> needs_payment_consent("s3://usgs-landsat/a.TIF", signer("usgs"))
+    False
     """
     bucket = href.removeprefix("s3://").partition("/")[0] if href.startswith("s3://") else ""
     agreed = sign is not None or os.environ.get("AWS_REQUEST_PAYER") == "requester"
-    return bucket in buckets() and not agreed and not s3_settings()  # a private store may reuse these bucket names
+    return (
+        bucket in requester_pays_buckets() and not agreed and not s3_settings()
+    )  # a private store may reuse these bucket names
 
 
 _SIGNER_CLASSES: dict[str, Callable[..., Sign]] = {"token": TokenSigner, "s3": S3Signer}

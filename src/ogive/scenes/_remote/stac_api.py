@@ -18,14 +18,15 @@ from pystac_client.exceptions import APIError
 from shapely.geometry import mapping
 
 from ...core import limits
-from ...core._inputs.untrusted import understood, without_secrets
+from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._inputs.urls import strip_secrets
 from ...core._runtime.progress import Progress
 from ...errors import OgiveError, SearchError
 from .. import sensors
-from .._antimeridian import cut_at_antimeridian, joined
+from .._antimeridian import cut_at_antimeridian, join_at_antimeridian
 from .._query import Query
 from . import endpoints, signing
-from .documents import absolute, parse_items, read_catalogue
+from .documents import make_hrefs_absolute, parse_items, read_catalogue
 from .http import MAX_RETRIES, HostIO
 
 log = logging.getLogger("ogive")
@@ -55,9 +56,9 @@ def fetch_candidates(url: str, query: Query) -> list[pystac.Item]:
     SearchError
         The response is missing, late, endless or not STAC.
     """
-    safe_url = without_secrets(url)
+    safe_url = strip_secrets(url)
     if _find_endpoint(url) is not None and query.region is None and query.interval == (None, None):
-        _chosen(url, query, set())  # report a sensor that the archive lacks first
+        _select_collections(url, query, set())  # report a sensor that the archive lacks first
         raise SearchError(
             f"search in {safe_url}",
             rule="needs an area or dates, as this archive covers the whole world",
@@ -69,23 +70,23 @@ def fetch_candidates(url: str, query: Query) -> list[pystac.Item]:
         raise SearchError(f"source {safe_url}", rule="must be an address", fix="check the spelling") from error
     try:
         doc = json.loads(stac_io.read_text(url))
-        with understood(f"source {safe_url}", SearchError):
+        with wrap_parse_errors(f"source {safe_url}", SearchError):
             if isinstance(doc, dict) and "conformsTo" in doc:
                 items, endpoint = _search_api(Client.open(url, stac_io=stac_io), url, query), _find_endpoint(url)
                 if endpoint is not None and endpoint.signer is not None:
                     for item in items:
-                        item.properties[signing.PROPERTY] = endpoint.signer
+                        item.properties[signing.SIGNER_PROPERTY] = endpoint.signer
             else:
                 catalogued = read_catalogue(doc, url, _StaticIO(stac_io), f"source {safe_url}")
                 items = parse_items(doc, safe_url) if catalogued is None else catalogued
-            return [absolute(item, url, None) for item in items]
+            return [make_hrefs_absolute(item, url, None) for item in items]
     except OgiveError:
         raise
     except (APIError, requests.RequestException, ValueError, RecursionError) as error:
         raise SearchError(
             f"source {safe_url}",
             rule=f"must answer with STAC after at most {MAX_RETRIES} retries",
-            value=f"{type(error).__name__}: {without_secrets(str(error))}",
+            value=f"{type(error).__name__}: {strip_secrets(str(error))}",
             fix="check the address and the network; `stac.yaml` lists known endpoints",
         ) from (error if safe_url == url else None)  # the chained error would print the secrets in the URL
     finally:
@@ -101,7 +102,7 @@ def _search_api(client: Client, url: str, query: Query) -> list[pystac.Item]:
     if query.region is not None:
         is_complex = shapely.get_num_coordinates(query.region) > MAX_VERTICES
         conditions["intersects"] = mapping(
-            cut_at_antimeridian(joined(query.region).convex_hull) if is_complex else query.region
+            cut_at_antimeridian(join_at_antimeridian(query.region).convex_hull) if is_complex else query.region
         )
     if query.max_cloud is not None and query.sensor not in sensors.radars() and client.conforms_to("QUERY"):
         conditions["query"] = {"eo:cloud_cover": {"lte": query.max_cloud}}
@@ -116,7 +117,7 @@ def _search_api(client: Client, url: str, query: Query) -> list[pystac.Item]:
 
 def _fetch_pages(client: Client, conditions: Mapping[str, Any], url: str, query: Query) -> list[pystac.Item]:
     """Fetch the items of all pages, or of as many as the query needs."""
-    what = f"search in {without_secrets(url)}"
+    what = f"search in {strip_secrets(url)}"
     limit = limits.UNBOUNDED if query.region is None and query.interval == (None, None) else limits.FOUND
     progress = Progress(f"{what}: %d scenes in %d pages so far")
     features: list[dict[str, Any]] = []
@@ -156,11 +157,11 @@ def _list_collections(client: Client, url: str, query: Query) -> list[str]:
     if _find_endpoint(url) is None:
         for name in _iter_collection_ids(client):
             if name in names:
-                log.warning("source %s: its list of collections repeats endlessly", without_secrets(url))
+                log.warning("source %s: its list of collections repeats endlessly", strip_secrets(url))
                 break
             names.add(name)
-            limits.COLLECTIONS.check(len(names), f"source {without_secrets(url)}")
-    return _chosen(url, query, names)
+            limits.COLLECTIONS.check(len(names), f"source {strip_secrets(url)}")
+    return _select_collections(url, query, names)
 
 
 def _iter_collection_ids(client: Client) -> Iterator[str]:
@@ -173,7 +174,7 @@ def _iter_collection_ids(client: Client) -> Iterator[str]:
         yield from (str(collection["id"]) for collection in page["collections"])
 
 
-def _chosen(url: str, query: Query, names: Set[str]) -> list[str]:
+def _select_collections(url: str, query: Query, names: Set[str]) -> list[str]:
     """Select the collections to search, from `catalogs/stac.yaml` or, for another archive, from `names`."""
     endpoint = _find_endpoint(url)
     if endpoint:
@@ -189,7 +190,7 @@ def _chosen(url: str, query: Query, names: Set[str]) -> list[str]:
         collections += by_level[levels[0]] if levels else []
     if not collections:
         raise SearchError(
-            f"source {without_secrets(url)}",
+            f"source {strip_secrets(url)}",
             rule=f"must have a collection of {query.sensor or 'a known sensor'}",
             value=f"levels {sorted(by_level)}" if by_level else "no known collection",
             fix="choose another endpoint or sensor",

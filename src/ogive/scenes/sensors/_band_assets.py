@@ -48,7 +48,7 @@ def band_asset(item: pystac.Item, band: str | None = None) -> str:
     if band is None and (only := _assets.find_only_image(item)) and only != mask_asset(item):
         return only
     present = [name for name, keys in asset_keys.items() if any(key in item.assets for key in keys)]
-    present += [common or native for asset in item.assets.values() for common, native in _assets.names_of(asset)]
+    present += [common or native for asset in item.assets.values() for common, native in _assets.band_names(asset)]
     raise ItemError(
         f"item {item.id!r}",
         rule=f"has no band {band or sensor_of(item).default_bands[0]!r}",
@@ -76,10 +76,10 @@ def scale_offset(item: pystac.Item, asset: str) -> tuple[float, float]:
     ItemError
         No such asset.
     """
-    key, number = _assets.split(item, asset)
+    key, number = _assets.split_key(item, asset)
     sensor, declared = sensor_of(item), _assets.raster_fields(item.assets[key], number)
     is_band = number > 0 or any(asset in keys for keys in band_keys(item).values())
-    trusted = sensor.trust_raster_bands or _assets.BLANK in item.assets[key].extra_fields
+    trusted = sensor.trust_raster_bands or _assets.NODATA in item.assets[key].extra_fields
     if declared and (not is_band or (trusted and "watt" not in str(declared.get("unit", "")))):
         return float(declared["scale"]), float(declared.get("offset") or 0.0)
     if not is_band:

@@ -33,9 +33,9 @@ def scene_geobox(item: pystac.Item, asset: str) -> GeoBox:
     ItemError
         No such asset, a field is missing, or the item's fields describe bands of another pixel size.
     """
-    key, _ = _assets.split(item, asset)
+    key, _ = _assets.split_key(item, asset)
     grids = [file_geobox(item, part) for part in (key, *item.assets[key].extra_fields.get(_assets.PARTS, ()))]
-    grid = _assets.together(grids)
+    grid = _assets.union_grid(grids)
     if max(grid.shape) > LARGEST:
         raise ItemError(
             f"item {item.id!r}", rule=f"its files must span at most {LARGEST} pixels a side", value=tuple(grid.shape)
@@ -45,7 +45,7 @@ def scene_geobox(item: pystac.Item, asset: str) -> GeoBox:
 
 def file_geobox(item: pystac.Item, asset: str) -> GeoBox:
     """Build the pixel grid of the single file of an asset."""
-    asset, _ = _assets.split(item, asset)
+    asset, _ = _assets.split_key(item, asset)
     what, asset_fields, item_fields = (
         f"item {item.id!r}, asset {asset!r}",
         item.assets[asset].extra_fields,

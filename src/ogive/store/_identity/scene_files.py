@@ -15,11 +15,11 @@ import numpy as np
 import xarray as xr
 
 from ...core import provenance
-from ...core._inputs.urls import is_url, local_path, plain_href
+from ...core._inputs.urls import is_url, local_path, normalise_href
 from ...cube._io.read import Asset
-from ...cube._unreadable import innermost
+from ...cube._unreadable import unwrap_lazy
 from ...errors import OgiveError, listed
-from ...scenes._files.product_names import parsed
+from ...scenes._files.product_names import parse_xml
 from .._preflight.shared_files import find_scene_files
 
 log = logging.getLogger("ogive")
@@ -57,7 +57,7 @@ class SceneFiles:
     @classmethod
     def of_cube(cls, cube: xr.Dataset) -> "SceneFiles":
         """List the files of a cube from `open_cube`."""
-        scenes = innermost(cube["image"].variable).scenes
+        scenes = unwrap_lazy(cube["image"].variable).scenes
         return cls(asset for s in scenes for asset in (*(band.asset for band in s.bands), s.mask) if asset is not None)
 
     def record(self, earlier: Record | None = None) -> Record:
@@ -70,7 +70,7 @@ class SceneFiles:
         }
         return added | (earlier or {})
 
-    def replaced(self, record: Record) -> dict[str, list[str]]:
+    def find_replaced(self, record: Record) -> dict[str, list[str]]:
         """Find the files whose contents differ from a record, by scene."""
         names = {
             scene: changed_files(self.paths[scene].values(), record[scene]["files"])
@@ -78,9 +78,9 @@ class SceneFiles:
         }
         return {scene: files for scene, files in names.items() if files}
 
-    def moved(self, record: Record) -> str:
+    def describe_moved(self, record: Record) -> str:
         """Describe the first unchanged scene that has another shift than in a record; "" if there is none."""
-        for scene in sorted((self.used & record.keys()) - self.replaced(record).keys()):
+        for scene in sorted((self.used & record.keys()) - self.find_replaced(record).keys()):
             now, then = self.shifts[scene], record[scene]["shift"]
             if not np.allclose(now, then, rtol=0, atol=_SHIFT_TOLERANCE):
                 return f"{scene} is moved by {now[0]:g}, {now[1]:g}, in the store by {then[0]:g}, {then[1]:g}"
@@ -120,7 +120,7 @@ def changed_files(paths: Iterable[Path], recorded: dict[str, dict[str, Any]]) ->
 def local_paths(asset: Asset) -> Iterator[Path]:
     """List the files on this machine that an asset is read from, with world files and the parts of a mosaic."""
     for href in dict.fromkeys([asset.href, *(tile.href for tile in getattr(asset, "tiles", ()))]):
-        if is_url(plain_href(href)):
+        if is_url(normalise_href(href)):
             continue
         path = local_path(href)
         yield path
@@ -134,7 +134,7 @@ def local_paths(asset: Asset) -> Iterator[Path]:
 
 def _mosaic_parts(path: Path) -> list[Path]:
     try:
-        root = parsed(path.read_bytes(), f"file {path}")
+        root = parse_xml(path.read_bytes(), f"file {path}")
     except (OSError, OgiveError):  # reported when the scene is read
         return []
     return [path.parent / (source.text or "").strip() for source in root.iter("SourceFilename")]

@@ -16,9 +16,9 @@ import xarray as xr
 from ...core import options
 from ...core._inputs.urls import is_url
 from ...cube._io.environment import SHORT_TIMEOUT_S
-from ...cube._io.read import Asset, Reader, read, unpaid_error
+from ...cube._io.read import Asset, Reader, read, requester_pays_error
 from ...errors import ReadError, StoreError
-from ...scenes._remote.signing import Sign, unpaid
+from ...scenes._remote.signing import Sign, needs_payment_consent
 from .shared_files import find_scene_files
 
 _MAX_SCENES_TRIED = 8
@@ -43,8 +43,8 @@ def assert_paid(ds: xr.Dataset) -> None:
     ReadError
     """
     for _, scene, asset in find_scene_files(ds).values():
-        if unpaid(asset.href, scene.sign):
-            raise unpaid_error(asset)
+        if needs_payment_consent(asset.href, scene.sign):
+            raise requester_pays_error(asset)
 
 
 def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, Any]]]) -> None:
@@ -92,7 +92,7 @@ def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | Non
         reader, asset, sign = scene
         with options.using(**settings):
             try:
-                read(reader, asset, asset.geobox[:1, :1], "nearest", sign, whole=False)
+                read(reader, asset, asset.geobox[:1, :1], "nearest", sign, allow_download=False)
             except ReadError as error:
                 return error
         return None

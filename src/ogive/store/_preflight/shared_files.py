@@ -14,7 +14,7 @@ from typing import Any
 import xarray as xr
 from zarr.storage import LocalStore
 
-from ...cluster._dispatch import SHARED
+from ...cluster._dispatch import SHARED_FOLDER_FIX
 from ...core import options
 from ...core._inputs.urls import is_url
 from ...core._storage._ledger import PLAN, ROOT
@@ -23,7 +23,7 @@ from ...core._storage.objects import Folder, Storage
 from ...core.blocks import find_jobs
 from ...cube import Scene, SceneStack
 from ...cube._io.read import Asset
-from ...cube._unreadable import can_be_read, innermost, scene_files, was_absent
+from ...cube._unreadable import is_absent_error, is_readable, list_local_files, unwrap_lazy
 from ...cube._window_reader import variables_of
 from ...errors import ReadError, StoreError
 
@@ -48,7 +48,9 @@ class SharedStore(LocalStore):
         if data is None and not (self.root / ROOT).exists():
             alternative = "or compute here: dask.config.set(scheduler='threads')"
             raise StoreError(
-                str(self.root), rule="is not there, or this worker does not see it", fix=f"{SHARED}, {alternative}"
+                str(self.root),
+                rule="is not there, or this worker does not see it",
+                fix=f"{SHARED_FOLDER_FIX}, {alternative}",
             )
         return data
 
@@ -58,7 +60,7 @@ def sample_shared_files(ds: xr.Dataset, target: Storage) -> list[str]:
     return [file for file in dict.fromkeys([_sample_target_file(target), *_sample_input_files(ds)]) if file]
 
 
-def regained(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[str]:
+def find_blocks_to_redo(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[str]:
     """Find the blocks of a store that lack a scene which is readable again, and log their number.
 
     Parameters
@@ -75,7 +77,7 @@ def regained(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[s
             # By name: an archive may have moved since.
             (entry["scene"], PurePosixPath(entry["url"]).name)
             for entry in row.get("unreadable", ())
-            if was_absent(entry["error"], entry["url"])
+            if is_absent_error(entry["error"], entry["url"])
         }
         for row in rows
     }
@@ -89,7 +91,7 @@ def regained(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[s
 
 def find_scene_files(ds: xr.Dataset) -> dict[tuple[str, str], tuple[SceneStack, Scene, Asset]]:
     """Return all scene files that a dataset is read from, by scene and file name."""
-    stacks = [stack for value in _lazy_sources(ds) if isinstance(stack := innermost(value), SceneStack)]
+    stacks = [stack for value in _lazy_sources(ds) if isinstance(stack := unwrap_lazy(value), SceneStack)]
     return {
         (asset.scene, PurePosixPath(asset.url).name): (stack, scene, asset)
         for stack in stacks
@@ -104,7 +106,7 @@ def _is_readable(stack: SceneStack, scene: Scene, asset: Asset) -> bool:
         return Path(asset.href).exists()
     try:
         with options.using(attempts=1):
-            return can_be_read(stack, scene, asset, whole=False)
+            return is_readable(stack, scene, asset, allow_download=False)
     except ReadError:
         return False
 
@@ -114,14 +116,14 @@ def _sample_target_file(target: Storage) -> str:
     if isinstance(target, Snapshot):
         folder = _repository_folder(target.versions)
         return "" if folder is None else next(map(str, folder.iterdir()), "")
-    ledger = target.beside(".ledger")
+    ledger = target.sidecar(".ledger")
     return str(ledger.path / PLAN) if isinstance(ledger, Folder) else ""
 
 
 def _repository_folder(versions: Versions) -> Path | None:
     """Return the folder of a repository, if it has one; for an open one, only the `repr` of its storage gives it."""
-    if versions.place is not None:
-        return versions.place.path if isinstance(versions.place, Folder) else None
+    if versions.location is not None:
+        return versions.location.path if isinstance(versions.location, Folder) else None
     match = re.search(r"LocalFileSystem\w*\(path=(.+?)\)*$", repr(versions.repository.storage))
     return None if match is None else Path(match[1])
 
@@ -140,7 +142,7 @@ def _lazy_sources(ds: xr.Dataset) -> Iterator[Any]:
 def _sample_input_files(ds: xr.Dataset) -> Iterator[str]:
     folders: dict[Path, list[str]] = {}
     for value in _lazy_sources(ds):
-        for file in scene_files(value):
+        for file in list_local_files(value):
             folders.setdefault(Path(file).parent, []).append(file)
         if (root := _zarr_folder(value)) is not None:
             yield _first_existing(str(root / file) for file in (ROOT, ".zmetadata", ".zgroup"))
@@ -155,6 +157,6 @@ def _first_existing(files: Iterable[str]) -> str:
 
 def _zarr_folder(value: Any) -> Path | None:
     """Return the folder of the Zarr store behind a lazy array, if there is one."""
-    wrapped = innermost(value)
+    wrapped = unwrap_lazy(value)
     store = wrapped.get_array().store if hasattr(wrapped, "get_array") else None
     return store.root if isinstance(store, LocalStore) else None

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from ...core import grid as grids
 from ...core.blocks import BlockIndex, Execute, JobContext
 from ...cube import quality
-from ...cube._subset import with_only
+from ...cube._subset import restrict_scenes
 from ...cube._window_reader import Blocks, Window, Windows
 from ...kernels import NCC
 from .._matching import Prior
@@ -152,7 +152,9 @@ class RangeCheck:
         scenes = [int(scene) for scene in groups[pair - blocks.rows(batch).start][0, :2]]
         if self.source is not None:
             window, variables = (..., *map(slice, first.tolist(), last.tolist())), (self.source.image, self.source.mask)
-            parts = [[with_only(variable, scenes)[(scene, *window)] for variable in variables] for scene in scenes]
+            parts = [
+                [restrict_scenes(variable, scenes)[(scene, *window)] for variable in variables] for scene in scenes
+            ]
             read: Callable[[], list[Window]] = partial(_read_windows, parts)
         else:  # a cube in Dask chunks: the window that the block had
             tile = [int(k) for k in seeds[0] // (blocks.tile * blocks.step)]
