@@ -187,6 +187,17 @@ def test_an_edited_function_is_another_computation(moving: Callable[..., Any], e
     assert json.loads(before.attrs["provenance"])["kernel"] != json.loads(after.attrs["provenance"])["kernel"]
 
 
+def test_a_function_that_holds_a_lazy_array_is_known_by_its_values(moving: Callable[..., Any]) -> None:
+    cube, _ = moving()
+
+    def recorded(height: float) -> dict[str, str]:
+        function = own(SOURCE.replace("shift(2)", "shift(DEM.mean())"))
+        function.__globals__["DEM"] = da.from_array(np.full((4, 4), height), chunks=2, name=False)  # a random name
+        return json.loads(og.track(cube, og.make_pairs(cube), function).attrs["provenance"])["kernel"]
+
+    assert recorded(1.0) == recorded(1.0) != recorded(2.0)
+
+
 def test_comments_and_what_a_function_notes_for_itself_change_nothing(moving: Callable[..., Any]) -> None:
     cube, _ = moving()
     pairs, function = og.make_pairs(cube), own(SOURCE)

@@ -13,9 +13,9 @@ from ogive.clean.align import moved
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import COMPUTATION, Ledger, seal
 from ogive.core._tokenize import values
+from ogive.core._tokenize.graphs import code_of, make_tokenizer
 from ogive.errors import StoreError
-from ogive.store._identity import graph as _computation
-from ogive.store._identity import scene_files
+from ogive.store._identity import graph, scene_files
 from ogive.store._resume import read_record
 from support import programs
 from support.own_scenes import GRID, save, sentinel, texture
@@ -166,7 +166,7 @@ def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
 def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
-        patch.setattr(_computation, "Tokenizer", lambda version=1, rules=(): values.Tokenizer(version, rules))
+        patch.setattr(graph, "make_tokenizer", lambda version=1: make_tokenizer(version))
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
     books = Ledger(storage_of(path))
@@ -184,7 +184,7 @@ def test_arrays_of_a_users_function_count_by_their_bytes():
     def using(array):
         return lambda: array
 
-    one, two = (values.code_of(using(masked(*squares)["kept"].values)) for squares in (DIAGONAL, CROSSED))
+    one, two = (code_of(using(masked(*squares)["kept"].values)) for squares in (DIAGONAL, CROSSED))
     # The first entry is the one that earlier stores hold.
     assert [one[name] == two[name] for name in one] == [True, False]
 

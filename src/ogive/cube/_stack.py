@@ -44,6 +44,11 @@ class Scene:
     decoder: str
     sign: Sign | None
 
+    def __ogive_identity__(self) -> tuple[Any, ...]:
+        """Return the names of the scene's files, without their URLs: these may be signed, and change daily."""
+        bands = [(b.asset.scene, b.asset.url.rsplit("/", 1)[-1], b.scale, b.offset) for b in self.bands]
+        return bands, self.mask and self.mask.url.rsplit("/", 1)[-1], self.decoder
+
 
 class _Selection(NamedTuple):
     """The positions that a key selects along each axis of a stack, and the shape of the result."""
@@ -77,6 +82,10 @@ class SceneStack(BackendArray):
     def __getitem__(self, key: indexing.ExplicitIndexer) -> Any:
         """Read the pixels that xarray's indexer selects."""
         return indexing.explicit_indexing_adapter(key, self.shape, indexing.IndexingSupport.OUTER, self._read)
+
+    def __ogive_identity__(self) -> tuple[Any, ...]:
+        """Return what determines the pixels; all readers give the same."""
+        return self.scenes, self.kind, self.resampling, self.geobox
 
     def prefetch(self, key: Key) -> None:
         """Start background reads of the region around the pixels that a key selects."""

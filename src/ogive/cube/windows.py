@@ -23,7 +23,7 @@ from numpy.typing import DTypeLike, NDArray
 from .. import flags
 from ..core import provenance
 from ..core._datasets import standard_input
-from ..core._tokenize.values import code_of
+from ..core._tokenize.graphs import code_of
 from ..core._velocity.median_map import time_dimension
 from ..core.blocks import BlockCost, BlockJob, JobContext, pick
 from ..errors import ParameterError

@@ -9,7 +9,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from .. import flags
 from ..core._inputs.arguments import read_fields
-from ..core._tokenize.values import code_of
+from ..core._tokenize.graphs import code_of
 from ..cube.quality import finite
 from ..errors import ParameterError
 from ._memory import PREPARE, Footprint

@@ -22,11 +22,11 @@ from zarr.core.buffer import default_buffer_prototype
 from zarr.storage import MemoryStore
 
 from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, digest, digests
+from ..core._tokenize.graphs import STORE_PREFIX
 from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
 from ..formats._own_exports import LABELS
 from . import _schema
-from ._identity.graph import STORE_PREFIX
 
 GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""

@@ -23,7 +23,7 @@ from ..core._attrs import map_attributes
 from ..core._datasets import standard_input
 from ..core._dates import parse_duration
 from ..core._tokenize.bytecode import is_library
-from ..core._tokenize.values import code_of
+from ..core._tokenize.graphs import code_of
 from ..core._velocity.pair_error import modelled_error
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError

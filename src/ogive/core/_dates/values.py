@@ -44,7 +44,7 @@ def parse_spans(values: Any, what: str, error_class: type[OgiveError] = Paramete
     """
     flat = list(_flatten(values))
     typed = [_span_of_object(value) for value in flat]
-    texts = [_as_text(value) for value, span in zip(flat, typed, strict=True) if parse_span is None]
+    texts = [_as_text(value) for value, span in zip(flat, typed, strict=True) if span is None]
     parsed = read_together(texts, None, what, error_class)
     for text, span in zip(texts, parsed, strict=True):
         if span is None:

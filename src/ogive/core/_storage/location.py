@@ -18,7 +18,7 @@ def storage_of(path: Any) -> Storage:
 
     Examples
     --------
-    >>> storage_of("a/b.zarr").beside(".ledger").name.endswith("a/b.zarr.ledger")
+    >>> storage_of("a/b.zarr").sidecar(".ledger").name.endswith("a/b.zarr.ledger")
     True
     """
     if isinstance(path, Folder | Bucket):

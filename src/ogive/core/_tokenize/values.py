@@ -60,22 +60,6 @@ VERSION = 2
 """Version 1 hashed only the row and column sums of large arrays; it remains to compare with stores that used it."""
 
 
-def code_of(function: Any) -> dict[str, str]:
-    """Return the checksum of a user's function, keyed by the version of Python that compiled it.
-
-    Examples
-    --------
-    >>> one, two = (eval(f"lambda a: a + {k}", {"__name__": "mine"}) for k in (1, 2))
-    >>> code_of(one) == code_of(two)
-    False
-    """
-    name, tokenizer = f"python {sys.version_info[0]}.{sys.version_info[1]} code", Tokenizer(version=1)
-    checksums = {name: tokenizer(function).hex()[:16]}
-    if tokenizer.saw_large:
-        checksums[f"{name} and arrays"] = Tokenizer()(function).hex()[:16]
-    return checksums
-
-
 class Tokenizer:
     """Computes the tokens of the values in a Dask graph, and records what it meets on the way.
 
