@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.core._jit.simd import WIDTH, roomy
+from ogive.core._jit.simd import WIDTH, allocate_padded
 from ogive.kernels import NCC
 from ogive.kernels._correlation import block_sums, direct, peaks, reference
 from ogive.kernels._correlation import search as _search
@@ -191,7 +191,7 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
     sums, tile = _search.tile_of(
         _search.Points(one, two, geometry, kind, 16.0), slice(0, 1), slice(0, 1), (0, 0), radius
     )
-    surfaces = roomy(tile.size**2 * WIDTH)
+    surfaces = allocate_padded(tile.size**2 * WIDTH)
     block_sums.sum_down(sums, 0)
     assert direct.surfaces(sums, tile, 0, 0, surfaces)
     size = search.shape[0] - c + 1

@@ -12,7 +12,6 @@ import ogive as og
 from ogive.clean.align import moved
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import COMPUTATION, Ledger, seal
-from ogive.core._tokenize import values
 from ogive.core._tokenize.graphs import code_of, make_tokenizer
 from ogive.errors import StoreError
 from ogive.store._identity import graph, scene_files

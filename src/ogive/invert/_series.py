@@ -6,7 +6,6 @@ import numpy as np
 
 from .. import flags
 from ..core._velocity.speed import _speed_error as _speed_error  # pickled tasks of releases name it here
-from ..core._velocity.speed import speed as speed
 from ._observations import Variable
 
 

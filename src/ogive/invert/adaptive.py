@@ -26,6 +26,7 @@ from numpy.typing import NDArray
 from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
 from ..core._jit.simd import VECTOR
+from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
 from ._drift import DRIFT_VARIABLES, add_drift_error
 from ._guide import combine_seasons
@@ -49,7 +50,7 @@ from ._robust_fit.pixel import (
     workspace,
 )
 from ._robust_fit.season import JULIAN_YEAR, OMEGA, harmonic, season
-from ._series import COMMON, pixel_variable, speed, window_variable
+from ._series import COMMON, pixel_variable, window_variable
 from ._sparse import Limits, solve_sparse_cells
 from ._water import exclude_open_water
 from .screening import Screened, rules_of, screen_pixels

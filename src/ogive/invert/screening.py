@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._jit.cache import njit
+from ..core._statistics import MAD_TO_SIGMA
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
 from ._numerics.median import filled, median, median_of_copy
@@ -50,7 +51,7 @@ REFERENCE_DAYS = (16.0, 32.0, 64.0, 128.0)
 Landsat and their doubles, as in ITS_LIVE."""
 SEEN = 0.1
 """Minimum fraction of a long pair's days that short pairs must cover for the long pair to be tested."""
-MEDIAN_ERROR = 1.2533 * 1.4826
+MEDIAN_ERROR = 1.2533 * MAD_TO_SIGMA
 """Standard error of a median, in units of MAD / sqrt(n): sqrt(pi / 2) times sigma / MAD of a normal distribution."""
 
 # The rules of the ITS_LIVE composites, in their own constants.
@@ -58,7 +59,7 @@ _BASELINE_EDGES_DAYS = (0.0, 16.0, 32.0, 64.0, 128.0, 256.0, np.inf)
 _MIN_PAIRS_FOR_DIRECTION = 50
 _MIN_PAIRS_IN_REFERENCE = 49  # not 50: ITS_LIVE counts one too many in the reference bin
 _MIN_SPEED_M_YR = 50.0  # median speed up to which no baseline is too long
-_HALF_WIDTH_MADS = 0.67 * 1.4826
+_HALF_WIDTH_MADS = 0.67 * MAD_TO_SIGMA
 REFERENCE_GROUP = "S2A_S2B"
 """Satellite group with which ITS_LIVE compares the others."""
 _BIN_DAYS = 73.0

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
-from ..core._jit.simd import LEAN, WIDTH, in_vectors, load, roomy, single, some, store, where
+from ..core._jit.simd import LEAN, WIDTH, allocate_padded, load, pad_rows, single, some, store, where
 from ..errors import ParameterError
 from . import enhance
 from ._contract import Displacements, KernelBase
@@ -179,7 +179,9 @@ class OrientationCorrelation(KernelBase):
             products = [Product(0, 1, 1, every), Product(1, 1, 1, every), Product(0, 0, 0, counted)]
             sums = begin((first.planes, second.planes), g, products, (0, columns.start), (-g.search,) * 2, g.search)
             parts.append(np.empty((8, *counted.shape), np.float32))
-            _match(sums, in_vectors(counted), self.chip**2, least, g.search, roomy(sums.chips[0].size), parts[-1])
+            _match(
+                sums, pad_rows(counted), self.chip**2, least, g.search, allocate_padded(sums.chips[0].size), parts[-1]
+            )
         return np.concatenate(parts, axis=2)
 
 

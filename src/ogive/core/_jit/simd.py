@@ -1,10 +1,10 @@
-"""Vectors for compiled code: as many numbers as a register of the processor holds, with the arithmetic of single ones.
+"""SIMD vectors for numba: `Lanes` holds one register of numbers, and has the arithmetic of scalars.
 
 A plain loop is vectorised only after checks of all its pointers, gets a remainder that may round otherwise, and keeps
 nothing in registers from one row to the next. A loop over `Lanes` is the machine code that it looks like, and compiles
-sooner. `+ - * /`, `&` and comparisons work lane by lane; a single number stands for all lanes.
+sooner. `+ - * /`, `&` and comparisons work lane by lane; scalars are broadcast.
 
-`load` and `store` take any contiguous array as flat and check no bounds: make arrays with `roomy`.
+`load` and `store` take any contiguous array as flat and check no bounds: make arrays with `allocate_padded`.
 """
 
 # mypy: disable-error-code="no-untyped-call"
@@ -34,50 +34,49 @@ ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
 """Options of functions that make no array. They count no references, which costs more than a short loop, and their
 arithmetic is strict whoever calls them first: numba would hand on the caller's."""
-_LINE = 64
-"""Bytes of a line of the cache."""
-_ROOMY: WeakValueDictionary[int, NDArray[Any]] = WeakValueDictionary()
+_CACHE_LINE_BYTES = 64
+_PADDED: WeakValueDictionary[int, NDArray[Any]] = WeakValueDictionary()
 
 
-def roomy(
+def allocate_padded(
     shape: int | tuple[int, ...], dtype: DTypeLike = np.float32, behind: int = 0, blank: bool = True
 ) -> NDArray[Any]:
-    """Zeros that begin on a line of the cache; four vectors, and `behind` values more, may be read beyond the last.
+    """Allocate zeros aligned to a cache line, followed by readable padding of four vectors and `behind` values.
 
-    Unless it is to be `blank`, only these are zeros.
+    With `blank=False`, only the padding is set to zero.
 
     Examples
     --------
-    >>> roomy((3, 5)).shape, roomy(7, float).ctypes.data % 64
+    >>> allocate_padded((3, 5)).shape, allocate_padded(7, float).ctypes.data % 64
     ((3, 5), 0)
     """
     count = math.prod(shape) if isinstance(shape, tuple) else shape
-    memory = (np.zeros if blank else np.empty)(count + behind + 4 * WIDTH + _LINE, dtype)
-    skip = -memory.ctypes.data % _LINE // memory.itemsize
+    memory = (np.zeros if blank else np.empty)(count + behind + 4 * WIDTH + _CACHE_LINE_BYTES, dtype)
+    skip = -memory.ctypes.data % _CACHE_LINE_BYTES // memory.itemsize
     memory[skip + count :] = 0
     out = memory[skip : skip + count].reshape(shape)
-    _ROOMY[id(out)] = out
+    _PADDED[id(out)] = out
     return out
 
 
-def with_room(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
-    """An array like those of `roomy`: itself if it is one, else a copy."""
-    if values.dtype == dtype and _ROOMY.get(id(values)) is values:
+def as_padded(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
+    """Return the array itself if `allocate_padded` made it, else a padded copy."""
+    if values.dtype == dtype and _PADDED.get(id(values)) is values:
         return values
-    out = roomy(values.shape, dtype, blank=False)
+    out = allocate_padded(values.shape, dtype, blank=False)
     out[:] = values
     return out
 
 
-def in_vectors(values: NDArray[Any], fill: float = 0.0) -> NDArray[np.float32]:
-    """A copy whose rows are filled up to whole vectors."""
+def pad_rows(values: NDArray[Any], fill: float = 0.0) -> NDArray[np.float32]:
+    """Return a copy whose rows are padded to whole vectors."""
     out = np.full((*values.shape[:-1], filled(values.shape[-1])), fill, np.float32)
     out[..., : values.shape[-1]] = values
     return out
 
 
 def filled(count: int) -> int:
-    """So many values, and those that fill their last vector."""
+    """Round a count up to whole vectors."""
     return -(-count // WIDTH) * WIDTH
 
 
@@ -122,7 +121,7 @@ class _Call:
         return self.builder.shuffle_vector(vector, vector, ir.VectorType(_INT, len(lanes))(list(lanes)))
 
     def address(self, count: int = WIDTH) -> Any:
-        """Of the vector in the first argument that begins where the second says."""
+        """Return the address of a vector: the first argument is the array, the second the position."""
         data = self.context.data_model_manager[self.kinds[0]].get(self.builder, self.values[0], "data")
         at = self.context.cast(self.builder, self.values[1], self.kinds[1], types.intp)
         vector = ir.VectorType(self.context.get_data_type(self.kinds[0].dtype), count)
@@ -142,20 +141,20 @@ class _Call:
 
 
 def _widest(*kinds: Any) -> Lanes | None:
-    """What a result of these is; None, so that numba looks elsewhere, where none has lanes of numbers."""
+    """Return the result type of these operands; None, so that numba looks elsewhere, if none is a vector."""
     lanes = [kind for kind in kinds if isinstance(kind, Lanes) and kind != _TRUTH]
     return max(lanes, key=lambda kind: kind.dtype.bitwidth, default=None)
 
 
 def _define(name: Any, result: Callable[..., Any], code: Callable[[_Call], Any], *forms: tuple[Any, ...]) -> None:
-    """Teach numba an operation: the type of its result, and its code for these forms of arguments."""
+    """Register an operation with numba: its result type, and its code for these argument types."""
     type_callable(name)(lambda _: result)
     for form in forms:
         lower_builtin(name, *form)(lambda *arguments: code(_Call(*arguments)))
 
 
 def _operation(result: Callable[..., Any]) -> Callable[[Callable[[_Call], Any]], Any]:
-    """Make a function that writes machine code one that compiled code calls, with the arguments of `result`."""
+    """Turn a code generator into an intrinsic that takes the arguments of `result`."""
 
     def define(code: Callable[[_Call], Any]) -> Any:
         _define(code, result, code, (types.VarArg(types.Any),))

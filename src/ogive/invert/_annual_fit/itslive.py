@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
 from ...core._jit.simd import ONE
+from ...core._statistics import MAD_TO_SIGMA
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
 from .._numerics.median import median
 from .._numerics.structs import GAP, SCREENED, TOO_FEW, Annual, Years
@@ -21,7 +22,6 @@ from ..screening import MISSING
 
 Float = NDArray[np.float64]
 
-MAD_TO_SIGMA = 1.4826
 FASTEST, LARGEST = 20_000.0, 10_000.0
 """Speeds and amplitudes above are no ice [meter/year]."""
 NEIGHBOURS = 15

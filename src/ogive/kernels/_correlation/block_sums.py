@@ -21,6 +21,7 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import (
     LEAN,
     WIDTH,
+    allocate_padded,
     filled,
     fused,
     lane,
@@ -28,7 +29,6 @@ from ...core._jit.simd import (
     load,
     numbers,
     permuted,
-    roomy,
     single,
     some,
     store,
@@ -119,7 +119,7 @@ def begin(
 ) -> Sums:
     """No sums yet, of the points from a cell on; `corner` is the first displacement (y, x) [px]."""
     (ny, nx), block = products[0].points.shape, int(np.diff(geometry.cuts).max())
-    room = partial(roomy, dtype=np.float64 if precise else np.float32)
+    room = partial(allocate_padded, dtype=np.float64 if precise else np.float32)
     ring, down = shapes(geometry, radius, nx, len(products))
     needs, points = np.zeros((len(products), ny, ring[1] * WIDTH), np.bool_), np.stack([p.points for p in products])
     for beyond in range((geometry.chips[-1] - 1) // geometry.step + 1):
@@ -142,7 +142,7 @@ def begin(
         room(ring, blank=False),
         room(down),
         Queue(room(small), room(large), np.zeros(WIDTH, np.int64), room(large)),
-        roomy(ring[3], np.int64),
+        allocate_padded(ring[3], np.int64),
         room((len(products), *ring[4:])),
     )
 

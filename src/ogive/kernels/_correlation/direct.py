@@ -11,7 +11,20 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, absolute, fused, larger, load, roomy, root, single, some, store, where
+from ...core._jit.simd import (
+    LEAN,
+    WIDTH,
+    absolute,
+    allocate_padded,
+    fused,
+    larger,
+    load,
+    root,
+    single,
+    some,
+    store,
+    where,
+)
 from .block_sums import Sums, sum_across, sum_down
 from .peaks import NOTHING, SOMETHING, peaks
 
@@ -109,7 +122,7 @@ def match_stack(pairs: Sequence[tuple[Sums, Tile]], out: NDArray[np.float32]) ->
     """Search the mean surface of several pairs with the same points; `out` as in `match`."""
     tile = pairs[0][1]
     ny, nx = tile.kind.shape
-    c, summed, count = (roomy(points * tile.size**2) for points in (WIDTH, nx, nx))
+    c, summed, count = (allocate_padded(points * tile.size**2) for points in (WIDTH, nx, nx))
     for row in range(ny):
         summed[:], count[:] = 0, 0
         for pair in pairs:

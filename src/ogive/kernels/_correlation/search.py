@@ -13,7 +13,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import WIDTH, filled, in_vectors, roomy
+from ...core._jit.simd import WIDTH, allocate_padded, filled, pad_rows
 from . import direct
 from .block_sums import Product, Sums, begin
 from .dense import search_dense
@@ -82,9 +82,9 @@ def tile_of(
     (j, v), (i, u) = (np.divmod(g.search + start + o, g.step) for start, o in zip(corner, (oy, ox), strict=True))
     places = np.ravel_multi_index((v, u, rows.start + j, columns.start + i), table_2.shape[1:])
     return sums, Tile(
-        in_vectors(kind, EMPTY),
+        pad_rows(kind, EMPTY),
         points.least,
-        in_vectors(table_1[:, rows, columns]),
+        pad_rows(table_1[:, rows, columns]),
         table_2,
         places.ravel(),
         corner,
@@ -97,7 +97,7 @@ def tile_of(
 def _searched(sums: Sums, tile: Tile, columns: slice) -> NDArray[np.float32]:
     """The peaks of a tile."""
     out = np.full((8, len(tile.kind), columns.stop - columns.start), np.nan, np.float32)
-    direct.match(sums, tile, roomy(tile.size**2 * WIDTH), out)
+    direct.match(sums, tile, allocate_padded(tile.size**2 * WIDTH), out)
     return out
 
 
@@ -178,7 +178,7 @@ def search_centred(
     for rows, columns, group in _groups(prior, wanted, limit):
         priors = prior[:, rows, columns]
         sums, tile = tile_of(points, rows, columns, *_window(priors[:, group], limit, most), precise, group)
-        centres = in_vectors(priors - np.array(tile.corner)[:, None, None])
+        centres = pad_rows(priors - np.array(tile.corner)[:, None, None])
         peaks = _searched(sums._replace(any_window=any_window), tile._replace(centres=centres, limit=limit), columns)
         np.copyto(out[:, rows, columns], peaks, where=group)
         del sums  # before those of the next group are made

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, double, filled, fused, load, roomy, root, single, store, where
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, double, filled, fused, load, root, single, store, where
 from ..subpixel import JIT
 
 FAINT = 0.25
@@ -25,7 +25,7 @@ def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArra
     >>> [part.tolist() for part in zeroed(np.array([[1, np.nan, 3, -np.inf]], "f4"), np.arange(4)[None] != 2)]
     [[[1.0, 0.0, 0.0, 0.0]], [[True, False, False, False]]]
     """
-    out, usable = roomy(image.shape, blank=False), np.empty(image.shape, np.bool_)
+    out, usable = allocate_padded(image.shape, blank=False), np.empty(image.shape, np.bool_)
     usable[:] = valid
     _zero(np.require(image, np.float32, ["C", "W"]).ravel(), usable.ravel(), out.ravel())
     return out, usable
@@ -47,7 +47,7 @@ def phases(planes: NDArray[np.float32], valid: NDArray[np.bool_], step: int) -> 
     >>> phases(np.arange(5, dtype="f4")[None, None], np.arange(5)[None] != 2, 2)[0, 0].tolist()
     [[0.0, nan, 4.0], [1.0, 3.0, 0.0]]
     """
-    out = roomy((*planes.shape[:2], step, planes.shape[2] // step + 1), blank=False)
+    out = allocate_padded((*planes.shape[:2], step, planes.shape[2] // step + 1), blank=False)
     for plane, phased in zip(planes, out, strict=True):
         _phases(plane, valid, np.zeros(phased[0].size, np.float32), phased)
     return out
@@ -88,7 +88,7 @@ class Table:
 
     def __init__(self, phased: NDArray[np.float32], chip: int, first: int, places: int, cells: tuple[int, int]) -> None:
         self._phased, self._chip, self._first = phased, chip, first
-        self._values = roomy((2, places, places, *cells), blank=False)
+        self._values = allocate_padded((2, places, places, *cells), blank=False)
         self._made = np.zeros((cells[0], cells[1] // WIDTH), np.bool_)
 
     def of(self, wanted: NDArray[np.bool_], beyond: int) -> NDArray[np.float32]:
@@ -109,8 +109,18 @@ class Table:
             phased, chip, first, line = self._phased, self._chip, self._first, self._phased[0].size
             runs = np.stack([j[::2], WIDTH * edges[::2], WIDTH * edges[1::2]], 1)
             rows, columns = line * np.arange(chip + places), columns_of(phased, first, chip + places)
-            down = roomy((2, places, filled(line) + WIDTH), np.float64, behind=first + chip + width)
-            _tables(phased, chip, first, runs, rows, columns, down, roomy((2, places, WIDTH), np.float64), self._values)
+            down = allocate_padded((2, places, filled(line) + WIDTH), np.float64, behind=first + chip + width)
+            _tables(
+                phased,
+                chip,
+                first,
+                runs,
+                rows,
+                columns,
+                down,
+                allocate_padded((2, places, WIDTH), np.float64),
+                self._values,
+            )
             self._made |= missing
         return self._values
 
@@ -188,7 +198,7 @@ def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) ->
 
 def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
     """The pixels without a masked one in the square of that reach around them; beyond the image nothing is masked."""
-    out, line = roomy(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
+    out, line = allocate_padded(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
     _erode(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
     return out
 

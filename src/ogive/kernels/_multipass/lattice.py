@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ... import flags
-from ...core._jit.simd import roomy
+from ...core._jit.simd import allocate_padded
 from .._contract import Displacements
 from .._correlation.geometry import Geometry, Pass, Scene, bounding_box
 from .._correlation.quality import Rules
@@ -160,7 +160,7 @@ def cut(plane: NDArray[Any], first: Sequence[int], shape: tuple[int, ...]) -> ND
         (min(max(k, 0), n), min(max(k + size, 0), n)) for k, size, n in zip(first, shape, plane.shape, strict=True)
     ]
     inside = plane[tuple(slice(*span) for span in spans)]
-    out = roomy(shape, plane.dtype, blank=inside.shape != shape)
+    out = allocate_padded(shape, plane.dtype, blank=inside.shape != shape)
     if inside.size:
         out[tuple(slice(low - k, high - k) for k, (low, high) in zip(first, spans, strict=True))] = inside
     return out

@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, double, filled, fused, in_vectors, load, some, store, where
+from ...core._jit.simd import LEAN, WIDTH, double, filled, fused, load, pad_rows, some, store, where
 
 HALF = 2
 """Neighbours on each side: 5 x 5."""
@@ -59,7 +59,7 @@ def surfaces(cells: Cells, wanted: NDArray[np.bool_]) -> NDArray[np.float64]:
         ddx/dx, ddx/dy, ddy/dx, ddy/dy [px/px]; NaN where too few neighbours say it. Then ddx/dxx, dxy, dyy, ddy/dxx,
         dxy, dyy [1/px]; NaN where one of the 25 neighbours is missing.
     """
-    asked = in_vectors(wanted)
+    asked = pad_rows(wanted)
     out = np.full((10, *asked.shape), np.nan)
     _surfaces(cells, asked, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
     return out

@@ -19,13 +19,13 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import (
     LEAN,
     WIDTH,
+    allocate_padded,
     filled,
     floor,
     fused,
     lane,
     larger,
     load,
-    roomy,
     single,
     smaller,
     store,
@@ -94,7 +94,7 @@ MIN_PIXELS, MIN_SHARE = 32, 0.25
 
 def planes(width: int) -> NDArray[np.float32]:
     """`work` for chips of that width: (planes, rows, pitch). Rows of zeros below let pixels apart be multiplied."""
-    work, half = roomy((GXX + 1, width + 3, filled(width))), (width - 1) / 2
+    work, half = allocate_padded((GXX + 1, width + 3, filled(width))), (width - 1) / 2
     work[[W, WHOLE], :width, :width] = 1
     work[Y, :width] = np.arange(width)[:, None] - half
     work[X, :width] = np.minimum(np.arange(work.shape[2]) - half, half)

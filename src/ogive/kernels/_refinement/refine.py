@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import WIDTH, roomy
+from ...core._jit.simd import WIDTH, allocate_padded
 from . import gradient, icgn
 from .affine import SMALLEST, icgn_affine
 from .icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
@@ -169,7 +169,9 @@ def refine(
 def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
     """What is read of a pair, and the integral images of what is masked, empty where nothing is."""
     # Where nothing is masked, nobody looks at the masks.
-    every = roomy(first.image.shape if (first.usable is None) != (second.usable is None) else (0, 0), np.bool_)
+    every = allocate_padded(
+        first.image.shape if (first.usable is None) != (second.usable is None) else (0, 0), np.bool_
+    )
     every[:] = True
     valid1, valid2 = (every if scene.usable is None else scene.usable for scene in (first, second))
     counts = tuple(np.zeros((0, 0), np.int32) if scene.invalid is None else scene.invalid for scene in (first, second))
@@ -177,7 +179,7 @@ def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32
 
 
 def _room(width: int, line: int) -> Room:
-    columns, spare = roomy((len(LAGS), 3, line + 2 * WIDTH)), roomy((len(SIDEWAYS), WIDTH))
+    columns, spare = allocate_padded((len(LAGS), 3, line + 2 * WIDTH)), allocate_padded((len(SIDEWAYS), WIDTH))
     return Room(icgn.planes(width), columns, spare, np.zeros((len(LAGS), 4)), np.zeros((7, 6)))
 
 

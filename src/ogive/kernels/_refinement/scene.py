@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, load, roomy, store, with_room
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, as_padded, load, store
 from .._correlation.tables import eroded, integral
 
 STENCIL = 3
@@ -44,7 +44,7 @@ class Scene:
         """Valid pixels whose gradient and spline support is valid."""
         if self.valid is None or self.valid.all():
             return None
-        return with_room(eroded(self.valid, STENCIL), np.bool_)
+        return as_padded(eroded(self.valid, STENCIL), np.bool_)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:
@@ -56,7 +56,7 @@ class Scene:
 
 def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
     """A scene window for `refine`: filtered image, 0 where masked, and its mask."""
-    return Scene(with_room(image, np.float32), valid)
+    return Scene(as_padded(image, np.float32), valid)
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
@@ -68,7 +68,7 @@ def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[
     >>> float(gy[4, 4]), float(gx[4, 4]), float(gx[4, 1])
     (2.0, 1.0, 0.0)
     """
-    gy, gx = (roomy(image.shape, blank=min(image.shape) <= 2 * STENCIL) for _ in range(2))
+    gy, gx = (allocate_padded(image.shape, blank=min(image.shape) <= 2 * STENCIL) for _ in range(2))
     if min(image.shape) > 2 * STENCIL:
         _derivative(image.ravel(), image.shape[1], gy.ravel())
         _derivative(image.ravel(), 1, gx.ravel())
@@ -92,10 +92,10 @@ def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
     """
     height, width = image.shape
     if width < WIDTH:  # too narrow for a vector, and for any chip
-        return roomy(image.shape)
+        return allocate_padded(image.shape)
     rows, columns = (np.pad(np.arange(n), TAPS, mode="reflect") for n in (height, width))
-    out = roomy(image.shape, blank=False)
-    _prefilter(np.ascontiguousarray(image), rows * width, columns, roomy(columns.size), out)
+    out = allocate_padded(image.shape, blank=False)
+    _prefilter(np.ascontiguousarray(image), rows * width, columns, allocate_padded(columns.size), out)
     return out
 
 
