@@ -1,6 +1,6 @@
 """CUDA kernels on the CPU: the source of the GPU backend, compiled as C++ and run thread by thread.
 
-`cuda_shim.h` says what a kernel needs of CUDA in terms of C++. A `Cpu` takes the place of a GPU in `_ncc_cupy.match`,
+`cuda_shim.h` says what a kernel needs of CUDA in terms of C++. A `Cpu` takes the place of a GPU in `_gpu.ncc.match`,
 so the kernels *and* the code that launches them are tested without a device. It finds what a device would not report:
 memory that is read before it is written (NaN), writes beside an array, arguments of another type than the kernel's,
 barriers that only some threads reach, and, by running the threads backwards, barriers that are missing.
@@ -46,7 +46,7 @@ FLAGS = (
 
 @dataclass(frozen=True)
 class Cpu:
-    """A device of `_ncc_cupy` that is the CPU.
+    """A device of `_gpu.ncc` that is the CPU.
 
     Parameters
     ----------

@@ -235,7 +235,7 @@ class HornSchunck(KernelBase):
     # --- the field ---
 
     def field(self, first: Prepared, second: Prepared) -> Planes:
-        """Displacements of all pixels of the windows (2, h + 2, w + 2), `_flow_field.RIM` px more on each side."""
+        """Displacements of all pixels of the windows (2, h + 2, w + 2), with a border of `_dense_flow.field.RIM` px."""
         flow = self._first_guess(first, second)
         for k in range(self.levels - 1, -1, -1):
             if k < self.levels - 1:

@@ -1,9 +1,9 @@
 """Learned dense flow: what Horn and Schunck found, and what a small network says is still missing.
 
 The network never sees an image. It is shown how well both images agree at the present field and up to two pixels
-beside it, in cells of 4 x 4 px (`_flow_volume`), and answers what the field lacks and how far off it may still be. This
-is done twice with the same weights. By construction it knows no direction, no place and no speed. `ogive train` trains
-it on synthetic glaciers (docs/flow.md).
+beside it, in cells of 4 x 4 px (`_networks.cost_volume`), and answers what the field lacks and how far off it may still
+be. This is done twice with the same weights. By construction it knows no direction, no place and no speed.
+`ogive train` trains it on synthetic glaciers (docs/flow.md).
 """
 
 import math

@@ -5,7 +5,8 @@ compared by r(d) = Re sum z_1 conj(z_2) / n: 1 for equal directions, 0 for unrel
 is no mean and no variance: gain, offset and haze drop out, and bright edges weigh no more than faint ones.
 
 The real part is two plain products, so the sums are those of NCC: displacement-major, block sums in a ring
-(`_block_sums`), the same bits for any tiling. Counts of pixels are exact, so it does not matter which rows need them.
+(`_correlation.block_sums`), the same bits for any tiling. Counts of pixels are exact, so it does not matter which rows
+need them.
 """
 
 from dataclasses import dataclass

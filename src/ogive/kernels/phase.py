@@ -39,7 +39,7 @@ _LEAST_WEIGHT = 0.25
 """Least share of the taper's weight that masks must leave."""
 _CHIP: dict[str, Any] = {**JIT, "fastmath": {"reassoc", "contract", "nsz", "arcp"}, "forceinline": True}
 """For loops inside one window: always of the same length, so that re-association changes nothing from tile to tile.
-Always inlined, see `_icgn.CHIP`."""
+Always inlined, see `_refinement.icgn.CHIP`."""
 
 
 @dataclass(frozen=True)

@@ -2,8 +2,8 @@
 
 For comparison with Tlhomole et al. (2023), who match glaciers with it. Image features are learned, the flow starts from
 no motion, and a recurrent unit moves it to where the correlations lead (Teed & Deng, 2020). The paper's tiles are not
-needed: no layer knows a figure of a tile, and correlations are computed when they are looked up (`_raft_lookup`). So
-the reach of a vector is finite, and `halo()` covers it.
+needed: no layer knows a figure of a tile, and correlations are computed when they are looked up
+(`_networks.raft_lookup`). So the reach of a vector is finite, and `halo()` covers it.
 """
 
 from dataclasses import dataclass

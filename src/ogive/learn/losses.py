@@ -28,7 +28,7 @@ _SHIFTS = [(v, u) for v in range(REACH + 1) for u in range(-REACH, REACH + 1) if
 
 
 def spread(cells: Tensor) -> Tensor:
-    """Values at all pixels between cells (n, c, h, w), as `_flow_field.spread` has them.
+    """Values at all pixels between cells (n, c, h, w), as `_dense_flow.field.spread` has them.
 
     Examples
     --------

@@ -31,7 +31,7 @@ SOFT = 0.1
 NOISE = 0.1
 """Share of samples that are noise, moved as a whole."""
 IMAGE = Kind.of(vector(), scalars(1))
-"""Features of an image (`_flow_features`), and where they are known."""
+"""Features of an image (`_dense_flow.features`), and where they are known."""
 
 
 around = partial(nets.beside, middle=True)

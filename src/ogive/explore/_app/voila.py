@@ -56,7 +56,7 @@ class _Provisioner(LocalProvisioner):
 
 
 class KernelManager(ServerKernelManager):
-    """Starts kernels through `_kernel`, in the Python that runs ogive, whatever kernels the user has installed."""
+    """Starts kernels through `kernel`, in the Python that runs ogive, whatever kernels the user has installed."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -93,7 +93,7 @@ def _set_xsrf_cookie(handler: Any, **_: Any) -> None:
 
 
 def serve(arguments: Sequence[str], next_kernel: Callable[[], "subprocess.Popen[bytes]"]) -> None:
-    """Run Voila with these arguments; `next_kernel` gives each page a process from `_kernel.start`."""
+    """Run Voila with these arguments; `next_kernel` gives each page a process from `kernel.start`."""
     kernels = {
         "kernel_manager_class": f"{__name__}.KernelManager",
         "cull_idle_timeout": _ABANDONED,

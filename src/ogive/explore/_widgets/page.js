@@ -1,4 +1,4 @@
-// The browser's half of _page.py. It runs once in a page, however many explorers that shows.
+// The browser's half of page.py. It runs once in a page, however many explorers that shows.
 // It runs as an inline handler, where a bare URL would mean document.URL.
 if (!window.ogivePage) {
   window.ogivePage = true;

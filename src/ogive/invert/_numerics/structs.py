@@ -119,7 +119,7 @@ class Cell(NamedTuple):
     best: Float
     n: int
     width: int
-    """Half-bandwidth + 1, and the length of a padded row (`_banded`)."""
+    """Half-bandwidth + 1, and the length of a padded row (`banded`)."""
     stride: int
     use: NDArray[np.int32]
     """Positions of the pairs in `Network.order`."""

@@ -27,7 +27,7 @@ MIN_PAIRS = 2
 """Default of the fewest pairs of a series: where one of many was matched it may be a chance, and nothing shows it."""
 ENOUGH = 10
 """Different pairs of a pixel from which on its residuals tell the size of the errors and the smoothness; with fewer
-`_few.py` answers."""
+`_sparse.py` answers."""
 
 
 def by_time(o: Observations) -> tuple[Float, Network]:

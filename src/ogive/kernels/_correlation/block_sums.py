@@ -55,7 +55,7 @@ class Factor(NamedTuple):
     """What a tile of points reads of one image."""
 
     pixels: NDArray[np.float32]
-    """(planes, h, step, columns), from `_tables.phases`."""
+    """(planes, h, step, columns), from `tables.phases`."""
     columns: NDArray[np.int64]
     """Where in it the pixels of the first row lie that the first point reads."""
     square: NDArray[np.float32]

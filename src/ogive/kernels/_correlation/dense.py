@@ -3,7 +3,7 @@
 With a step of one pixel, neighbouring chips share all but a row or a column and blocks are single pixels. So there are
 none: for one displacement the two images are multiplied, and the products summed down the columns and then along the
 rows. A sum over 2 k or 2 k + 1 pixels is two sums over k and perhaps a pixel: a chip 31 px wide takes four steps each
-way, which never leave the registers (`_simd`). No order depends on where a tile starts, so any tiling gives the same
+way, which never leave the registers (`simd`). No order depends on where a tile starts, so any tiling gives the same
 bits.
 """
 

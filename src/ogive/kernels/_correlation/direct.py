@@ -1,6 +1,6 @@
-"""NCC on the CPU: from the sums of a row of points (`_block_sums`) to its correlation surfaces and their peaks.
+"""NCC on the CPU: from the sums of a row of points (`block_sums`) to its correlation surfaces and their peaks.
 
-Where all pixels are valid one sum is enough, as means and variances stand in the tables of the scenes (`_tables`).
+Where all pixels are valid one sum is enough, as means and variances stand in the tables of the scenes (`tables`).
 Chips that see a masked pixel need six (Padfield, 2012). Which formula a point gets depends on its own window alone.
 """
 

@@ -2,7 +2,7 @@
 
 Where chips hardly overlap there is nothing to share, and the transform takes fewer operations than the products of all
 displacements. Chip and window are taken less their means, so float32 is enough. Means and deviations are those of
-`_tables.Table`, made of the point's own window: tables of the whole scene would mostly be of places that no point
+`tables.Table`, made of the point's own window: tables of the whole scene would mostly be of places that no point
 looks at. Points go in batches of one size, padded with zeros, so that the transform takes the same steps for each.
 """
 
@@ -22,7 +22,7 @@ _BATCH = 32
 
 
 def search_fft(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
-    """Search the CLEAN points; (8, ny, nx) as in `_search`, NaN elsewhere."""
+    """Search the CLEAN points; (8, ny, nx) as in `search`, NaN elsewhere."""
     (chip,), points = g.chips, np.nonzero(kind == CLEAN)
     out = np.full((8, *kind.shape), np.nan, np.float32)
     for k in range(0, points[0].size, _BATCH):

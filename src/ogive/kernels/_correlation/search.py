@@ -1,7 +1,7 @@
 """The whole-pixel search on the CPU: one window for all points, a window round a prior of each point, or a stack.
 
 Every function searches with one chip size and returns (8, ny, nx) float32: dy, dx, corr, second peak, mean |r|, rim,
-refined, share searched (`_peaks.peaks`), with the quadric's sub-pixel peak.
+refined, share searched (`peaks.peaks`), with the quadric's sub-pixel peak.
 """
 
 import itertools

@@ -175,7 +175,7 @@ def _row_correlations(
 
     A chip's last column is `lead(chip)` columns after `at` and its point. `one` and `two` hold the means of images 1
     and 2 at the points, and a gap further on the inverses: c = (ab - a b) * (inverse a * inverse b), as in
-    `_ncc_numba.surfaces`. The length of the tuple `chip` is the chip's width, a constant for the compiler.
+    `direct.surfaces`. The length of the tuple `chip` is the chip's width, a constant for the compiler.
     """
     width = len(chip)
     signature = types.void(sums, at, chip, one, at_one, gap_one, two, at_two, gap_two, out, at_out, vectors)

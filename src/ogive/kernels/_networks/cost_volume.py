@@ -25,7 +25,7 @@ BOXES = (1, 3)
 AROUND = 3
 """Of the field itself the network sees what differs from the mean of so many cells on each side."""
 EVIDENCE = 8
-"""Channels that are those of `_flow_judge.evidence`."""
+"""Channels that are those of `_dense_flow.quality.evidence`."""
 SHARE = EVIDENCE + (2 * SHIFTS + 1) ** 2 - 1
 """The channel that says how many pixels of a cell are usable; before it come the shifts."""
 CHANNELS = SHARE + 1 + 2 * len(BOXES) + 2
@@ -38,8 +38,9 @@ def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fal
     """The channels (CHANNELS, h / 4, w / 4) of two levels (h, w) at a field (2, h + 2, w + 2).
 
     In this order: correlations and squares ab, aa, bb, weighted squares of slopes yy, yx, xx, weighted slopes times
-    residual y, x, all as in `_flow_judge.evidence`; correlations beside the field, row by row, without the middle one;
-    share of usable pixels; steps of Gauss and Newton (y, x) over each of `BOXES`; the field less its mean (y, x).
+    residual y, x, all as in `_dense_flow.quality.evidence`; correlations beside the field, row by row, without the
+    middle one; share of usable pixels; steps of Gauss and Newton (y, x) over each of `BOXES`; the field less its mean
+    (y, x).
     """
     planes = evidence(one.planes, one.rise, one.known, two.planes, two.seen, flow, limit, fall, 0)
     moved = _warped(two.planes, two.seen, flow, limit)

@@ -83,7 +83,7 @@ def hidden(n: int) -> Kind:
 
 
 VOLUME = Kind.of(scalars(3), tensor(), vector(), beside(SHIFTS), scalars(1), *(vector() for _ in BOXES), vector())
-"""What `_flow_volume.volume` gives."""
+"""What `cost_volume.volume` gives."""
 ANSWER = Kind.of(vector(), swapped())
 """What the network answers: what the field lacks (y, x) [px], and the logarithm of its error (y, x)."""
 

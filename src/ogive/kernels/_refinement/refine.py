@@ -1,11 +1,11 @@
 """Refinement of a grid of displacements on the images: sub-pixel position, strain, and an error for every vector.
 
-1. Each chip is registered by itself (`_icgn`), from its correlation peak.
-2. Its neighbours say how it is deformed (`_strain`). A deformed chip answers with the texture-weighted mean of its
+1. Each chip is registered by itself (`icgn`), from its correlation peak.
+2. Its neighbours say how it is deformed (`gradient`). A deformed chip answers with the texture-weighted mean of its
    displacements. How far that is from its centre's is known to first order, and where more matters the chip is
    registered again, sheared. On alpine texture this takes two thirds of the error of a 32 px chip, five sixths of a
    64 px chip's.
-3. What the chip leaves unexplained gives its error (`_sigma`).
+3. What the chip leaves unexplained gives its error (`sigma`).
 
 A cell's answer depends on the pixels of its chip in image 1 and `STENCIL` around them, on those of the displaced chip
 in image 2 and `PIXELS` around them, and on the cells within `reach`.
@@ -39,11 +39,11 @@ NOISIER = 1.46
 """Variance with a correction for curvature per variance without. The chips of neighbours overlap, so a chip's own noise
 looks like curvature. This and the next three follow from white noise in chips of which a fourth is new every time."""
 SHARED = 0.23
-"""Variance of vectors that is seen as `_strain.scatter`; the rest is common to chips that overlap."""
+"""Variance of vectors that is seen as `gradient.scatter`; the rest is common to chips that overlap."""
 SLOPE = 0.34
-"""Variance of the strain that neighbours say, times their spacing², per `_strain.scatter`."""
+"""Variance of the strain that neighbours say, times their spacing², per `gradient.scatter`."""
 WAVY = 0.62
-"""Variance of the curvature (Laplacian) that neighbours say, times their spacing^4, per `_strain.scatter`."""
+"""Variance of the curvature (Laplacian) that neighbours say, times their spacing^4, per `gradient.scatter`."""
 FLOOR = 0.0027
 """Error of interpolation, the least error of a vector [px]: what truth case P1 has beyond its noise, at 32 and
 64 px alike. The bias between the pixels is 0.0035 px, root mean square."""

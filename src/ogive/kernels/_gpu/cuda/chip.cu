@@ -1,4 +1,4 @@
-// One chip in one warp, a lane for each column: the steps of _icgn.py, core/_affine.py and _sigma.py.
+// One chip in one warp, a lane for each column: the steps of icgn.py, affine.py and sigma.py in _refinement/.
 //
 // All lanes take the same branches, as they hold the same sums. Only image 2 as sampled, and later the residual, is
 // kept in `plane`; the template is read again from the cache. Vectors are float2 with x and y by their names.

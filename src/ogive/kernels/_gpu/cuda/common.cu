@@ -1,4 +1,4 @@
-// What all kernels use. `_gpu_source.py` joins the files of this folder, behind the constants of the CPU's code.
+// What all kernels use. `_gpu/source.py` joins the files of this folder, behind the constants of the CPU's code.
 //
 // Every sum has an order that its own chip fixes, and products are fused only where fmaf says so: any tiling gives the
 // same bits. The source is plain enough to be compiled as C++ and run by tests/support/cuda.py as well.

@@ -1,4 +1,5 @@
-// What neighbours say of a cell: which chip to take (_judge.py), and how it is deformed (_strain.py); a thread each.
+// What neighbours say of a cell: which chip to take (_correlation/quality.py), and how it is deformed
+// (_refinement/gradient.py); a thread each.
 
 // What refinement keeps of a cell from kernel to kernel; CELL_FLOATS numbers.
 struct Cell {

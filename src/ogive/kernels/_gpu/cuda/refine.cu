@@ -1,4 +1,5 @@
-// The refinement of _refine.py. A thread block is one warp, and goes through cells within the margin, one at a time.
+// The refinement of _refinement/refine.py. A thread block is one warp, and goes through cells within the margin,
+// one at a time.
 //
 // Chips whose plane fits no shared memory have it in `apart`, `room` floats for each thread block; else `room` is 0.
 

@@ -1,4 +1,4 @@
-// The search of whole pixels, with the sums of _block_sums.py and the formulas of _ncc_numba.py and _peaks.py.
+// The search of whole pixels, with the sums and formulas of block_sums.py, direct.py and peaks.py in _correlation/.
 //
 // Displacements are the last index of the block sums, so that neighbouring threads read neighbouring numbers. A row of
 // them is padded to a multiple of four: one thread makes four from one load of image 1.
