@@ -23,7 +23,8 @@ from typer.testing import CliRunner, Result
 import ogive as og
 from ogive import cli, run
 from ogive.errors import ParameterError
-from ogive.run import _reasons, runfile, summary
+from ogive.run import runfile, summary
+from ogive.run._html import reasons
 from ogive.run._steps.sunlight import describe_sunlight
 from ogive.run.script import script
 from ogive.scenes import local
@@ -248,7 +249,7 @@ def test_a_run_without_outlines_removes_the_drift_and_says_so(tmp_path: Path) ->
     corrected = run.correct_and_filter(config, spoilt)
     assert abs(corrected["vx"] - velocity["vx"]).mean() < 0.05 * abs(spoilt["vx"] - velocity["vx"]).mean()
     assert float(describe_sunlight(corrected).split("move by ")[1].split()[0]) == pytest.approx(4 / 23.44, abs=0.006)
-    assert "500 pairs, estimated from the ice itself" in _reasons.registration(corrected)
+    assert "500 pairs, estimated from the ice itself" in reasons.registration(corrected)
 
 
 def test_sunlight_that_cannot_be_corrected_changes_nothing() -> None:

@@ -21,7 +21,7 @@ from ogive import cli
 from ogive import run as runs
 from ogive.core._runtime import progress
 from ogive.errors import CancelledError, ParameterError
-from ogive.run import _warmup
+from ogive.run._steps import warmup
 from support.sample import shared_sample
 
 
@@ -77,9 +77,9 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
         started.append(popen([sys.executable, "-c", "import time; time.sleep(600)"], **options))
         return started[-1]
 
-    monkeypatch.setattr(_warmup, "CPU_COUNT", 2)
+    monkeypatch.setattr(warmup, "CPU_COUNT", 2)
     monkeypatch.setattr(subprocess, "Popen", start)
-    with pytest.raises(KeyboardInterrupt), _warmup.compiling_ahead():
+    with pytest.raises(KeyboardInterrupt), warmup.compiling_ahead():
         assert started == []
         compile_something()
         raise KeyboardInterrupt
@@ -91,12 +91,12 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypatch, has_series):
     config = runs.load(shared_sample().folder / "run.yaml")
     config = config.model_copy(update={"output": str(tmp_path / "result"), **({} if has_series else {"invert": None})})
-    monkeypatch.setattr(_warmup, "CPU_COUNT", 2)
-    monkeypatch.setattr(_warmup, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
+    monkeypatch.setattr(warmup, "CPU_COUNT", 2)
+    monkeypatch.setattr(warmup, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
 
     def helpers():
         commands = psutil.process_iter(["ppid", "cmdline"])
-        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": _warmup._COMMAND}]
+        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": warmup._COMMAND}]
 
     def before_the_first_block(*_):
         compile_something()
@@ -111,5 +111,5 @@ def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypat
 def test_the_second_process_has_a_program_that_runs():
     """Its failure would show only as a slower first run."""
     names = {}
-    exec(_warmup._COMMAND[-1], names)
-    assert names["module"] is _warmup
+    exec(warmup._COMMAND[-1], names)
+    assert names["module"] is warmup

@@ -10,7 +10,7 @@ from ..clean import filters
 from ..core.grid import geobox_of
 from ..errors import OgiveError, PairError, ParameterError
 from ..kernels import KERNELS, Custom, Kernel
-from ..run._sections import AreasSection, ChangeSection, CorrectSection
+from ..run._schema.sections import AreasSection, ChangeSection, CorrectSection
 from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
 from ..run.summary import FILTERS
 from ..store import open_velocity

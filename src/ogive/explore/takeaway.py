@@ -17,7 +17,7 @@ from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..errors import ParameterError
 from ..products import export
-from ..run._sections import AreasSection, ChangeSection
+from ..run._schema.sections import AreasSection, ChangeSection
 from ..run._steps.areas import CHANGE_BANDS
 from ..run.runfile import dump
 from ..run.script import Regions, View, script

@@ -13,13 +13,11 @@ from ._run import (
     keep,
     keep_ground,
     open_results,
-    open_run_cube,
     pairs_of,
     prepare,
     report,
     run,
     settled,
-    warn_if_uncorrected,
     without_empty,
 )
 from ._steps.stable import find_ground, ice_mask, stable_mask
@@ -62,7 +60,6 @@ __all__ = [
     "keep_ground",
     "load",
     "open_results",
-    "open_run_cube",
     "pair_rules",
     "pairs_of",
     "prepare",
@@ -70,6 +67,5 @@ __all__ = [
     "run",
     "settled",
     "stable_mask",
-    "warn_if_uncorrected",
     "without_empty",
 ]

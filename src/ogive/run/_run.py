@@ -31,18 +31,19 @@ from ..scenes.search import search
 from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import read_lengths
-from . import _reasons, summary
-from ._begun import changed_setting, refuse_change, saved_config
+from . import summary
 from ._defaults.choices import Choices, choose, load_choices, save_choices
 from ._defaults.survey import Survey, survey_speed
+from ._html import reasons
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods, choose_dataset
+from ._steps.changed_settings import changed_setting, refuse_change, saved_config
 from ._steps.checks import check_errors
 from ._steps.series import plan_series
 from ._steps.stable import check_masks, find_ground, ice_mask, outlined_ice, save_ground, stable_mask
 from ._steps.stored_pairs import as_stored
 from ._steps.sunlight import correct_sunlight
-from ._warmup import compiling_ahead
+from ._steps.warmup import compiling_ahead
 from .config import (
     CHOICES,
     MATCHES,
@@ -280,7 +281,7 @@ def keep_ground(config: RunConfig, raw: xr.Dataset) -> None:
 def warn_if_uncorrected(config: RunConfig, velocity: xr.Dataset) -> None:
     """Log that a run has no stable ground; `correct.stable_ground` itself names pairs with too little of it."""
     if "stable_shift_flag" not in velocity and provenance.correction(velocity).state == "none":
-        log.warning("%s", _reasons.stable_ground(config, velocity))
+        log.warning("%s", reasons.stable_ground(config, velocity))
 
 
 @contextmanager
@@ -326,7 +327,7 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     raw = store.open_velocity(output / MATCHES)
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
-    notes = _reasons.list_reasons(config, raw, velocity, series)
+    notes = reasons.list_reasons(config, raw, velocity, series)
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     notes[FAILED_CHECK if check.failed else CHECK] = check.text
     if check.table is not None:

@@ -28,9 +28,9 @@ from ..scenes.aoi import read_aoi
 from ..scenes.sensors import radars
 from ..track import radar
 from ..track.pairs import PairRules
-from ._parsing import PATHS, read, several
-from ._sections import AreasSection, ChangeSection, CorrectSection
-from ._sections import Section as Section
+from ._schema.parsing import PATHS, read, several
+from ._schema.sections import AreasSection, ChangeSection, CorrectSection
+from ._schema.sections import Section as Section
 
 log = logging.getLogger("ogive")
 

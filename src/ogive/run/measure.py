@@ -19,8 +19,8 @@ from ..kernels import KERNELS
 from ..scenes.aoi import resolve_aoi
 from ..track import described, matcher
 from ..track.pairs import PairRules
-from ._parsing import PATHS
 from ._run import find, run
+from ._schema.parsing import PATHS
 from .config import SearchSection, checked
 from .result import RunResult
 

@@ -10,7 +10,7 @@ from ..core.ground import GROUND
 from ..kernels import KERNELS
 from ..track._metres import read_lengths
 from ._defaults.choices import Choices, chooses_pairs, load_choices
-from ._sections import AreasSection, ChangeSection
+from ._schema.sections import AreasSection, ChangeSection
 from ._steps.areas import CHANGE_BANDS
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, as_begun, pair_rules
 

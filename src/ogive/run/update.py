@@ -50,7 +50,6 @@ from ..track import described, stack_of, track
 from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
-from . import _begun
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._run import (
     client_of,
@@ -64,6 +63,7 @@ from ._run import (
     warn_if_uncorrected,
     without_empty,
 )
+from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
 from ._steps.series import plan_series
@@ -253,7 +253,7 @@ def _cube(
     """All scenes on the grid of the run, and their shifts; new ones without a usable pixel are left out."""
     items, begun = find(config), None
     with suppress(ParameterError):  # a damaged run.json is written anew
-        begun = _begun.saved_config(Path(config.output))
+        begun = changed_settings.saved_config(Path(config.output))
     cells = grids.geobox_of(stored)
     height, width = (int(n) * kernel.step for n in cells.shape)
     box = GeoBox((height, width), compose_affine(cells.affine, Affine.scale(1 / kernel.step)), cells.crs)
@@ -273,10 +273,12 @@ def _cube(
     )
     # 1. What changes the pixels must be as it was.
     old = [item for item in items if item.id in stored_scenes] or list(items)
-    _begun.refuse_change(_begun.changed_setting(config, begun, items))
+    changed_settings.refuse_change(changed_settings.changed_setting(config, begun, items))
     with _without_log():
-        _begun.refuse_change(_begun.changed_in_store(on_grid(old).attrs, stored))
-        _begun.refuse_change(_begun.changed_resolution(config, begun, box, partial(open_run_cube, config, old)))
+        changed_settings.refuse_change(changed_settings.changed_in_store(on_grid(old).attrs, stored))
+        changed_settings.refuse_change(
+            changed_settings.changed_resolution(config, begun, box, partial(open_run_cube, config, old))
+        )
     # 2. Own images keep their shifts.
     alignment = load_alignment(config.output)
     if alignment is None:
@@ -285,12 +287,12 @@ def _cube(
         alignment = recover_alignment(config, outlines, items, stored, misfit)
     items, alignment = align_update(config, items, alignment, stored_scenes)
     # 3. What comes too late for the old pairs.
-    _begun.warn_if_left_out_late(config, stored_scenes)
+    changed_settings.warn_if_left_out_late(config, stored_scenes)
     if begun is not None and (config.search.aoi, part.buffer) != (begun.search.aoi, begun.cube.buffer):
         with suppress(GridError):  # without an AOI, scenes of several updates may share no area
             with _without_log():
                 wanted = open_run_cube(config, [item for item in items if item.id in stored_scenes] or items)
-            _begun.warn_if_area_grew(wanted, stored)
+            changed_settings.warn_if_area_grew(wanted, stored)
     cube = on_grid(items)
     new = pystac.ItemCollection([item for item in items if item.id not in stored_scenes], clone_items=False)
     cube = without_empty(cube, usable_share(new, cube, part.band, sign=part.sign)) if len(new) else cube

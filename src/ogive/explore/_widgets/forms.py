@@ -12,7 +12,7 @@ import ipywidgets
 from ...core._inputs.text import load_plain_yaml
 from ...core.parameters import Parameter, parameters
 from ...errors import ParameterError
-from ...run._parsing import several
+from ...run._schema.parsing import several
 from ...run.config import tuples
 from ...run.runfile import one_line
 from .page import named

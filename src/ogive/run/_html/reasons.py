@@ -4,20 +4,20 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from .. import store
-from ..clean._registration import Source
-from ..core import grid as grids
-from ..core import ground, provenance
-from ..core._velocity.vector_errors import registration_error
-from ..cube import masks
-from ..kernels import Multipass
-from ..track.ladder import ANNUAL, describe_baselines, on_rung
-from ._defaults.choices import Choices, chooses_pairs, load_choices
-from ._steps.series import plan_series
-from ._steps.stable import load_ground
-from ._steps.sunlight import describe_sunlight
-from .config import MATCHES, RunConfig
-from .report import format_value
+from ... import store
+from ...clean._registration import Source
+from ...core import grid as grids
+from ...core import ground, provenance
+from ...core._velocity.vector_errors import registration_error
+from ...cube import masks
+from ...kernels import Multipass
+from ...track.ladder import ANNUAL, describe_baselines, on_rung
+from .._defaults.choices import Choices, chooses_pairs, load_choices
+from .._steps.series import plan_series
+from .._steps.stable import load_ground
+from .._steps.sunlight import describe_sunlight
+from ..config import MATCHES, RunConfig
+from ..report import format_value
 
 _SOURCES = {
     Source.STABLE_GROUND: "measured on stable ground",

@@ -5,9 +5,9 @@ from typing import Any, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
-from ..areas import period
-from ..errors import ParameterError
-from ._parsing import several
+from ...areas import period
+from ...errors import ParameterError
+from .parsing import several
 
 KINDS = ("polygons", "lines", "gates", "glaciers")
 """The keys of `areas` that name places."""

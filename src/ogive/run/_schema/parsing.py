@@ -14,9 +14,9 @@ from typing import Any, Union, get_args, get_origin
 
 from pydantic import BaseModel
 
-from ..core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_strings, read_yaml_file
-from ..core._inputs.untrusted import is_web
-from ..errors import OgiveError, ParameterError, command
+from ...core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_strings, read_yaml_file
+from ...core._inputs.untrusted import is_web
+from ...errors import OgiveError, ParameterError, command
 
 PATHS: dict[str, tuple[str, ...]] = {
     "": ("output", "background"),

@@ -10,14 +10,14 @@ import pystac
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
-from ..core import grid as grids
-from ..core import ground, provenance
-from ..core._inputs.text import decode_text
-from ..core._inputs.untrusted import wrap_parse_errors
-from ..cube._bands import band_name
-from ..errors import ItemError, OgiveError, ParameterError, listed
-from ..store._identity.metadata import cube_changes
-from .config import RunConfig
+from ...core import grid as grids
+from ...core import ground, provenance
+from ...core._inputs.text import decode_text
+from ...core._inputs.untrusted import wrap_parse_errors
+from ...cube._bands import band_name
+from ...errors import ItemError, OgiveError, ParameterError, listed
+from ...store._identity.metadata import cube_changes
+from ..config import RunConfig
 
 log = logging.getLogger("ogive")
 

@@ -10,10 +10,10 @@ from contextlib import contextmanager, suppress
 
 from dask.system import CPU_COUNT
 
-from ..clean import filters
-from ..core._runtime.progress import on_compiling
-from ..invert import invert
-from ..testing.velocity_cubes import velocity_cube
+from ...clean import filters
+from ...core._runtime.progress import on_compiling
+from ...invert import invert
+from ...testing.velocity_cubes import velocity_cube
 
 # -P: files in the user's folder must not stand in for modules.
 _COMMAND = [sys.executable, "-P", "-c", f"import {__name__} as module; module.compile_series()"]

@@ -1,0 +1,1 @@
+"""The parser of run files, and the sections that act on finished velocities."""
