@@ -43,7 +43,7 @@ def default_chain(pair: Pair, folder: Path) -> Map:
         sections = {"search": {"source": str(images)}, "pairs": {"days": ANY_BASELINE}, "invert": None}
         config = run.RunConfig.model_validate({"output": name, **sections})
         matches = run.prepare(config)[1].compute(scheduler="synchronous")
-        run.keep_ground(config, matches)
+        run.find_and_save_ground(config, matches)
         velocity = run.correct_and_filter(config, matches).compute(scheduler="synchronous")
         seconds = time.process_time() - start
     return Map(_in_pixels(velocity, pair, folder), 1, seconds)

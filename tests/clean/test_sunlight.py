@@ -194,7 +194,7 @@ def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, large
     folder = data / "truth/kaskawulsh_gnss"
     matches = og.fuse([og.open_velocity(folder / name) for name in ("ls8.nc", "s2.nc")]).compute()
     config = run.RunConfig(output=str(tmp_path), correct={"sunlight": sunlight})
-    run.keep_ground(config, matches)
+    run.find_and_save_ground(config, matches)
     velocity = run.correct_and_filter(config, matches).compute()
     series = og.invert(velocity, **dict(config.invert))
     table = og.validate.stakes(series, folder / "gnss.csv", velocity=velocity)

@@ -163,7 +163,7 @@ def test_an_unknown_speed_gets_both_and_very_fast_ice_daily_pairs() -> None:
 @pytest.mark.slow
 def test_the_survey_of_a_large_area_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_images(tmp_path / "images", DAYS, [(slice(100, 400), 3000.0)], shape=(512, 768))
-    monkeypatch.setattr(survey, "_MOST_SIDE", 256)
+    monkeypatch.setattr(survey, "_MAX_SIDE_PX", 256)
     with mock.patch.object(survey, "track", wraps=survey.track) as track:
         cube, _ = run.prepare(config_of(tmp_path))
     assert track.call_args.args[0].sizes["x"] == 256

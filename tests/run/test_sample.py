@@ -79,7 +79,7 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 
     monkeypatch.setattr(warmup, "CPU_COUNT", 2)
     monkeypatch.setattr(subprocess, "Popen", start)
-    with pytest.raises(KeyboardInterrupt), warmup.compiling_ahead():
+    with pytest.raises(KeyboardInterrupt), warmup.compile_in_background():
         assert started == []
         compile_something()
         raise KeyboardInterrupt

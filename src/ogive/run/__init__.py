@@ -1,7 +1,7 @@
 """A whole job from one file: `run.yaml` in, velocity cube, time series and report out.
 
-Only the public functions of the package are called here, in the order in which a notebook would call them; whoever
-needs something else copies these lines.
+A run calls the public functions of the package in the order in which a notebook would. For a different workflow, copy
+the steps from `_run.py`.
 """
 
 from ._run import (
@@ -10,8 +10,8 @@ from ._run import (
     client_of,
     correct_and_filter,
     find,
+    find_and_save_ground,
     keep,
-    keep_ground,
     open_results,
     pairs_of,
     prepare,
@@ -54,10 +54,10 @@ __all__ = [
     "correct_and_filter",
     "correct_sunlight",
     "find",
+    "find_and_save_ground",
     "find_ground",
     "ice_mask",
     "keep",
-    "keep_ground",
     "load",
     "open_results",
     "pair_rules",

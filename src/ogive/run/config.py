@@ -1,6 +1,6 @@
-"""The configuration of a run: what `run.yaml` may say, and how it is read and checked.
+"""The configuration of a run: the fields of `run.yaml`, and their parsing and validation.
 
-It is data: it names no code, and every field has a line of help that `ogive init` writes into the template.
+A run file is pure data and names no code. Every field has a line of help that `ogive init` writes into the template.
 """
 
 import datetime as dt
@@ -37,13 +37,13 @@ log = logging.getLogger("ogive")
 MATCHES, VELOCITY, SERIES = "matches.zarr", "velocity.zarr", "series.zarr"
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
-"""Beside them: what the run chose before matching, and the stable ground that it found."""
+"""Files in a run's folder: the settings chosen before matching, and the stable ground that the run found."""
 AREAS = "areas"
-"""The folder there with the tables and figures of the sections `areas` and `change`."""
-_TEXTS = ("name", "weights", "reference", "exclude_platforms")
-"""Parameters of kernels and pairs that are names, even where they look like numbers."""
-_FIXED_BUFFER = 320.0
-"""`stable.buffer` of runs that were begun without `CHOICES` [m]."""
+"""The subfolder with the tables and figures of the sections `areas` and `change`."""
+_STRING_PARAMETERS = ("name", "weights", "reference", "exclude_platforms")
+"""Parameters of kernels and pairs that stay strings, even if they look like numbers."""
+_LEGACY_BUFFER_M = 320.0
+"""`stable.buffer` of runs that were started without `CHOICES` [m]."""
 
 
 class SearchSection(Section):
@@ -66,28 +66,28 @@ class SearchSection(Section):
 
     @field_validator("aoi", mode="before")
     @classmethod
-    def _numbers(cls, given: Any) -> Any:
-        """A box or a point typed as text; all other texts are names."""
-        aoi = read_aoi(re.sub(r"^\[([-+.,\d\s]+)\]$", r"\1", given)) if isinstance(given, str) else given
+    def _parse_aoi(cls, value: Any) -> Any:
+        """Parse a box or a point typed as a string; any other string is a name."""
+        aoi = read_aoi(re.sub(r"^\[([-+.,\d\s]+)\]$", r"\1", value)) if isinstance(value, str) else value
         return list(aoi) if isinstance(aoi, tuple) else aoi
 
     @field_validator("datetime", mode="before")
     @classmethod
-    def _dates(cls, given: Any) -> Any:
-        """Dates, of which two are the first and the last."""
-        dates = several(given) if isinstance(given, str) else given
+    def _parse_datetime(cls, value: Any) -> Any:
+        """Convert dates to an ISO string; two dates are the start and end of a range."""
+        dates = several(value) if isinstance(value, str) else value
         dates = dates if isinstance(dates, list | tuple) else [dates]
         texts = [date.isoformat() if isinstance(date, dt.date) else date for date in dates]
-        return "/".join(map(str, texts)) if len(texts) == 2 else texts[0] if len(texts) == 1 else given
+        return "/".join(map(str, texts)) if len(texts) == 2 else texts[0] if len(texts) == 1 else value
 
     @field_validator("leave_out", mode="before")
     @classmethod
-    def _ids(cls, given: Any) -> Any:
-        return several(given, always=True)
+    def _parse_scene_ids(cls, value: Any) -> Any:
+        return several(value, always=True)
 
     def require_area(self) -> None:
-        """Refuse to ask a public archive for scenes of the whole Earth; a ParameterError."""
-        archives = {*endpoints(), *(known.url.rstrip("/") for known in endpoints().values())}
+        """Raise a ParameterError if a public archive would be searched without an area."""
+        archives = {*endpoints(), *(endpoint.url.rstrip("/") for endpoint in endpoints().values())}
         if self.aoi in (None, "", [], {}) and self.source.rstrip("/") in archives:
             fix = (
                 "give an RGI id, [west, south, east, north] or a vector file; or name your own scenes in search.source"
@@ -110,8 +110,8 @@ class CubeSection(Section):
 
     @field_validator("band", mode="before")
     @classmethod
-    def _bands(cls, given: Any) -> Any:
-        return several(given)
+    def _parse_bands(cls, value: Any) -> Any:
+        return several(value)
 
 
 class StableSection(Section):
@@ -133,16 +133,16 @@ class StableSection(Section):
 
     @property
     def named(self) -> bool:
-        """Whether outlines say where the ground is stable."""
+        """True if outlines specify the stable ground."""
         return self.ice is not None or self.rock is not None
 
     @property
     def finds(self) -> bool:
-        """Whether the run looks for stable ground itself."""
+        """True if the run searches the matches for stable ground."""
         return not self.named and self.find is not False
 
     def limits(self) -> dict[str, Any]:
-        """The parameters of `masks.stable` that also limit ground that is found."""
+        """Return the parameters of `masks.stable` that also restrict stable ground found in the matches."""
         return self.model_dump(exclude={"ice", "rock", "find", "max_offset"})
 
 
@@ -190,58 +190,58 @@ class RunConfig(Section):
 
     @field_validator("kernel", mode="before")
     @classmethod
-    def _named(cls, given: Any) -> Any:
-        return {"name": given} if isinstance(given, str) else {} if given is None else given
+    def _parse_kernel(cls, value: Any) -> Any:
+        return {"name": value} if isinstance(value, str) else {} if value is None else value
 
     @field_validator("filters", mode="before")
     @classmethod
-    def _plain(cls, given: Any) -> Any:
-        """A filter without a value has its usual parameters, and so have names alone."""
-        names = several(given, always=True)
+    def _parse_filters(cls, value: Any) -> Any:
+        """Give default parameters to filters that have no value or are listed by name alone."""
+        names = several(value, always=True)
         if isinstance(names, list) and all(isinstance(name, str) for name in names):
             return {name: {} for name in names}
-        if not isinstance(given, dict):
-            return given
-        return {name: {} if parameters is None else parameters for name, parameters in given.items()}
+        if not isinstance(value, dict):
+            return value
+        return {name: {} if parameters is None else parameters for name, parameters in value.items()}
 
     @field_validator("kernel", "pairs", "filters")
     @classmethod
-    def _unquoted(cls, given: dict[str, Any]) -> Any:
-        return _read_values(given)
+    def _unquote_parameters(cls, value: dict[str, Any]) -> Any:
+        return _parse_quoted_values(value)
 
     @model_validator(mode="before")
     @classmethod
-    def _at_home(cls, given: Any) -> Any:
-        """`~` in paths, also where they do not come from a file."""
-        if not isinstance(given, dict):
-            return given
-        whole = {name: dict(part) if isinstance(part, dict) else part for name, part in given.items()}
+    def _expand_home_in_paths(cls, content: Any) -> Any:
+        """Expand `~` in paths, also in settings that do not come from a file."""
+        if not isinstance(content, dict):
+            return content
+        expanded = {name: dict(entry) if isinstance(entry, dict) else entry for name, entry in content.items()}
         for section, names in PATHS.items():
-            if isinstance(part := whole.get(section) if section else whole, dict):
-                part |= {name: expand_home(part[name]) for name in names if name in part}
-        return whole
+            if isinstance(entry := expanded.get(section) if section else expanded, dict):
+                entry |= {name: expand_home(entry[name]) for name in names if name in entry}
+        return expanded
 
     @field_validator("correct", mode="before")
     @classmethod
-    def _switched_on(cls, given: Any) -> Any:
-        """Names alone switch their corrections on."""
-        names = several(given, always=True)
-        return {str(name): True for name in names} if isinstance(names, list) else given
+    def _parse_corrections(cls, value: Any) -> Any:
+        """Enable the corrections that are listed by name alone."""
+        names = several(value, always=True)
+        return {str(name): True for name in names} if isinstance(names, list) else value
 
     @field_validator("invert", mode="before")
     @classmethod
-    def _or_none(cls, given: Any) -> Any:
-        return None if given is False or str(given).lower() in ("no", "none", "false", "off") else given
+    def _parse_invert(cls, value: Any) -> Any:
+        return None if value is False or str(value).lower() in ("no", "none", "false", "off") else value
 
     @field_validator("points", "profile", mode="before")
     @classmethod
-    def _places(cls, given: Any) -> Any:
-        if isinstance(given, dict):
-            return {name: several(place) for name, place in given.items()}
-        return [several(place) for place in given] if isinstance(given, list) else given
+    def _parse_points(cls, value: Any) -> Any:
+        if isinstance(value, dict):
+            return {name: several(point) for name, point in value.items()}
+        return [several(point) for point in value] if isinstance(value, list) else value
 
     def for_sensors(self, names: Iterable[str]) -> "RunConfig":
-        """The run on scenes of these sensors: for radar, `ncc` is `speckle`, and what is not said has its defaults.
+        """Adapt the config to these sensors: for radar, `ncc` becomes `speckle`, and omissions get radar defaults.
 
         Examples
         --------
@@ -252,28 +252,28 @@ class RunConfig(Section):
         if not radar.is_radar(names):
             return self
         kernel = self.kernel | ({"name": "speckle"} if self.kernel.get("name", "ncc") == "ncc" else {})
-        filters = {name: radar.FILTERS.get(name, {}) | given for name, given in self.filters.items()}
+        filters = {name: radar.FILTERS.get(name, {}) | parameters for name, parameters in self.filters.items()}
         pairs = {"days": list(radar.DAYS)} | self.pairs
         return self.model_copy(update={"kernel": kernel, "pairs": pairs, "filters": filters})
 
     def kernel_name(self) -> Any:
-        """The kernel's name; without one `multipass`, or `ncc` where a stack or a parameter needs it.
+        """Return the kernel's name; the default is `multipass`, or `ncc` if a stack or a parameter requires it.
 
         Examples
         --------
-        >>> [RunConfig(**given).kernel_name() for given in ({}, {"kernel": {"search": 8}}, {"stack": "30D"})]
+        >>> [RunConfig(**case).kernel_name() for case in ({}, {"kernel": {"search": 8}}, {"stack": "30D"})]
         ['multipass', 'ncc', 'ncc']
         """
-        fits = set(self.kernel) <= {field.name for field in fields(Multipass)} and not self.stacks
-        return self.kernel.get("name", "multipass" if fits else "ncc")
+        suits_multipass = set(self.kernel) <= {field.name for field in fields(Multipass)} and not self.stacks
+        return self.kernel.get("name", "multipass" if suits_multipass else "ncc")
 
     @property
     def stacks(self) -> bool:
-        """Whether the run file asks for stacks."""
+        """True if the run file requests stacks."""
         return self.stack is not None and self.stack.lower() != "none"
 
     def make_kernel(self) -> Kernel:
-        """The kernel with its parameters.
+        """Build the kernel with its parameters.
 
         Raises
         ------
@@ -291,15 +291,15 @@ class RunConfig(Section):
             return KERNELS[name](**parameters)
 
 
-def _read_values(parameters: dict[str, Any]) -> dict[str, Any]:
-    """Parameters whose numbers, truth values and lists in quotes are read, as `run.json` will hold them."""
-    out = dict(parameters)
+def _parse_quoted_values(parameters: dict[str, Any]) -> dict[str, Any]:
+    """Parse quoted numbers, booleans and lists among the parameters into the types that `run.json` will hold."""
+    parsed = dict(parameters)
     for name, value in parameters.items():
         if isinstance(value, dict):
-            out[name] = _read_values(value)
-        elif name not in _TEXTS and (number := read_text(value)) is not value and tuples(value) != number:
-            out[name] = json.loads(json.dumps(number))
-    return out
+            parsed[name] = _parse_quoted_values(value)
+        elif name not in _STRING_PARAMETERS and (number := read_text(value)) is not value and tuples(value) != number:
+            parsed[name] = json.loads(json.dumps(number))
+    return parsed
 
 
 _SECTIONS: dict[str, type[Section]] = {
@@ -314,15 +314,15 @@ _SECTIONS: dict[str, type[Section]] = {
 
 
 def load(path: str | Path) -> RunConfig:
-    """Read and check a run file; relative paths in it are taken from its own folder.
+    """Read and validate a run file; relative paths in it are resolved against its folder.
 
-    A field or section without a value is as usual; what is written there counts as it was written, `2022-05-01` and
-    `2022` are texts where a text is asked for. `~` and `$NAME` stand in paths for what they stand for in a shell.
+    A field or section without a value gets its default. String fields take the text as written, so `2022-05-01` and
+    `2022` stay strings. In paths, `~` and `$NAME` are expanded as in a shell.
 
     Raises
     ------
     ParameterError
-        The file is missing, empty or no YAML, or a field is unknown or wrong; names each field.
+        The file is missing, empty or not YAML, or a field is unknown or wrong; the message names each such field.
     """
     path = Path(expand_home(path))
     config = checked(read(path, RunConfig), str(path), fix="compare with ogive init")
@@ -332,79 +332,82 @@ def load(path: str | Path) -> RunConfig:
 
 
 def checked(content: dict[str, Any], name: str, fix: str = "") -> RunConfig:
-    """The configuration that this content makes.
+    """Validate the content of a run file, and return its configuration.
 
     Raises
     ------
     ParameterError
-        A field is unknown or wrong; names each.
+        A field is unknown or wrong; the message names each such field.
     """
     try:
         return RunConfig.model_validate(content)
     except ValidationError as error:
         errors = error.errors(include_url=False, include_context=False)
-        wrong = listed(map(_told, errors))
-        raise ParameterError(name, rule=f"has a field that is unknown or wrong: {wrong}", fix=fix) from None
+        problems = listed(map(_describe_error, errors))
+        raise ParameterError(name, rule=f"has a field that is unknown or wrong: {problems}", fix=fix) from None
 
 
-def _told(error: Any) -> str:
-    """What is wrong with one field, in words of a run file."""
+def _describe_error(error: Any) -> str:
+    """Describe one validation error of pydantic in the terms of a run file."""
     *section, name = map(str, error["loc"])
     field = f"{'.'.join([*section, name]):.80}"
     if error["type"] == "extra_forbidden":
-        near = get_close_matches(name.lower(), _names(), 1)
-        if near == [name] and not section:
-            near = [f"{key}.{name}" for key, kind in _SECTIONS.items() if name in kind.model_fields]
-        return f"{field}: is not known" + (f" (perhaps {near[0]})" if near else "")
+        suggestions = get_close_matches(name.lower(), _list_field_names(), 1)
+        if suggestions == [name] and not section:
+            suggestions = [f"{key}.{name}" for key, model in _SECTIONS.items() if name in model.model_fields]
+        return f"{field}: is not known" + (f" (perhaps {suggestions[0]})" if suggestions else "")
     if error["type"] in ("dict_type", "model_type"):
         return f"{field}: needs names with values below it"
     if error["type"] in ("int_parsing", "float_parsing"):
-        wanted, example = ("a whole number", 1000) if error["type"] == "int_parsing" else ("a number", 2.5)
-        return f"{field}: must be {wanted} in digits alone, as {example}, not the text {error['input']!r:.40}"
+        expected, example = ("a whole number", 1000) if error["type"] == "int_parsing" else ("a number", 2.5)
+        return f"{field}: must be {expected} in digits alone, as {example}, not the text {error['input']!r:.40}"
     message = error["msg"].removeprefix("Value error, ")
     return f"{field}: {message:.100}" + (f" ({error['input']!r:.40})" if isinstance(error["input"], str) else "")
 
 
 @cache
-def _names() -> tuple[str, ...]:
-    """The names of all sections and fields."""
+def _list_field_names() -> tuple[str, ...]:
+    """Return the names of all sections and fields."""
     return (*RunConfig.model_fields, *(name for section in _SECTIONS.values() for name in section.model_fields))
 
 
 def as_begun(config: RunConfig) -> RunConfig:
-    """A run with the defaults that it was begun with, as far as its file and its matches show them without a search.
+    """Apply the defaults that a run was started with, as far as its file and matches show them without a search.
 
-    These are those of its sensor. Matches without `CHOICES` beside them were begun by a version of ogive that chose
-    nothing: with `ncc`, pairs of 5 to 100 days, and stable ground from outlines only.
+    Usually these are the defaults of its sensor. Matches without a `CHOICES` file were started by a version of ogive
+    with fixed defaults: `ncc`, pairs of 5 to 100 days, and stable ground from outlines only.
     """
     matches = storage_of(Path(config.output) / MATCHES)
-    begun = attributes_of(matches) if is_store(matches) else None
-    of_radar = begun is not None and begun.get("source") == radar.SOURCE
-    config = config.for_sensors(radars() if of_radar else [config.search.sensor or ""])
-    if begun is None or (Path(config.output) / CHOICES).exists():
+    stored_attrs = attributes_of(matches) if is_store(matches) else None
+    is_radar = stored_attrs is not None and stored_attrs.get("source") == radar.SOURCE
+    config = config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
+    if stored_attrs is None or (Path(config.output) / CHOICES).exists():
         return config
-    # The program of a session writes the stores alone; that version had neither this kernel nor rungs.
-    origin = json.loads(begun.get("provenance", "{}"))
-    if origin.get("kernel", {}).get("name") == "multipass" or "rungs" in origin.get("pairs", {}):
+    # A generated script also writes stores without `CHOICES`. The old version had neither multipass nor rungs.
+    recorded = json.loads(stored_attrs.get("provenance", "{}"))
+    if recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {}):
         return config
     stable = config.stable
-    fixed = {"find": bool(stable.find), "buffer": _FIXED_BUFFER if stable.buffer is None else stable.buffer}
+    legacy_defaults = {
+        "find": bool(stable.find),
+        "buffer": _LEGACY_BUFFER_M if stable.buffer is None else stable.buffer,
+    }
     return config.model_copy(
         update={
             "kernel": {"name": "ncc"} | config.kernel,
             "pairs": {"days": list(PairRules().days)} | config.pairs,
-            "stable": stable.model_copy(update=fixed),
+            "stable": stable.model_copy(update=legacy_defaults),
         }
     )
 
 
 def pair_rules(given: dict[str, Any]) -> PairRules:
-    """The section `pairs` of a run file.
+    """Convert the section `pairs` of a run file to `PairRules`.
 
     Raises
     ------
     ParameterError
-        A rule that does not exist, or a value out of range.
+        A rule is unknown, or a value is out of range.
     """
     accepted = asdict(PairRules())
     unknown = sorted(set(given) - set(accepted))
@@ -415,7 +418,7 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
         if isinstance(rules[name], str):  # a number in quotes
             rules[name] = several(rules[name], always=True)[0]
     if isinstance(rules.get("days"), int | float):
-        # Up to so many, from the usual shortest time on.
+        # A single number is the longest baseline; the shortest keeps its default.
         rules["days"] = min(accepted["days"][0], rules["days"]), rules["days"]
     if "exclude_platforms" in rules:
         rules["exclude_platforms"] = several(rules["exclude_platforms"], always=True)
@@ -424,5 +427,5 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
 
 
 def tuples(value: Any) -> Any:
-    """Lists, which YAML and forms give, as tuples, which the functions take."""
+    """Convert nested lists, which YAML and forms produce, to the tuples that the functions take."""
     return tuple(tuples(v) for v in value) if isinstance(value, list | tuple) else value

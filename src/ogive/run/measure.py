@@ -24,8 +24,8 @@ from ._schema.parsing import PATHS
 from .config import SearchSection, checked
 from .result import RunResult
 
-_IN_MEMORY = "items given in Python"
-"""Stands for the source in `run.json`."""
+_IN_MEMORY_SOURCE = "items given in Python"
+"""Placeholder for the source in `run.json` when the scenes were passed as objects."""
 
 
 def measure(
@@ -40,12 +40,13 @@ def measure(
 ) -> RunResult:
     """Measure the ice velocity of an area: find scenes, choose pairs, track, correct, filter, and draw a map.
 
-    It does what `ogive run` does, and needs no speed. After an interruption, call it again and it continues.
+    This is `ogive run` as a function; it needs no estimate of the speed. After an interruption, call it again to
+    resume.
 
     Parameters
     ----------
     area : box, GeoJSON, path, geometry, GeoDataFrame, RGI id, or None
-        As in `search`; None: all that the scenes share.
+        As in `search`; None: the area that all scenes cover.
     dates : str, datetime or pair of them, optional
         As in `search`: "2022-06/2022-10".
     source : str, path or items, optional
@@ -54,7 +55,7 @@ def measure(
         Folder for the stores, the map and the report. Each area and period needs its own.
     client : distributed.Client, optional
     progress : bool
-        Name each step on standard error.
+        Print each step to standard error.
     **settings
         Any section or field of a run file, such as `stable={"ice": "rgi.gpkg"}`, `correct={"sunlight": True}` or
         `invert=None`, and any field of its section `search`, such as `sensor` or `max_cloud`. `kernel` also takes a
@@ -63,14 +64,14 @@ def measure(
     Returns
     -------
     RunResult
-        `open_velocity()` and `open_series()` give the data. Printed, it lists what was chosen and why.
+        `open_velocity()` and `open_series()` return the data. Print it to see the chosen settings and their reasons.
 
     Raises
     ------
     OgiveError
-        A setting is unknown or wrong, or as of `ogive.run.run`.
+        A setting is unknown or wrong, or see `ogive.run.run`.
     """
-    # 1. The section `search`, from three arguments and from keywords.
+    # 1. Build the section `search` from three arguments and from keywords.
     query = settings.pop("search", None) or {}
     if not isinstance(query, Mapping):
         fix = "for a search range write kernel={'name': 'ncc', 'search': 16}"
@@ -82,17 +83,17 @@ def measure(
     query |= {name: value for name, value in arguments.items() if value is not None}
     scenes = None
     if not isinstance(query.get("source", ""), str | PathLike):
-        scenes, query["source"] = query["source"], _IN_MEMORY
+        scenes, query["source"] = query["source"], _IN_MEMORY_SOURCE
     outlines = query.get("outlines")
-    table_of_outlines = not isinstance(outlines, str | PathLike | None)
+    outlines_in_memory = not isinstance(outlines, str | PathLike | None)
     if query.get("aoi") is not None and (
-        table_of_outlines or not isinstance(query["aoi"], str | PathLike | list | tuple)
+        outlines_in_memory or not isinstance(query["aoi"], str | PathLike | list | tuple)
     ):
         query["aoi"] = mapping(resolve_aoi(query["aoi"], outlines))
-    if table_of_outlines:
+    if outlines_in_memory:
         del query["outlines"]
 
-    # 2. Objects become the plain data of a run file; only a kernel of one's own stays an object.
+    # 2. Convert objects to the plain data of a run file; only a user-supplied kernel stays an object.
     kernel = None
     if isinstance(settings.get("pairs"), PairRules):
         settings["pairs"] = asdict(settings["pairs"])
@@ -103,14 +104,15 @@ def measure(
         settings["kernel"] = described(kernel)
     settings = {name: value for name, value in settings.items() if value is not None or name == "invert"}
     if isinstance(settings.get("areas"), Mapping):
-        settings["areas"] = _plain_places(settings["areas"], settings["areas"])
-    content = _plain({**settings, "search": query, "output": Path(output).expanduser().resolve()})
-    for section, names in PATHS.items():
-        part = content.get(section) if section else content
-        for name in names if isinstance(part, dict) else ():
-            # `update` reads these from the run's folder, in any working directory. A text that is no file is a name.
-            if isinstance(part.get(name), str) and os.path.exists(os.path.expanduser(part[name])):  # noqa: PTH110, PTH111
-                part[name] = _plain(Path(part[name]))
+        settings["areas"] = _serialise_areas(settings["areas"], settings["areas"])
+    content = _serialise({**settings, "search": query, "output": Path(output).expanduser().resolve()})
+    for section, path_fields in PATHS.items():
+        section_fields = content.get(section) if section else content
+        for name in path_fields if isinstance(section_fields, dict) else ():
+            # Make paths absolute: `update` reads them from the run's folder, in any working directory.
+            # A string that is not an existing path is a name.
+            if isinstance(section_fields.get(name), str) and os.path.exists(os.path.expanduser(section_fields[name])):  # noqa: PTH110, PTH111
+                section_fields[name] = _serialise(Path(section_fields[name]))
     config = checked(content, "measure", fix="use the names of a run file, which `ogive init` lists")
 
     with show_steps("measuring the ice velocity", progress):
@@ -118,10 +120,10 @@ def measure(
         return run(config, client=client, progress=progress, kernel=kernel, items=items)
 
 
-def _plain_places(value: Any, section: Mapping[str, Any]) -> Any:
-    """The geometries in the section `areas` as GeoJSON, and arrays as lists, so that `run.json` holds them."""
+def _serialise_areas(value: Any, section: Mapping[str, Any]) -> Any:
+    """Convert the section `areas` for `run.json`: geometries to GeoJSON, and arrays to lists."""
     if isinstance(value, Mapping):
-        return {name: _plain_places(part, section) for name, part in value.items()}
+        return {name: _serialise_areas(entry, section) for name, entry in value.items()}
     if isinstance(value, gpd.GeoDataFrame | gpd.GeoSeries):
         column, crs = section.get("names"), section.get("crs")
         names = column if isinstance(column, str) and column in getattr(value, "columns", ()) else None
@@ -132,12 +134,12 @@ def _plain_places(value: Any, section: Mapping[str, Any]) -> Any:
     return value.tolist() if isinstance(value, np.ndarray) else getattr(value, "__geo_interface__", value)
 
 
-def _plain(value: Any) -> Any:
-    """Settings as a run file holds them: lists, and paths as texts that hold in any working directory."""
+def _serialise(value: Any) -> Any:
+    """Convert settings to the types of a run file: lists, Python scalars, and absolute paths as strings."""
     if isinstance(value, Mapping):
-        return {name: _plain(part) for name, part in value.items()}
+        return {name: _serialise(entry) for name, entry in value.items()}
     if isinstance(value, list | tuple):
-        return [_plain(part) for part in value]
+        return [_serialise(entry) for entry in value]
     if isinstance(value, PathLike):
         return fspath(Path(value).expanduser().absolute())
     return value.item() if hasattr(value, "dtype") and value.shape == () else value

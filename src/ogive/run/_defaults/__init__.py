@@ -1,1 +1,1 @@
-"""Choices of a run where its file is silent, and the survey behind them."""
+"""Settings that a run chooses when its file omits them, and the survey behind them."""

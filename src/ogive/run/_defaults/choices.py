@@ -1,4 +1,4 @@
-"""What a run chooses where its file is silent: the baselines of its pairs, and how far the kernel searches.
+"""Settings that a run chooses when its file omits them: the baselines of its pairs, and the kernel's search range.
 
 The choices are saved before the first block is matched, so a resumed or updated run never chooses again.
 """
@@ -24,18 +24,18 @@ from ...kernels import Kernel, Multipass
 from ...track.ladder import ANNUAL, DAILY, DEFAULT_RUNGS, SEASONAL, SHORT, Rung, candidate_pairs, ladder_pairs, on_rung
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
-from .survey import MAX_SHIFT, Survey
+from .survey import MAX_SHIFT_PX, Survey
 
-_USEFUL_SHIFT = 64.0
+_MAX_USEFUL_SHIFT_PX = 64.0
 """Ice that moves further than a large chip between two images has mostly lost its pattern [px]."""
-_OFFSET = 3.0
-"""Part of a fixed search that the offset between two scenes may take [px]."""
-_SLOW_SHIFT = 3.0
-"""Ice that moves less in the longest short pair is slow [px]."""
-_DAILY_SHIFT = 8.0
-"""Pairs of a few days are worth having from this displacement on [px]."""
-_MARGIN = 1.5
-"""On the surveyed speed, for faster seasons and for a front that reduced images do not resolve."""
+_SCENE_OFFSET_PX = 3.0
+"""Part of a fixed search range that is reserved for the offset between two scenes [px]."""
+_SLOW_SHIFT_PX = 3.0
+"""Ice is slow if it moves less than this in the longest short pair [px]."""
+_MIN_DAILY_SHIFT_PX = 8.0
+"""Smallest displacement at which pairs of a few days are useful [px]."""
+_SPEED_SAFETY_FACTOR = 1.5
+"""Safety factor on the surveyed speed, for faster seasons and for a front that reduced images do not resolve."""
 
 
 @dataclass(frozen=True)
@@ -45,11 +45,11 @@ class Choices:
     Parameters
     ----------
     rungs : tuple of Rung
-        Baselines of the pairs, where the run file gives no `days`.
+        Baselines of the pairs, if the run file specifies no `days`.
     max_shift : int, optional
-        Of `Multipass`, where the ice needs more than its default [px].
+        Search range of `Multipass`, if the ice needs more than the default [px].
     survey : Survey
-        What both follow from.
+        The measurement from which both are derived.
     """
 
     rungs: tuple[Rung, ...] = DEFAULT_RUNGS
@@ -57,36 +57,36 @@ class Choices:
     survey: Survey = field(default_factory=Survey)
 
     def kernel(self, config: RunConfig) -> Kernel:
-        """The kernel of the run file, with the range that was chosen for it."""
+        """Build the kernel of the run file, with the chosen search range."""
         kernel = config.make_kernel()
         if isinstance(kernel, Multipass) and self.max_shift and "max_shift" not in config.kernel:
             return replace(kernel, max_shift=self.max_shift)
         return kernel
 
     def pairs(self, config: RunConfig, scenes: Any) -> pd.DataFrame:
-        """The pairs of the run file, or those on the rungs."""
+        """Select the pairs that the run file specifies, or else those on the rungs."""
         rules = pair_rules(config.pairs)
         return ladder_pairs(scenes, self.rungs, rules) if chooses_pairs(config) else make_pairs(scenes, rules)
 
 
 def chooses_pairs(config: RunConfig) -> bool:
-    """Whether the baselines are the run's to choose. Stacks need many pairs of one length, and take them all."""
+    """Return True if the run chooses the baselines. Stacks need many pairs of one baseline, and use them all."""
     return "days" not in config.pairs and not config.stacks
 
 
 def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[pd.DataFrame], Survey]) -> Choices:
-    """The choices of a new run.
+    """Choose the baselines and the search range of a new run.
 
     Parameters
     ----------
     config : RunConfig
     cube : xr.Dataset
     kernel : Kernel, callable or None
-        A user's own, which stays as it is.
+        A user-supplied kernel, which is never adjusted.
     survey : callable
         Candidate pairs -> `Survey`; called only if its result can change the choices.
     """
-    rules, pixel = pair_rules(config.pairs), ground.pixel_size(grids.geobox_of(cube))
+    rules, pixel_size = pair_rules(config.pairs), ground.pixel_size(grids.geobox_of(cube))
     automatic = chooses_pairs(config)
     adjustable = kernel is None and config.kernel_name() == "multipass" and "max_shift" not in config.kernel
     kernel = config.make_kernel() if kernel is None else kernel
@@ -95,43 +95,45 @@ def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[p
     days = None if automatic else select_pairs(cube, rules)["date_dt"]
 
     def within_range(longest: float) -> bool:
-        return not adjustable or bool(kernel.max_speed * longest / grids.YEAR_DAYS / pixel <= kernel.max_shift)
+        return not adjustable or bool(kernel.max_speed * longest / grids.YEAR_DAYS / pixel_size <= kernel.max_shift)
 
     if days is not None and within_range(days.max()):
         return Choices()
     candidates = candidate_pairs(cube, rules)
     if len(candidates) == 1 and within_range(candidates["date_dt"].max()):
         return Choices()
-    measured = survey(candidates)
-    daily = None if measured.fastest is None else measured.fastest / grids.YEAR_DAYS / pixel
-    rungs = choose_rungs(candidates, daily, measured.slow_ice, getattr(kernel, "search", None))
-    if not (adjustable and daily):
-        return Choices(rungs, None, measured)
+    surveyed = survey(candidates)
+    px_per_day = None if surveyed.fastest is None else surveyed.fastest / grids.YEAR_DAYS / pixel_size
+    rungs = choose_rungs(candidates, px_per_day, surveyed.slow_ice, getattr(kernel, "search", None))
+    if not (adjustable and px_per_day):
+        return Choices(rungs, None, surveyed)
     if days is None:
         # The longer rungs are there for slower ice.
         days = candidates["date_dt"]
-        days = days[days <= max(_USEFUL_SHIFT / daily, 2 * days.min())]
-    # Pairs in which the ice is out of any reach do not widen the search of the others.
-    shifts = daily * days[daily * days <= MAX_SHIFT]
-    needed = MAX_SHIFT if shifts.empty else min(MAX_SHIFT, 32 * math.ceil(_MARGIN * shifts.max() / 32))
-    return Choices(rungs, needed if needed > kernel.max_shift else None, measured)
+        days = days[days <= max(_MAX_USEFUL_SHIFT_PX / px_per_day, 2 * days.min())]
+    # Pairs in which the ice moves beyond the largest search range do not widen the search of the others.
+    shifts = px_per_day * days[px_per_day * days <= MAX_SHIFT_PX]
+    required_shift = (
+        MAX_SHIFT_PX if shifts.empty else min(MAX_SHIFT_PX, 32 * math.ceil(_SPEED_SAFETY_FACTOR * shifts.max() / 32))
+    )
+    return Choices(rungs, required_shift if required_shift > kernel.max_shift else None, surveyed)
 
 
 def choose_rungs(
-    candidates: pd.DataFrame, daily: float | None, slow_ice: bool | None, search: int | None = None
+    candidates: pd.DataFrame, px_per_day: float | None, slow_ice: bool | None, search: int | None = None
 ) -> tuple[Rung, ...]:
-    """Baselines for the ice that a survey saw. The shortest are always among them, for a later surge.
+    """Choose baselines for the surveyed ice. The shortest are always included, in case of a later surge.
 
     Parameters
     ----------
     candidates : pd.DataFrame
         From `candidate_pairs`.
-    daily : float or None
+    px_per_day : float or None
         Motion of the fastest ice [px/day]; None if unknown.
     slow_ice : bool or None
         As in `Survey`.
     search : int, optional
-        Of a kernel with a fixed range [px], which no chosen pair should exceed.
+        Search range of a kernel with a fixed one [px], which no chosen pair should exceed.
 
     Examples
     --------
@@ -141,27 +143,27 @@ def choose_rungs(
     >>> [tuple(rung) for rung in choose_rungs(candidates, 0.005, True)]
     [(5, 12, 1), (13, 25, 1), (26, 50, 1), (51, 100, 1), (300, 430, 3)]
     """
-    if daily is None:
+    if px_per_day is None:
         return DEFAULT_RUNGS if search is None else SHORT
-    reach = _USEFUL_SHIFT if search is None else max(1.0, search - _OFFSET)
+    usable_shift = _MAX_USEFUL_SHIFT_PX if search is None else max(1.0, search - _SCENE_OFFSET_PX)
     has_annual = bool(on_rung(candidates, ANNUAL).any())
-    only_slow = daily * SHORT[-1].longest < _SLOW_SHIFT
-    rungs = [DAILY] if daily * DAILY.longest >= _DAILY_SHIFT else []
+    only_slow = px_per_day * SHORT[-1].longest < _SLOW_SHIFT_PX
+    rungs = [DAILY] if px_per_day * DAILY.longest >= _MIN_DAILY_SHIFT_PX else []
     for rung in SHORT:
-        # Whatever the speed, two rungs must hold pairs, so that clouds leave some; with a fixed range, one.
-        filled = sum(bool(on_rung(candidates, lower).any()) for lower in rungs)
-        if daily * rung.longest <= reach or filled < (2 if search is None else 1):
+        # Whatever the speed, two rungs must hold pairs (one with a fixed range), so that some survive clouds.
+        n_filled_rungs = sum(bool(on_rung(candidates, lower).any()) for lower in rungs)
+        if px_per_day * rung.longest <= usable_shift or n_filled_rungs < (2 if search is None else 1):
             rungs.append(rung._replace(partners=1) if only_slow and has_annual else rung)
         elif search is None and slow_ice is not False:
             rungs.append(rung._replace(partners=1))
     longer = [SEASONAL, ANNUAL] if only_slow and not has_annual else [ANNUAL]
     if search is not None:
-        longer = [rung for rung in longer if daily * rung.longest <= reach]
+        longer = [rung for rung in longer if px_per_day * rung.longest <= usable_shift]
     return (*rungs, *(longer if only_slow or slow_ice is not False else ()))
 
 
 def load_choices(output: str | Path) -> Choices | None:
-    """The choices with which the matches in this folder were begun, if there are both."""
+    """Read the choices with which the matches in a folder were started; None if either is missing."""
     path = Path(output) / CHOICES
     if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
         return None
@@ -170,6 +172,6 @@ def load_choices(output: str | Path) -> Choices | None:
 
 
 def save_choices(choices: Choices, output: Path) -> None:
-    """Write the choices, whole or not at all."""
-    with replacing(output / CHOICES, overwrite=True) as part:
-        part.write_bytes(TypeAdapter(Choices).dump_json(choices, indent=2))
+    """Write the choices atomically."""
+    with replacing(output / CHOICES, overwrite=True) as temporary:
+        temporary.write_bytes(TypeAdapter(Choices).dump_json(choices, indent=2))

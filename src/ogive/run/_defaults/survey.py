@@ -1,4 +1,4 @@
-"""How fast the ice is, roughly: a few pairs matched on reduced images before a run chooses its own."""
+"""A rough estimate of the ice speed, from a few pairs matched on reduced images before a run chooses its pairs."""
 
 import logging
 import math
@@ -22,38 +22,38 @@ from ..config import CubeSection
 
 log = logging.getLogger("ogive")
 
-MAX_SHIFT = 512
+MAX_SHIFT_PX = 512
 """Largest displacement that a run searches for by itself [px]; the halo of its blocks grows with it."""
-_BASELINES = (20.0, 10.0, 30.0)
-"""Of the short pairs, one in each third of the period [days]: fast ice keeps its surface, slower ice moves a pixel."""
-_REDUCTION, _LEAST_SIDE, _MOST_SIDE = 4, 256, 1024
+_SHORT_BASELINES_DAYS = (20.0, 10.0, 30.0)
+"""Target baselines, one for each third of the period: fast ice keeps its surface, and slower ice moves a pixel."""
+_REDUCTION_FACTOR, _MIN_SIDE_PX, _MAX_SIDE_PX = 4, 256, 1024
 """Images are reduced 4 times, which costs 1/16; less where fewer than 256 px would be left, more beyond 1024 px."""
-_CHIP, _STEP = 16, 8
-"""[reduced px]"""
-_FASTEST = 0.995
+_CHIP_PX, _STEP_PX = 16, 8
+"""Chip size and grid step, in pixels of the reduced images."""
+_FASTEST_QUANTILE = 0.995
 """Quantile of the displacements: a tongue that covers 1 % of the area counts, a patch of false matches does not."""
-_LEAST_VALID = 0.1
-"""Share of the cells below which a pair is taken for cloud or snow."""
-_OFFSET = 2.0
-"""Up to here a displacement may be the offset between two scenes [px]."""
-_SLOW_SHIFT = 1.0, 20.0
-"""Slow ice moves so far in a year [px]: measurably, yet less than a pixel in the 16 days of a short pair."""
-_SLOW_SHARE = 0.01
-"""Of the valid cells; fewer are the margins of fast ice."""
+_MIN_VALID_FRACTION = 0.1
+"""A pair with a smaller fraction of valid cells is treated as cloud or snow."""
+_MAX_SCENE_OFFSET_PX = 2.0
+"""Largest displacement that may be just the offset between two scenes [px]."""
+_SLOW_SHIFT_RANGE_PX = 1.0, 20.0
+"""Yearly displacement of slow ice: measurable, yet less than a pixel in the 16 days of a short pair."""
+_MIN_SLOW_FRACTION = 0.01
+"""Fraction of the valid cells that must be slow; fewer are just the margins of fast ice."""
 
 
 @dataclass(frozen=True)
 class Survey:
-    """What a survey measured; None where it could not.
+    """The result of a survey; a field is None if it could not be measured.
 
     Parameters
     ----------
     pairs : int
-        How many it matched.
+        Number of pairs matched.
     fastest : float or None
         Speed of the fastest ice [meter/year]; 0 where nothing moved measurably.
     slow_ice : bool or None
-        Whether there is ice that needs pairs of a year.
+        True if some ice needs annual pairs.
     """
 
     pairs: int = 0
@@ -62,83 +62,95 @@ class Survey:
 
 
 def survey_speed(
-    items: pystac.ItemCollection, cube: xr.Dataset, candidates: pd.DataFrame, share: pd.Series, section: CubeSection
+    items: pystac.ItemCollection,
+    cube: xr.Dataset,
+    candidates: pd.DataFrame,
+    usable_fraction: pd.Series,
+    section: CubeSection,
 ) -> Survey:
-    """Match up to three short pairs and two of a year, on at most 1024 x 1024 px.
+    """Match up to three short and two annual pairs, on at most 1024 x 1024 px.
 
     Parameters
     ----------
     items, cube
-        Of the run.
+        The scenes of the run, and their cube.
     candidates : pd.DataFrame
         From `candidate_pairs(cube)`.
-    share : pd.Series
+    usable_fraction : pd.Series
         From `usable_share`.
     section : CubeSection
     """
     # 1. The reduced cube.
-    full = grids.geobox_of(cube)
-    factor = max(min(_REDUCTION, min(full.shape) // _LEAST_SIDE), math.ceil(max(full.shape) / _MOST_SIDE))
-    rows, columns = (int(n) // factor for n in full.shape)
-    pairs = _clearest(candidates, share)
-    if min(rows, columns) < 4 * _CHIP or pairs.empty:
+    full_grid = grids.geobox_of(cube)
+    factor = max(
+        min(_REDUCTION_FACTOR, min(full_grid.shape) // _MIN_SIDE_PX), math.ceil(max(full_grid.shape) / _MAX_SIDE_PX)
+    )
+    rows, columns = (int(n) // factor for n in full_grid.shape)
+    pairs = _select_clearest_pairs(candidates, usable_fraction)
+    if min(rows, columns) < 4 * _CHIP_PX or pairs.empty:
         return Survey()
     begin_step(f"measuring the speed of the ice in {len(pairs)} pairs")
-    used = set(pairs["id1"]) | set(pairs["id2"])
-    grid = full[: rows * factor, : columns * factor].zoom_to((rows, columns))
-    scenes = [item for item in items if item.id in used]
-    reading = section.model_dump(include={"loader", "sign", "cloud_mask"})
-    reduced = open_cube(scenes, section.band, grid=grid, resampling="average", **reading)
+    scene_ids = set(pairs["id1"]) | set(pairs["id2"])
+    grid = full_grid[: rows * factor, : columns * factor].zoom_to((rows, columns))
+    scenes = [item for item in items if item.id in scene_ids]
+    read_options = section.model_dump(include={"loader", "sign", "cloud_mask"})
+    reduced = open_cube(scenes, section.band, grid=grid, resampling="average", **read_options)
     if "band" in reduced.dims:
         reduced = reduced.isel(band=0, drop=True)
     position = {scene: k for k, scene in enumerate(reduced["scene_id"].values)}
     pairs = pairs.assign(i1=pairs["id1"].map(position), i2=pairs["id2"].map(position))
 
     # 2. Displacements in pixels of the full images.
-    reach = max(32, min(MAX_SHIFT // factor, max(rows, columns) // 2))
-    velocity = filters.local_median(track(reduced, pairs, Multipass(chip=_CHIP, step=_STEP, max_shift=reach)))
+    max_shift = max(32, min(MAX_SHIFT_PX // factor, max(rows, columns) // 2))
+    velocity = filters.local_median(track(reduced, pairs, Multipass(chip=_CHIP_PX, step=_STEP_PX, max_shift=max_shift)))
     velocity = velocity[["vx", "vy"]].compute()
-    per_pixel = ground.pixel_size(full) * grids.YEAR_DAYS / pairs["date_dt"].to_numpy()
-    shifts = [_motion((velocity["vx"].values[k] + 1j * velocity["vy"].values[k]) / v) for k, v in enumerate(per_pixel)]
+    speed_per_px = ground.pixel_size(full_grid) * grids.YEAR_DAYS / pairs["date_dt"].to_numpy()
+    shifts = [
+        _measure_motion((velocity["vx"].values[k] + 1j * velocity["vy"].values[k]) / v)
+        for k, v in enumerate(speed_per_px)
+    ]
 
-    # 3. Fast ice shows in short pairs, slow ice in those of a year.
-    noise = max(1.0, factor / 2)
+    # 3. Fast ice shows in short pairs, slow ice in annual ones.
+    noise_px = max(1.0, factor / 2)
     speeds: dict[bool, list[float]] = {False: [], True: []}
-    slow = []
-    for shift, speed, annual in zip(shifts, per_pixel, on_rung(pairs, ANNUAL), strict=True):
-        if shift.size >= _LEAST_VALID * velocity["vx"][0].size:
-            largest = float(np.quantile(shift, _FASTEST))
-            speeds[annual].append(largest * speed if largest >= noise else 0.0)
+    shows_slow_ice = []
+    for shift, speed, annual in zip(shifts, speed_per_px, on_rung(pairs, ANNUAL), strict=True):
+        if shift.size >= _MIN_VALID_FRACTION * velocity["vx"][0].size:
+            largest = float(np.quantile(shift, _FASTEST_QUANTILE))
+            speeds[annual].append(largest * speed if largest >= noise_px else 0.0)
             if annual:
-                slow.append(np.mean((shift >= _SLOW_SHIFT[0]) & (shift <= _SLOW_SHIFT[1])) >= _SLOW_SHARE)
-    # The median, so that one pair with drifting cloud or sea ice does not decide. Long pairs lose fast ice: on their
-    # own they say nothing about it, unless there are no others.
+                shows_slow_ice.append(
+                    np.mean((shift >= _SLOW_SHIFT_RANGE_PX[0]) & (shift <= _SLOW_SHIFT_RANGE_PX[1]))
+                    >= _MIN_SLOW_FRACTION
+                )
+    # Take the median, so that one pair with drifting cloud or sea ice does not decide. Annual pairs lose fast ice, so
+    # they give its speed alone only if the survey has no other pairs.
     medians = [float(np.median(values)) for values in speeds.values() if values]
-    known = bool(speeds[False]) or (bool(medians) and on_rung(pairs, ANNUAL).all())
-    # Further reduced, a small glacier is less than a chip.
-    slow_ice = True if any(slow) else False if slow and factor <= _REDUCTION else None
-    return Survey(len(pairs), max(medians) if known else None, slow_ice)
+    is_measured = bool(speeds[False]) or (bool(medians) and on_rung(pairs, ANNUAL).all())
+    # At a stronger reduction a small glacier is smaller than a chip, so slow ice cannot be ruled out.
+    slow_ice = True if any(shows_slow_ice) else False if shows_slow_ice and factor <= _REDUCTION_FACTOR else None
+    return Survey(len(pairs), max(medians) if is_measured else None, slow_ice)
 
 
-def _clearest(candidates: pd.DataFrame, share: pd.Series) -> pd.DataFrame:
-    """The clearest short pair of each third of the period, and the clearest annual one of each half."""
-    usable = np.minimum(*(candidates[name].map(share).to_numpy(float) for name in ("id1", "id2")))
-    # Scenes that cannot be read have no share.
+def _select_clearest_pairs(candidates: pd.DataFrame, usable_fraction: pd.Series) -> pd.DataFrame:
+    """Select the clearest short pair of each third of the period, and the clearest annual pair of each half."""
+    usable = np.minimum(*(candidates[name].map(usable_fraction).to_numpy(float) for name in ("id1", "id2")))
+    # Unreadable scenes have a fraction of NaN, and are dropped too.
     candidates = candidates.assign(masked=np.round(1 - usable, 1))[usable > 0]
     annual = on_rung(candidates, ANNUAL)
     others = candidates[~annual]
-    short = others[others["date_dt"] <= max(2 * max(_BASELINES), 2 * candidates["date_dt"].min())]
+    short = others[others["date_dt"] <= max(2 * max(_SHORT_BASELINES_DAYS), 2 * candidates["date_dt"].min())]
     rows = []
-    for group, ideals in ((short, _BASELINES), (candidates[annual], (grids.YEAR_DAYS,) * 2)):
-        for part, ideal in zip(np.array_split(group.index, len(ideals)), ideals, strict=True):
-            ranked = group.loc[part].assign(distance=np.abs(np.log(group.loc[part, "date_dt"] / ideal)))
+    for group, target_days in ((short, _SHORT_BASELINES_DAYS), (candidates[annual], (grids.YEAR_DAYS,) * 2)):
+        for period, target in zip(np.array_split(group.index, len(target_days)), target_days, strict=True):
+            ranked = group.loc[period].assign(distance=np.abs(np.log(group.loc[period, "date_dt"] / target)))
             rows += list(ranked.sort_values(["masked", "cloud", "distance", "pair_id"]).index[:1])
     return candidates.loc[sorted(rows)].reset_index(drop=True)
 
 
-def _motion(shifts: NDArray[np.complexfloating]) -> NDArray[np.float64]:
-    """Lengths of the valid displacements (x + iy) of one pair, less the offset between its scenes [px]."""
+def _measure_motion(shifts: NDArray[np.complexfloating]) -> NDArray[np.float64]:
+    """Return the lengths of one pair's valid displacements (x + iy), after removing its scene offset [px]."""
     shifts = shifts[np.isfinite(shifts)]
-    still = shifts[np.abs(shifts) <= _OFFSET]
-    offset = np.median(still.real) + 1j * np.median(still.imag) if still.size else 0.0
+    stationary = shifts[np.abs(shifts) <= _MAX_SCENE_OFFSET_PX]
+    offset = np.median(stationary.real) + 1j * np.median(stationary.imag) if stationary.size else 0.0
     return np.asarray(np.abs(shifts - offset), np.float64)

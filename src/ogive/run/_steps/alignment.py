@@ -1,4 +1,4 @@
-"""The alignment of a run's own images: saved with the matches, so that an update moves no image of an old pair."""
+"""Co-registration of user-supplied images. The shifts are saved, so that an update moves no image of a stored pair."""
 
 import logging
 from collections.abc import Callable, Collection, Iterable
@@ -29,23 +29,23 @@ from ..config import MATCHES, RunConfig, StableSection
 log = logging.getLogger("ogive")
 
 ALIGNMENT = "alignment.json"
-"""The file in a run's folder."""
+"""Name of the file with the shifts, in a run's folder."""
 
 
 @dataclass(frozen=True)
 class Shift:
-    """The shift of one image [units of its map], and the checksums of the files for which it holds."""
+    """The shift of one image [units of its map], and the checksums of the files for which it is valid."""
 
     east: float = 0.0
     north: float = 0.0
     measured: bool = False
-    """False where stable ground did not agree, or was not named."""
+    """False if the matches on stable ground disagreed, or no stable ground was named."""
     files: dict[str, dict[str, Any]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
 class Alignment:
-    """The id of the image that stayed in place, and the shifts of all by id; empty for scenes of archives alone."""
+    """The id of the reference image, and the shifts of all images by id; empty if all scenes come from archives."""
 
     reference: str | None = None
     shifts: dict[str, Shift] = field(default_factory=dict)
@@ -55,8 +55,8 @@ Aligned = tuple[pystac.ItemCollection, Alignment]
 
 
 def align_run(config: RunConfig, items: pystac.ItemCollection) -> Aligned:
-    """Align all scenes of a run; one that was begun keeps its reference."""
-    if _all_well_placed(items) or not _usable(config, items):
+    """Align all scenes of a run; a resumed run keeps its reference."""
+    if _all_well_placed(items) or not _sort_usable_scenes(config, items):
         return items, Alignment()
     saved = load_alignment(config.output) or Alignment()
     reference = saved.reference if saved.reference in {item.id for item in items} else None
@@ -65,31 +65,31 @@ def align_run(config: RunConfig, items: pystac.ItemCollection) -> Aligned:
 
 
 def align_update(config: RunConfig, items: pystac.ItemCollection, saved: Alignment, stored: Collection[str]) -> Aligned:
-    """Move the scenes of stored pairs as before, and align the others to them.
+    """Apply the saved shifts to the scenes of stored pairs, and align the other scenes to them.
 
     Raises
     ------
     ParameterError
         The run aligned its images, and none of them is found any more.
     """
-    if _all_well_placed(items) or not _usable(config, items):
+    if _all_well_placed(items) or not _sort_usable_scenes(config, items):
         return items, saved
-    kept, is_any_found = {}, False
-    for item in _usable(config, items):
+    saved_shifts, has_stored_scene = {}, False
+    for item in _sort_usable_scenes(config, items):
         if item.id in stored or item.id == saved.reference:
-            is_any_found = True
+            has_stored_scene = True
             shift = saved.shifts.get(item.id, Shift(measured=sensors.sensor_of(item).well_placed))
             # A file that was corrected since must not get the shift of the old one.
-            if not changed_files(_paths(config, item), shift.files):
-                kept[item.id] = shift
-    if not is_any_found and any(shift.measured for shift in saved.shifts.values()):
+            if not changed_files(_image_paths(config, item), shift.files):
+                saved_shifts[item.id] = shift
+    if not has_stored_scene and any(shift.measured for shift in saved.shifts.values()):
         raise ParameterError(
             "search",
             rule="must find an image of the old pairs, to which new images are aligned",
             fix=f"include the reference {saved.reference}, or make a new run",
         )
     reference = saved.reference if saved.reference in {item.id for item in items} else None
-    items, alignment = _align(config, config.stable, items, reference, kept)
+    items, alignment = _align(config, config.stable, items, reference, saved_shifts)
     return items, Alignment(saved.reference or alignment.reference, saved.shifts | alignment.shifts)
 
 
@@ -109,43 +109,53 @@ def recover_alignment(
         The section with which the run was made.
     items : pystac.ItemCollection
     stored : xr.Dataset
-        Its matches.
+        The matches of the run.
     misfit : callable
-        Aligned scenes -> how far their matches are from those of the first stored pair.
+        Aligned scenes -> difference between their matches and those of the first stored pair.
     """
     if _all_well_placed(items):
         return Alignment()
-    first_run = stored.sizes["mid_date"] - sum(entry["pairs"] for entry in provenance.read(stored).get(APPENDED, []))
+    n_first_pairs = stored.sizes["mid_date"] - sum(
+        entry["pairs"] for entry in provenance.read(stored).get(APPENDED, [])
+    )
     pairs = pair_names(stored)
-    first_ids, all_ids = ({scene for pair in part for scene in pair} for part in (pairs[:first_run], pairs))
-    ordered = _usable(config, items)
-    old = [item for item in ordered if item.id in first_ids]
-    if _all_well_placed(old):
+    first_ids, all_ids = ({scene for pair in part for scene in pair} for part in (pairs[:n_first_pairs], pairs))
+    ordered = _sort_usable_scenes(config, items)
+    first_scenes = [item for item in ordered if item.id in first_ids]
+    if _all_well_placed(first_scenes):
         return Alignment()
-    reference = choose_reference(old).id
-    # The run's reference may have been an image that is in no pair. Only the stored matches can tell.
-    rivals = [item for item in ordered if choose_reference(in_date_order([*old, item])).id != reference]
-    trials = [_align(config, stable, [*old, *rivals], reference, {}, quiet=True)]
+    reference = choose_reference(first_scenes).id
+    # The run's reference may have been an image that is in no pair. Only the stored matches show which.
+    other_references = [
+        item for item in ordered if choose_reference(in_date_order([*first_scenes, item])).id != reference
+    ]
+    trials = [_align(config, stable, [*first_scenes, *other_references], reference, {}, quiet=True)]
     displaced = [name for name, shift in trials[0][1].shifts.items() if shift.east or shift.north]
-    trials += [_align(config, stable, [*old, item], item.id, {}, quiet=True) for item in rivals if item.id in displaced]
+    trials += [
+        _align(config, stable, [*first_scenes, item], item.id, {}, quiet=True)
+        for item in other_references
+        if item.id in displaced
+    ]
     _, alignment = min(trials, key=lambda trial: misfit(list(trial[0]))) if len(trials) > 1 else trials[0]
-    later = [item.id for item in rivals if item.id in displaced and item.id in all_ids]
-    if later:
+    later_references = [item.id for item in other_references if item.id in displaced and item.id in all_ids]
+    if later_references:
         log.warning(
             "%s: an update by an earlier version took %s as the reference, so its pairs may be displaced against the "
             "older ones. Fix: make a new run",
             config.output,
-            listed(later),
+            listed(later_references),
         )
     missing = [item for item in ordered if item.id in all_ids - alignment.shifts.keys()]
     if missing:
-        known = [item for item in ordered if item.id in alignment.shifts]
-        _, alignment = _align(config, stable, [*known, *missing], alignment.reference, alignment.shifts, quiet=True)
+        aligned_scenes = [item for item in ordered if item.id in alignment.shifts]
+        _, alignment = _align(
+            config, stable, [*aligned_scenes, *missing], alignment.reference, alignment.shifts, quiet=True
+        )
     return alignment
 
 
 def load_alignment(output: str | Path) -> Alignment | None:
-    """Read the alignment of the matches in a folder, if there are both."""
+    """Read the alignment of the matches in a folder; None if either is missing."""
     path = Path(output) / ALIGNMENT
     if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
         return None
@@ -166,49 +176,57 @@ def _align(
     stable: StableSection,
     items: Iterable[pystac.Item],
     reference: str | None,
-    kept: dict[str, Shift],
+    saved_shifts: dict[str, Shift],
     *,
     quiet: bool = False,
 ) -> Aligned:
-    """Apply the shifts in `kept`, and measure those of the other scenes if `stable` names outlines."""
-    ordered = _usable(config, items)
-    placed = {item.id: _apply(config, item, kept[item.id]) for item in ordered if item.id in kept}
-    anchors = [item for item in placed.values() if kept[item.id].measured] or list(placed.values()) or ordered
-    first = next((item for item in anchors if item.id == reference), None) or choose_reference(anchors)
+    """Apply `saved_shifts`, and measure the shifts of the other scenes if `stable` names outlines."""
+    ordered = _sort_usable_scenes(config, items)
+    shifted = {
+        item.id: _apply_shift(config, item, saved_shifts[item.id]) for item in ordered if item.id in saved_shifts
+    }
+    anchors = [item for item in shifted.values() if saved_shifts[item.id].measured] or list(shifted.values()) or ordered
+    reference_item = next((item for item in anchors if item.id == reference), None) or choose_reference(anchors)
     measured: dict[str, pystac.Item] = {}
     if stable.named:
         outlines = stable.model_dump(include={"ice", "rock", "water", "crs"})
-        pending = [item for item in ordered if item.id not in kept]
-        measured = align_onto(pending, first, anchors if placed else [], outlines, band=config.cube.band, quiet=quiet)
-    shifts, sampled = dict(kept), sample_size(len(ordered))
+        pending = [item for item in ordered if item.id not in saved_shifts]
+        measured = align_onto(
+            pending, reference_item, anchors if shifted else [], outlines, band=config.cube.band, quiet=quiet
+        )
+    shifts, sample_bytes = dict(saved_shifts), sample_size(len(ordered))
     for item in ordered:
-        if item.id not in kept:
-            before, after = (_image(config, version).extra_fields for version in (item, measured.get(item.id, item)))
+        if item.id not in saved_shifts:
+            before, after = (
+                _image_asset(config, version).extra_fields for version in (item, measured.get(item.id, item))
+            )
             (x0, y0), (x1, y1) = (fields.get(_assets.SHIFT) or (0.0, 0.0) for fields in (before, after))
-            shifts[item.id] = Shift(x1 - x0, y1 - y0, item.id in measured, record_files(_paths(config, item), sampled))
-    result = {item.id: item for item in items} | placed | measured
-    return pystac.ItemCollection(result.values(), clone_items=False), Alignment(first.id, shifts)
+            shifts[item.id] = Shift(
+                x1 - x0, y1 - y0, item.id in measured, record_files(_image_paths(config, item), sample_bytes)
+            )
+    result = {item.id: item for item in items} | shifted | measured
+    return pystac.ItemCollection(result.values(), clone_items=False), Alignment(reference_item.id, shifts)
 
 
-def _apply(config: RunConfig, item: pystac.Item, shift: Shift) -> pystac.Item:
+def _apply_shift(config: RunConfig, item: pystac.Item, shift: Shift) -> pystac.Item:
     return moved(item, shift.east, shift.north, sensors.scene_geobox(item, _band_key(config, item)))
 
 
 def _band_key(config: RunConfig, item: pystac.Item) -> str:
     band = config.cube.band
-    wanted = band.get(sensors.sensor_of(item).name) if isinstance(band, dict) else band
-    return sensors.band_asset(item, next(iter(wanted), None) if isinstance(wanted, list) else wanted)
+    sensor_band = band.get(sensors.sensor_of(item).name) if isinstance(band, dict) else band
+    return sensors.band_asset(item, next(iter(sensor_band), None) if isinstance(sensor_band, list) else sensor_band)
 
 
-def _image(config: RunConfig, item: pystac.Item) -> pystac.Asset:
+def _image_asset(config: RunConfig, item: pystac.Item) -> pystac.Asset:
     return item.assets[_assets.split_key(item, _band_key(config, item))[0]]
 
 
-def _paths(config: RunConfig, item: pystac.Item) -> list[Path]:
+def _image_paths(config: RunConfig, item: pystac.Item) -> list[Path]:
     return list(local_paths(asset_from_item(item, _band_key(config, item), partial(_acquisitions.asset_href, item))))
 
 
-def _usable(config: RunConfig, items: Iterable[pystac.Item]) -> list[pystac.Item]:
+def _sort_usable_scenes(config: RunConfig, items: Iterable[pystac.Item]) -> list[pystac.Item]:
     """Sort the scenes that have the run's band by date; `open_cube` reports the others."""
     usable = []
     for item in items:

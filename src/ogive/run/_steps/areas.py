@@ -29,12 +29,12 @@ log = logging.getLogger("ogive")
 
 CHANGE_BANDS = ["dv", "dv_error", "p_value", "dvx", "dvy"]
 """Bands of the GeoTIFF of a change."""
-_LINES = ("lines", "gates")
+_LINE_KEYS = ("lines", "gates")
 
 
 @dataclass
 class AreaResults:
-    """What a run computed for its places; the dictionaries are by key of the section `areas`."""
+    """The results for the places of a run; the dictionaries have the keys of the section `areas`."""
 
     places: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
     means: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class AreaResults:
 
 
 def parse_places(text: str) -> Any:
-    """Typed coordinates as a box or as a list of (x, y); any other text as it is.
+    """Parse typed coordinates into a box or a list of (x, y); return any other text unchanged.
 
     Examples
     --------
@@ -82,7 +82,7 @@ def check_areas(config: RunConfig, velocity: xr.Dataset) -> None:
 
 
 def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
-    """Refuse periods that these pairs or windows cannot fill whatever their values will be, and points off the map.
+    """Refuse periods that the dates of these pairs or windows cannot cover, and points off the map.
 
     Raises
     ------
@@ -92,14 +92,14 @@ def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
         locate(dataset, config.points)
     if not (config.areas.sources() or config.change.wanted):
         return
-    bounds, wanted = require_bounds(dataset, "areas"), {}
+    bounds, requested = require_bounds(dataset, "areas"), {}
     if config.areas.sources() and config.areas.every is not None:
-        wanted["areas.every"] = periods_of(config.areas.every, bounds)
+        requested["areas.every"] = periods_of(config.areas.every, bounds)
     if config.change.wanted:
-        wanted |= {f"change.{name}": np.array([areas.period(when)]) for name, when in config.change}
-    for name, periods in wanted.items():
-        used = require_bounds(within(dataset, periods, name), name)
-        days = np.minimum(periods[:, 1], used.max()) - np.maximum(periods[:, 0], used.min())
+        requested |= {f"change.{name}": np.array([areas.period(when)]) for name, when in config.change}
+    for name, periods in requested.items():
+        used_bounds = require_bounds(within(dataset, periods, name), name)
+        days = np.minimum(periods[:, 1], used_bounds.max()) - np.maximum(periods[:, 0], used_bounds.min())
         if (cover := float(np.max(days / (periods[:, 1] - periods[:, 0])))) < config.areas.min_cover:
             raise ParameterError(
                 name,
@@ -127,21 +127,24 @@ def log_once() -> Iterator[None]:
 
 
 def choose_dataset(velocity: xr.Dataset, series: xr.Dataset | None) -> xr.Dataset:
-    """The series if it has any value, else the pairs."""
+    """Return the series if it has any valid value, otherwise the pairs."""
     return series if series is not None and series["vx"].notnull().any() else velocity
 
 
 def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
     """Compute the tables and the map of change, and write them into the run's folder.
 
-    What can no longer be computed, say because a file has gone, is listed in `problems`: the velocities are done.
+    A result that fails, for example because a file has gone, is listed in `problems` and does not stop the run, whose
+    velocities are complete.
     """
-    part, folder, results = config.areas, Path(config.output) / AREAS, AreaResults()
+    section, folder, results = config.areas, Path(config.output) / AREAS, AreaResults()
     periods: dict[str, Any] = dict(config.change)
     folder.mkdir(exist_ok=True)
 
     def save(table: gpd.GeoDataFrame, name: str) -> gpd.GeoDataFrame:
-        results.files += [areas.write_table(table, folder / f"{name}.{end}", overwrite=True) for end in part.formats]
+        results.files += [
+            areas.write_table(table, folder / f"{name}.{suffix}", overwrite=True) for suffix in section.formats
+        ]
         return table
 
     def attempt(name: str, compute: Callable[[str], None]) -> None:
@@ -153,19 +156,19 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
 
     def tabulate(kind: str) -> None:
         results.places[kind] = _read_places(config, kind, grid.geobox_of(dataset))
-        source = part.sources()[kind]
-        options: dict[str, Any] = {"names": part.column(kind), "crs": part.crs, "min_cover": part.min_cover}
+        source = section.sources()[kind]
+        options: dict[str, Any] = {"names": section.column(kind), "crs": section.crs, "min_cover": section.min_cover}
         begin_step(f"computing the means of the {kind}")
-        results.means[kind] = save(areas.table(dataset, source, every=part.every, **options), kind)
+        results.means[kind] = save(areas.table(dataset, source, every=section.every, **options), kind)
         if config.change.wanted:
             results.changes[kind] = save(areas.change_table(dataset, source, **periods, **options), f"{kind}-change")
 
     def map_change(name: str) -> None:
-        results.change = areas.change(dataset, **periods, min_cover=part.min_cover).compute()
+        results.change = areas.change(dataset, **periods, min_cover=section.min_cover).compute()
         to_geotiff(results.change, folder / f"{name}.tif", variable=CHANGE_BANDS, overwrite=True)
         results.files.append(folder / f"{name}.tif")
 
-    for kind in part.sources():
+    for kind in section.sources():
         attempt(kind, tabulate)
     if config.change.wanted:
         attempt("change", map_change)
@@ -173,22 +176,24 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
 
 
 def _read_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFrame:
-    """The places of one key on the grid's map."""
-    part, name = config.areas, f"areas.{kind}"
+    """Read the places of one key of `areas`, in the coordinate system of the grid."""
+    section, name = config.areas, f"areas.{kind}"
     try:
-        places = areas.read_places(part.sources()[kind], geobox, names=part.column(kind), crs=part.crs)
+        places = areas.read_places(section.sources()[kind], geobox, names=section.column(kind), crs=section.crs)
     except (MaskError, ParameterError) as error:
         fix = error.fix.replace("crs=, for example crs=", "areas.crs, for example ")
         error.reword(what=f"{name}: {error.what}", fix=fix)
         raise
-    shapes, lines = places.geometry.to_numpy(), kind in _LINES
-    wrong = shapely.get_dimensions(shapes) == (2 if lines else 1)
-    if wrong.any():
-        rule, other = ("must hold open lines", "polygons") if lines else ("must hold polygons", "lines")
-        raise MaskError(name, rule=rule, value=repr(places["name"][wrong].iloc[0]), fix=f"name it in areas.{other}")
+    shapes, expects_lines = places.geometry.to_numpy(), kind in _LINE_KEYS
+    has_wrong_type = shapely.get_dimensions(shapes) == (2 if expects_lines else 1)
+    if has_wrong_type.any():
+        rule, other = ("must hold open lines", "polygons") if expects_lines else ("must hold polygons", "lines")
+        raise MaskError(
+            name, rule=rule, value=repr(places["name"][has_wrong_type].iloc[0]), fix=f"name it in areas.{other}"
+        )
     on_grid = shapely.intersects(shapes, geobox.extent.geom)
-    # A file of a whole region may reach beyond the run. A place that is written out is meant to be measured.
-    source = part.sources()[kind]
+    # A file of a whole region may extend beyond the grid, but every place typed into the run file must be on it.
+    source = section.sources()[kind]
     if not (on_grid.all() if isinstance(source, dict) and "features" not in source else on_grid.any()):
         box = tuple(round(side) for side in geobox.boundingbox)
         fix = f"give longitude and latitude in this order, or map coordinates within {box}, or set areas.crs"

@@ -1,4 +1,4 @@
-"""Comparing a run file with the run in its folder: what changes the pixels is refused, what comes late is reported."""
+"""Compare a run file with the run in its folder: refuse changes to the pixels, and warn of changes made too late."""
 
 import logging
 import math
@@ -21,12 +21,12 @@ from ..config import RunConfig
 
 log = logging.getLogger("ogive")
 
-_FREE = frozenset({"buffer", "sign"})
+_FIELDS_WITHOUT_EFFECT = frozenset({"buffer", "sign"})
 """Fields of the section `cube` that change no pixel."""
-_RESOLVED = frozenset({"band", "resolution"})
-"""Fields that can name the same thing in several ways."""
+_FIELDS_TO_RESOLVE = frozenset({"band", "resolution"})
+"""Fields in which different values can mean the same, so that they are compared after resolving them."""
 _SCALE_TOLERANCE = 0.02
-"""Relative change of a map's scale within a scene, by which a pixel may differ from the resolution asked for."""
+"""Relative change of a map's scale within a scene, by which a pixel may differ from the requested resolution."""
 
 
 def saved_config(output: Path) -> RunConfig | None:
@@ -44,7 +44,7 @@ def saved_config(output: Path) -> RunConfig | None:
         return RunConfig.model_validate_json(decode_text(path.read_bytes(), "run.json"))
 
 
-def changed_setting(config: RunConfig, begun: RunConfig | None, items: Iterable[pystac.Item]) -> tuple[str, str] | None:
+def changed_setting(config: RunConfig, saved: RunConfig | None, items: Iterable[pystac.Item]) -> tuple[str, str] | None:
     """Find a field of the section `cube`, other than the resolution, that differs from the saved settings.
 
     Returns
@@ -52,40 +52,40 @@ def changed_setting(config: RunConfig, begun: RunConfig | None, items: Iterable[
     (str, str) or None
         The field, and its two values.
     """
-    if begun is None:
+    if saved is None:
         return None
-    for item in items if config.cube.band != begun.cube.band else ():
+    for item in items if config.cube.band != saved.cube.band else ():
         try:
-            new, old = (band_name(item, settings.cube.band) for settings in (config, begun))
+            new, old = (band_name(item, settings.cube.band) for settings in (config, saved))
         except ItemError:  # `open_cube` refuses the band, or leaves the scene out
             continue
         if new != old:
-            return "cube.band", _both(new, old)
+            return "cube.band", _describe_values(new, old)
     for name, value in config.cube:
-        if name not in _FREE | _RESOLVED and value != getattr(begun.cube, name):
-            return f"cube.{name}", _both(value, getattr(begun.cube, name))
+        if name not in _FIELDS_WITHOUT_EFFECT | _FIELDS_TO_RESOLVE and value != getattr(saved.cube, name):
+            return f"cube.{name}", _describe_values(value, getattr(saved.cube, name))
     return None
 
 
 def changed_resolution(
-    config: RunConfig, begun: RunConfig | None, grid: GeoBox, open_anew: Callable[[], xr.Dataset]
+    config: RunConfig, saved: RunConfig | None, grid: GeoBox, open_new_cube: Callable[[], xr.Dataset]
 ) -> tuple[str, str] | None:
-    """Compare `cube.resolution` with the pixels of a run; `open_anew` opens the cube as a new run would."""
-    new, old = config.cube.resolution, None if begun is None else begun.cube.resolution
+    """Compare `cube.resolution` with the pixels of a run; `open_new_cube` opens the cube as a new run would."""
+    new, old = config.cube.resolution, None if saved is None else saved.cube.resolution
     if new is None and old is None:
         return None
-    size = ground.pixel_size(grid)
-    wanted = ground.pixel_size(grids.geobox_of(open_anew())) if new is None else new
-    is_edited = None not in (new, old) and new != old and math.isclose(old or 0, size, rel_tol=_SCALE_TOLERANCE)
-    if is_edited or not math.isclose(wanted, size, rel_tol=_SCALE_TOLERANCE):
-        return "cube.resolution", _both(f"{wanted:.4g} m", f"{size:.4g} m")
+    stored_size = ground.pixel_size(grid)
+    requested = ground.pixel_size(grids.geobox_of(open_new_cube())) if new is None else new
+    is_edited = None not in (new, old) and new != old and math.isclose(old or 0, stored_size, rel_tol=_SCALE_TOLERANCE)
+    if is_edited or not math.isclose(requested, stored_size, rel_tol=_SCALE_TOLERANCE):
+        return "cube.resolution", _describe_values(f"{requested:.4g} m", f"{stored_size:.4g} m")
     return None
 
 
 def changed_in_store(attributes: dict[str, Any], stored: xr.Dataset) -> tuple[str, str] | None:
-    """Compare the attributes of a cube with the provenance of the matches; the result is as of `changed_setting`."""
+    """Compare the attributes of a cube with the provenance of the matches; see `changed_setting` for the result."""
     for name, (new, old) in cube_changes(attributes, provenance.read(stored).get("cube", {})).items():
-        return f"cube.{name.partition(' of ')[0]}", _both(new, old)
+        return f"cube.{name.partition(' of ')[0]}", _describe_values(new, old)
     return None
 
 
@@ -96,12 +96,12 @@ def refuse_change(change: tuple[str, str] | None, error_class: type[OgiveError] 
         raise error_class(change[0], rule="must be that of the run", value=change[1], fix=fix)
 
 
-def warn_if_area_grew(wanted: xr.Dataset, stored: xr.Dataset) -> None:
-    """Warn if the cube that a new run would open reaches beyond the stored grid by more than a cell."""
+def warn_if_area_grew(requested: xr.Dataset, stored: xr.Dataset) -> None:
+    """Warn if the cube that a new run would open extends beyond the stored grid by more than a cell."""
     cells = grids.geobox_of(stored)
-    new, old = grids.geobox_of(wanted).extent.to_crs(str(cells.crs)).boundingbox, cells.boundingbox
-    beyond = max(old.left - new.left, old.bottom - new.bottom, new.right - old.right, new.top - old.top)
-    if beyond > abs(cells.resolution.x):
+    new, old = grids.geobox_of(requested).extent.to_crs(str(cells.crs)).boundingbox, cells.boundingbox
+    overhang = max(old.left - new.left, old.bottom - new.bottom, new.right - old.right, new.top - old.top)
+    if overhang > abs(cells.resolution.x):
         log.warning(
             "search.aoi and cube.buffer now give an area that reaches beyond the run's grid, which does not grow. "
             "Fix: make a new run in another folder"
@@ -118,5 +118,5 @@ def warn_if_left_out_late(config: RunConfig, stored_scenes: set[str]) -> None:
         )
 
 
-def _both(new: Any, old: Any) -> str:
+def _describe_values(new: Any, old: Any) -> str:
     return f"{new}, in the run {old}"

@@ -1,4 +1,4 @@
-"""One check of a run's own errors, of a kind that errors of images cannot slip through."""
+"""A check of a run's stated errors, by a method that also detects the errors of whole images."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -14,18 +14,18 @@ from ...errors import MaskError, ParameterError
 from ...validate._error_check import UNITS
 from ...validate._sample import read_network
 
-IMAGES_FOR_FLOW = 4
-"""From so many images on, pairs without a common image can give the direction of flow."""
-LEAST_VALUES = 200
-"""Fewer values give no check: of 200, the 95 % that should be inside are known to 1.5 % at best."""
-VECTORS_ON_ICE, CELLS_ON_ICE = 200_000, (2000, 20_000)
-"""Vectors to draw, and the fewest and the most cells: few pairs need more cells to find a small glacier."""
-PAIRS_ON_GROUND = 6
-"""Pairs scored on withheld ground. Each is corrected four times, which must stay cheap beside its matching."""
+_MIN_IMAGES_FOR_FLOW = 4
+"""Fewest images with which pairs without a common image can give the direction of flow."""
+_MIN_VALUES = 200
+"""Fewest values for a check: with 200, a coverage of 95 % is known to 1.5 % at best."""
+_N_VECTORS_ON_ICE, _CELL_COUNT_RANGE = 200_000, (2000, 20_000)
+"""Vectors to sample, and the limits on the number of cells: few pairs need more cells to find a small glacier."""
+_N_PAIRS_ON_GROUND = 6
+"""Pairs scored on withheld ground. Each is corrected four times, which must stay cheap compared with matching."""
 
 
 class RunCheck(NamedTuple):
-    """The check in sentences, its figures in one row (None if none was possible), and whether the errors failed it."""
+    """The check as text, its statistics in one row (None if no check was possible), and whether the errors failed."""
 
     text: str
     table: pd.DataFrame | None
@@ -42,8 +42,8 @@ def check_errors(
 ) -> RunCheck:
     """Check the errors of a run's pairs in the best way that its data allow, or explain why there is none.
 
-    With four images or more that is the motion across the flow, which is measured on the ice itself. With fewer it is
-    withheld stable ground. Each stands in for the other where that has too few values.
+    With four images or more, the check uses the motion across the flow, which is measured on the ice itself. With fewer
+    it uses withheld stable ground. If the preferred method has too few values, the other one is tried.
 
     Parameters
     ----------
@@ -54,38 +54,42 @@ def check_errors(
     max_offset : float, optional
         As the run passed it to `correct.stable_ground`.
     """
-    images = read_network(velocity).count_images()
+    n_images = read_network(velocity).count_images()
     moving = ice if ice is not None and ice.any() else None if stable is None else ~stable
 
-    def on_flow() -> RunCheck | None:
-        cells = int(np.clip(VECTORS_ON_ICE // velocity.sizes["mid_date"], *CELLS_ON_ICE))
-        check = _attempt(lambda: validate.across_flow(velocity, moving, cells=cells))
-        return None if check is None else _describe(check, _qualify_flow(velocity), has_ground=stable is not None)
+    def check_across_flow() -> RunCheck | None:
+        cells = int(np.clip(_N_VECTORS_ON_ICE // velocity.sizes["mid_date"], *_CELL_COUNT_RANGE))
+        check = _try_check(lambda: validate.across_flow(velocity, moving, cells=cells))
+        return None if check is None else _describe_check(check, _qualify_flow(velocity), has_ground=stable is not None)
 
-    def on_ground() -> RunCheck | None:
+    def check_on_ground() -> RunCheck | None:
         if stable is None or not is_corrected(velocity).any():
             return None
-        check = _attempt(
+        check = _try_check(
             lambda: validate.ground_hold_out(
-                raw, stable, filtered=velocity, max_offset=max_offset, pairs=PAIRS_ON_GROUND
+                raw, stable, filtered=velocity, max_offset=max_offset, pairs=_N_PAIRS_ON_GROUND
             )
         )
-        return None if check is None else _describe(check, _qualify_ground(stable), has_ground=True)
+        return None if check is None else _describe_check(check, _qualify_ground(stable), has_ground=True)
 
-    first, second = (on_flow, on_ground) if images >= IMAGES_FOR_FLOW else (on_ground, on_flow)
-    return first() or second() or RunCheck(_explain_absence(images, has_ground=stable is not None), None, False)
+    preferred, fallback = (
+        (check_across_flow, check_on_ground)
+        if n_images >= _MIN_IMAGES_FOR_FLOW
+        else (check_on_ground, check_across_flow)
+    )
+    return preferred() or fallback() or RunCheck(_explain_absence(n_images, has_ground=stable is not None), None, False)
 
 
-def _attempt(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorCheck | None:
-    """The check, or None if the data are too few for it."""
+def _try_check(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorCheck | None:
+    """Run a check; return None if it has too few data."""
     try:
         check = run_check()
     except (ParameterError, MaskError):
         return None
-    return check if check.scores["count"] >= LEAST_VALUES else None
+    return check if check.scores["count"] >= _MIN_VALUES else None
 
 
-def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> RunCheck:
+def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: bool) -> RunCheck:
     scores, failed = check.scores, check.verdict == "too small"
     multiply = f"multiply the errors by {scores['factor']:.1f} before you use them"
     remedy = (
@@ -116,27 +120,27 @@ def _describe(check: validate.ErrorCheck, limits: str, *, has_ground: bool) -> R
     table.attrs["units"] = dict.fromkeys(("valid", "within ±1σ", "within ±1.96σ"), "%") | {
         column: UNITS[column.lower()] for column in ("width", "RMSE", "bias")
     }
-    return RunCheck(" ".join(filter(None, (str(check), advice, limits))), table, failed)
+    return RunCheck(" ".join(filter(None, (str(check), advice, caveats))), table, failed)
 
 
 def _qualify_flow(velocity: xr.Dataset) -> str:
-    """The limits of the check across the flow in this run."""
-    unseen = "Errors along the flow are not checked, and ice that changes its direction counts as error."
+    """Describe the limits of the check across the flow in this run."""
+    caveat = "Errors along the flow are not checked, and ice that changes its direction counts as error."
     sources = velocity["registration_source"].values if "registration_source" in velocity else np.zeros(0)
     from_ice = int((sources != Source.STABLE_GROUND).sum())
     if not from_ice:
-        return unseen
+        return caveat
     pairs = "all pairs" if from_ice == sources.size else f"{from_ice} of {sources.size} pairs"
-    return f"The check is not independent: the same motion helped to size the errors of {pairs}. {unseen}"
+    return f"The check is not independent: the same motion helped to size the errors of {pairs}. {caveat}"
 
 
 def _qualify_ground(stable: xr.DataArray) -> str:
-    """The limits of the check on withheld ground in this run."""
-    unseen = "Errors that only ice has, from deformation or melt, are not checked."
+    """Describe the limits of the check on withheld ground in this run."""
+    caveat = "Errors that only ice has, from deformation or melt, are not checked."
     # Only ground that was found in the matches comes with a reason.
     if "reason" not in stable.attrs:
-        return unseen
-    return f"The check is not independent: this ground was chosen because it stands still in these pairs. {unseen}"
+        return caveat
+    return f"The check is not independent: this ground was chosen because it stands still in these pairs. {caveat}"
 
 
 def _explain_absence(images: int, *, has_ground: bool) -> str:

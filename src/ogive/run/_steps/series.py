@@ -11,12 +11,12 @@ from ..config import SERIES, RunConfig
 
 
 def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | None, str]:
-    """The lazy series and "", or None and a sentence that says why there is none.
+    """Return the lazy series and "", or None and a sentence that explains why there is no series.
 
     Raises
     ------
     ParameterError
-        See `invert`; windows that do not fit are an error only where the run file names them.
+        See `invert`; windows that do not fit are an error only if the run file specifies them.
     """
     if config.invert is None:
         return None, "There is no time series: the run file asks for none."
@@ -27,7 +27,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | N
         if not (default_windows and error.rule.startswith("no window fits")):
             raise
         series = None
-    # A run that has a series of its one pair keeps it.
+    # A single pair gets no series, unless the run has already stored one.
     if default_windows and velocity.sizes["mid_date"] == 1 and not (Path(config.output) / SERIES).exists():
         return None, "There is no time series: one pair gives one map."
     if series is None:

@@ -1,4 +1,4 @@
-"""The stable ground of a run: from its outlines, or found in its matches and kept in its folder."""
+"""The stable ground of a run: from its outlines, or found in its matches and saved in its folder."""
 
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,7 @@ from ..config import STABLE, RunConfig
 
 
 def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Stable ground on the velocity's grid: of the outlines, or what the run found; None where there is neither."""
+    """Return the mask of stable ground on the velocity grid, from outlines or as the run found it; else None."""
     if config.stable.named:
         return masks.stable(grid, ice=config.stable.ice, rock=config.stable.rock, **config.stable.limits())
     mask = load_ground(config, grid)
@@ -25,15 +25,15 @@ def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
 
 
 def ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Ice on the velocity's grid: the outlines, or without them everything that is not rock."""
-    part = config.stable
-    if part.ice is not None:
-        return masks.ice(part.ice, grid, crs=part.crs)
-    return None if part.rock is None else ~masks.outlines(part.rock, grid, crs=part.crs)
+    """Return the ice mask on the velocity grid: the ice outlines, or without them everything that is not rock."""
+    section = config.stable
+    if section.ice is not None:
+        return masks.ice(section.ice, grid, crs=section.crs)
+    return None if section.rock is None else ~masks.outlines(section.rock, grid, crs=section.crs)
 
 
-def outlined_ice(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Ice by its own outlines only: what is merely not rock may be any other ground."""
+def outlined_ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
+    """Return the ice mask only if ice outlines are given: cells outside the rock may be any other ground."""
     return None if config.stable.ice is None else ice_mask(config, grid)
 
 
@@ -46,7 +46,7 @@ def find_ground(
     dem: Any = None,
     max_slope: float = 30.0,
 ) -> xr.DataArray:
-    """`correct.find_stable_ground`, off the water and off steep slopes.
+    """Apply `correct.find_stable_ground`, excluding water and steep slopes.
 
     Parameters
     ----------
@@ -61,8 +61,8 @@ def find_ground(
         bool (y, x), all False where no ground is safe; its attribute `reason` explains the result.
     """
     if water is not None:
-        # Before the search, so that sea ice is no candidate.
-        land = allowed_ground(velocity, water=water, crs=crs, buffer=buffer).values
+        # Mask water before the search, so that sea ice is not a candidate.
+        land = _mask_water_and_slopes(velocity, water=water, crs=crs, buffer=buffer).values
         velocity = velocity.assign({name: velocity[name].where(land) for name in ("vx", "vy")})
     mask = correct.find_stable_ground(velocity)
     if dem is None or not mask.any():
@@ -73,29 +73,29 @@ def find_ground(
     return gentle
 
 
-def allowed_ground(grid: xr.Dataset, **limits: Any) -> xr.DataArray:
-    """The whole grid less water and steep slopes; parameters and errors as of `masks.stable`."""
+def _mask_water_and_slopes(grid: xr.Dataset, **limits: Any) -> xr.DataArray:
+    """Return a mask of the grid without water and steep slopes; see `masks.stable` for parameters and errors."""
     extent = grids.geobox_of(grid).pad(1).extent
     return masks.stable(grid, rock=gpd.GeoSeries([extent.geom], crs=str(extent.crs)), **limits)
 
 
 def check_masks(config: RunConfig, grid: xr.Dataset) -> None:
     """Read every file that the section `stable` names, so that a wrong one is refused before the matching."""
-    part = config.stable
-    if part.named:
+    section = config.stable
+    if section.named:
         stable_mask(config, grid)
-    elif part.finds and (part.water is not None or part.dem is not None):
-        allowed_ground(grid, **part.limits())
+    elif section.finds and (section.water is not None or section.dem is not None):
+        _mask_water_and_slopes(grid, **section.limits())
 
 
 def save_ground(mask: xr.DataArray, output: Path) -> None:
-    """Keep found ground with its run."""
-    with replacing(output / STABLE, overwrite=True) as part:
-        np.savez_compressed(part, mask=mask.values, reason=mask.attrs["reason"])
+    """Save the stable ground that a run found in its folder."""
+    with replacing(output / STABLE, overwrite=True) as temporary:
+        np.savez_compressed(temporary, mask=mask.values, reason=mask.attrs["reason"])
 
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """What `save_ground` kept, if the run finds its ground and has done so."""
+    """Read the mask that `save_ground` wrote; None if the run does not search for ground, or has not yet."""
     path = Path(config.output) / STABLE
     if not (config.stable.finds and path.is_file()):
         return None

@@ -1,4 +1,4 @@
-"""The pairs that a run has stored stay as they are, whichever pairs and times its scenes would get today."""
+"""Preserve the stored pairs of a run, even if the current rules would give its scenes other pairs or times."""
 
 import logging
 from collections.abc import Sequence
@@ -23,14 +23,14 @@ from ..config import MATCHES, RunConfig, pair_rules
 
 log = logging.getLogger("ogive")
 
-Names = Sequence[tuple[Any, ...]]
-_NEW_RUN = "Fix: make a new run in another folder"
+PairIds = Sequence[tuple[Any, ...]]
+_NEW_RUN_FIX = "Fix: make a new run in another folder"
 
 
-def as_stored(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
-    """The cube that gives the pairs of a begun run again, with a warning if these are wrong.
+def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
+    """Return the cube that reproduces the pairs of a started run, and warn if those pairs are faulty.
 
-    Matches without orbits were begun by a version of ogive that paired all tiles with each other, and dated scenes
+    Matches without orbits were started by a version of ogive that paired all tiles with each other, and dated scenes
     without a time of day at midnight.
     """
     path = Path(config.output) / MATCHES
@@ -39,7 +39,7 @@ def as_stored(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     stored = store.open_velocity(path, partial=True)
     if ORBITS[0] not in stored.variables:
         _warn_of_faults(cube, stored, path)
-        cube = _noted(cube, EVERY_TILE, True)
+        cube = _with_encoding(cube, EVERY_TILE, True)
     dates, names = stored_dates(stored), cube["scene_id"].values
     scenes = zip(names, cube["time"].values, cube["time_error"].values, strict=True)
     times = np.array(
@@ -51,23 +51,23 @@ def as_stored(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
 
 
 def stored_dates(stored: xr.Dataset) -> dict[str, np.datetime64]:
-    """The scenes of a store, and when they were taken."""
+    """Return the acquisition time of each scene of a store, by id."""
     names, dates = (
         np.concatenate([stored[f"{name}{k}"].values for k in (1, 2)]) for name in ("image_id", "acquisition_date_img")
     )
     return dict(zip(names.astype(str).tolist(), dates, strict=True))
 
 
-def with_stored(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame, stored: Names) -> pd.DataFrame:
-    """Today's pairs without those whose ground a stored one shows, and with the stored ones of other tiles."""
-    known = set(stored)
+def merge_stored_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame, stored: PairIds) -> pd.DataFrame:
+    """Add stored pairs of other tiles to the current pairs, and drop those whose ground a stored pair covers."""
+    stored_ids = set(stored)
     table = pairs
-    if missing := known - set(_names(pairs)):
-        rules, every_tile = pair_rules(config.pairs), _noted(cube, EVERY_TILE, True)
-        every = candidate_pairs(every_tile, rules) if chooses_pairs(config) else select_pairs(every_tile, rules)
-        if any(rows := [pair in missing for pair in _names(every)]):
-            table = pd.concat([pairs, every.loc[rows, pairs.columns]], ignore_index=True)
-    is_stored = np.array([pair in known for pair in _names(table)])
+    if missing := stored_ids - set(_list_pair_ids(pairs)):
+        rules, every_tile = pair_rules(config.pairs), _with_encoding(cube, EVERY_TILE, True)
+        all_pairs = candidate_pairs(every_tile, rules) if chooses_pairs(config) else select_pairs(every_tile, rules)
+        if any(rows := [pair in missing for pair in _list_pair_ids(all_pairs)]):
+            table = pd.concat([pairs, all_pairs.loc[rows, pairs.columns]], ignore_index=True)
+    is_stored = np.array([pair in stored_ids for pair in _list_pair_ids(table)])
     table = table[
         ~SceneCoverage(build_scene_table(cube)).is_redundant(table["i1"].to_numpy(), table["i2"].to_numpy(), is_stored)
     ]
@@ -75,40 +75,40 @@ def with_stored(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame, stored
     return table
 
 
-def after(cube: xr.Dataset, stored: Names) -> xr.Dataset:
-    """The cube whose pairs leave to the stored ones the cells that these have measured."""
-    return _noted(cube, MATCHED_PAIRS, stored)
+def exclude_matched_cells(cube: xr.Dataset, stored: PairIds) -> xr.Dataset:
+    """Return the cube whose new pairs skip the cells that the stored pairs have measured."""
+    return _with_encoding(cube, MATCHED_PAIRS, stored)
 
 
-def _noted(cube: xr.Dataset, key: str, value: Any) -> xr.Dataset:
+def _with_encoding(cube: xr.Dataset, key: str, value: Any) -> xr.Dataset:
     copy = cube.copy()
     copy.encoding = {**cube.encoding, key: value}
     return copy
 
 
-def _names(pairs: pd.DataFrame) -> list[tuple[Any, ...]]:
+def _list_pair_ids(pairs: pd.DataFrame) -> list[tuple[Any, ...]]:
     return list(zip(pairs["id1"], pairs["id2"], strict=True))
 
 
-def _same_day(one: np.datetime64 | None, other: np.datetime64) -> bool:
-    return one is not None and bool(one.astype("datetime64[D]") == other.astype("datetime64[D]"))
+def _same_day(stored_time: np.datetime64 | None, time: np.datetime64) -> bool:
+    return stored_time is not None and bool(stored_time.astype("datetime64[D]") == time.astype("datetime64[D]"))
 
 
 def _warn_of_faults(cube: xr.Dataset, stored: xr.Dataset, path: Path) -> None:
-    """Warn of stored pairs that today's rules would not make, or would give another span."""
+    """Warn of stored pairs that the current rules would not make, or would give another baseline."""
     if "stack_count" in stored:
         return
     position = {name: k for k, name in enumerate(cube["scene_id"].values)}
-    places = np.array([[position.get(name, -1) for name in pair] for pair in pair_names(stored)], np.int64)
-    found = (places >= 0).all(axis=1)
-    (i, j), ground, times = places[found].T, SceneCoverage(build_scene_table(cube)), cube["time"].values
-    if count := int((ground.is_simultaneous(i, j) | ground.is_redundant(i, j)).sum()):
+    scene_indices = np.array([[position.get(name, -1) for name in pair] for pair in pair_names(stored)], np.int64)
+    in_cube = (scene_indices >= 0).all(axis=1)
+    (i, j), coverage, times = scene_indices[in_cube].T, SceneCoverage(build_scene_table(cube)), cube["time"].values
+    if count := int((coverage.is_simultaneous(i, j) | coverage.is_redundant(i, j)).sum()):
         text = "%s: %d of its %d pairs lie within one overpass or repeat the ground of another tile, and stay. %s"
-        log.warning(text, path, count, found.size, _NEW_RUN)
+        log.warning(text, path, count, in_cube.size, _NEW_RUN_FIX)
     days = (times[j] - times[i]) / np.timedelta64(1, "D")
     estimated = np.maximum(*(cube["time_error"].values[k] for k in (i, j))) > 0
     if count := int(
-        (estimated & (np.abs(stored["date_dt"].values[found] - days) > MAX_BASELINE_ERROR_FRACTION * days)).sum()
+        (estimated & (np.abs(stored["date_dt"].values[in_cube] - days) > MAX_BASELINE_ERROR_FRACTION * days)).sum()
     ):
         text = "%s: %d of its %d pairs count from midnight for want of a time of day, so their speeds are wrong. %s"
-        log.warning(text, path, count, found.size, _NEW_RUN)
+        log.warning(text, path, count, in_cube.size, _NEW_RUN_FIX)

@@ -1,4 +1,4 @@
-"""`correct.sunlight` as a step of a run: it never stops the run, and the report says what came of it."""
+"""`correct.sunlight` as a step of a run: it never stops the run, and the report describes its outcome."""
 
 import math
 from typing import Any
@@ -11,7 +11,7 @@ from ...core._datasets import standard_input
 from ...errors import GridError, MaskError
 
 _STEP = "correct.sunlight"
-_SENSORS = {"L": "Landsat", "S2": "Sentinel-2"}
+_SENSOR_NAMES = {"L": "Landsat", "S2": "Sentinel-2"}
 
 
 @standard_input(directions="unused", velocity="pairs")
@@ -35,14 +35,14 @@ def correct_sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> x
 
 
 def describe_sunlight(velocity: xr.Dataset) -> str:
-    """What the correction measured and subtracted, or why it could not; "" if it is not among the steps."""
+    """Describe the drift that was measured and subtracted, or why none was; "" if the step was not applied."""
     steps = [step for step in provenance.read(velocity).get("steps", []) if step["step"] == _STEP]
     if not steps:
         return ""
     sensors = steps[-1]["sensors"]
     if not sensors:
         return f"Not corrected: {steps[-1].get('reason', 'radar images do not depend on the sun')}."
-    sentences = [_describe_sensor(_SENSORS.get(name, "the images"), fit) for name, fit in sensors.items()]
+    sentences = [_describe_sensor(_SENSOR_NAMES.get(name, "the images"), fit) for name, fit in sensors.items()]
     largest = float(((velocity["vx_sun_shift"] ** 2 + velocity["vy_sun_shift"] ** 2) ** 0.5).max())
     if largest:
         sentences.append(f"This changes a pair by up to {largest:.1f} m/yr, on {steps[-1]['ice_cells']} cells of ice.")
