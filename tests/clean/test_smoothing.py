@@ -30,7 +30,7 @@ def noise(*shape, seed=0):
 def estimate(field, sigma):
     field = np.float32(field)
     chip = np.full(field.shape[1:], 4, np.float32)
-    return estimate_smoothing(field, np.full_like(field, sigma**2), chip, space=2, pixel=1.0)
+    return estimate_smoothing(field, np.full_like(field, sigma**2), chip, spacing=2, pixel=1.0)
 
 
 def pairs(count, amplitude, sigma, kernel="ncc"):

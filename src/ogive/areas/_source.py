@@ -247,7 +247,7 @@ def source_of(dataset: xr.Dataset) -> Source:
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
     if correlation is None:
         scales = scales_of(dataset)
-        chip = cell[1] * (scales.narrowest if scales.known and scales.narrowest > 1 else _USUAL_CHIP)
+        chip = cell[1] * (scales.min_chip if scales.pixel_known and scales.min_chip > 1 else _USUAL_CHIP)
         correlation = Correlation(chip, CAUTIOUS_SHARE, CAUTIOUS_CHIPS * chip)
     times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
     return Source([_ordered(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note)

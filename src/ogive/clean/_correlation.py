@@ -1,4 +1,4 @@
-"""How the errors of matching are correlated in space: the model, its fit, and its place in the attributes.
+"""Spatial correlation of matching errors: the model, its fit, and the global attributes that store it.
 
 Chips that overlap share pixels, and neighbours further apart share light, haze and the errors of the elevation model:
 
@@ -20,18 +20,18 @@ Float = NDArray[np.float64]
 
 ATTRIBUTES = ("error_correlation_chip", "error_correlation_share", "error_correlation_range")
 """Global attributes that hold the fields of `Correlation`."""
-FEWEST_CHIPS = 30
+MIN_CHIPS = 30
 """Ground that fills fewer chips gives no fit: a correlation of 30 independent values is uncertain by 0.2."""
-_LEAST_EXTENT = 4.0
-"""Chips that the ground must span, so that there are distances beyond a chip to compare."""
-_LEAST_COUPLES = 200
-"""Couples of values from which a class of distances counts."""
-_COUPLES = 300_000
-"""Couples that are drawn: 20,000 in a class of distances fix its correlation to 0.01."""
-_LARGE_PLACE = 4.0
-"""Mean distance between the cells of a place 8 chips wide [chips]."""
-_CLIP = 4.0
-"""Residuals count up to this many robust sigmas: a few false matches must not decide."""
+_MIN_EXTENT_CHIPS = 4.0
+"""Minimum extent of the ground [chips], so that there are lags beyond a chip to compare."""
+_MIN_PAIRS_PER_BIN = 200
+"""Minimum number of pairs of values for a lag bin to count."""
+_MAX_CELL_PAIRS = 300_000
+"""Maximum number of pairs of cells that are drawn: 20,000 in a lag bin fix its correlation to 0.01."""
+_LARGE_AREA_LAG_CHIPS = 4.0
+"""Mean distance between the cells of an area 8 chips wide [chips]."""
+_CLIP_SIGMAS = 4.0
+"""Residuals are clipped at this many robust sigmas: a few false matches must not decide."""
 
 
 class Correlation(NamedTuple):
@@ -42,7 +42,7 @@ class Correlation(NamedTuple):
     chip : float
         Side of a chip [m].
     share : float
-        Share of the variance that is correlated beyond a chip.
+        Fraction of the variance that is correlated beyond a chip.
     range : float
         Distance at which that part has fallen to 1 / e [m].
 
@@ -57,30 +57,30 @@ class Correlation(NamedTuple):
     range: float
 
     def overlap(self, dy: Float, dx: Float) -> Float:
-        """Share of their pixels that two chips have in common, at offsets [m]."""
+        """Return the fraction of their pixels that two chips have in common, at offsets [m]."""
         return np.maximum(1 - np.abs(dy) / self.chip, 0.0) * np.maximum(1 - np.abs(dx) / self.chip, 0.0)
 
     def decay(self, dy: Float, dx: Float) -> Float:
-        """Correlation of the part with the long range, at offsets [m]."""
+        """Return the correlation of the long-range part at offsets [m]."""
         return np.exp(-np.hypot(dy, dx) / self.range)
 
     def at(self, dy: Float, dx: Float) -> Float:
-        """Correlation at offsets [m]."""
+        """Return the correlation at offsets [m]."""
         return (1 - self.share) * self.overlap(dy, dx) + self.share * self.decay(dy, dx)
 
     def attributes(self) -> dict[str, float]:
-        """As global attributes of a dataset."""
+        """Return the fields as global attributes of a dataset."""
         return {name: float(value) for name, value in zip(ATTRIBUTES, self, strict=True)}
 
 
 def correlation_attributes(attrs: Mapping[Any, Any]) -> dict[str, float]:
-    """Those global attributes that carry the correlation into a product; empty if there is none."""
+    """Return the global attributes that carry the correlation into a product; empty if there is none."""
     stored = read_correlation(attrs)
     return {} if stored is None else stored.attributes()
 
 
 def read_correlation(attrs: Mapping[Any, Any]) -> Correlation | None:
-    """The correlation in the global attributes of a dataset; None if it is missing or makes no sense.
+    """Read the correlation from the global attributes of a dataset; None if it is missing or invalid.
 
     Examples
     --------
@@ -95,22 +95,22 @@ def read_correlation(attrs: Mapping[Any, Any]) -> Correlation | None:
 
 
 def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: float) -> Correlation | None:
-    """Fit share and range to residuals whose truth is zero.
+    """Fit share and range to residuals whose true value is zero.
 
     Parameters
     ----------
     z : (M, n) float
-        Residuals of M components of pairs over their errors; NaN where missing. Each row may have an offset and a
-        scale of its own.
+        Residuals of M components of pairs, divided by their errors; NaN where missing. Each row may have a separate
+        offset and scale.
     y, x : (n,) float
-        Places of the cells [m], in any arrangement.
+        Positions of the cells [m], in any arrangement.
     chip : float
         Side of a chip [m].
 
     Returns
     -------
     Correlation or None
-        None if the cells cannot show it: they fill fewer than `FEWEST_CHIPS` chips, span fewer than four, or do not
+        None if the cells cannot show it: they fill fewer than `MIN_CHIPS` chips, span fewer than four, or do not
         scatter.
 
     Notes
@@ -126,76 +126,80 @@ def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: flo
     >>> fit_correlation(white, y, x, 100.0).share < 0.1, fit_correlation(white[:, :20], y[:20], x[:20], 100.0)
     (True, None)
     """
-    scores = _standardized(np.atleast_2d(np.asarray(z, np.float64)))
-    places = np.stack([y, x], 1).astype(np.float64)
-    used = np.isfinite(scores).any(axis=0) & np.isfinite(places).all(axis=1)
-    scores, places = scores[:, used], places[used]
-    chips = len(np.unique(np.floor(places / chip), axis=0)) if 0 < chip < np.inf else 0
-    if chips < FEWEST_CHIPS:
+    scores = _standardize(np.atleast_2d(np.asarray(z, np.float64)))
+    positions = np.stack([y, x], 1).astype(np.float64)
+    used = np.isfinite(scores).any(axis=0) & np.isfinite(positions).all(axis=1)
+    scores, positions = scores[:, used], positions[used]
+    n_chips = len(np.unique(np.floor(positions / chip), axis=0)) if 0 < chip < np.inf else 0
+    if n_chips < MIN_CHIPS:
         return None
-    extent = float(np.hypot(*np.ptp(places, axis=0)))
-    if extent < _LEAST_EXTENT * chip:
+    extent = float(np.hypot(*np.ptp(positions, axis=0)))
+    if extent < _MIN_EXTENT_CHIPS * chip:
         return None
-    classes = _semivariogram(scores, places, chip, extent)
-    if len(classes) < 3:
+    bins = _semivariogram(scores, positions, chip, extent)
+    if len(bins) < 3:
         return None
-    return _fit(classes, float(chip), extent, chips * len(scores))
+    return _fit_semivariogram(bins, float(chip), extent, n_chips * len(scores))
 
 
-def _standardized(z: Float) -> Float:
-    """Rows that scatter, about their median, in robust sigmas, clipped; NaN where missing."""
+def _standardize(z: Float) -> Float:
+    """Centre each row on its median, divide it by its NMAD and clip it; drop rows that are too sparse or constant."""
     rows = []
     for row in z:
         valid = np.isfinite(row)
-        if valid.sum() < FEWEST_CHIPS:
+        if valid.sum() < MIN_CHIPS:
             continue
         centred = np.where(valid, row - np.median(row[valid]), np.nan)
         scale = nmad(row[valid])
         if scale > 0:
-            rows.append(np.clip(centred / scale, -_CLIP, _CLIP))
+            rows.append(np.clip(centred / scale, -_CLIP_SIGMAS, _CLIP_SIGMAS))
     return np.array(rows).reshape(len(rows), z.shape[1])
 
 
-def _semivariogram(scores: Float, places: Float, chip: float, extent: float) -> list[tuple[Float, float]]:
-    """For classes of distance, each 1.6 times the last: offsets (k, 2) of some of its couples, and the semivariance."""
+def _semivariogram(scores: Float, positions: Float, chip: float, extent: float) -> list[tuple[Float, float]]:
+    """Return for each lag bin, 1.6 times as wide as the last, a sample (k, 2) of its offsets and its semivariance."""
     # In the order of a k-d tree, cells that are near in the order are near on the ground. Steps of every size along it
     # find every distance, also on a strip, and use all cells equally often.
-    order = np.lexsort(places.T)
-    order = order[KDTree(places[order], leafsize=1).indices]
+    order = np.lexsort(positions.T)
+    order = order[KDTree(positions[order], leafsize=1).indices]
     rng, count = np.random.default_rng(0), len(order)
-    start = rng.integers(count, size=min(_COUPLES, 200 * count))
+    start = rng.integers(count, size=min(_MAX_CELL_PAIRS, 200 * count))
     first, second = order[start], order[(start + (count ** rng.random(len(start))).astype(np.int64)) % count]
-    offsets = places[second] - places[first]
+    offsets = positions[second] - positions[first]
     distance = np.hypot(*offsets.T)
     # Within a chip the texture decides; beyond half the extent only the ends of the ground meet.
     usable = (distance >= chip) & (distance <= extent / 2)
     first, second, offsets = first[usable], second[usable], offsets[usable]
-    number = np.floor(np.log(distance[usable] / chip) / np.log(1.6)).astype(np.int64)
-    differences, squares, couples = np.zeros((3, number.max(initial=0) + 1))
+    bin_index = np.floor(np.log(distance[usable] / chip) / np.log(1.6)).astype(np.int64)
+    differences, squares, counts = np.zeros((3, bin_index.max(initial=0) + 1))
     for row in scores:
         a, b = row[first], row[second]
         valid = np.isfinite(a + b)
-        for total, values in ((differences, (a - b) ** 2), (squares, a * a + b * b), (couples, valid)):
-            total += np.bincount(number, np.where(valid, values, 0.0), len(total))
-    # Relative to the variance of the couples themselves: ground that is noisier at one end shows no range.
-    counted = np.flatnonzero((couples >= _LEAST_COUPLES) & (squares > 0))
-    return [(offsets[number == k][:256], float(differences[k] / squares[k])) for k in counted]
+        for total, values in ((differences, (a - b) ** 2), (squares, a * a + b * b), (counts, valid)):
+            total += np.bincount(bin_index, np.where(valid, values, 0.0), len(total))
+    # Relative to the variance of the paired values: ground that is noisier at one end shows no range.
+    usable_bins = np.flatnonzero((counts >= _MIN_PAIRS_PER_BIN) & (squares > 0))
+    return [(offsets[bin_index == k][:256], float(differences[k] / squares[k])) for k in usable_bins]
 
 
-def _fit(classes: list[tuple[Float, float]], chip: float, extent: float, values: int) -> Correlation | None:
-    """Of the candidates that have the measured shape, as far as so many values show it, the most cautious."""
-    measured = np.array([semivariance for _, semivariance in classes])
+def _fit_semivariogram(
+    bins: list[tuple[Float, float]], chip: float, extent: float, n_values: int
+) -> Correlation | None:
+    """Return the most cautious model that fits the semivariogram within the uncertainty of `n_values` values."""
+    measured = np.array([semivariance for _, semivariance in bins])
     if not (measured > 0).all():
         return None
     shares, ranges = np.linspace(0.0, 1.0, 101), np.geomspace(chip, extent / 2, 24)
-    overlap = np.array([Correlation(chip, 0.0, chip).overlap(*offsets.T).mean() for offsets, _ in classes])
-    decay = np.array([[Correlation(chip, 1.0, r).decay(*offsets.T).mean() for offsets, _ in classes] for r in ranges])
+    overlap = np.array([Correlation(chip, 0.0, chip).overlap(*offsets.T).mean() for offsets, _ in bins])
+    decay = np.array([[Correlation(chip, 1.0, r).decay(*offsets.T).mean() for offsets, _ in bins] for r in ranges])
     model = 1 - (1 - shares[:, None, None]) * overlap - shares[:, None, None] * decay
-    # In logarithms the sill is an offset, and every class counts by its relative misfit.
+    # In logarithms the sill is an offset, and every bin counts by its relative misfit.
     misfit = np.log(measured / model).var(axis=-1)
-    # Errors go on growing apart beyond the ground that shows them, so the best fit is too hopeful for other ground.
-    # Of the candidates that fit nearly as well, the one with the most correlation across a large place is taken.
-    plausible = misfit <= 2 * misfit.min() + 1 / values
-    across = shares[:, None] * np.exp(-_LARGE_PLACE * chip / ranges)
-    best_share, best_range = np.unravel_index(np.argmax(np.where(plausible, across, -1.0)), misfit.shape)
+    # Errors keep diverging beyond the extent of the ground, so the best fit is too optimistic for other areas.
+    # Of the candidates that fit nearly as well, the one with the most correlation across a large area is taken.
+    plausible = misfit <= 2 * misfit.min() + 1 / n_values
+    large_area_correlation = shares[:, None] * np.exp(-_LARGE_AREA_LAG_CHIPS * chip / ranges)
+    best_share, best_range = np.unravel_index(
+        np.argmax(np.where(plausible, large_area_correlation, -1.0)), misfit.shape
+    )
     return Correlation(chip, round(float(shares[best_share]), 2), float(f"{ranges[best_range]:.3g}"))

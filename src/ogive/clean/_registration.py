@@ -1,7 +1,7 @@
-"""The registration error of every pair: how far its two images may still lie apart.
+"""The registration error of every pair: the offset that may remain between its two images.
 
-It is common to all cells of the pair, so no filter sees it and no mean over an area reduces it. It goes into the error
-of each vector, and stands beside it as `vx_registration_error` and `vy_registration_error`.
+It is common to all cells of the pair, so no filter detects it and no mean over an area reduces it. It is included in
+the error of each vector, and is also stored as `vx_registration_error` and `vy_registration_error`.
 """
 
 from enum import IntEnum
@@ -21,34 +21,35 @@ from ..core.provenance import record
 from ..cube import masks
 from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
-from ._ground.calibration import FEWEST, fit_errors
-from ._ground.doubt import APART
-from ._ground.offsets import Network, errors_by_ice, errors_by_shifts, with_misplaced
-from ._ground.statistics import MISMATCH
+from ._ground.calibration import MIN_VALUES, fit_errors
+from ._ground.doubt import MOTION_THRESHOLD_PX
+from ._ground.offsets import Network, errors_from_ice, errors_from_shifts, widen_outlier_errors
+from ._ground.statistics import MISMATCH_SIGMAS
 from ._ground.steady import Complex, Float, SteadyFit, fit_steady
 from ._smoothing import add_smoothing_error
 
 COMPONENTS = ("vx", "vy")
-SAMPLE = 2_500_000
+SAMPLE_VECTORS = 2_500_000
 """Vectors that are read from the ice, over all pairs: 50 MB."""
-FEWEST_CELLS, MOST_CELLS = 1000, 20_000
-FITTED_CELLS = 4000
-"""Of those, the cells with the most pairs enter the fit."""
-CORRELATED_PAIRS = 16
-"""Pairs from which the correlation in space is fitted."""
-LEAST_OFFSET = 0.05
-"""Smaller offsets on corrected ice do not count [px]: a change in the pattern of the flow fakes as much."""
-ENOUGH_IMAGES = 6
-"""From so many images on, ice that contradicts the rock also sizes factor and floor: the fit absorbs little of them."""
+MIN_SAMPLE_CELLS, MAX_SAMPLE_CELLS = 1000, 20_000
+MAX_FIT_CELLS = 4000
+"""Maximum number of sampled cells that enter the fit, from those with the most pairs."""
+CORRELATION_PAIRS = 16
+"""Number of pairs to which the spatial correlation is fitted."""
+MIN_OFFSET_PX = 0.05
+"""Smaller offsets on corrected ice do not count [px]: a change in the pattern of the flow mimics as much."""
+MIN_CALIBRATION_IMAGES = 6
+"""Minimum number of images for ice that contradicts the rock to calibrate scale and floor too: the fit then absorbs
+little of the errors."""
 
-_WHOLE = (
+_TOTAL_ERROR_DESCRIPTION = (
     "matching and registration together, sized by the scatter of stable ground, or else of the ice; "
     "NaN where the match was not refined"
 )
 
 
 class Source(IntEnum):
-    """Where the registration error of a pair comes from."""
+    """The evidence behind the registration error of a pair."""
 
     SENSOR = 0
     STABLE_GROUND = 1
@@ -57,7 +58,7 @@ class Source(IntEnum):
 
 
 class Rock(NamedTuple):
-    """What stable ground has given M pairs: which are corrected, and (2, M) figures for these [meter/year]."""
+    """Results from stable ground for M pairs: which are corrected, and (2, M) estimates for these [meter/year]."""
 
     corrected: NDArray[np.bool_]
     shifts: Float
@@ -67,7 +68,7 @@ class Rock(NamedTuple):
 
 
 class Registration(NamedTuple):
-    """Of M pairs: errors (2, M) [meter/year], their `Source`, and how the kernel's errors become whole ones."""
+    """Registration errors (2, M) [meter/year], their `Source`, and the scale and floor for the kernel's errors."""
 
     errors: Float
     source: NDArray[np.uint8]
@@ -75,11 +76,11 @@ class Registration(NamedTuple):
     floors: Float
     """Never less than `errors`."""
     correlation: Correlation | None
-    """As the ice shows it, where the ice has sized errors."""
+    """Spatial correlation on the ice, if errors were calibrated there."""
 
 
-class _Ice(NamedTuple):
-    """The steady fit at some cells, what it leaves across the flow, and the kernel's error there: (M, n) [m]."""
+class _IceFit(NamedTuple):
+    """The steady fit at sampled cells, its cross-flow residuals and the kernel's cross-flow errors, (M, n) [m]."""
 
     cells: xr.Dataset
     fit: SteadyFit
@@ -91,9 +92,9 @@ class _Ice(NamedTuple):
 def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     """Put the unknown offset between the images into the errors of pairs that have no stable ground.
 
-    Ice keeps its pattern of flow, so from three images on it shows how large the offsets are. With fewer, the sensor's
-    figure serves. No velocity changes: an offset along the flow cannot be told from ice that slides faster as a whole.
-    `stable_ground` does this itself for the pairs that it cannot correct.
+    Ice keeps its pattern of flow, so with three or more images it shows how large the offsets are. With fewer, the
+    sensor's nominal error is used. No velocity changes: an offset along the flow is indistinguishable from ice that
+    slides faster as a whole. `stable_ground` does this itself for the pairs that it cannot correct.
 
     Parameters
     ----------
@@ -130,37 +131,37 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     shifts, shift_errors = np.zeros((2, 2, corrected.size))
     if corrected.any():
         shifts, shift_errors = (
-            np.nan_to_num([velocity[f"{name}_stable_{what}"].values for name in COMPONENTS])
-            for what in ("shift", "shift_error")
+            np.nan_to_num([velocity[f"{name}_stable_{field}"].values for name in COMPONENTS])
+            for field in ("shift", "shift_error")
         )
     rock = Rock(corrected, shifts, shift_errors, np.ones(shifts.shape), np.zeros(shifts.shape))
     registration = estimate_registration(velocity, sample_ice(velocity).compute(), rock)
-    out = with_registration(velocity, registration, rock)
+    out = apply_registration(velocity, registration, rock)
     if registration.correlation is not None:
         out = out.assign_attrs(registration.correlation.attributes())
     return add_smoothing_error(record(out, "correct.add_registration_error"))
 
 
-def sample_ice(velocity: xr.Dataset, no_ice: NDArray[np.bool_] | None = None) -> xr.Dataset:
-    """Vectors at seeded cells that may be ice, lazily: dims (mid_date, cell)."""
+def sample_ice(velocity: xr.Dataset, not_ice: NDArray[np.bool_] | None = None) -> xr.Dataset:
+    """Sample vectors lazily at seeded random cells that may be ice; dims (mid_date, cell)."""
     shape = velocity.sizes["y"], velocity.sizes["x"]
-    cells = np.arange(np.prod(shape)) if no_ice is None else np.flatnonzero(~no_ice)
-    count = int(np.clip(SAMPLE // velocity.sizes["mid_date"], FEWEST_CELLS, MOST_CELLS))
+    cells = np.arange(np.prod(shape)) if not_ice is None else np.flatnonzero(~not_ice)
+    count = int(np.clip(SAMPLE_VECTORS // velocity.sizes["mid_date"], MIN_SAMPLE_CELLS, MAX_SAMPLE_CELLS))
     cells = np.sort(np.random.default_rng(0).choice(cells, min(count, cells.size), replace=False))
-    return at_cells(velocity, *np.unravel_index(cells, shape))
+    return select_cells(velocity, *np.unravel_index(cells, shape))
 
 
-def at_cells(velocity: xr.Dataset, rows: NDArray[Any], columns: NDArray[Any]) -> xr.Dataset:
-    """Vectors, their errors and chips at some cells, lazily: dims (mid_date, cell), with `y` and `x` in metres."""
+def select_cells(velocity: xr.Dataset, rows: NDArray[Any], columns: NDArray[Any]) -> xr.Dataset:
+    """Select vectors, errors and chip sizes at cells, lazily; dims (mid_date, cell), with `y` and `x` in metres."""
     names = [name for name in ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width") if name in velocity]
     cells = {"y": xr.Variable("cell", rows), "x": xr.Variable("cell", columns)}
     vectors = {name: velocity[name].variable.transpose("mid_date", "y", "x").isel(cells) for name in names}
-    side = ground.pixel_size(grid.geobox_of(velocity))
-    return xr.Dataset(vectors, {"y": ("cell", rows * side), "x": ("cell", columns * side)})
+    cell_size = ground.pixel_size(grid.geobox_of(velocity))
+    return xr.Dataset(vectors, {"y": ("cell", rows * cell_size), "x": ("cell", columns * cell_size)})
 
 
 def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock: Rock) -> Registration:
-    """The registration error of each pair from the best evidence that there is.
+    """Estimate the registration error of each pair from the best available evidence.
 
     Parameters
     ----------
@@ -171,102 +172,112 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     rock : Rock
     """
     # In the order of the dates, so that no sum depends on the order of the store.
-    order, pixel = order_of_dates(velocity), masks.image_pixel(velocity)
-    network, corrected = _network(velocity, order), rock.corrected[order]
+    order, pixel = date_order(velocity), masks.image_pixel(velocity)
+    network, corrected = _build_network(velocity, order), rock.corrected[order]
     years = network.days / grid.YEAR_DAYS
-    ice = None if sample is None else _read_ice(sample.isel(mid_date=order), network.days)
+    ice = None if sample is None else _fit_ice(sample.isel(mid_date=order), network.days)
     # 1. The offsets.
-    errors, source = np.stack([network.sensor] * 2), np.full(order.size, Source.SENSOR, np.uint8)
+    errors, source = np.stack([network.sensor_error] * 2), np.full(order.size, Source.SENSOR, np.uint8)
     by_rock = corrected
     if corrected.any():
-        by_shifts = errors_by_shifts((rock.shifts[0] + 1j * rock.shifts[1])[order] * years, corrected, network)
+        by_shifts = errors_from_shifts((rock.shifts[0] + 1j * rock.shifts[1])[order] * years, corrected, network)
         errors = np.where(corrected, rock.shift_errors[:, order] * years, by_shifts)
         source[:] = np.where(corrected, Source.STABLE_GROUND, Source.OTHER_PAIRS)
-        # A strip of rock does not show how the images lie over the ice.
-        left = None if ice is None else errors_by_ice(ice.fit, corrected, network, corrected=True)
-        if left is not None and _exceeds(left[:, corrected], errors[:, corrected], LEAST_OFFSET * pixel):
-            errors, source[corrected] = np.where(corrected, np.maximum(errors, left), errors), Source.ICE
-            by_rock = corrected & (network.select(corrected).freedom() + 1 < ENOUGH_IMAGES)
-    elif ice is not None and (by_ice := errors_by_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
+        # A strip of rock does not show how well the images are registered over the ice.
+        ice_errors = None if ice is None else errors_from_ice(ice.fit, corrected, network, corrected=True)
+        if ice_errors is not None and _exceeds(ice_errors[:, corrected], errors[:, corrected], MIN_OFFSET_PX * pixel):
+            errors, source[corrected] = np.where(corrected, np.maximum(errors, ice_errors), errors), Source.ICE
+            by_rock = corrected & (network.select(corrected).degrees_of_freedom() + 1 < MIN_CALIBRATION_IMAGES)
+    elif ice is not None and (by_ice := errors_from_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
         errors, source[:] = by_ice, Source.ICE
     if ice is not None:
-        errors = np.where(source == Source.STABLE_GROUND, errors, with_misplaced(errors, ice.fit))
-    # 2. Factor and floor. The floor of withheld rock holds an offset already; that of the ice has none.
+        errors = np.where(source == Source.STABLE_GROUND, errors, widen_outlier_errors(errors, ice.fit))
+    # 2. Scale and floor. The floor from withheld rock already includes an offset; that from the ice does not.
     scales, floors, correlation = np.ones(order.size), np.zeros(order.size), None
     if ice is not None and not by_rock.all():
-        scales, floors = _size_on_ice(ice, pixel)
+        scales, floors = _calibrate_on_ice(ice, pixel)
         correlation = _correlation_on_ice(ice, scales, floors)
     scales = np.where(by_rock, rock.scales[:, order], scales)
     floors = np.where(by_rock, np.maximum(rock.floors[:, order] * years, errors), np.hypot(floors, errors))
-    back = np.argsort(order)
+    inverse_order = np.argsort(order)
     return Registration(
-        (errors / years)[:, back], source[back], scales[:, back], (floors / years)[:, back], correlation
+        (errors / years)[:, inverse_order],
+        source[inverse_order],
+        scales[:, inverse_order],
+        (floors / years)[:, inverse_order],
+        correlation,
     )
 
 
-def _exceeds(left: Float, stated: Float, least: float) -> bool:
-    """Whether, in either component, the typical offset on the ice is larger than the rock lets expect."""
-    return bool((np.median(left, axis=1) > np.maximum(np.median(stated, axis=1), least)).any())
+def _exceeds(observed: Float, expected: Float, minimum: float) -> bool:
+    """Return True if, in either component, the median offset on the ice exceeds both `expected` and `minimum`."""
+    return bool((np.median(observed, axis=1) > np.maximum(np.median(expected, axis=1), minimum)).any())
 
 
-def with_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:
-    """The velocity with whole errors. Those of its corrected pairs, `vx_error`, hold the error of the shift already."""
+def apply_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:
+    """Add the registration error to all errors. `vx_error` of corrected pairs already includes the shift's error."""
     out = velocity.copy()
     for c, name in enumerate(COMPONENTS):
-        error, scale, floor, held = (
+        error, scale, floor, shift_error = (
             xr.Variable("mid_date", a[c].astype(np.float32))
             for a in (registration.errors, registration.scales, registration.floors, rock.shift_errors)
         )
-        # The error of an uncorrected pair, modelled or stated by its maker, allows for some offset.
-        pair = velocity[f"{name}_error"]
-        grown = np.hypot(pair, np.sqrt(np.maximum(error**2 - held**2, 0)))
-        whole = xr.DataArray(grown).where(xr.Variable("mid_date", rock.corrected), np.fmax(pair, floor))
-        out[f"{name}_error"] = with_attrs(whole.astype(pair.dtype), pair.attrs)
+        # The error of an uncorrected pair, modelled or stated by its producer, allows for some offset.
+        pair_error = velocity[f"{name}_error"]
+        widened = np.hypot(pair_error, np.sqrt(np.maximum(error**2 - shift_error**2, 0)))
+        total = xr.DataArray(widened).where(xr.Variable("mid_date", rock.corrected), np.fmax(pair_error, floor))
+        out[f"{name}_error"] = with_attrs(total.astype(pair_error.dtype), pair_error.attrs)
         if f"{name}_error_px" in velocity:
-            own = velocity[f"{name}_error_px"]
-            sized = np.hypot(own * scale, floor).astype(own.dtype)
-            out[f"{name}_error_px"] = with_attrs(sized, own.attrs | {"description": _WHOLE})
-            text = f"by what the kernel's errors of {name} were multiplied"
+            kernel_error = velocity[f"{name}_error_px"]
+            calibrated = np.hypot(kernel_error * scale, floor).astype(kernel_error.dtype)
+            out[f"{name}_error_px"] = with_attrs(
+                calibrated, kernel_error.attrs | {"description": _TOTAL_ERROR_DESCRIPTION}
+            )
+            long_name = f"by what the kernel's errors of {name} were multiplied"
             scale = scale * velocity.get(f"{name}_error_scale", np.float32(1))
-            out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": text}
-            text = f"what was added to the kernel's errors of {name} in quadrature, registration included"
-            out[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": text}
-        text = f"part of the error of {name} that all cells of the pair share, 1 sigma"
-        out[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": text}
-    sources = {
+            out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": long_name}
+            long_name = f"what was added to the kernel's errors of {name} in quadrature, registration included"
+            out[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": long_name}
+        long_name = f"part of the error of {name} that all cells of the pair share, 1 sigma"
+        out[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": long_name}
+    source_attrs = {
         "long_name": "what the registration error was taken from",
         "flag_values": np.array(list(Source), np.uint8),
         "flag_meanings": " ".join(source.name.lower() for source in Source),
     }
-    out["registration_source"] = "mid_date", registration.source, sources
+    out["registration_source"] = "mid_date", registration.source, source_attrs
     return out
 
 
-def with_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
-    """The pairs with the errors of single vectors as the kernel gave them, where a correction has sized them since."""
+def restore_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
+    """Restore the per-vector errors of the kernel, if an earlier correction has calibrated them."""
     if "vx_error_floor" not in velocity:
         return velocity
-    sized = ("error_scale", "error_floor", "registration_error", "smoothing_error", "smoothing_estimate")
-    out = velocity.drop_vars([f"{name}_{what}" for name in COMPONENTS for what in sized], errors="ignore")
+    added_fields = ("error_scale", "error_floor", "registration_error", "smoothing_error", "smoothing_estimate")
+    out = velocity.drop_vars([f"{name}_{field}" for name in COMPONENTS for field in added_fields], errors="ignore")
     for name in COMPONENTS:
-        whole, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
-        rest = whole**2 - velocity[f"{name}_error_floor"] ** 2 - (0 if smoothing is None else smoothing.fillna(0) ** 2)
-        out[f"{name}_error_px"] = with_attrs(rest.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], whole.attrs)
+        total, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
+        scaled_variance = (
+            total**2 - velocity[f"{name}_error_floor"] ** 2 - (0 if smoothing is None else smoothing.fillna(0) ** 2)
+        )
+        out[f"{name}_error_px"] = with_attrs(
+            scaled_variance.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], total.attrs
+        )
     return out
 
 
-def order_of_dates(velocity: xr.Dataset) -> NDArray[np.intp]:
-    """Positions of the pairs, sorted by their first and then their second date."""
+def date_order(velocity: xr.Dataset) -> NDArray[np.intp]:
+    """Return the indices that sort the pairs by their first and then their second date."""
     return np.asarray(np.lexsort([velocity[f"acquisition_date_img{k}"].values for k in (2, 1)]))
 
 
-def spread_evenly(positions: NDArray[np.intp], count: int) -> NDArray[np.intp]:
-    """At most so many of these, from the first to the last."""
-    return positions[np.linspace(0, positions.size - 1, min(count, positions.size)).round().astype(np.intp)]
+def select_evenly(indices: NDArray[np.intp], count: int) -> NDArray[np.intp]:
+    """Select at most `count` of the indices, evenly spaced from the first to the last."""
+    return indices[np.linspace(0, indices.size - 1, min(count, indices.size)).round().astype(np.intp)]
 
 
-def correlation_of(vectors: xr.Dataset, z: Float) -> Correlation | None:
-    """The correlation in space of residuals z (rows, cells) at the cells of `at_cells`; None if it is not known."""
+def fit_cell_correlation(vectors: xr.Dataset, z: Float) -> Correlation | None:
+    """Fit the spatial correlation of residuals z (rows, cells) at the cells of `select_cells`; None if it cannot be."""
     chips = vectors["chip_size_width"].values if "chip_size_width" in vectors else np.zeros(0)
     chips = chips[chips > 0]
     if not (chips.size and z.size):
@@ -274,43 +285,51 @@ def correlation_of(vectors: xr.Dataset, z: Float) -> Correlation | None:
     return fit_correlation(z, vectors["y"].values, vectors["x"].values, float(np.median(chips)))
 
 
-def _network(velocity: xr.Dataset, order: NDArray[np.intp]) -> Network:
+def _build_network(velocity: xr.Dataset, order: NDArray[np.intp]) -> Network:
     days = grid.pair_days(velocity).values[order]
-    # Tiles of one overpass are seconds apart, and misplaced together.
+    # Tiles of one overpass are seconds apart, and share their misregistration.
     hours = [velocity[f"acquisition_date_img{k}"].values[order].astype("M8[h]") for k in (1, 2)]
     first, second = np.unique(np.concatenate(hours), return_inverse=True)[1].reshape(2, -1)
     return Network(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
 
 
-def _read_ice(sample: xr.Dataset, days: Float) -> _Ice:
-    """Fit steady flow. Only what it leaves across the flow counts as error: changes of speed do not reach that."""
+def _fit_ice(sample: xr.Dataset, days: Float) -> _IceFit:
+    """Fit steady flow. Only the cross-flow residuals count as error: changes of speed do not affect them."""
     counts = np.isfinite(sample["vx"].values).sum(0)
-    # All cells with half the most pairs stand a chance, so that the fit is not left to the best corner.
-    sample = sample.isel(cell=spread_evenly(np.flatnonzero(counts >= counts.max(initial=0) / 2), FITTED_CELLS))
+    # Every cell with half the maximum count of pairs is eligible, so that the best corner does not dominate the fit.
+    sample = sample.isel(cell=select_evenly(np.flatnonzero(counts >= counts.max(initial=0) / 2), MAX_FIT_CELLS))
     years = days[:, None] / grid.YEAR_DAYS
-    moved: Complex = (sample["vx"].values.astype(np.float64) + 1j * sample["vy"].values) * years
-    fit = fit_steady(moved, days)
+    displacements: Complex = (sample["vx"].values.astype(np.float64) + 1j * sample["vy"].values) * years
+    fit = fit_steady(displacements, days)
     heading = np.exp(1j * np.angle(fit.flow))
-    across = ((moved - fit.offsets[:, None]) * np.conj(heading)).imag
+    across = ((displacements - fit.offsets[:, None]) * np.conj(heading)).imag
     east, north = (sample[f"{name}_error_px"].values if f"{name}_error_px" in sample else np.nan for name in COMPONENTS)
-    return _Ice(sample, fit, across, np.hypot(east * heading.imag, north * heading.real) * years)
+    return _IceFit(sample, fit, across, np.hypot(east * heading.imag, north * heading.real) * years)
 
 
-def _size_on_ice(ice: _Ice, pixel: float) -> tuple[Float, Float]:
-    """Factor and floor [m] of each pair; those of the others for a pair with too few vectors."""
-    sizes = np.full((2, len(ice.across)), np.nan)
+def _calibrate_on_ice(ice: _IceFit, pixel: float) -> tuple[Float, Float]:
+    """Return the scale and floor [m] of each pair; a pair with too few vectors gets the median of the others."""
+    calibrations = np.full((2, len(ice.across)), np.nan)
     fitted = np.flatnonzero(np.isfinite(ice.fit.offsets))
     for p in fitted if fitted.size >= 3 else ():
-        away = np.abs(ice.across[p])
-        used = away <= max(APART * pixel, MISMATCH * MAD_TO_SIGMA * np.nanmedian(away))
-        if used.sum() >= FEWEST:
-            sizes[:, p] = fit_errors(ice.across[p, used], ice.errors[p, used])
-    sized = np.isfinite(sizes[0])
-    sizes[:, ~sized] = np.median(sizes[:, sized], axis=1, keepdims=True) if sized.any() else [[1.0], [0.0]]
-    return sizes[0], sizes[1]
+        deviation = np.abs(ice.across[p])
+        inliers = deviation <= max(
+            MOTION_THRESHOLD_PX * pixel, MISMATCH_SIGMAS * MAD_TO_SIGMA * np.nanmedian(deviation)
+        )
+        if inliers.sum() >= MIN_VALUES:
+            calibrations[:, p] = fit_errors(ice.across[p, inliers], ice.errors[p, inliers])
+    calibrated = np.isfinite(calibrations[0])
+    calibrations[:, ~calibrated] = (
+        np.median(calibrations[:, calibrated], axis=1, keepdims=True) if calibrated.any() else [[1.0], [0.0]]
+    )
+    return calibrations[0], calibrations[1]
 
 
-def _correlation_on_ice(ice: _Ice, scales: Float, floors: Float) -> Correlation | None:
-    some = spread_evenly(np.flatnonzero(np.isfinite(ice.fit.offsets)), CORRELATED_PAIRS)
-    whole = np.hypot(ice.errors[some] * scales[some, None], floors[some, None])
-    return correlation_of(ice.cells, ice.across[some] / np.where(whole > 0, whole, 1.0)) if some.size >= 3 else None
+def _correlation_on_ice(ice: _IceFit, scales: Float, floors: Float) -> Correlation | None:
+    pairs = select_evenly(np.flatnonzero(np.isfinite(ice.fit.offsets)), CORRELATION_PAIRS)
+    total_errors = np.hypot(ice.errors[pairs] * scales[pairs, None], floors[pairs, None])
+    return (
+        fit_cell_correlation(ice.cells, ice.across[pairs] / np.where(total_errors > 0, total_errors, 1.0))
+        if pairs.size >= 3
+        else None
+    )

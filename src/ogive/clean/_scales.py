@@ -1,4 +1,4 @@
-"""The sizes that thresholds of filters follow: pixel, cell and chips of a velocity."""
+"""The pixel, cell and chip sizes of a velocity, with which the default thresholds of the filters scale."""
 
 from dataclasses import dataclass
 
@@ -8,78 +8,78 @@ import xarray as xr
 from ..core import grid, ground, provenance
 from ._patches import Links
 
-NOISE = 0.2
+NOISE_PX = 0.2
 """Default `noise` [px]. Good matches on real rock scatter by 0.08 px; a noise of that size rejects 3 % of them."""
-TOLERANCE = 1.6
+TOLERANCE_PX = 1.6
 """Default `tolerance` [px]: a fifth of a search of 8 px."""
-JUMP, STRAIN = 0.75, 0.06
-"""Cells of one patch differ by at most JUMP [px] + STRAIN [px/px] times their distance: 1.2 px at a step of 8 px."""
-SHEAR = 0.4
+JUMP_PX, STRAIN = 0.75, 0.06
+"""Cells of one patch differ by at most JUMP_PX + STRAIN [px/px] times their distance: 1.2 px at a step of 8 px."""
+MAX_SHEAR = 0.4
 """Steepest gradient that counts as smooth [px/px]. Chips can be matched up to about 0.3."""
-USUAL_PIXEL = 10.0
-"""Of a velocity that does not name its images' pixel [m], unless its cells are smaller."""
-USUAL_CHIP, WIDEST_CHIP = 8.0, 16.0
-"""Most cells that count as one chip, where the kernel's chips are unknown and where they are known. They bound the
+DEFAULT_PIXEL_M = 10.0
+"""Pixel size assumed where the provenance has none [m], unless the cells are smaller."""
+DEFAULT_CHIP_CELLS, MAX_CHIP_CELLS = 8.0, 16.0
+"""Upper bounds of a chip's width [cells], if the kernel's chips are unknown and if they are known. They bound the
 halo of a block."""
 
 
 @dataclass(frozen=True)
 class Scales:
-    """Sizes of a velocity.
+    """Pixel, cell and chip sizes of a velocity.
 
     Parameters
     ----------
     pixel, cell : float
-        Of the images and of the grid, in the metres of the displacements.
-    known : bool
-        Whether the provenance names the pixel.
-    narrowest, widest : float
+        Sizes of an image pixel and of a grid cell, in the same metres as the displacements.
+    pixel_known : bool
+        True if the provenance records the pixel size.
+    min_chip, max_chip : float
         Bounds of a chip's width [cells].
     """
 
     pixel: float
     cell: float
-    known: bool
-    narrowest: float
-    widest: float
+    pixel_known: bool
+    min_chip: float
+    max_chip: float
 
-    def metres(self, pixels: float) -> float:
-        """A length in pixels as metres, to two digits: any part of a grid then has the same thresholds."""
+    def to_metres(self, pixels: float) -> float:
+        """Convert pixels to metres, rounded to two digits so that any part of a grid has the same thresholds."""
         return float(f"{pixels * self.pixel:.2g}")
 
     @property
     def jump(self) -> float:
         """Default of the largest difference between cells of one patch [m]."""
-        return self.metres(JUMP + STRAIN * self.cell / self.pixel)
+        return self.to_metres(JUMP_PX + STRAIN * self.cell / self.pixel)
 
-    def links(self, jump: float | None = None, *, least: float = 0.0) -> Links:
-        """What joins a patch [m]. Without a known pixel nothing says what a jump is, and all vectors that touch do."""
+    def links(self, jump: float | None = None, *, min_jump: float = 0.0) -> Links:
+        """Return the limits that link cells into a patch [m]. If the pixel size is unknown, any jump is allowed."""
         if jump is None:
-            jump = max(least, self.jump) if self.known else np.inf
-        return Links(jump, self.metres(SHEAR * self.cell / self.pixel))
+            jump = max(min_jump, self.jump) if self.pixel_known else np.inf
+        return Links(jump, self.to_metres(MAX_SHEAR * self.cell / self.pixel))
 
 
 def scales_of(velocity: xr.Dataset) -> Scales:
-    """From the grid and the provenance."""
+    """Read the scales of a velocity from its grid and its provenance."""
     origin = provenance.without_versions(velocity.attrs).get("provenance", {})
     cube, kernel = (part if isinstance(part := origin.get(name), dict) else {} for name in ("cube", "kernel"))
     pixel, has_chips = cube.get("pixel_size"), "chip_size_width" in velocity
     if pixel is None and not has_chips and not {"mapping", "spatial_ref"} & set(velocity.variables):
-        return Scales(USUAL_PIXEL, 8 * USUAL_PIXEL, False, 1.0, 1.0)
+        return Scales(DEFAULT_PIXEL_M, 8 * DEFAULT_PIXEL_M, False, 1.0, 1.0)
     geobox = grid.geobox_of(velocity)
-    on_map = abs(geobox.resolution.x)
-    cell = on_map if velocity.attrs.get(ground.LENGTHS) == ground.MAP else ground.pixel_size(geobox)
+    map_cell = abs(geobox.resolution.x)
+    cell = map_cell if velocity.attrs.get(ground.LENGTHS) == ground.MAP else ground.pixel_size(geobox)
     if pixel is None:
-        return Scales(min(USUAL_PIXEL, cell), cell, False, 1.0, USUAL_CHIP if has_chips else 1.0)
-    step, chips = on_map / pixel, kernel.get("chip")
+        return Scales(min(DEFAULT_PIXEL_M, cell), cell, False, 1.0, DEFAULT_CHIP_CELLS if has_chips else 1.0)
+    step, chips = map_cell / pixel, kernel.get("chip")
     if not isinstance(chips, int | list):
-        return Scales(cell / step, cell, True, 1.0, USUAL_CHIP)
-    narrowest, widest = np.clip(np.round([np.min(chips) / step, np.max(chips) / step], 3), 1.0, WIDEST_CHIP)
-    return Scales(cell / step, cell, True, float(narrowest), float(widest))
+        return Scales(cell / step, cell, True, 1.0, DEFAULT_CHIP_CELLS)
+    min_chip, max_chip = np.clip(np.round([np.min(chips) / step, np.max(chips) / step], 3), 1.0, MAX_CHIP_CELLS)
+    return Scales(cell / step, cell, True, float(min_chip), float(max_chip))
 
 
 def chip_cells(velocity: xr.Dataset, scales: Scales) -> xr.DataArray:
-    """Width of every vector's chip [cells] as the velocity has it, in whole metres; 0 where it is unknown."""
+    """Return the width of every vector's chip [cells], from its stored width in integer metres; 0 if unknown."""
     if "chip_size_width" not in velocity:
         return xr.zeros_like(velocity["vx"], np.float32)
     return velocity["chip_size_width"].fillna(0).astype(np.float32) / np.float32(scales.cell)

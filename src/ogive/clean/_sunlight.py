@@ -1,8 +1,8 @@
-"""Positions that wander with the height of the sun, told by what ice moves across its flow.
+"""Apparent displacement that follows the height of the sun, estimated from the cross-flow motion of the ice.
 
 On rough ice a matcher follows light and shade as well as the ice. As the sun climbs and sinks through the year the
-pattern is displaced, by the same way in every pair of the same two days: no residual shows it, and no number of pairs
-averages it out. But ice keeps its direction. What all the ice of a scene moves across its own flow, in step with the
+pattern is displaced, equally in every pair of the same two days: no residual shows it, and no number of pairs
+averages it out. But ice keeps its direction. Cross-flow motion that all the ice of a scene shares, in step with the
 sun, is this error; where the ice flows in several directions that gives both of its components, so the error along the
 flow is known as well.
 """
@@ -25,33 +25,33 @@ from ..errors import GridError, MaskError
 
 Float = NDArray[np.float64]
 
-CELLS = 2500
-"""Most cells looked at, chosen evenly: neighbours move alike, so more of them tell little more."""
-VALUES = 10_000_000
-"""Most vectors looked at: 80 MB as they are read. Beyond it every k-th pair is taken."""
-FEWEST_CELLS = 20
-"""Of a pair: the scatter of fewer is too uncertain to weight it."""
-CERTAIN = 5.0
-"""A cell flows somewhere if it moves by so many standard errors."""
-ONE_WAY = 0.003
-"""Least share of what is known of one component in what is known of the other: directions that differ by 3 degrees."""
-SEPARABLE = 0.25
-"""Least fraction of the sun's signal that no steady direction of flow can imitate: the errors are then at most doubled.
+MAX_CELLS = 2500
+"""Maximum number of sampled cells, chosen evenly: neighbours move alike, so more of them add little."""
+MAX_VECTORS = 10_000_000
+"""Maximum number of sampled vectors: 80 MB as they are read. Beyond it every k-th pair is taken."""
+MIN_CELLS = 20
+"""Minimum number of cells in a pair: the scatter of fewer is too uncertain to weight it."""
+MIN_SPEED_SIGMAS = 5.0
+"""A cell has a flow direction if its speed is this many standard errors."""
+MIN_EIGENVALUE_RATIO = 0.003
+"""Minimum ratio of the information on the two components: flow directions that differ by 3 degrees."""
+MIN_SEPARABLE_FRACTION = 0.25
+"""Minimum fraction of the sun's signal that no steady flow direction can imitate: the errors are then at most doubled.
 Within one season the sun climbs or sinks at a steady rate, and less than a tenth is left."""
-MASK_PAIRS = 200
-"""Most pairs, chosen evenly, that show which cells move: the median is then known to a tenth of a vector's error."""
-ROUNDS = 12
-"""Most passes of re-weighting; they end when the fourth digit of the largest component stands."""
-HUBER = 1.5
-"""What lies beyond so many sigmas pulls no harder than this."""
-FLOOR = 0.05
+MAX_MASK_PAIRS = 200
+"""Maximum number of pairs, chosen evenly, to find moving cells: the median's error is then 0.1 of a vector's."""
+MAX_ROUNDS = 12
+"""Maximum number of re-weighting passes; they end when the largest component has converged to four digits."""
+HUBER_SIGMAS = 1.5
+"""Threshold of the Huber weights [sigmas]: larger residuals have no more influence."""
+MIN_SCATTER_M = 0.05
 """Smallest scatter of a pair [m]: no two images match better."""
-QUARTER = np.timedelta64(91, "D")
+QUARTER_YEAR = np.timedelta64(91, "D")
 """Delay of the second vector."""
-TILT = 23.44
-"""Of the Earth's axis [degree]."""
-CLIMB_RATE = TILT * 2 * np.pi / np.sqrt(2)
-"""Of the sun's height at noon, rms over a year [degree/year]."""
+TILT_DEG = 23.44
+"""Tilt of the Earth's axis [degree]."""
+CLIMB_DEG_PER_YEAR = TILT_DEG * 2 * np.pi / np.sqrt(2)
+"""Rate of change of the sun's height at noon, rms over a year [degree/year]."""
 
 NO_MOTION = "no ice moves beyond the errors of its pairs"
 TOO_FEW = "too few images have vectors on moving ice"
@@ -69,11 +69,11 @@ class Drift(NamedTuple):
 
 @standard_input(directions="warn", velocity="pairs")
 def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Dataset:
-    """Subtract from every pair what its ice seems to move because the sun stood higher in one of its images.
+    """Subtract from every pair the apparent motion of ice that the change in the sun's height causes.
 
-    For each sensor two vectors, in metres for a degree of the sun's height at noon, are fitted to what the ice does
-    across its flow: one in step with the sun and, with at least a year of images, one a quarter of a year behind it, as
-    snow is. As much of them is subtracted as is certain: nothing where all ice flows in one direction, where the pairs
+    For each sensor two vectors, in metres per degree of the sun's height at noon, are fitted to the cross-flow motion
+    of the ice: one in step with the sun and, with at least a year of images, one a quarter of a year behind it, as
+    snow is. Only their significant part is subtracted: nothing where all ice flows in one direction, where the pairs
     lie within one season, or where light has no effect. Radar pairs stay as they are.
 
     Parameters
@@ -97,7 +97,7 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     MaskError
         The mask is not boolean, or no ice of it moves.
     GridError
-        The mask lies on another grid, or the images have no place on Earth.
+        The mask is on another grid, or the images are not georeferenced.
 
     Examples
     --------
@@ -115,43 +115,47 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     if ice is None:
         ice = find_moving_cells(velocity)
         if not ice.any():
-            raise _no_motion()
+            raise _no_motion_error()
     grid.assert_mask(ice, velocity, "ice", true_on="ice", made_by="ogive.masks.ice(outlines, velocity)")
     if not ice.any():
         raise MaskError("ice", rule="must hold some ice", value=f"0 of {ice.size} cells", fix="use other outlines")
     latitude = geobox.extent.to_crs("EPSG:4326").centroid.coords[0][1]
-    climb = np.stack([_climb(velocity, latitude, late) for late in (0 * QUARTER, QUARTER)], axis=1)
+    climb = np.stack([_climb(velocity, latitude, delay) for delay in (0 * QUARTER_YEAR, QUARTER_YEAR)], axis=1)
     years = grid.pair_days(velocity).values / grid.YEAR_DAYS
-    sensors = _sensors(velocity)
+    sensors = _sensor_families(velocity)
     days = np.stack([velocity[f"acquisition_date_img{k}"].values.astype("M8[D]") for k in (1, 2)], axis=1)
     images = np.unique(days, return_inverse=True)[1].reshape(days.shape)
     shift, drift_error = np.zeros((2, len(years))), np.zeros(len(years))
     by_sensor = dict[str, dict[str, Any]]()
     for sensor in sorted(set(sensors) - {"S1", "N1"}):
         pairs = np.flatnonzero(sensors == sensor)
-        used, vx, vy = _sample(velocity, ice, pairs)
-        # Less than a year cannot tell a delay from a slower or faster sun.
-        delays = 2 if _span(velocity, pairs) >= 1 else 1
-        vectors, errors, reason = fit_drift(vx, vy, climb[used, :delays], years[used], images[used])
+        sampled, vx, vy = _sample_vectors(velocity, ice, pairs)
+        # Less than a year cannot distinguish a delay from a slower or faster sun.
+        n_delays = 2 if _span_years(velocity, pairs) >= 1 else 1
+        vectors, errors, reason = fit_drift(vx, vy, climb[sampled, :n_delays], years[sampled], images[sampled])
         power = np.maximum((vectors**2).sum(axis=1), 1e-30)
-        certain = np.maximum(0.0, 1 - (errors**2).sum(axis=1) / power)
-        shift[:, pairs] = (certain[:, None] * vectors).T @ climb[pairs, :delays].T / years[pairs]
-        drift_error[pairs] = CLIMB_RATE * np.sqrt((errors[certain > 0] ** 2).sum() / 2)
-        answers = {"metres_per_degree": vectors, "error": errors, "subtracted": certain}
-        figures = {name: a.round(4).tolist() for name, a in answers.items()}
-        by_sensor[sensor or "all"] = figures | ({"reason": reason} if reason else {})
+        shrinkage = np.maximum(0.0, 1 - (errors**2).sum(axis=1) / power)
+        shift[:, pairs] = (shrinkage[:, None] * vectors).T @ climb[pairs, :n_delays].T / years[pairs]
+        drift_error[pairs] = CLIMB_DEG_PER_YEAR * np.sqrt((errors[shrinkage > 0] ** 2).sum() / 2)
+        results = {"metres_per_degree": vectors, "error": errors, "subtracted": shrinkage}
+        summary = {name: a.round(4).tolist() for name, a in results.items()}
+        by_sensor[sensor or "all"] = summary | ({"reason": reason} if reason else {})
     if by_sensor and all(fit.get("reason") == NO_MOTION for fit in by_sensor.values()):
-        raise _no_motion()
+        raise _no_motion_error()
     out = velocity.copy()
     on_ice = xr.DataArray(ice.values, dims=("y", "x"))
     for name, values in zip(("vx", "vy"), shift.astype(np.float32), strict=True):
-        text = f"shift subtracted from {name} on ice: change of the sun's height between the images"
-        out[f"{name}_sun_shift"] = ("mid_date", values, {"units": "meter/year", "long_name": text})
-        moved = velocity[name] - xr.DataArray(values, dims="mid_date")
-        out[name] = moved.where(on_ice, velocity[name]).astype(velocity[name].dtype)
+        long_name = f"shift subtracted from {name} on ice: change of the sun's height between the images"
+        out[f"{name}_sun_shift"] = ("mid_date", values, {"units": "meter/year", "long_name": long_name})
+        corrected = velocity[name] - xr.DataArray(values, dims="mid_date")
+        out[name] = corrected.where(on_ice, velocity[name]).astype(velocity[name].dtype)
         out[name].attrs = velocity[name].attrs
-    text = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
-    out["v_sun_drift_error"] = ("mid_date", drift_error.astype(np.float32), {"units": "meter/year", "long_name": text})
+    long_name = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
+    out["v_sun_drift_error"] = (
+        "mid_date",
+        drift_error.astype(np.float32),
+        {"units": "meter/year", "long_name": long_name},
+    )
     out["v"] = with_attrs(
         np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
     )
@@ -159,31 +163,33 @@ def sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Datase
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)
 
 
-def _no_motion() -> MaskError:
+def _no_motion_error() -> MaskError:
     fix = "use more pairs, or pass the mask of the glacier: ogive.masks.ice"
     return MaskError("ice", rule="some of it must move beyond its errors", value="no cell does", fix=fix)
 
 
 def find_moving_cells(velocity: xr.Dataset) -> xr.DataArray:
-    """Cells whose median velocity exceeds five of its standard errors and the scatter of the pairs, bool (y, x)."""
+    """Find the cells whose median velocity exceeds five standard errors and the scatter of the pairs, bool (y, x)."""
 
-    def moves(vx: Float, vy: Float) -> NDArray[np.bool_]:
-        middle, scatter, error = _median_flow(vx, vy)
-        speed = np.hypot(*middle)
-        return np.asarray((speed > np.maximum(CERTAIN * error, scatter)) & (np.isfinite(vx).sum(axis=-1) >= 3))
+    def is_moving(vx: Float, vy: Float) -> NDArray[np.bool_]:
+        median, scatter, error = _median_flow(vx, vy)
+        speed = np.hypot(*median)
+        return np.asarray((speed > np.maximum(MIN_SPEED_SIGMAS * error, scatter)) & (np.isfinite(vx).sum(axis=-1) >= 3))
 
-    def test(part: xr.Dataset) -> xr.Dataset:
-        components = (merge_time_chunks(part[name].transpose(..., "mid_date"), "mid_date") for name in ("vx", "vy"))
-        cores = [["mid_date"]] * 2
-        mask = xr.apply_ufunc(moves, *components, input_core_dims=cores, dask="parallelized", output_dtypes=[bool])
+    def test_batch(batch: xr.Dataset) -> xr.Dataset:
+        components = (merge_time_chunks(batch[name].transpose(..., "mid_date"), "mid_date") for name in ("vx", "vy"))
+        core_dims = [["mid_date"]] * 2
+        mask = xr.apply_ufunc(
+            is_moving, *components, input_core_dims=core_dims, dask="parallelized", output_dtypes=[bool]
+        )
         return xr.Dataset({"ice": mask})
 
-    pairs = velocity[["vx", "vy"]].thin(mid_date=-(-velocity.sizes["mid_date"] // MASK_PAIRS))
-    return reduce_in_batches(pairs, "mid_date", test)["ice"].transpose("y", "x")
+    pairs = velocity[["vx", "vy"]].thin(mid_date=-(-velocity.sizes["mid_date"] // MAX_MASK_PAIRS))
+    return reduce_in_batches(pairs, "mid_date", test_batch)["ice"].transpose("y", "x")
 
 
 def noon_height(dates: NDArray[np.datetime64], latitude: float) -> Float:
-    """Height of the sun above the horizon at noon [degree]; below zero where it does not rise.
+    """Return the height of the sun above the horizon at noon [degree]; below zero where it does not rise.
 
     Examples
     --------
@@ -191,12 +197,12 @@ def noon_height(dates: NDArray[np.datetime64], latitude: float) -> Float:
     [53.4, 6.6]
     """
     day = (dates - dates.astype("M8[Y]")) / np.timedelta64(86_400, "s")
-    declination = -TILT * np.cos(2 * np.pi * (day + 10) / 365.25)
+    declination = -TILT_DEG * np.cos(2 * np.pi * (day + 10) / 365.25)
     return np.asarray(90 - np.abs(latitude - declination), np.float64)
 
 
 def fit_drift(vx: Float, vy: Float, climb: Float, years: Float, images: NDArray[np.intp]) -> Drift:
-    """Fit what positions move for each degree that the sun stands higher, together with the direction of each cell.
+    """Fit the apparent displacement per degree of the sun's height, together with the flow direction of each cell.
 
     Parameters
     ----------
@@ -207,60 +213,64 @@ def fit_drift(vx: Float, vy: Float, climb: Float, years: Float, images: NDArray[
     years : (N,) float
         Time between the images [year].
     images : (N, 2) int
-        Numbers of the two images of each pair.
+        Indices of the two images of each pair.
     """
-    delays = climb.shape[1]
-    unknown = Drift(np.zeros((delays, 2)), np.full((delays, 2), np.inf))
+    n_delays = climb.shape[1]
+    unknown = Drift(np.zeros((n_delays, 2)), np.full((n_delays, 2), np.inf))
     vectors, errors = unknown.vectors, unknown.errors
-    for _ in range(ROUNDS):
+    for _ in range(MAX_ROUNDS):
         x, y = (v - drift[:, None] for v, drift in zip((vx, vy), vectors.T @ climb.T / years, strict=True))
-        direction, speeds = _flow(x, y)
-        flows = np.isfinite(direction[0])
-        if not flows.any():
+        direction, speeds = _flow_direction(x, y)
+        moving = np.isfinite(direction[0])
+        if not moving.any():
             return unknown._replace(reason=NO_MOTION)
-        across = np.stack([-direction[1], direction[0]])[:, flows]
-        left = (across[0] * x[:, flows] + across[1] * y[:, flows]) * years[:, None]
-        count = np.isfinite(left).sum(axis=1)
-        enough = count >= FEWEST_CELLS
-        # Few pairs or images say little about their own error: its variance is that of Student's t.
-        samples = min(enough.sum(), np.unique(images[enough]).size)
-        freedom = samples - 2 * delays - 2
-        if freedom < 1:
+        across = np.stack([-direction[1], direction[0]])[:, moving]
+        residuals = (across[0] * x[:, moving] + across[1] * y[:, moving]) * years[:, None]
+        count = np.isfinite(residuals).sum(axis=1)
+        enough = count >= MIN_CELLS
+        # Few pairs or images constrain the error poorly: its variance is that of Student's t.
+        n_samples = min(enough.sum(), np.unique(images[enough]).size)
+        dof = n_samples - 2 * n_delays - 2
+        if dof < 1:
             return unknown._replace(reason=TOO_FEW)
-        left, count, lever = left[enough], count[enough, None], climb[enough]
-        scatter = np.maximum(MAD_TO_SIGMA * median_valid(np.abs(left - median_valid(left)[:, None])), FLOOR)[:, None]
-        # The vectors of a pair are wrong together: each pair is one observation of the two components.
-        weight = 1 / np.maximum(np.abs(left) / (HUBER * scatter), 1) / scatter**2 / count
-        weight, left = np.where(np.isfinite(left), weight, 0.0), np.nan_to_num(left)
-        squares = np.einsum("nm,im,jm->nij", weight, across, across, optimize=True)
-        least, most = np.linalg.eigvalsh(squares.sum(axis=0))
-        if least < ONE_WAY * most:
+        residuals, count, design = residuals[enough], count[enough, None], climb[enough]
+        scatter = np.maximum(
+            MAD_TO_SIGMA * median_valid(np.abs(residuals - median_valid(residuals)[:, None])), MIN_SCATTER_M
+        )[:, None]
+        # The vectors of a pair have correlated errors: each pair is one observation of the two components.
+        weight = 1 / np.maximum(np.abs(residuals) / (HUBER_SIGMAS * scatter), 1) / scatter**2 / count
+        weight, residuals = np.where(np.isfinite(residuals), weight, 0.0), np.nan_to_num(residuals)
+        information = np.einsum("nm,im,jm->nij", weight, across, across, optimize=True)
+        min_eigenvalue, max_eigenvalue = np.linalg.eigvalsh(information.sum(axis=0))
+        if min_eigenvalue < MIN_EIGENVALUE_RATIO * max_eigenvalue:
             return unknown._replace(reason=ONE_DIRECTION)
-        normal = np.einsum("nij,nk,nl->kilj", squares, lever, lever).reshape(2 * delays, -1)
+        normal = np.einsum("nij,nk,nl->kilj", information, design, design).reshape(2 * n_delays, -1)
         # A wrong direction of a cell shows across its flow in step with the distance travelled. That part of the
         # residuals and of the sun's signal belongs to the direction, and is projected out.
-        along = (direction[0, flows] * x[enough][:, flows] + direction[1, flows] * y[enough][:, flows]) / speeds[flows]
+        along = (direction[0, moving] * x[enough][:, moving] + direction[1, moving] * y[enough][:, moving]) / speeds[
+            moving
+        ]
         travel = median_valid(along) * years[enough]
         norm = np.maximum(travel**2 @ weight, 1e-30)
-        imitated = ((lever.T * travel) @ weight / norm)[:, None] * across
-        imitated = imitated.reshape(2 * delays, -1)
-        whole, normal = normal, normal - (imitated * norm) @ imitated.T
-        if np.trace(normal[:2, :2]) <= SEPARABLE * np.trace(whole[:2, :2]):
+        imitated = ((design.T * travel) @ weight / norm)[:, None] * across
+        imitated = imitated.reshape(2 * n_delays, -1)
+        full_normal, normal = normal, normal - (imitated * norm) @ imitated.T
+        if np.trace(normal[:2, :2]) <= MIN_SEPARABLE_FRACTION * np.trace(full_normal[:2, :2]):
             return unknown._replace(reason=TOO_SHORT)
-        pull = weight * (left - np.outer(travel, travel @ (weight * left) / norm))
-        pulls = (lever[:, :, None] * (pull @ across.T)[:, None]).reshape(len(left), -1)
-        pulls -= travel[:, None] * (pull @ imitated.T)
+        weighted_residuals = weight * (residuals - np.outer(travel, travel @ (weight * residuals) / norm))
+        scores = (design[:, :, None] * (weighted_residuals @ across.T)[:, None]).reshape(len(residuals), -1)
+        scores -= travel[:, None] * (weighted_residuals @ imitated.T)
         inverse = np.linalg.pinv(normal, hermitian=True)
-        step = (inverse @ pulls.sum(axis=0)).reshape(-1, 2)
+        step = (inverse @ scores.sum(axis=0)).reshape(-1, 2)
         vectors = vectors + step
-        errors = np.sqrt(_variances(pulls @ inverse, images[enough]) * samples / freedom).reshape(-1, 2)
+        errors = np.sqrt(_variances(scores @ inverse, images[enough]) * n_samples / dof).reshape(-1, 2)
         if np.abs(step).max() < 1e-4 * np.abs(vectors).max():
             break
     return Drift(vectors, errors)
 
 
 def _variances(influence: Float, images: NDArray[np.intp]) -> Float:
-    """Variances of a fit from what each pair adds to it, (N, K). Pairs with a common image err together."""
+    """Return the variances of a fit from each pair's influence (N, K). Pairs with a common image are correlated."""
     by_image = np.zeros((images.max() + 1, influence.shape[1]))
     for image in images.T:
         np.add.at(by_image, image, influence)
@@ -269,36 +279,36 @@ def _variances(influence: Float, images: NDArray[np.intp]) -> Float:
 
 
 def _median_flow(vx: Float, vy: Float) -> tuple[Float, Float, Float]:
-    """Median vector (2, ...) over the last axis, the scatter around it, and its standard error."""
-    middle = np.stack([median_valid(vx), median_valid(vy)])
+    """Return the median vector (2, ...) over the last axis, the scatter around it, and its standard error."""
+    median = np.stack([median_valid(vx), median_valid(vy)])
     scatter = MAD_TO_SIGMA * np.hypot(
-        *(median_valid(np.abs(v - m[..., None])) for v, m in zip((vx, vy), middle, strict=True))
+        *(median_valid(np.abs(v - m[..., None])) for v, m in zip((vx, vy), median, strict=True))
     )
-    return middle, scatter, 1.2533 * scatter / np.sqrt(np.maximum(np.isfinite(vx).sum(axis=-1), 1))
+    return median, scatter, 1.2533 * scatter / np.sqrt(np.maximum(np.isfinite(vx).sum(axis=-1), 1))
 
 
-def _flow(vx: Float, vy: Float) -> tuple[Float, Float]:
-    """Direction of every cell, a unit vector (2, M), NaN where it does not move beyond its errors; its speed."""
-    middle, _, error = _median_flow(vx.T, vy.T)
-    speed = np.hypot(*middle)
-    return np.where((speed > 0) & (speed >= CERTAIN * error), middle / np.maximum(speed, 1e-30), np.nan), speed
+def _flow_direction(vx: Float, vy: Float) -> tuple[Float, Float]:
+    """Return each cell's unit flow vector (2, M), NaN where its motion is not significant, and its speed."""
+    median, _, error = _median_flow(vx.T, vy.T)
+    speed = np.hypot(*median)
+    return np.where((speed > 0) & (speed >= MIN_SPEED_SIGMAS * error), median / np.maximum(speed, 1e-30), np.nan), speed
 
 
-def _climb(velocity: xr.Dataset, latitude: float, late: np.timedelta64) -> Float:
-    """How much higher the sun stands in the second image of every pair, or stood so long before [degree]."""
+def _climb(velocity: xr.Dataset, latitude: float, delay: np.timedelta64) -> Float:
+    """Return the rise of the sun between the images of each pair, with both dates set back by `delay` [degree]."""
     dates: list[NDArray[np.datetime64]] = [velocity[f"acquisition_date_img{k}"].values for k in (1, 2)]
-    before, after = (noon_height(date - late, latitude) for date in dates)
+    before, after = (noon_height(date - delay, latitude) for date in dates)
     return after - before
 
 
-def _span(velocity: xr.Dataset, pairs: NDArray[np.int64]) -> float:
-    """Years from the first to the last image of some pairs."""
+def _span_years(velocity: xr.Dataset, pairs: NDArray[np.int64]) -> float:
+    """Return the years from the first to the last image of the selected pairs."""
     first, last = (velocity[f"acquisition_date_img{k}"].values[pairs] for k in (1, 2))
     return float((last.max() - first.min()) / np.timedelta64(1, "D") / grid.YEAR_DAYS)
 
 
-def _sensors(velocity: xr.Dataset) -> NDArray[np.str_]:
-    """The family of the first image of every pair, "S1", "S2" or "L"; empty where the velocity does not say."""
+def _sensor_families(velocity: xr.Dataset) -> NDArray[np.str_]:
+    """Return the sensor family of each pair's first image, "S1", "S2" or "L"; empty if it is not recorded."""
     names = ("mission_img1", "satellite_img1")
     if any(name not in velocity for name in names):
         return np.full(velocity.sizes["mid_date"], "")
@@ -306,13 +316,13 @@ def _sensors(velocity: xr.Dataset) -> NDArray[np.str_]:
     return np.array([m if m == "L" else f"{m}{s}"[:2] for m, s in zip(mission, satellite, strict=True)])
 
 
-def _sample(
+def _sample_vectors(
     velocity: xr.Dataset, ice: xr.DataArray, pairs: NDArray[np.int64]
 ) -> tuple[NDArray[np.int64], Float, Float]:
-    """Evenly chosen pairs, and `vx`, `vy` of evenly chosen cells of ice (N, M): the same ones for any chunks."""
+    """Sample pairs and ice cells evenly, the same for any chunks; return the pairs' indices and `vx`, `vy` (N, M)."""
     iy, ix = np.nonzero(ice.values)
-    step = -(-iy.size // CELLS)
+    step = -(-iy.size // MAX_CELLS)
     cells = {name: xr.DataArray(i[::step], dims="cell") for name, i in (("y", iy), ("x", ix))}
-    used = pairs[:: -(-pairs.size * cells["y"].size // VALUES)]
-    few = velocity[["vx", "vy"]].isel(mid_date=used).isel(cells).transpose("mid_date", "cell").compute()
-    return used, few["vx"].values.astype(np.float64), few["vy"].values.astype(np.float64)
+    sampled = pairs[:: -(-pairs.size * cells["y"].size // MAX_VECTORS)]
+    sample = velocity[["vx", "vy"]].isel(mid_date=sampled).isel(cells).transpose("mid_date", "cell").compute()
+    return sampled, sample["vx"].values.astype(np.float64), sample["vy"].values.astype(np.float64)

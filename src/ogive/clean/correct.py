@@ -1,9 +1,9 @@
-"""Corrections from ground that does not move: the shift of every pair, and its error as seen, not as modelled.
+"""Corrections from stable ground: the shift of every pair, and errors that are observed instead of modelled.
 
 Two images are registered to each other only to a fraction of a pixel, and that offset is in every vector of the
 pair. Where the ground is stable the velocity must be zero, so its median there *is* the offset, and its scatter there
 is the error of one vector. The raw store is never changed: this is a function of what was read back from it.
-`find_stable_ground` makes a mask without outlines; `stable_ground` tests every mask, wherever it came from.
+`find_stable_ground` makes a mask without outlines; `stable_ground` tests every mask, whatever its source.
 """
 
 import zlib
@@ -35,17 +35,17 @@ from ._ground.statistics import ROUNDS as ROUNDS
 from ._ground.statistics import stable_statistics as stable_statistics
 from ._registration import (
     COMPONENTS,
-    CORRELATED_PAIRS,
+    CORRELATION_PAIRS,
     Rock,
     Source,
-    at_cells,
-    correlation_of,
+    apply_registration,
+    date_order,
     estimate_registration,
-    order_of_dates,
+    fit_cell_correlation,
+    restore_kernel_errors,
     sample_ice,
-    spread_evenly,
-    with_kernel_errors,
-    with_registration,
+    select_cells,
+    select_evenly,
 )
 from ._registration import add_registration_error as add_registration_error
 from ._smoothing import add_smoothing_error
@@ -56,11 +56,11 @@ NMAD = MAD_TO_SIGMA
 
 Float = NDArray[np.float64]
 
-FLOOR = 0.1
+FLOOR_M = 0.1
 """Smallest error of a displacement with pixels of 10 m [m]: a hundredth of a pixel."""
 
-_OF_ROCK = ("shift", "shift_error", "scale", "floor")
-_SEEN = (
+_ROCK_FIELDS = ("shift", "shift_error", "scale", "floor")
+_ERROR_DESCRIPTION = (
     "1.4826 MAD of stable ground and the registration error, in quadrature, where stable_shift_flag is 1; "
     "else the larger of the given error and the registration error"
 )
@@ -89,18 +89,18 @@ def stable_ground(
     mask : xr.DataArray
         bool (y, x) on the grid of the velocity, True on stable ground (`ogive.masks.stable`, `find_stable_ground`).
     min_count : int
-        Fewer valid stable vectors give no shift. 50: the median is then known to 0.2 of the error of one vector.
+        A pair with fewer valid stable vectors gets no shift. 50: the median's error is then 0.2 of that of one vector.
     max_count : int
-        Most stable vectors used for a pair. If there are more, every k-th of them in raster order is used; they
+        Maximum number of stable vectors for a pair. Above it, every k-th in raster order is used; their chips
         overlap anyway. 20 000: bounds the memory, and the median to 0.01 of the error of one vector.
     floor : float, optional
         Smallest error, as a displacement between the two images [m]. Default: a hundredth of a pixel.
     max_offset : float, optional
-        How far the scenes of a pair can lie apart [m]; a larger shift is motion. Default: 3 px and at least 30 m for
-        archives that place their scenes well; no limit for other images, Landsat 4 to 7, and products of others.
+        Largest misregistration of a pair [m]; a larger shift is motion. Default: 3 px and at least 30 m for
+        well georeferenced archives; no limit for other images, Landsat 4 to 7, and third-party products.
     ignore : xr.DataArray, optional
-        bool (y, x), True on cells that are neither stable ground nor ice, such as sea ice or ground kept for a check.
-        They are corrected, but do not size the errors.
+        bool (y, x), True on cells that are neither stable ground nor ice, such as sea ice or validation ground.
+        They are corrected, but are not used to calibrate the errors.
 
     Returns
     -------
@@ -119,7 +119,7 @@ def stable_ground(
     MaskError
         No stable pixel, or a mask that is not boolean.
     GridError
-        The mask lies on another grid.
+        The mask is on another grid.
     ParameterError
         The velocity has no errors to fall back on, or `max_offset` is not positive.
 
@@ -127,9 +127,9 @@ def stable_ground(
     -----
     Median and MAD are iterated with a cut at 3 robust sigmas in either component. The error of the median is
     1.2533 sigma / sqrt(n_eff); overlapping chips are not independent, so n_eff = n min(1, a / c), a = area of the cells
-    behind one vector, c = area of a chip (`chip_size_width`). Where halves of the ground disagree by more, that
-    counts. Factor and floor are sized on each half corrected by the other, unless the ice shows offsets that the
-    ground does not: the ice then sizes the errors. So errors can depend on the other pairs; velocities never do.
+    per vector, c = area of a chip (`chip_size_width`). If halves of the ground disagree by more, their disagreement
+    counts. Scale and floor are calibrated on each half corrected by the other, or on the ice if it shows offsets
+    that the ground does not. So errors can depend on the other pairs; velocities never do.
 
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid one nearest to zero is taken
     for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the pair
@@ -152,45 +152,51 @@ def stable_ground(
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
     if ignore is not None:
         grid.assert_mask(ignore, velocity, "ignore", true_on="cells to ignore", made_by="ogive.masks.outlines")
-    velocity = with_kernel_errors(velocity)
-    # 1. The shift of each pair, and whether to believe it.
-    vectors, area = _stable_vectors(velocity, mask, max_count)
-    pixel, pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
-    # Recorded apart, so that stores whose provenance has the default of 10 m pixels can be extended.
-    floor, floor_scale = (FLOOR, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
-    limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(pairs, max_offset / pixel)
-    days, some = grid.pair_days(velocity).values, spread_evenly(order_of_dates(velocity), 2 * CORRELATED_PAIRS)
-    no_ice = mask.values if ignore is None else mask.values | ignore.values
+    velocity = restore_kernel_errors(velocity)
+    # 1. Estimate the shift of each pair, and test whether its ground is stable.
+    vectors, area = _select_stable_vectors(velocity, mask, max_count)
+    pixel, n_pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
+    # Recorded separately, so that stores whose provenance has the default of 10 m pixels can be extended.
+    floor, floor_scale = (FLOOR_M, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
+    limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(n_pairs, max_offset / pixel)
+    days, sampled_pairs = grid.pair_days(velocity).values, select_evenly(date_order(velocity), 2 * CORRELATION_PAIRS)
+    not_ice = mask.values if ignore is None else mask.values | ignore.values
     table, vectors, ice = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
         tabulate(vectors, days, limits, area=area, floor=floor * floor_scale, pixel=pixel),
-        vectors.isel(mid_date=some),
-        sample_ice(velocity, no_ice) if has_matcher_errors(velocity) else None,
+        vectors.isel(mid_date=sampled_pairs),
+        sample_ice(velocity, not_ice) if has_matcher_errors(velocity) else None,
     )
-    seen = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
-    enough = seen["count"] >= min_count
-    stationary = enough & (seen["ground"] < Ground.TOO_FAR)
-    warn_of_ground(seen["ground"].values.astype(int), enough.values, limits * pixel, min_count)
-    # 2. Subtract it, and put the offset that may be left into the errors.
-    out = _subtract(velocity, seen, stationary)
-    figures = (np.array([seen[f"{name}_{what}"].where(stationary, 0.0) for name in COMPONENTS]) for what in _OF_ROCK)
-    rock = Rock(stationary.values, *figures)
+    statistics = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
+    enough = statistics["count"] >= min_count
+    stationary = enough & (statistics["ground"] < Ground.TOO_FAR)
+    warn_of_ground(statistics["ground"].values.astype(int), enough.values, limits * pixel, min_count)
+    # 2. Subtract it, and add the uncertainty of the registration to the errors.
+    out = _subtract_shifts(velocity, statistics, stationary)
+    estimates = (
+        np.array([statistics[f"{name}_{field}"].where(stationary, 0.0) for name in COMPONENTS])
+        for field in _ROCK_FIELDS
+    )
+    rock = Rock(stationary.values, *estimates)
     if ice is not None:
         ice = ice.assign({name: ice[name] - rock.shifts[c, :, None] for c, name in enumerate(COMPONENTS)})
     registration = estimate_registration(velocity, ice, rock)
-    out = with_registration(out, registration, rock)
-    # From where the errors were sized.
+    out = apply_registration(out, registration, rock)
+    # Take the spatial correlation from the surface on which the errors were calibrated.
     on_rock = Source.STABLE_GROUND in registration.source or registration.correlation is None
-    if correlation := (_correlation(vectors, rock, some) if on_rock else None) or registration.correlation:
+    if (
+        correlation := (_correlation_on_rock(vectors, rock, sampled_pairs) if on_rock else None)
+        or registration.correlation
+    ):
         out = out.assign_attrs(correlation.attributes())
-    # Two bytes where they are enough, as stores have it that may be extended.
-    count = seen["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)
+    # Two bytes if they suffice, as in existing stores that may be extended.
+    count = statistics["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)
     out["stable_count_stationary"] = with_attrs(count, {"units": "count", "long_name": "number of stable vectors used"})
-    basis = {
+    flag_attrs = {
         "long_name": "what the stable shift was taken from",
         "flag_values": np.array([0, 1], np.uint8),
         "flag_meanings": "no_correction stationary_ground",
     }
-    out["stable_shift_flag"] = with_attrs(stationary.astype(np.uint8), basis)
+    out["stable_shift_flag"] = with_attrs(stationary.astype(np.uint8), flag_attrs)
     warn_of_drift(out, pixel)
     settings: dict[str, Any] = {"min_count": min_count, "max_count": max_count, "floor": floor}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
@@ -201,38 +207,40 @@ def stable_ground(
     return add_smoothing_error(record(out, "correct.stable_ground", **settings))
 
 
-def _subtract(velocity: xr.Dataset, seen: dict[str, xr.DataArray], stationary: xr.DataArray) -> xr.Dataset:
-    """The velocity less the shifts of the stationary pairs, with the scatter of their ground as their error."""
+def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.DataArray], stationary: xr.DataArray) -> xr.Dataset:
+    """Subtract the shifts of the stationary pairs, and use the scatter of their ground as their error."""
     out = velocity.copy()
     for name in COMPONENTS:
-        shift = seen[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
+        shift = statistics[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
         out[name] = with_attrs((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
-        # Our kernels without errors of single vectors need the floor here. Products of others keep the plain scatter.
-        least = seen[f"{name}_floor"] if has_matcher_errors(velocity) else 0.0
-        error = seen[f"{name}_error"].clip(least).where(stationary, velocity[f"{name}_error"])
-        shift_error = seen[f"{name}_shift_error"].where(stationary)
-        out[f"{name}_error"] = _rate(error, ATTRIBUTES[f"{name}_error"]["long_name"], _SEEN)
-        out[f"{name}_stable_shift"] = _rate(shift, f"shift subtracted from {name}: median of stable ground")
-        out[f"{name}_stable_shift_error"] = _rate(shift_error, f"standard error of {name}_stable_shift")
+        # Our kernels without per-vector errors need the floor here. Third-party products keep the plain scatter.
+        min_error = statistics[f"{name}_floor"] if has_matcher_errors(velocity) else 0.0
+        error = statistics[f"{name}_error"].clip(min_error).where(stationary, velocity[f"{name}_error"])
+        shift_error = statistics[f"{name}_shift_error"].where(stationary)
+        out[f"{name}_error"] = _with_velocity_attrs(error, ATTRIBUTES[f"{name}_error"]["long_name"], _ERROR_DESCRIPTION)
+        out[f"{name}_stable_shift"] = _with_velocity_attrs(
+            shift, f"shift subtracted from {name}: median of stable ground"
+        )
+        out[f"{name}_stable_shift_error"] = _with_velocity_attrs(shift_error, f"standard error of {name}_stable_shift")
     out["v"] = with_attrs(
         np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
     )
     return out
 
 
-def _correlation(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]) -> Correlation | None:
-    """The correlation in space on the stable ground of some pairs, whose raw vectors are given."""
-    rows, z = spread_evenly(np.flatnonzero(rock.corrected[pairs]), CORRELATED_PAIRS), []
+def _correlation_on_rock(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]) -> Correlation | None:
+    """Fit the spatial error correlation on stable ground; `vectors` holds the uncorrected vectors of `pairs`."""
+    rows, z = select_evenly(np.flatnonzero(rock.corrected[pairs]), CORRELATION_PAIRS), []
     for c, name in enumerate(COMPONENTS):
         shift, scale, floor = (a[c, pairs[rows], None] for a in (rock.shifts, rock.scales, rock.floors))
         errors = vectors[f"{name}_error_px"].values[rows] if f"{name}_error_px" in vectors else np.nan
-        whole = np.hypot(np.nan_to_num(errors) * scale, floor)
-        z.append((vectors[name].values[rows] - shift) / np.where(whole > 0, whole, 1.0))
-    return correlation_of(vectors, np.concatenate(z))
+        total_errors = np.hypot(np.nan_to_num(errors) * scale, floor)
+        z.append((vectors[name].values[rows] - shift) / np.where(total_errors > 0, total_errors, 1.0))
+    return fit_cell_correlation(vectors, np.concatenate(z))
 
 
-def _stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[xr.Dataset, float]:
-    """The vectors of the stable cells to use, lazily, and the area behind each [m2]. Chunks do not matter."""
+def _select_stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[xr.Dataset, float]:
+    """Select stable vectors lazily, the same for any chunks; return them and the area per vector [m2]."""
     grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by="ogive.masks.stable(velocity)")
     iy, ix = np.nonzero(mask.values)
     if iy.size == 0 and "reason" in mask.attrs:
@@ -242,10 +250,10 @@ def _stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) ->
         rule = "a mask that covers everything leaves no stable ground"
         raise MaskError("mask", rule=rule, value=f"0 of {mask.size} cells", fix="use other outlines or less buffer")
     step = -(-iy.size // max_count)
-    cell = ground.pixel_size(grid.geobox_of(velocity)) ** 2
-    return at_cells(velocity, iy[::step], ix[::step]), step * cell
+    cell_area = ground.pixel_size(grid.geobox_of(velocity)) ** 2
+    return select_cells(velocity, iy[::step], ix[::step]), step * cell_area
 
 
-def _rate(values: xr.DataArray, long_name: str, description: str = "") -> xr.DataArray:
+def _with_velocity_attrs(values: xr.DataArray, long_name: str, description: str = "") -> xr.DataArray:
     attrs = {"long_name": long_name, "description": description}
     return with_attrs(values.astype(np.float32), {"units": "meter/year"} | {k: v for k, v in attrs.items() if v})

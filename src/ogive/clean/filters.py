@@ -1,16 +1,16 @@
-"""Filters: velocity in, velocity out. They only *add* flag bits; where a bit is not a warning, vx, vy, v become NaN.
+"""Filters: velocity in, velocity out. They only *add* flag bits; unless a bit is a warning, vx, vy, v become NaN.
 `fill` and `median`, which change values, are the exceptions.
 
-Every filter that asks neighbours begins with `patches`, which removes chance matches, and spares narrow glaciers and
-shear margins. `local_median` is the default; `outliers` is stricter. Default thresholds follow the pixel (`_scales`).
+Every neighbourhood filter begins with `patches`, which removes chance matches, and spares narrow glaciers and
+shear margins. `local_median` is the default; `outliers` is stricter. Defaults scale with the pixel size (`_scales`).
 
-The science is in `kernels._neighbours` and `_patches`, pure functions on displacement fields. The lazy part adds
-as many cells around each block as the tests reach, so the bits do not depend on the chunks.
+The science is in `kernels._neighbours` and `_patches`, pure functions on displacement fields. `_filtering` runs them
+on blocks with a halo that covers the radius of all tests, so the flags do not depend on the chunks.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Literal
+from typing import Literal
 
 import numpy as np
 import xarray as xr
@@ -22,7 +22,19 @@ from ..core.provenance import record
 from ..errors import ParameterError
 from ..kernels import _neighbours as neighbours
 from . import _scales
-from ._filtering import Plan, Step, add, agreement_step, judged, median_test, planned, rejections, replaced, windows
+from ._filtering import (
+    Plan,
+    Step,
+    add_flags,
+    agreement_step,
+    apply_median_test,
+    apply_plan,
+    check_parameters,
+    plan_filter,
+    rejections,
+    replace_values,
+    window_medians,
+)
 from ._patches import AREA
 
 Form = Literal["normalised", "mad"]
@@ -33,16 +45,16 @@ MEDIANS: dict[Form, Callable[..., NDArray[np.uint8]]] = {
     "mad": neighbours.mad,
 }
 TOLERANCE = 16.0
-"""The default `tolerance` in an image of 10 m [m]."""
+"""Default `tolerance` for pixels of 10 m [m]."""
 SHARE = 0.32
-"""Least share of the vectors in a window that agree: 8 of 25."""
+"""Minimum fraction of the vectors in a window that must agree: 8 of 25."""
 
 
 @standard_input(directions="warn", velocity=("pairs", "flags"))
 def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = AREA) -> xr.Dataset:
     """Flag chance matches: small patches of vectors among cells that failed or that move differently.
 
-    Cells side by side are of one patch if they differ by at most `jump`, or continue a smooth shear. A small patch
+    Adjacent cells belong to one patch if they differ by at most `jump`, or continue a smooth shear. A small patch
     stays if it is the majority of the matched cells within one chip of it, so masks do not count against it.
 
     Parameters
@@ -50,9 +62,9 @@ def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = A
     velocity : xr.Dataset
         As for `local_median`.
     jump : float, optional
-        Largest difference of displacements [m]. Default 0.75 px + 6 % of a cell; any, if the pixel is unknown.
+        Largest difference of displacements [m]. Default 0.75 px + 6 % of a cell; no limit if the pixel size is unknown.
     chips : float
-        Least area of a patch [chips]. 3: a false peak is seen from one. A strip passes at 5/3 of this in length.
+        Minimum area of a patch [chips]. 3: one false peak covers one chip. A strip passes at 5/3 of this in length.
 
     Returns
     -------
@@ -72,11 +84,11 @@ def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = A
     >>> flags.explain(patches(velocity, jump=20.0)["flag"].values[0, 5, 5])
     ['neighbours_disagree']
     """
-    numbers, scales = _checked(jump=jump, chips=chips), _scales.scales_of(velocity)
+    parameters, scales = check_parameters(jump=jump, chips=chips), _scales.scales_of(velocity)
     links = scales.links(jump)
     resolved = {"jump": links.jump if np.isfinite(links.jump) else None}
-    velocity = record(velocity, "filters.patches", **numbers, resolved=resolved)
-    return judged(velocity, Plan(scales, links, area=chips))
+    velocity = record(velocity, "filters.patches", **parameters, resolved=resolved)
+    return apply_plan(velocity, Plan(scales, links, area=chips))
 
 
 @standard_input(directions="warn", velocity=("pairs", "flags"))
@@ -92,8 +104,8 @@ def outliers(
 ) -> xr.Dataset:
     """Flag wrong vectors: `patches`, three rounds of `agreement`, then two of the normalised median test.
 
-    Agreement takes what a cloud has shifted at random, which would spoil the medians; the median test takes what is
-    only near the truth. A rejected vector is no witness in the next round.
+    The agreement test removes the random vectors of clouds, which would spoil the medians; the median test removes
+    vectors that are only slightly wrong. A rejected vector does not count as a neighbour in the next round.
 
     Parameters
     ----------
@@ -122,7 +134,7 @@ def outliers(
     >>> flags.explain(outliers(velocity)["flag"].values[0, 5, 5])
     ['neighbours_disagree']
     """
-    numbers = _checked(
+    parameters = check_parameters(
         tolerance=tolerance,
         share=share,
         threshold=threshold,
@@ -130,10 +142,10 @@ def outliers(
         min_neighbours=min_neighbours,
         max_stride=max_stride,
     )
-    velocity, plan, metres = planned(velocity, "outliers", numbers, "tolerance", "noise")
-    fits = partial(neighbours.normalised_median, threshold=threshold, noise=metres["noise"], few=min_neighbours)
-    steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * 3 + [Step(fits, flags.OUTLIER)] * 2
-    return judged(velocity, plan._replace(steps=steps))
+    velocity, plan, lengths_m = plan_filter(velocity, "outliers", parameters, "tolerance", "noise")
+    test = partial(neighbours.normalised_median, threshold=threshold, noise=lengths_m["noise"], few=min_neighbours)
+    steps = [agreement_step(plan, lengths_m["tolerance"], share, min_neighbours)] * 3 + [Step(test, flags.OUTLIER)] * 2
+    return apply_plan(velocity, plan._replace(steps=steps))
 
 
 @standard_input(directions="warn", velocity=("pairs", "flags"))
@@ -155,9 +167,9 @@ def agreement(
     tolerance : float, optional
         Largest difference in each component between displacements that agree, shear aside [m]. Default 1.6 px.
     share : float
-        Least share of the valid vectors of the 5 x 5 window, the tested one included, that agree with it.
+        Minimum fraction of the valid vectors of the 5 x 5 window, the tested one included, that agree with it.
     rounds : int
-        Repetitions; a rejected vector is no witness in the next.
+        Repetitions; a rejected vector does not count as a neighbour in the next.
     min_neighbours, max_stride
         As in `local_median`.
 
@@ -179,12 +191,12 @@ def agreement(
     >>> flags.explain(agreement(velocity)["flag"].values[0, 5, 5])
     ['neighbours_disagree']
     """
-    numbers = _checked(
+    parameters = check_parameters(
         tolerance=tolerance, share=share, rounds=rounds, min_neighbours=min_neighbours, max_stride=max_stride
     )
-    velocity, plan, metres = planned(velocity, "agreement", numbers, "tolerance")
-    steps = [agreement_step(plan, metres["tolerance"], share, min_neighbours)] * rounds
-    return judged(velocity, plan._replace(steps=steps))
+    velocity, plan, lengths_m = plan_filter(velocity, "agreement", parameters, "tolerance")
+    steps = [agreement_step(plan, lengths_m["tolerance"], share, min_neighbours)] * rounds
+    return apply_plan(velocity, plan._replace(steps=steps))
 
 
 @standard_input(directions="warn", velocity=("pairs", "flags"))
@@ -197,7 +209,7 @@ def vector_median(
     min_neighbours: int = 5,
     max_stride: int = 4,
 ) -> xr.Dataset:
-    """Flag vectors far from the vector median of their neighbours: a test that knows no axes.
+    """Flag vectors far from the vector median of their neighbours: a test that does not depend on the axes.
 
     The vector median is the neighbour with the least sum of distances to the others. A vector stays if it is no
     farther from it than threshold * (median distance of the neighbours) + noise.
@@ -231,10 +243,10 @@ def vector_median(
     >>> flags.explain(vector_median(velocity)["flag"].values[0, 5, 5])
     ['local_median_outlier']
     """
-    numbers = _checked(
+    parameters = check_parameters(
         window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours, max_stride=max_stride
     )
-    return median_test(velocity, "vector_median", neighbours.vector_median, numbers)
+    return apply_median_test(velocity, "vector_median", neighbours.vector_median, parameters)
 
 
 @standard_input(directions="warn", velocity=("pairs", "flags"))
@@ -255,7 +267,7 @@ def local_median(
     velocity : xr.Dataset
         dims (mid_date, y, x) with `vx`, `vy`, `flag`, the acquisition dates and, for the stride, `chip_size_width`.
     window : int
-        Side of the neighbourhood, odd. 5: 24 witnesses, a majority of which survives two bad rows.
+        Side of the neighbourhood, odd. 5: 24 neighbours, a majority of which survives two bad rows.
     form : {"normalised", "mad"}
         `normalised`: |d - median| / (MAD + noise) > threshold. `mad`: |d - median| > max(threshold MAD, noise).
     threshold : float, optional
@@ -293,10 +305,10 @@ def local_median(
     if form not in THRESHOLDS:
         raise ParameterError("form", rule=f"must be one of {', '.join(THRESHOLDS)}", value=repr(form))
     threshold = THRESHOLDS[form] if threshold is None else threshold
-    numbers = _checked(
+    parameters = check_parameters(
         window=window, threshold=threshold, noise=noise, min_neighbours=min_neighbours, max_stride=max_stride
     )
-    return median_test(velocity, "local_median", MEDIANS[form], {"form": form, **numbers})
+    return apply_median_test(velocity, "local_median", MEDIANS[form], {"form": form, **parameters})
 
 
 @standard_input(directions="warn", velocity="flags")
@@ -308,7 +320,7 @@ def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
     velocity : xr.Dataset
         With `vx`, `vy`, `v`, `corr`, `flag`.
     minimum : float
-        Least correlation at the peak that is kept, -1 ... 1. 0.5 to 0.6 for chips of 24 to 32 px.
+        Lowest accepted correlation at the peak, -1 ... 1. 0.5 to 0.6 for chips of 24 to 32 px.
 
     Raises
     ------
@@ -317,8 +329,8 @@ def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
 
     Examples
     --------
-    >>> one = {"vx": ("x", [1.0, 2.0]), "vy": ("x", [0.0, 0.0]), "v": ("x", [1.0, 2.0]), "corr": ("x", [0.9, 0.1])}
-    >>> correlation(xr.Dataset({**one, "flag": ("x", np.zeros(2, np.uint16))}), 0.3)["vx"].values
+    >>> data = {"vx": ("x", [1.0, 2.0]), "vy": ("x", [0.0, 0.0]), "v": ("x", [1.0, 2.0]), "corr": ("x", [0.9, 0.1])}
+    >>> correlation(xr.Dataset({**data, "flag": ("x", np.zeros(2, np.uint16))}), 0.3)["vx"].values
     array([ 1., nan])
     """
     if "corr" not in velocity:
@@ -327,19 +339,19 @@ def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
         raise ParameterError("minimum", rule="a correlation lies between -1 and 1", value=minimum)
     low = velocity["corr"] < minimum
     velocity = record(velocity, "filters.correlation", minimum=float(minimum))
-    return add(velocity, (low & np.isfinite(velocity["vx"])) * np.uint16(flags.LOW_CORRELATION))
+    return add_flags(velocity, (low & np.isfinite(velocity["vx"])) * np.uint16(flags.LOW_CORRELATION))
 
 
 @standard_input(directions="warn", velocity="flags")
 def speed_limit(velocity: xr.Dataset, maximum: float) -> xr.Dataset:
-    """Flag OUTLIER where the speed exceeds what ice there can do [meter/year].
+    """Flag OUTLIER where the speed exceeds a plausible maximum [meter/year].
 
     Parameters
     ----------
     velocity : xr.Dataset
         With `vx`, `vy`, `v`, `flag`.
     maximum : float
-        Largest speed that is kept [meter/year].
+        Highest accepted speed [meter/year].
 
     Raises
     ------
@@ -348,34 +360,34 @@ def speed_limit(velocity: xr.Dataset, maximum: float) -> xr.Dataset:
 
     Examples
     --------
-    >>> one = {"vx": ("x", [3.0, 300.0]), "vy": ("x", [4.0, 400.0]), "v": ("x", [5.0, 500.0])}
-    >>> speed_limit(xr.Dataset({**one, "flag": ("x", np.zeros(2, np.uint16))}), 100.0)["flag"].values.tolist()
+    >>> data = {"vx": ("x", [3.0, 300.0]), "vy": ("x", [4.0, 400.0]), "v": ("x", [5.0, 500.0])}
+    >>> speed_limit(xr.Dataset({**data, "flag": ("x", np.zeros(2, np.uint16))}), 100.0)["flag"].values.tolist()
     [0, 256]
     """
     if not maximum > 0:
         raise ParameterError("maximum", rule="must be positive [meter/year]", value=maximum)
-    fast = velocity["vx"] ** 2 + velocity["vy"] ** 2 > maximum**2
+    too_fast = velocity["vx"] ** 2 + velocity["vy"] ** 2 > maximum**2
     velocity = record(velocity, "filters.speed_limit", maximum=float(maximum))
-    return add(velocity, fast * np.uint16(flags.OUTLIER))
+    return add_flags(velocity, too_fast * np.uint16(flags.OUTLIER))
 
 
 @standard_input(directions="warn", velocity=("layers", "flags"))
 def fill(velocity: xr.Dataset, *, min_neighbours: int = 5) -> xr.Dataset:
-    """Fill small holes with the median of the eight vectors around; never twice, so a large hole stays a hole.
+    """Fill small holes with the median of the eight neighbours; never twice, so a large hole stays a hole.
 
     Parameters
     ----------
     velocity : xr.Dataset
         dims (mid_date, y, x) with `vx`, `vy`, `v`, `interp_mask`, `flag`.
     min_neighbours : int
-        Least number of valid vectors among the eight.
+        Minimum number of valid vectors among the eight.
 
     Returns
     -------
     xr.Dataset
         The input with `vx`, `vy`, `v` where they were missing, `interp_mask` 1 and INTERPOLATED added to `flag` there;
-        the bits that say why the vector was missing stay. `vx_error_px` and `vy_error_px`, if there, are NaN: what
-        was not measured has no error of a match. What was never computed is not filled. Lazy if the input is.
+        the bits that explain the gap stay. `vx_error_px` and `vy_error_px`, if present, are NaN there: a filled vector
+        has no matching error. Cells that were never computed are not filled. Lazy if the input is.
 
     Raises
     ------
@@ -395,16 +407,16 @@ def fill(velocity: xr.Dataset, *, min_neighbours: int = 5) -> xr.Dataset:
         raise ParameterError("min_neighbours", rule="of the eight around lie in 1 ... 8", value=min_neighbours)
     out = record(velocity, "filters.fill", min_neighbours=min_neighbours)
     vx, vy = (velocity[name].transpose("mid_date", "y", "x") for name in ("vx", "vy"))
-    values = _medians(vx, vy, 1, least=min_neighbours)
+    values = window_medians(vx, vy, 1, least=min_neighbours)
     computed = (velocity["flag"] & np.uint16(flags.NOT_COMPUTED)) == 0
     filled = computed & ~np.isfinite(vx + vy) & np.isfinite(values["vx"])
     values |= {"interp_mask": 1, "vx_error_px": np.nan, "vy_error_px": np.nan}
-    return add(replaced(out, filled, values), filled * np.uint16(flags.INTERPOLATED))
+    return add_flags(replace_values(out, filled, values), filled * np.uint16(flags.INTERPOLATED))
 
 
 @standard_input(directions="warn", velocity=("layers", "flags"))
 def median(velocity: xr.Dataset, *, window: int = 9, min_neighbours: int = 5) -> xr.Dataset:
-    """Replace every vector by the medians of the components around it.
+    """Replace every vector by the median of each component in a window around it.
 
     Parameters
     ----------
@@ -413,18 +425,18 @@ def median(velocity: xr.Dataset, *, window: int = 9, min_neighbours: int = 5) ->
     window : int
         Side of the square of cells, odd; 9 is usual after dense flow.
     min_neighbours : int
-        With fewer valid vectors in the square, its own included, a vector stays as it is.
+        With fewer valid vectors in the square, itself included, a vector stays as it is.
 
     Returns
     -------
     xr.Dataset
-        The input with smoothed `vx`, `vy`, `v`. What is not valid has no weight and is not filled; errors stay, which
-        are those of single vectors. Lazy if the input is.
+        The input with smoothed `vx`, `vy`, `v`. Invalid cells have no weight and are not filled; the errors remain
+        those of single vectors. Lazy if the input is.
 
     Raises
     ------
     ParameterError
-        Even window, or no neighbours asked for.
+        Even window, or `min_neighbours` is not positive.
 
     Examples
     --------
@@ -434,33 +446,10 @@ def median(velocity: xr.Dataset, *, window: int = 9, min_neighbours: int = 5) ->
     >>> float(median(velocity)["vx"][0, 5, 5]) < 500
     True
     """
-    out = record(velocity, "filters.median", **_checked(window=window, min_neighbours=min_neighbours))
+    out = record(velocity, "filters.median", **check_parameters(window=window, min_neighbours=min_neighbours))
     vx, vy = (velocity[name].transpose("mid_date", "y", "x") for name in ("vx", "vy"))
-    values = _medians(vx, vy, window // 2, least=min_neighbours, half=window // 2, own=True)
-    return replaced(out, np.isfinite(vx + vy) & np.isfinite(values["vx"]), values)
-
-
-def _medians(vx: xr.DataArray, vy: xr.DataArray, reach: int, **options: Any) -> dict[str, Any]:
-    """Medians of both components around every cell, and their speed."""
-    x, y = (windows(neighbours.medians, pair, reach, vx.dtype, **options) for pair in ([vx, vy], [vy, vx]))
-    return {"vx": x, "vy": y, "v": (x**2 + y**2) ** 0.5}
-
-
-def _checked(**parameters: Any) -> dict[str, Any]:
-    """The parameters that are not None, if each is in its range."""
-    parameters = {name: value for name, value in parameters.items() if value is not None}
-    for name, value in parameters.items():
-        if name == "window" and (value < 3 or value % 2 == 0):
-            raise ParameterError("window", rule="must be odd and at least 3", value=value, fix="use 5")
-        if name == "noise" and not value >= 0:
-            raise ParameterError("noise", rule="must not be negative [m]", value=value)
-        if name == "share" and not 0 < value <= 1:
-            raise ParameterError("share", rule="must lie in 0 ... 1", value=value)
-        if name == "chips" and not value < np.inf:
-            raise ParameterError("chips", rule="must be a finite area [chips]", value=value, fix="use 3")
-        if name != "noise" and not value > 0:
-            raise ParameterError(name, rule="must be positive", value=value)
-    return parameters
+    values = window_medians(vx, vy, window // 2, least=min_neighbours, half=window // 2, own=True)
+    return replace_values(out, np.isfinite(vx + vy) & np.isfinite(values["vx"]), values)
 
 
 def neighbour_test(
@@ -474,7 +463,7 @@ def neighbour_test(
     noise: float = 1.0,
     min_neighbours: int = 5,
 ) -> NDArray[np.uint16]:
-    """Flag bits of the local median test.
+    """Return the flag bits of the local median test.
 
     Parameters
     ----------
@@ -501,5 +490,5 @@ def neighbour_test(
     [0, 0, 256, 0, 0]
     """
     test = neighbours.normalised_median if scaled else neighbours.mad
-    fits = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
-    return rejections(dy, dx, stride, steps=[Step(fits, flags.OUTLIER, half)])
+    bound_test = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
+    return rejections(dy, dx, stride, steps=[Step(bound_test, flags.OUTLIER, half)])

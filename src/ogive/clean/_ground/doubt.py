@@ -1,7 +1,7 @@
-"""Whether the ground of a mask stands still in a pair, and the warnings where it does not.
+"""The test that the ground of a mask is stationary in a pair, and the warnings where it is not.
 
 A mask made from outlines of ice also holds sea ice, mélange and the glaciers that the file lacks. Each pair is tested
-by itself, so that its correction does not change when others are added.
+independently, so that its correction does not change when others are added.
 """
 
 import logging
@@ -12,21 +12,21 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
-from .rigid import RADII, Complex, Population, count_neighbours, find_populations, fit_drift
+from .rigid import RADII_PX, Complex, Population, count_neighbours, find_populations, fit_drift
 
 log = logging.getLogger("ogive")
 
-SMALL_PART, LARGE_PART = 0.03, 0.2
-"""Shares of the stable vectors: the least that can be the true ground, and the least that is worth a warning."""
+MIN_GROUND_FRACTION, LARGE_FRACTION = 0.03, 0.2
+"""Fractions of the stable vectors: the smallest that can be the true ground, and the smallest that merits a warning."""
 MIN_VECTORS = 20
-"""Fewest vectors of a population: more than overlap in one chip of four cells across, which agree by themselves."""
-APART = 1.0
-"""Vectors further from the ground move, and ground that scatters more does not stand still [px]."""
-_NAME_THE_GROUND = "name sea ice, mélange and lakes as water, or the ground that stands still as rock"
+"""Minimum size of a population: more vectors than overlap in one chip four cells wide, which agree anyway."""
+MOTION_THRESHOLD_PX = 1.0
+"""Vectors further than this from the ground are moving, and ground that scatters more is not stationary [px]."""
+_MASK_ADVICE = "name sea ice, mélange and lakes as water, or the ground that stands still as rock"
 
 
 class Ground(IntEnum):
-    """What the stable vectors of a pair show. From `TOO_FAR` on, the pair stays uncorrected."""
+    """State of the stable ground in a pair. From `TOO_FAR` on, the pair stays uncorrected."""
 
     STILL = 0
     PARTLY_MOVING = 1
@@ -52,31 +52,32 @@ def check_ground(vectors: Complex, shift: complex, scatter: float, limit: float)
     Population or None
         The vectors to take the shift from, if not all of them.
     """
-    least = max(SMALL_PART, MIN_VECTORS / vectors.size)
+    min_fraction = max(MIN_GROUND_FRACTION, MIN_VECTORS / vectors.size)
     # Two populations that can be distinguished lie at least three of the smallest radii apart.
-    mixed = np.mean(np.abs(vectors - shift) > 3 * RADII[0]) >= least
-    populations = find_populations(vectors, least) if mixed else []
-    plausible = abs(shift) <= limit and (scatter <= APART or np.isinf(limit))
+    mixed = np.mean(np.abs(vectors - shift) > 3 * RADII_PX[0]) >= min_fraction
+    populations = find_populations(vectors, min_fraction) if mixed else []
+    plausible = abs(shift) <= limit and (scatter <= MOTION_THRESHOLD_PX or np.isinf(limit))
 
-    def holds_median(population: Population) -> bool:
+    def contains_median(population: Population) -> bool:
         return abs(population.centre - shift) <= population.radius
 
     # 1. Rigid populations that may be the ground: the majority, large ones, and those much nearer to zero.
-    contenders = [
+    candidates = [
         p
         for p in populations
-        if abs(p.centre) <= limit and (holds_median(p) or p.share >= LARGE_PART or abs(p.centre) < abs(shift) / 2)
+        if abs(p.centre) <= limit
+        and (contains_median(p) or p.fraction >= LARGE_FRACTION or abs(p.centre) < abs(shift) / 2)
     ]
-    if not contenders:
+    if not candidates:
         if not plausible:
             return Ground.TOO_FAR if abs(shift) > limit else Ground.AMBIGUOUS, None
         return Ground.PARTLY_MOVING if _has_moving_part(vectors, shift, scatter) else Ground.STILL, None
     # 2. The nearest to zero is the ground, unless another one has as good a claim.
-    nearest, *others = contenders
-    if any(holds_median(p) or abs(p.centre) < 2 * abs(nearest.centre) for p in others):
+    nearest, *others = candidates
+    if any(contains_median(p) or abs(p.centre) < 2 * abs(nearest.centre) for p in others):
         return Ground.AMBIGUOUS, None
-    if not holds_median(nearest):
-        outvoted = plausible and (nearest.share < LARGE_PART or abs(nearest.centre) > abs(shift))
+    if not contains_median(nearest):
+        outvoted = plausible and (nearest.fraction < LARGE_FRACTION or abs(nearest.centre) > abs(shift))
         return (Ground.AMBIGUOUS, None) if outvoted else (Ground.PARTLY_MOVING, nearest)
     if others or _has_moving_part(vectors, nearest.centre, 0.0):
         return Ground.PARTLY_MOVING, nearest
@@ -84,12 +85,12 @@ def check_ground(vectors: Complex, shift: complex, scatter: float, limit: float)
 
 
 def _has_moving_part(vectors: Complex, shift: complex, scatter: float) -> bool:
-    """Whether many vectors lie apart from the ground and agree with each other, as chance matches do not."""
-    apart = vectors[np.abs(vectors - shift) > max(APART, 4 * scatter)]
-    if apart.size < LARGE_PART * vectors.size:
+    """Return True if many vectors are far from the ground and agree with each other, as chance matches do not."""
+    distant = vectors[np.abs(vectors - shift) > max(MOTION_THRESHOLD_PX, 4 * scatter)]
+    if distant.size < LARGE_FRACTION * vectors.size:
         return False
-    share = float(count_neighbours(apart, np.array([APART]))[1].max())
-    return share >= LARGE_PART and share * apart.size >= 2 * MIN_VECTORS
+    fraction = float(count_neighbours(distant, np.array([MOTION_THRESHOLD_PX]))[1].max())
+    return fraction >= LARGE_FRACTION and fraction * distant.size >= 2 * MIN_VECTORS
 
 
 def warn_of_ground(
@@ -101,7 +102,7 @@ def warn_of_ground(
     ----------
     ground : (M,) of Ground
     enough : (M,)
-        Whether a pair has `min_count` stable vectors.
+        True where a pair has `min_count` stable vectors.
     limits : (M,)
         Largest offsets [m].
     min_count : int
@@ -110,7 +111,7 @@ def warn_of_ground(
     moving = ground == Ground.PARTLY_MOVING
     limit = float(limits[too_far].max(initial=0.0))
     uncorrected = "stay uncorrected, because"
-    for pairs, what, fix in (
+    for pairs, problem, fix in (
         (
             ~enough & ~moving,
             f"{uncorrected} they have fewer than {min_count} valid vectors on stable ground",
@@ -119,21 +120,21 @@ def warn_of_ground(
         (
             too_far,
             f"{uncorrected} their stable ground moves by more than the {limit:g} m that such scenes can lie apart",
-            f"{_NAME_THE_GROUND}; if the scenes do lie so far apart, raise max_offset",
+            f"{_MASK_ADVICE}; if the scenes do lie so far apart, raise max_offset",
         ),
-        (ambiguous | (moving & ~enough), f"{uncorrected} their stable ground does not move as one", _NAME_THE_GROUND),
+        (ambiguous | (moving & ~enough), f"{uncorrected} their stable ground does not move as one", _MASK_ADVICE),
         (
             moving & enough,
             "have a large part of their stable ground in motion, and are corrected by the rest",
-            _NAME_THE_GROUND,
+            _MASK_ADVICE,
         ),
     ):
         if pairs.any():
-            log.warning("%d of %d pairs %s: %s", pairs.sum(), pairs.size, what, fix)
+            log.warning("%d of %d pairs %s: %s", pairs.sum(), pairs.size, problem, fix)
 
 
 def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:
-    """Log if the shifts that were subtracted grow with the baseline: the whole mask lies on ice then.
+    """Log if the shifts that were subtracted grow with the baseline: the entire mask is then on ice.
 
     It takes more than a pixel in the longest pair, because shadows wander by a fraction of one through a season.
     """
@@ -144,6 +145,6 @@ def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:
     rates = corrected["vx_stable_shift"].values[used] + 1j * corrected["vy_stable_shift"].values[used]
     first, second = (corrected[f"acquisition_date_img{k}"].values[used] for k in (1, 2))
     drift = fit_drift(rates * days / grid.YEAR_DAYS / pixel, first, second, days)
-    if drift.speed > drift.margin and drift.speed * days.max() > APART:
-        text = "the stable ground moves steadily at %.3g m/yr, which the correction takes from all velocities: %s"
-        log.warning(text, drift.speed * pixel * grid.YEAR_DAYS, _NAME_THE_GROUND)
+    if drift.speed > drift.margin and drift.speed * days.max() > MOTION_THRESHOLD_PX:
+        message = "the stable ground moves steadily at %.3g m/yr, which the correction takes from all velocities: %s"
+        log.warning(message, drift.speed * pixel * grid.YEAR_DAYS, _MASK_ADVICE)

@@ -1,7 +1,7 @@
 """Stable ground without outlines: the cells that move as one, by no more than the offset of two scenes.
 
 One pair cannot prove that such cells stand still, because a rigid drift looks exactly like an offset. So either the
-dates show that their displacement does not grow with the baseline, or their place among flowing ice makes anything
+dates show that their displacement does not grow with the baseline, or their position among flowing ice makes anything
 else unlikely. Without such evidence there is no stable ground.
 """
 
@@ -16,31 +16,32 @@ from ...core import grid, ground
 from ...core._datasets import standard_input
 from ...cube import masks
 from ...errors import ParameterError
-from .rigid import MISPLACED_PIXELS, Complex, Population, find_populations, fit_drift, median
+from .rigid import MAX_OFFSET_PX, Complex, Population, find_populations, fit_drift, median
 
 Mask = NDArray[np.bool_]
 
 MAX_PAIRS, MAX_CELLS = 32, 2**18
-"""Pairs and cells that are examined: 67 MB of displacements. Of a larger grid, every k-th row and column."""
-MIN_CELLS, MIN_SHARE = 50, 0.05
-"""Least stable ground: the vectors that `stable_ground` needs, and its share of the matched cells."""
+"""Maximum numbers of sampled pairs and cells: 67 MB of displacements. A larger grid is read at every k-th row and
+column."""
+MIN_CELLS, MIN_FRACTION = 50, 0.05
+"""Minimum stable ground: the vectors that `stable_ground` needs, and its fraction of the matched cells."""
 MAX_STRAIN = 1.5
 """Largest smooth variation of the ground, in units of its noise: errors of elevation models bend real scenes, too."""
-BEND, MAX_BEND = 5e-5, 0.2
-"""Smooth variation that is always allowed [px]: for each pixel across the area, and at most (a whole scene)."""
-HALF_CHIP = 16
+BEND_PER_PX, MAX_BEND_PX = 5e-5, 0.2
+"""Smooth variation that is always allowed [px]: per pixel of the area's extent, and its maximum (a full scene)."""
+HALF_CHIP_PX = 16
 """Distance at which a default chip no longer sees what moves [px]."""
-MOVING = 0.5
-"""Least displacement against the ground that counts as flow [px]."""
-USUAL_OFFSET, LARGE_OFFSET = 0.5, 2.0
-"""Largest offsets believed without a test in time [px]: of ground beside flowing ice, and on both sides of it."""
-NEGLIGIBLE = 0.05
+MIN_FLOW_PX = 0.5
+"""Minimum displacement relative to the ground that counts as flow [px]."""
+USUAL_OFFSET_PX, LARGE_OFFSET_PX = 0.5, 2.0
+"""Largest offsets accepted without a test in time [px]: for ground on one side of flowing ice, and on both sides."""
+NEGLIGIBLE_PX = 0.05
 """Motion over a baseline that a match does not resolve [px]."""
 _NO_FLOW = "the whole area moves as one, which ice can do as well as misplaced scenes"
 
 
 class _Candidate(NamedTuple):
-    """What one pair takes for stable ground, and why that pair alone does not suffice ("" if it does)."""
+    """The candidate for stable ground in one pair, and why that pair alone does not suffice ("" if it does)."""
 
     population: Population
     doubt: str
@@ -60,7 +61,7 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     -------
     xr.DataArray
         bool (y, x) for `stable_ground`, as from `ogive.masks.stable`. All False where no ground is safe: leave the
-        pairs uncorrected then. The attribute `reason` says in a sentence what was found, or why not.
+        pairs uncorrected then. The attribute `reason` explains the result in one sentence.
 
     Raises
     ------
@@ -91,54 +92,54 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
         raise ParameterError("velocity", rule=rule, value=dict(velocity.sizes), fix=fix)
     geobox, pixel = grid.geobox_of(velocity), masks.image_pixel(velocity)
     height, width = velocity.sizes["y"], velocity.sizes["x"]
-    # 1. Some pairs and cells, as displacements.
+    # 1. Sample pairs and cells, as displacements.
     stride = int(np.ceil(np.sqrt(height * width / MAX_CELLS)))
     sample = velocity.isel(mid_date=_choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))
     days = grid.pair_days(sample).values
     displacements = _read_displacements(sample, days / grid.YEAR_DAYS / pixel)
-    # 2. The ground among them.
-    cell = stride * ground.pixel_size(geobox) / pixel
+    # 2. Find the ground in the sample.
+    cell_px = stride * ground.pixel_size(geobox) / pixel
     dates = [sample[f"acquisition_date_img{k}"].values for k in (1, 2)]
-    still, reason = _find(displacements, dates[0], dates[1], days, cell)
-    # 3. On the whole grid.
+    stable, reason = _find_ground(displacements, dates[0], dates[1], days, cell_px)
+    # 3. Expand it to the full grid.
     rows, columns = (np.minimum((np.arange(n) + stride // 2) // stride, (n - 1) // stride) for n in (height, width))
     attrs = {"long_name": "stable ground", "grid_mapping": "mapping", "reason": reason}
-    return xr.DataArray(still[np.ix_(rows, columns)], grid.georeference(geobox), ("y", "x"), "stable", attrs)
+    return xr.DataArray(stable[np.ix_(rows, columns)], grid.georeference(geobox), ("y", "x"), "stable", attrs)
 
 
 def _choose_pairs(velocity: xr.Dataset) -> NDArray[np.intp]:
-    """Positions of pairs that are spread over baselines and dates, whatever their order."""
+    """Return the indices of pairs that are spread over baselines and dates, whatever their order."""
     order = np.lexsort((velocity["acquisition_date_img1"].values, np.round(grid.pair_days(velocity).values)))
     return np.sort(order[np.unique(np.linspace(0, order.size - 1, MAX_PAIRS).round().astype(int))])
 
 
-def _read_displacements(velocity: xr.Dataset, factors: NDArray[np.float64]) -> Complex:
-    """(M, y, x) [px]; a filled cell is no measurement."""
+def _read_displacements(velocity: xr.Dataset, to_pixels: NDArray[np.float64]) -> Complex:
+    """Read the displacements (M, y, x) [px]; filled cells become NaN, as they are not measurements."""
     vectors = velocity["vx"] + np.complex64(1j) * velocity["vy"]
     if "interp_mask" in velocity:
         vectors = vectors.where(velocity["interp_mask"] != 1)
     values = vectors.transpose("mid_date", "y", "x").values.astype(np.complex64, copy=False)
-    return np.asarray(values * factors.astype(np.float32)[:, None, None])
+    return np.asarray(values * to_pixels.astype(np.float32)[:, None, None])
 
 
-def _find(
+def _find_ground(
     displacements: Complex,
     first: NDArray[np.datetime64],
     second: NDArray[np.datetime64],
     days: NDArray[np.float64],
-    cell: float,
+    cell_px: float,
 ) -> tuple[Mask, str]:
-    """Stable ground in displacements (M, y, x) on cells of `cell` pixels, and a sentence about it."""
+    """Find stable ground in displacements (M, y, x) on cells of `cell_px` pixels; return the mask and the reason."""
     valid = np.isfinite(displacements)
 
-    def refuse(why: str) -> tuple[Mask, str]:
-        return np.zeros(valid.shape[1:], bool), f"No stable ground was found: {why}."
+    def refuse(reason: str) -> tuple[Mask, str]:
+        return np.zeros(valid.shape[1:], bool), f"No stable ground was found: {reason}."
 
-    # 1. What each pair takes for the ground.
+    # 1. The candidate of each pair.
     usable = np.flatnonzero(valid.sum((1, 2)) >= MIN_CELLS)
     if not usable.size:
         return refuse(f"no pair has {MIN_CELLS} vectors")
-    candidates = {k: c for k in usable if (c := _find_candidate(displacements[k], cell)) is not None}
+    candidates = {k: c for k in usable if (c := _find_candidate(displacements[k], cell_px)) is not None}
     if 3 * len(candidates) < usable.size:
         return refuse("no large part of the area moves as one by as little as the offset of two scenes")
     # 2. The cells on which they agree. Pairs that are too short to show the flow that longer ones show abstain.
@@ -147,84 +148,87 @@ def _find(
         candidates = {k: c for k, c in candidates.items() if c.doubt != _NO_FLOW or days[k] >= shortest}
     matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
-    still = votes > 0.6 * valid[list(candidates)].sum(0)
-    offsets = _measure_offsets(displacements, still)
-    still &= ~_find_creep(displacements, offsets, days, still)
-    still = _shrink(still, matched, cell)
-    offsets = _measure_offsets(displacements, still)
+    stable = votes > 0.6 * valid[list(candidates)].sum(0)
+    offsets = _measure_offsets(displacements, stable)
+    stable &= ~_find_creep(displacements, offsets, days, stable)
+    stable = _shrink(stable, matched, cell_px)
+    offsets = _measure_offsets(displacements, stable)
     measured = np.isfinite(offsets)
-    share = still.sum() / matched.sum()
-    if share < MIN_SHARE or not measured.any():
+    fraction = stable.sum() / matched.sum()
+    if fraction < MIN_FRACTION or not measured.any():
         return refuse("what may stand still is too small, or too near to moving ice")
     # 3. The test in time, else the evidence of single pairs.
     drift = fit_drift(offsets[measured], first[measured], second[measured], days[measured])
     baseline = float(np.sqrt(np.mean(days[measured] ** 2)))
     offset = float(np.median(np.abs(offsets[measured])))
-    if drift.speed > drift.margin and drift.speed * baseline > NEGLIGIBLE:
+    if drift.speed > drift.margin and drift.speed * baseline > NEGLIGIBLE_PX:
         return refuse("the stillest part of the area moves further in longer pairs, as ice does")
-    if offset > MISPLACED_PIXELS:
+    if offset > MAX_OFFSET_PX:
         return refuse(f"the stillest part of the area moves by {offset:.1f} px in most pairs")
     doubts = [c.doubt for c in candidates.values() if c.doubt]
-    if (drift.speed + drift.margin) * baseline < max(offset / 2, NEGLIGIBLE):
+    if (drift.speed + drift.margin) * baseline < max(offset / 2, NEGLIGIBLE_PX):
         evidence = "no further in longer pairs"
     elif 2 * len(doubts) <= len(candidates):
         evidence = "ice flows past it"
     else:
         return refuse(max(sorted(doubts), key=doubts.count))
-    extent = f"{100 * share:.0f} % of the matched area"
+    extent = f"{100 * fraction:.0f} % of the matched area"
     return (
-        still,
+        stable,
         f"Stable ground was found without outlines: {extent} moves as one, by {offset:.2f} px, and {evidence}.",
     )
 
 
-def _find_candidate(displacements: Complex, cell: float) -> _Candidate | None:
-    """The rigid population of one pair (y, x) that is nearest to zero, if it can be ground."""
+def _find_candidate(displacements: Complex, cell_px: float) -> _Candidate | None:
+    """Return the rigid population of one pair (y, x) that is nearest to zero, if it can be ground."""
     valid = np.isfinite(displacements)
     vectors = displacements[valid]
     populations = find_populations(vectors, max(0.02, MIN_CELLS / 2 / vectors.size))
     for population in populations:
-        still = _shrink(population.members(displacements), valid, cell)
-        large = still.sum() >= max(MIN_CELLS, MIN_SHARE * vectors.size)
-        if large and abs(population.centre) <= MISPLACED_PIXELS and not _has_strain(displacements, still, cell):
+        stable = _shrink(population.members(displacements), valid, cell_px)
+        large = stable.sum() >= max(MIN_CELLS, MIN_FRACTION * vectors.size)
+        if large and abs(population.centre) <= MAX_OFFSET_PX and not _has_strain(displacements, stable, cell_px):
             others = [other for other in populations if other is not population]
-            return _Candidate(population, _doubt(displacements, still, population, others))
+            return _Candidate(population, _explain_doubt(displacements, stable, population, others))
     return None
 
 
-def _has_strain(displacements: Complex, still: Mask, cell: float) -> bool:
-    """Whether these cells differ more over the area than the noise between chips that do not overlap."""
-    lag = max(1, round(3 * HALF_CHIP / cell))
-    bend = np.clip(BEND * cell * max(still.shape), NEGLIGIBLE, MAX_BEND)
-    field = np.where(still, displacements, np.nan)
+def _has_strain(displacements: Complex, stable: Mask, cell_px: float) -> bool:
+    """Return True if the cells vary more over the area than the noise between chips that do not overlap."""
+    lag = max(1, round(3 * HALF_CHIP_PX / cell_px))
+    bend = np.clip(BEND_PER_PX * cell_px * max(stable.shape), NEGLIGIBLE_PX, MAX_BEND_PX)
+    field = np.where(stable, displacements, np.nan)
     steps = np.concatenate([(field[lag:] - field[:-lag]).ravel(), (field[:, lag:] - field[:, :-lag]).ravel()])
     steps = steps[np.isfinite(steps)]
     noise = np.median(np.abs(steps)) / np.sqrt(2) if steps.size else 0.0
-    scatter = np.median(np.abs(field[still] - median(field[still])))
+    scatter = np.median(np.abs(field[stable] - median(field[stable])))
     return bool(scatter**2 - noise**2 > max(MAX_STRAIN * noise, bend) ** 2)
 
 
-def _doubt(displacements: Complex, still: Mask, population: Population, others: list[Population]) -> str:
-    """Why one pair does not show that a population stands still; "" if it does."""
+def _explain_doubt(displacements: Complex, stable: Mask, population: Population, others: list[Population]) -> str:
+    """Return the reason why one pair does not prove that a population is stationary; "" if it does."""
     offset = abs(population.centre)
     # A larger surface must lie much further from zero than a smaller one to be ruled out.
-    if any(abs(o.centre) < max((4 if o.share > population.share else 1.5) * offset, 2 * USUAL_OFFSET) for o in others):
+    if any(
+        abs(o.centre) < max((4 if o.fraction > population.fraction else 1.5) * offset, 2 * USUAL_OFFSET_PX)
+        for o in others
+    ):
         return "two parts of the area each move as one, and either could be the ground"
-    moving = ndimage.binary_opening(np.abs(displacements - population.centre) > MOVING, np.ones((3, 3), bool))
+    moving = ndimage.binary_opening(np.abs(displacements - population.centre) > MIN_FLOW_PX, np.ones((3, 3), bool))
     if moving.sum() < MIN_CELLS:
         return _NO_FLOW
-    if offset <= LARGE_OFFSET and _lies_between(still)[moving].mean() >= 0.5:
+    if offset <= LARGE_OFFSET_PX and _cells_between(stable)[moving].mean() >= 0.5:
         return ""
-    slower = np.count_nonzero(np.abs(displacements[~population.members(displacements)]) < offset / 2)
-    if offset <= USUAL_OFFSET and slower < MIN_CELLS / 2:
+    n_slower = np.count_nonzero(np.abs(displacements[~population.members(displacements)]) < offset / 2)
+    if offset <= USUAL_OFFSET_PX and n_slower < MIN_CELLS / 2:
         return ""
     return (
         f"the stillest part of the area moves by {offset:.1f} px, which may be ice as well as an offset of the scenes"
     )
 
 
-def _lies_between(mask: Mask) -> Mask:
-    """Cells that have the mask on both sides, along their row or their column."""
+def _cells_between(mask: Mask) -> Mask:
+    """Return the cells that have the mask on both sides, along their row or their column."""
     between = np.zeros_like(mask)
     for axis in (0, 1):
         before = np.cumsum(mask, axis)
@@ -232,38 +236,38 @@ def _lies_between(mask: Mask) -> Mask:
     return between
 
 
-def _shrink(still: Mask, valid: Mask, cell: float) -> Mask:
-    """Without the cells near something that moves, and without specks. Gaps and single noisy cells do not move."""
+def _shrink(stable: Mask, valid: Mask, cell_px: float) -> Mask:
+    """Remove specks and cells near motion from a mask. Gaps and single noisy cells do not count as motion."""
     square = np.ones((3, 3), bool)
-    moving = valid & ndimage.binary_opening(~still, square)
-    near = ndimage.maximum_filter(moving, 2 * max(1, round(HALF_CHIP / cell)) + 1)
-    surrounded = ndimage.convolve(still.astype(np.uint8), square, mode="nearest") >= 5
-    return np.asarray(still & surrounded & ~near)
+    moving = valid & ndimage.binary_opening(~stable, square)
+    near = ndimage.maximum_filter(moving, 2 * max(1, round(HALF_CHIP_PX / cell_px)) + 1)
+    surrounded = ndimage.convolve(stable.astype(np.uint8), square, mode="nearest") >= 5
+    return np.asarray(stable & surrounded & ~near)
 
 
-def _measure_offsets(displacements: Complex, still: Mask) -> Complex:
-    """The median of each pair on these cells; NaN with too few vectors."""
-    vectors = (pair[still & np.isfinite(pair)] for pair in displacements)
+def _measure_offsets(displacements: Complex, stable: Mask) -> Complex:
+    """Return the median displacement of each pair on the stable cells; NaN with too few vectors."""
+    vectors = (pair[stable & np.isfinite(pair)] for pair in displacements)
     return np.array([median(pair) if pair.size >= MIN_CELLS else np.nan for pair in vectors], complex)
 
 
-def _find_creep(displacements: Complex, offsets: Complex, days: NDArray[np.float64], still: Mask) -> Mask:
-    """Cells that move steadily against the others, too slowly for single pairs to show."""
-    moment, weight = np.zeros(still.shape, complex), np.zeros(still.shape)
+def _find_creep(displacements: Complex, offsets: Complex, days: NDArray[np.float64], stable: Mask) -> Mask:
+    """Find the cells that move steadily relative to the others, too slowly for single pairs to show."""
+    moment, weight = np.zeros(stable.shape, complex), np.zeros(stable.shape)
     for pair, offset, baseline in zip(displacements, offsets, days, strict=True):
         residual = pair - offset
         # A mismatch is no creep.
-        used = np.abs(residual) < 2 * MOVING
+        used = np.abs(residual) < 2 * MIN_FLOW_PX
         moment[used] += baseline * residual[used]
         weight[used] += baseline**2
-    tested = still & (weight > 0)
+    tested = stable & (weight > 0)
     if not tested.any():
         return tested
     # The most common velocity: slow ice pulls a median aside. A quarter of the noise lies within 0.76 sigma.
     rate = moment[tested] / weight[tested]
     sample = rate[:: 1 + rate.size // 500]
-    common = sample[np.argmin(np.quantile(np.abs(sample[:, None] - sample), 0.25, axis=1))]
+    mode = sample[np.argmin(np.quantile(np.abs(sample[:, None] - sample), 0.25, axis=1))]
     # Times the baseline that gives it the noise of one match, so that cells with few pairs can be compared.
-    creep = np.abs(rate - common) * np.sqrt(weight[tested])
-    tested[tested] = creep > max(3.5 * float(np.quantile(creep, 0.25)), 2 * NEGLIGIBLE)
+    creep = np.abs(rate - mode) * np.sqrt(weight[tested])
+    tested[tested] = creep > max(3.5 * float(np.quantile(creep, 0.25)), 2 * NEGLIGIBLE_PX)
     return tested

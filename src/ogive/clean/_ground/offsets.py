@@ -1,7 +1,7 @@
-"""How large the offsets of pairs are that no stable ground has removed: by other pairs' shifts, or by the ice.
+"""The size of the offsets that no stable ground has removed, estimated from other pairs' shifts or from the ice.
 
 All lengths are displacements [m], and vectors are complex, east + i north. Errors are (2, M): 1 sigma of each
-component of each pair. Sizes are pooled in units of the sensors' figures, so that pairs of several sensors can mix.
+component of each pair. Offsets are pooled in units of each sensor's nominal error, so that sensors can be mixed.
 """
 
 from typing import NamedTuple
@@ -14,102 +14,102 @@ from scipy.sparse.csgraph import connected_components
 from ...core._statistics import MAD_TO_SIGMA
 from .steady import Complex, Float, SteadyFit
 
-MISPLACED = 3.0
-"""A pair whose offset exceeds so many robust sigmas has a misplaced image. Its error is its own offset."""
-ANISOTROPY = 3.0
-"""Offsets along the flow count up to so many times those across it. More is ice that slides faster as a whole."""
-FEWEST_PAIRS = 10
-"""The shorter half of the pairs gives the size of the offsets, but at least so many."""
-UNIFORM = 0.25
-"""Ice whose velocity varies by less than this share of its mean shows a pair's own offset only across the flow."""
+OUTLIER_SIGMAS = 3.0
+"""A pair whose offset exceeds this many robust sigmas has a misregistered image. Its offset is then its error."""
+MAX_ANISOTROPY = 3.0
+"""Offsets along the flow count up to this many times those across it. More is ice that slides faster as a whole."""
+MIN_PAIRS = 10
+"""The size of the offsets comes from the shorter half of the pairs, but from at least this many."""
+UNIFORM_FLOW_FRACTION = 0.25
+"""Ice whose velocity varies by less than this fraction of its mean shows a pair's offset only across the flow."""
 
 
 class Network(NamedTuple):
-    """M pairs: the numbers of their images, their baselines [day], and the figures of their sensors [m]."""
+    """A network of M pairs: the indices of their images, their baselines [day], and their sensors' errors [m]."""
 
     first: NDArray[np.intp]
     second: NDArray[np.intp]
     days: Float
-    sensor: Float
+    sensor_error: Float
 
     def select(self, pairs: NDArray[np.bool_]) -> "Network":
-        """Some of the pairs."""
-        return Network(self.first[pairs], self.second[pairs], self.days[pairs], self.sensor[pairs])
+        """Return the network of the selected pairs."""
+        return Network(self.first[pairs], self.second[pairs], self.days[pairs], self.sensor_error[pairs])
 
     def incidence(self) -> sparse.csr_array:
-        """(M, images): a pair's offset is the misplacement of its second image less that of its first."""
+        """Return the incidence matrix (M, images): a pair's offset is its second image's less its first image's."""
         count = len(self.days)
-        places = (np.tile(np.arange(count), 2), np.concatenate([self.first, self.second]))
-        return sparse.csr_array((np.repeat([-1.0, 1.0], count), places))
+        indices = (np.tile(np.arange(count), 2), np.concatenate([self.first, self.second]))
+        return sparse.csr_array((np.repeat([-1.0, 1.0], count), indices))
 
-    def freedom(self) -> int:
-        """How many independent offsets the pairs hold."""
-        links = self.incidence()
-        return int(links.shape[1] - connected_components(links.T @ links, directed=False)[0])
+    def degrees_of_freedom(self) -> int:
+        """Return the number of independent offsets among the pairs."""
+        incidence = self.incidence()
+        return int(incidence.shape[1] - connected_components(incidence.T @ incidence, directed=False)[0])
 
 
-def errors_by_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: Network) -> Float:
-    """For any pair, the rms of the shifts of the corrected ones; the sensor's figure counts as one more.
+def errors_from_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: Network) -> Float:
+    """Estimate errors for all pairs as the rms shift of the corrected ones; the sensor's error counts as one more.
 
-    Few shifts say little, so the rms is widened to that of Student's t.
+    The rms of few shifts is uncertain, so it is widened to that of Student's t.
 
     Examples
     --------
     >>> network = Network(np.arange(4), np.arange(1, 5), np.full(4, 10.0), np.full(4, 2.0))
-    >>> errors_by_shifts(np.array([6, -6, 6, 0j]), np.arange(4) < 3, network)[:, 3].round(1).tolist()
+    >>> errors_from_shifts(np.array([6, -6, 6, 0j]), np.arange(4) < 3, network)[:, 3].round(1).tolist()
     [7.5, 1.4]
     """
-    known = network.select(corrected)
-    seen = np.mean(_components(shifts[corrected] / known.sensor) ** 2, axis=1)
-    freedom = known.freedom()
-    return np.outer(np.sqrt((1 + freedom * seen) / max(freedom - 1, 1)), network.sensor)
+    subnetwork = network.select(corrected)
+    variance = np.mean(_components(shifts[corrected] / subnetwork.sensor_error) ** 2, axis=1)
+    dof = subnetwork.degrees_of_freedom()
+    return np.outer(np.sqrt((1 + dof * variance) / max(dof - 1, 1)), network.sensor_error)
 
 
-def errors_by_ice(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network, *, corrected: bool) -> Float | None:
-    """For any pair, from the offsets that the ice shows in these pairs; None with fewer than three images.
+def errors_from_ice(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network, *, corrected: bool) -> Float | None:
+    """Estimate errors for all pairs from the offsets on ice in the selected pairs; None with fewer than three images.
 
     The part of the offsets that grows with the baseline looks like flow. It is inferred from the size of the rest, and
-    is largest in long pairs and with few images. Unless the pairs are `corrected`, the sensor's figure is a sample too.
+    is largest in long pairs and with few images. Unless the pairs are `corrected`, the sensor's error is a sample too.
     """
     pairs = pairs & np.isfinite(fit.offsets)
-    if not pairs.any() or (known := network.select(pairs)).freedom() < 2:
+    if not pairs.any() or (subnetwork := network.select(pairs)).degrees_of_freedom() < 2:
         return None
-    # The share of independent misplacements that a steady drift can absorb.
-    direction = known.days / np.linalg.norm(known.days)
-    hidden = float(np.sum((known.incidence().T @ direction) ** 2) / (2 * len(direction)))
+    # The fraction of independent misregistrations that a steady drift can absorb.
+    direction = subnetwork.days / np.linalg.norm(subnetwork.days)
+    hidden = float(np.sum((subnetwork.incidence().T @ direction) ** 2) / (2 * len(direction)))
     offsets = fit.offsets[pairs]
-    offsets = (offsets - direction * (direction @ offsets)) / known.sensor
-    # An offset is as large in a short pair as in a long one; a change of the pattern of flow, which fakes one, is not.
-    short = known.days <= np.sort(known.days)[min(max(len(offsets) // 2, FEWEST_PAIRS), len(offsets)) - 1]
-    seen = _variance(offsets[short], fit.flow)
-    absorbed = hidden * np.mean(known.days[short] ** 2) / np.mean(known.days**2)
-    whole, freedom = seen / (1 - absorbed), known.freedom() - 1
-    whole = whole if corrected else (1 + freedom * whole) / (1 + freedom)
+    offsets = (offsets - direction * (direction @ offsets)) / subnetwork.sensor_error
+    # An offset is as large in a short pair as in a long one; a change of the pattern of flow, which mimics one, is not.
+    short = subnetwork.days <= np.sort(subnetwork.days)[min(max(len(offsets) // 2, MIN_PAIRS), len(offsets)) - 1]
+    observed_variance = _variance(offsets[short], fit.flow)
+    absorbed = hidden * np.mean(subnetwork.days[short] ** 2) / np.mean(subnetwork.days**2)
+    total_variance, dof = observed_variance / (1 - absorbed), subnetwork.degrees_of_freedom() - 1
+    total_variance = total_variance if corrected else (1 + dof * total_variance) / (1 + dof)
     # As a velocity, the hidden part is the same in all pairs.
-    growth = hidden * np.mean(known.sensor**2) * network.days**2 / np.mean(known.days**2)
-    return np.sqrt(np.outer(seen, network.sensor**2) + np.outer(whole, growth))
+    growth = hidden * np.mean(subnetwork.sensor_error**2) * network.days**2 / np.mean(subnetwork.days**2)
+    return np.sqrt(np.outer(observed_variance, network.sensor_error**2) + np.outer(total_variance, growth))
 
 
-def with_misplaced(errors: Float, fit: SteadyFit) -> Float:
-    """The errors, but its own offset for a pair that lies far beyond them."""
+def widen_outlier_errors(errors: Float, fit: SteadyFit) -> Float:
+    """Return the errors, replaced by the fitted offset for each pair whose offset is far larger."""
     offsets, flow = fit.offsets, fit.flow[np.isfinite(fit.flow)]
-    if flow.size and np.std(flow) < UNIFORM * abs(mean := np.mean(flow)):
+    if flow.size and np.std(flow) < UNIFORM_FLOW_FRACTION * abs(mean := np.mean(flow)):
         offsets = 1j * mean * np.imag(offsets / mean)
-    own = np.nan_to_num(np.abs(_components(offsets)))
-    return np.where(own > MISPLACED * errors, own, errors)
+    magnitudes = np.nan_to_num(np.abs(_components(offsets)))
+    return np.where(magnitudes > OUTLIER_SIGMAS * errors, magnitudes, errors)
 
 
 def _variance(offsets: Complex, flow: Complex) -> Float:
-    """(2,) Mean square of the components of offsets."""
-    # Misplaced images do not widen the errors of the others.
+    """Return the mean square of each component of the offsets, (2,)."""
+    # Misregistered images do not widen the errors of the others.
     lengths = np.abs(offsets)
-    usual = offsets[lengths <= MISPLACED * MAD_TO_SIGMA * np.median(lengths)]
-    variance = np.mean(_components(usual) ** 2, axis=1)
+    inliers = offsets[lengths <= OUTLIER_SIGMAS * MAD_TO_SIGMA * np.median(lengths)]
+    variance = np.mean(_components(inliers) ** 2, axis=1)
     # Across the flow, by the square of the speed, which leaves out cells that have no direction.
     flow = flow[np.isfinite(flow)]
-    doubled = np.sum(flow**2) / max(float(np.sum(np.abs(flow) ** 2)), np.finfo(float).tiny)
-    across = np.mean(np.abs(usual) ** 2 - np.real(usual**2 * np.conj(doubled))) / 2
-    return np.asarray(np.minimum(variance, ANISOTROPY**2 * max(float(across), 0.0)))
+    double_angle = np.sum(flow**2) / max(float(np.sum(np.abs(flow) ** 2)), np.finfo(float).tiny)
+    across = np.mean(np.abs(inliers) ** 2 - np.real(inliers**2 * np.conj(double_angle))) / 2
+    return np.asarray(np.minimum(variance, MAX_ANISOTROPY**2 * max(float(across), 0.0)))
 
 
 def _components(vectors: Complex) -> Float:

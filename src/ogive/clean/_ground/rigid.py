@@ -1,4 +1,4 @@
-"""What tells an offset of two scenes from motion: it is rigid, small, and does not grow with the baseline.
+"""Tests that distinguish an offset of two scenes from motion: it is rigid, small, and does not grow with the baseline.
 
 Displacements are complex numbers here, east + i north [px of the images], NaN where there is none.
 """
@@ -16,108 +16,108 @@ from ...scenes import sensors
 
 Complex = NDArray[np.complexfloating[Any, Any]]
 
-RADII = 0.1 * np.sqrt(2) ** np.arange(8)
+RADII_PX = 0.1 * np.sqrt(2) ** np.arange(8)
 """Radii in which vectors are counted [px]. Populations have the first six: from the noise of a good match to 0.57."""
-PEAK = 0.8
-"""Share of the vectors within twice a radius that a rigid population has within it. Normal noise reaches it at 1.8
+MIN_PEAK_FRACTION = 0.8
+"""Fraction of the vectors within twice a radius that a rigid population has within it. Normal noise reaches it at 1.8
 sigma; ice that shears spreads along a line and has 0.5 at any radius."""
-MISPLACED_PIXELS, MISPLACED_METRES = 3.0, 30.0
-"""Two scenes of an archive lie no further apart than the larger of these. Sentinel-2 before its geometric refinement
+MAX_OFFSET_PX, MAX_OFFSET_M = 3.0, 30.0
+"""Two scenes of an archive are offset by at most the larger of these. Sentinel-2 before its geometric refinement
 and reprocessed radar scenes reach 2 px; Landsat's Tier 1 is within 12 m."""
-_WITHOUT_CONTROL = {("L", "4"), ("L", "5"), ("L", "7")}
-"""Landsats whose scenes without ground control, as on ice sheets, lie hundreds of metres off."""
-_VECTORS, _PROBES = 2500, 250
-"""Most vectors that are counted, and around how many of them: a population of 3 % has seven probes."""
+_WITHOUT_GROUND_CONTROL = {("L", "4"), ("L", "5"), ("L", "7")}
+"""Landsats whose scenes without ground control, as on ice sheets, are hundreds of metres off."""
+_MAX_VECTORS, _MAX_PROBES = 2500, 250
+"""Maximum numbers of vectors that are counted, and of probes to count around: a population of 3 % has seven probes."""
 
 
 class Population(NamedTuple):
-    """Vectors that agree: their median and the radius that holds them [px], and their share of all vectors."""
+    """Vectors that agree: their median and the radius that holds them [px], and their fraction of all vectors."""
 
     centre: complex
     radius: float
-    share: float
+    fraction: float
 
     def members(self, displacements: Complex) -> NDArray[np.bool_]:
-        """Which of these belong to it, the tails of its noise included."""
+        """Return a mask of the displacements that belong to the population, the tails of its noise included."""
         return np.asarray(np.abs(displacements - self.centre) <= 1.5 * self.radius)
 
 
 def median(displacements: Complex) -> complex:
-    """Median of each component of finite displacements."""
+    """Return the median of each component of finite displacements."""
     return complex(np.median(displacements.real), np.median(displacements.imag))
 
 
 def count_neighbours(vectors: Complex, radii: NDArray[np.float64]) -> tuple[Complex, NDArray[np.float64]]:
-    """Some of these finite vectors, and the share of all within each radius of each, (probes, radii)."""
+    """Sample probes from finite vectors; return them and the fraction of vectors near each, (probes, radii)."""
     # Not every k-th: in raster order these can all lie in one column.
-    sample = vectors[np.random.default_rng(0).permutation(vectors.size)[:_VECTORS]].astype(np.complex64)
-    distance = np.abs(sample[:_PROBES, None] - sample)
-    return sample[:_PROBES], np.stack([np.count_nonzero(distance <= r, axis=1) for r in radii], 1) / sample.size
+    sample = vectors[np.random.default_rng(0).permutation(vectors.size)[:_MAX_VECTORS]].astype(np.complex64)
+    distance = np.abs(sample[:_MAX_PROBES, None] - sample)
+    return sample[:_MAX_PROBES], np.stack([np.count_nonzero(distance <= r, axis=1) for r in radii], 1) / sample.size
 
 
-def find_populations(vectors: Complex, min_share: float) -> list[Population]:
-    """The narrow modes of finite vectors that hold at least this share of them, the one nearest to zero first.
+def find_populations(vectors: Complex, min_fraction: float) -> list[Population]:
+    """Find the narrow modes of finite vectors that hold at least `min_fraction` of them, nearest to zero first.
 
     Examples
     --------
     >>> noise = [0.05, 0.05j] @ np.random.default_rng(0).standard_normal((2, 1000))
     >>> rock, floe, glacier = np.full(200, 0.5), np.full(500, 4j), np.linspace(1, 9, 300)
     >>> for group in find_populations(np.concatenate([rock, floe, glacier]) + noise, 0.05):
-    ...     print(f"{abs(group.centre):.1f} px, {group.share:.1f}")
+    ...     print(f"{abs(group.centre):.1f} px, {group.fraction:.1f}")
     0.5 px, 0.2
     4.0 px, 0.5
     """
-    probes, shares = count_neighbours(vectors, RADII)
+    probes, fractions = count_neighbours(vectors, RADII_PX)
     available = np.ones(probes.size, bool)
     populations: list[Population] = []
-    for k, radius in enumerate(RADII[:-2]):
-        is_peak = (shares[:, k] >= min_share) & (shares[:, k] >= PEAK * shares[:, k + 2])
+    for k, radius in enumerate(RADII_PX[:-2]):
+        is_peak = (fractions[:, k] >= min_fraction) & (fractions[:, k] >= MIN_PEAK_FRACTION * fractions[:, k + 2])
         while (is_peak & available).any():
-            probe = probes[np.argmax(shares[:, k] * (is_peak & available))]
+            probe = probes[np.argmax(fractions[:, k] * (is_peak & available))]
             available &= np.abs(probes - probe) > 2 * radius
             # A wider circle around a narrow population and its surroundings is no second one.
             if all(abs(probe - other.centre) > 2 * radius for other in populations):
                 group = Population(median(vectors[np.abs(vectors - probe) <= 1.5 * radius]), float(radius), 0.0)
-                populations.append(group._replace(share=float(group.members(vectors).mean())))
+                populations.append(group._replace(fraction=float(group.members(vectors).mean())))
     return sorted(populations, key=lambda group: abs(group.centre))
 
 
 def largest_offsets(velocity: xr.Dataset, pixel: float) -> NDArray[np.float64]:
-    """How far the scenes of each pair can lie apart [px]; infinite unless an archive has placed both well."""
-    placed = {
+    """Return the largest plausible offset of each pair [px]; infinite unless both scenes are well georeferenced."""
+    well_georeferenced = {
         platform.codes[:2]
         for sensor in sensors.sensors().values()
         if sensor.well_placed
         for platform in sensor.platforms.values()
-    } - _WITHOUT_CONTROL
-    limits = np.full(velocity.sizes["mid_date"], max(MISPLACED_PIXELS, MISPLACED_METRES / pixel))
+    } - _WITHOUT_GROUND_CONTROL
+    limits = np.full(velocity.sizes["mid_date"], max(MAX_OFFSET_PX, MAX_OFFSET_M / pixel))
     for k in (1, 2):
         names = (f"mission_img{k}", f"satellite_img{k}")
         if not set(names) <= set(velocity.variables):
             return limits * np.inf
         codes = zip(*(map(str, velocity[name].values) for name in names), strict=True)
-        limits[[code not in placed for code in codes]] = np.inf
+        limits[[code not in well_georeferenced for code in codes]] = np.inf
     return limits
 
 
 class Drift(NamedTuple):
-    """Steady motion in the offsets of pairs, and how far the true one may be from it, at 99 % [px/day]."""
+    """Steady motion in the offsets of pairs, and its margin of error at 99 % confidence [px/day]."""
 
     speed: float
     margin: float
 
 
 def fit_drift(offsets: Complex, first: NDArray[Any], second: NDArray[Any], days: NDArray[np.float64]) -> Drift:
-    """The part of the offsets that grows with the baseline.
+    """Fit the part of the offsets that grows with the baseline.
 
-    Pairs that share a scene share its misplacement, so the line is fitted to the places of the scenes, each of which
-    counts once. Two scenes cannot tell motion from misplacement: the margin is infinite.
+    Pairs that share a scene share its misregistration, so the line is fitted to the positions of the scenes, each
+    counted once. Two scenes cannot distinguish motion from misregistration: the margin is infinite.
 
     Parameters
     ----------
     offsets : (M,) complex
     first, second : (M,)
-        What identifies the scenes, such as their dates.
+        Identifiers of the scenes, such as their dates.
     days : (M,)
 
     Examples
@@ -130,12 +130,12 @@ def fit_drift(offsets: Complex, first: NDArray[Any], second: NDArray[Any], days:
     scenes, columns = np.unique(np.concatenate([first, second]), return_inverse=True)
     rows = np.tile(np.arange(offsets.size), 2)
     network = sparse.csr_array((np.repeat([-1.0, 1.0], offsets.size), (rows, columns)), (offsets.size, scenes.size))
-    freedom = scenes.size - connected_components(network.T @ network, directed=False)[0] - 1
-    if freedom < 1:
+    dof = scenes.size - connected_components(network.T @ network, directed=False)[0] - 1
+    if dof < 1:
         return Drift(0.0, np.inf)
     east, north, time = (lsqr(network, np.asarray(b, np.float64))[0] for b in (offsets.real, offsets.imag, days))
-    places = east + 1j * north
-    rate = places @ time / (time @ time)
-    residual = float(np.sum(np.abs(places - rate * time) ** 2))
-    # The F test of two parameters against 2 * freedom residuals has this closed form.
-    return Drift(float(abs(rate)), float(np.sqrt(residual / (time @ time) * (0.01 ** (-1 / freedom) - 1))))
+    positions = east + 1j * north
+    rate = positions @ time / (time @ time)
+    residual = float(np.sum(np.abs(positions - rate * time) ** 2))
+    # The F test of two parameters against 2 * dof residuals has this closed form.
+    return Drift(float(abs(rate)), float(np.sqrt(residual / (time @ time) * (0.01 ** (-1 / dof) - 1))))

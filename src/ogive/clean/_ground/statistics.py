@@ -1,4 +1,4 @@
-"""What the stable vectors of each pair say: its shift, whether to believe it, and how large its errors are."""
+"""Statistics of each pair's stable vectors: its shift, the state of its ground, and its errors."""
 
 from functools import partial
 from typing import Any
@@ -9,51 +9,51 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
-from ...core._statistics import MAD_TO_SIGMA
+from ...core._statistics import MAD_TO_SIGMA, nmad
 from .calibration import calibrate, scale
-from .doubt import APART, check_ground
+from .doubt import MOTION_THRESHOLD_PX, check_ground
 
 Float = NDArray[np.float64]
 
 CLIP = 3.0
-"""Vectors beyond so many robust sigmas are not stable ground: mismatches, snow, shadows."""
-MISMATCH = 6.0
-"""Vectors beyond so many, and beyond a pixel, do not size the errors either: the filters remove them."""
+"""Vectors beyond this many robust sigmas are not stable ground: mismatches, snow, shadows."""
+MISMATCH_SIGMAS = 6.0
+"""Vectors beyond this many robust sigmas, and beyond a pixel, are left out of the calibration: filters remove them."""
 ROUNDS = 10
-"""Most rounds of clipping; two or three are enough where the mask is right."""
+"""Maximum number of clipping rounds; two or three are enough where the mask is right."""
 PAIRS_AT_ONCE = 64
 """Pairs whose stable vectors are in memory together: 64 x 20 000 x 5 x 4 B = 26 MB."""
 COLUMNS = (
     *(f"{name}_{what}" for name in ("vx", "vy") for what in ("shift", "shift_error", "error")),
     *("count", "vx_scale", "vy_scale", "ground", "vx_floor", "vy_floor"),
 )
-"""Of `tabulate`; the first nine are those of `stable_statistics`."""
+"""Columns of `tabulate`; the first nine are those of `stable_statistics`."""
 
 
 def stable_statistics(
     vx: Float, vy: Float, error_x: Float, error_y: Float, chip: Float, days: Float, *, area: float, floor: float
 ) -> Float:
-    """Shift, its error, the error of one vector and the scale of given errors, from the stable vectors of each pair.
+    """Compute each pair's shift, its error, the error of one vector and the error scale from its stable vectors.
 
     Parameters
     ----------
     vx, vy : (M, n) float
         Velocities of n stable cells [meter/year], NaN where not valid.
     error_x, error_y : (M, n) float
-        Their given errors, 1 sigma [meter/year], NaN where there is none.
+        Their stated errors, 1 sigma [meter/year], NaN where there is none.
     chip : (M, n)
         Chip side [m], 0 where unknown.
     days : (M,)
         Days between the images.
     area : float
-        Area behind one of the n cells [m2].
+        Area represented by each of the n cells [m2].
     floor : float
         Smallest error, as a displacement [m].
 
     Returns
     -------
     (M, 9) float64
-        vx: shift, error of the shift, error of one vector; the same for vy; count of vectors used; scale of the given
+        vx: shift, error of the shift, error of one vector; the same for vy; count of vectors used; scale of the stated
         errors of vx and vy (`scale`), 1 where there are none. NaN without any vector.
 
     Examples
@@ -66,64 +66,68 @@ def stable_statistics(
     out = np.full((len(vx), 9), np.nan)
     out[:, 7:] = 1.0
     for row, (x, y, side, dt) in enumerate(zip(vx, vy, chip, days, strict=True)):
-        used = np.isfinite(x) & np.isfinite(y)
-        vectors = np.stack([x[used], y[used]]).astype(np.float64)
-        sizes = side[used]
+        valid = np.isfinite(x) & np.isfinite(y)
+        vectors = np.stack([x[valid], y[valid]]).astype(np.float64)
+        chips = side[valid]
         for _ in range(ROUNDS):
             if vectors.shape[1] == 0:
                 break
-            away = np.abs(vectors - np.median(vectors, 1, keepdims=True))
+            deviation = np.abs(vectors - np.median(vectors, 1, keepdims=True))
             # A sharp peak of equal values has MAD 0: the floor keeps its neighbours.
-            limit = CLIP * np.maximum(MAD_TO_SIGMA * np.median(away, 1, keepdims=True), floor * grid.YEAR_DAYS / dt)
-            keep = (away <= limit).all(0)
-            if keep.all():
+            limit = CLIP * np.maximum(
+                MAD_TO_SIGMA * np.median(deviation, 1, keepdims=True), floor * grid.YEAR_DAYS / dt
+            )
+            inliers = (deviation <= limit).all(0)
+            if inliers.all():
                 break
-            vectors, sizes = vectors[:, keep], sizes[keep]
+            vectors, chips = vectors[:, inliers], chips[inliers]
         count = vectors.shape[1]
         out[row, 6] = count
         if count:
-            middle = np.median(vectors, 1)
-            scatter = MAD_TO_SIGMA * np.median(np.abs(vectors - middle[:, None]), 1)
-            known = sizes[sizes > 0]
-            footprint = float(np.median(known)) ** 2 if known.size else area
-            independent = max(count * min(1.0, area / footprint), 1.0)
-            error = 1.2533 * scatter / np.sqrt(independent)
-            of_one_pair = np.maximum(np.hypot(scatter, error), floor * grid.YEAR_DAYS / dt)
-            out[row, :6] = np.stack([middle, error, of_one_pair], 1).ravel()
-            out[row, 7] = scale(x - middle[0], error_x[row])
-            out[row, 8] = scale(y - middle[1], error_y[row])
+            median = np.median(vectors, 1)
+            scatter = nmad(vectors, axis=1)
+            valid_chips = chips[chips > 0]
+            footprint = float(np.median(valid_chips)) ** 2 if valid_chips.size else area
+            n_effective = max(count * min(1.0, area / footprint), 1.0)
+            error = 1.2533 * scatter / np.sqrt(n_effective)
+            vector_error = np.maximum(np.hypot(scatter, error), floor * grid.YEAR_DAYS / dt)
+            out[row, :6] = np.stack([median, error, vector_error], 1).ravel()
+            out[row, 7] = scale(x - median[0], error_x[row])
+            out[row, 8] = scale(y - median[1], error_y[row])
     return out
 
 
 def tabulate(vectors: xr.Dataset, days: Float, limits: Float, *, area: float, floor: float, pixel: float) -> Any:
-    """The `COLUMNS` of each pair, (M, 12), from its stable vectors; lazy if they are.
+    """Compute the `COLUMNS` of each pair, (M, 12), from its stable vectors; lazy if they are.
 
     Parameters
     ----------
     vectors : xr.Dataset
-        dims (mid_date, cell), from `at_cells`.
+        dims (mid_date, cell), from `select_cells`.
     days, limits : (M,)
         Baselines, and the largest offset of each pair [px].
     area, floor
         As in `stable_statistics`.
     pixel : float
-        Of the images [m].
+        Pixel size of the images [m].
     """
-    nothing = xr.full_like(vectors["vx"], np.nan)
+    missing = xr.full_like(vectors["vx"], np.nan)
     names = ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width")
-    arrays = [vectors.get(name, nothing) for name in names]
-    places = vectors["y"].values, vectors["x"].values
-    rows = partial(_rows, places=places, area=area, floor=floor, pixel=pixel)
+    arrays = [vectors.get(name, missing) for name in names]
+    positions = vectors["y"].values, vectors["x"].values
+    tabulate_block = partial(_tabulate_block, positions=positions, area=area, floor=floor, pixel=pixel)
     if all(a.chunks is None for a in arrays):
-        return rows(*(a.values for a in arrays), days, limits)
+        return tabulate_block(*(a.values for a in arrays), days, limits)
     operands = [o for a in arrays for o in (a.chunk({"mid_date": PAIRS_AT_ONCE, "cell": -1}).data, "mn")]
     operands += [o for a in (days, limits) for o in (da.from_array(a, PAIRS_AT_ONCE), "m")]
     columns = {"k": len(COLUMNS)}
-    return da.blockwise(rows, "mk", *operands, concatenate=True, new_axes=columns, dtype=float, meta=np.empty((0, 0)))
+    return da.blockwise(
+        tabulate_block, "mk", *operands, concatenate=True, new_axes=columns, dtype=float, meta=np.empty((0, 0))
+    )
 
 
-def _rows(*arrays: Float, places: tuple[Float, Float], area: float, floor: float, pixel: float) -> Float:
-    """`stable_statistics` without the vectors that move, the `Ground`, and the calibration."""
+def _tabulate_block(*arrays: Float, positions: tuple[Float, Float], area: float, floor: float, pixel: float) -> Float:
+    """Compute the `COLUMNS` for a block of pairs: `stable_statistics` without moving vectors, `Ground`, calibration."""
     vx, vy, error_x, error_y, chip, days, limits = arrays
     table = np.zeros((len(vx), len(COLUMNS)))
 
@@ -137,21 +141,21 @@ def _rows(*arrays: Float, places: tuple[Float, Float], area: float, floor: float
         row[:9] = statistics(k, cells)
         if not cells.any():
             continue
-        # 1. Which of the vectors are ground.
+        # 1. Select the vectors that are ground.
         shift = complex(*row[[0, 3]]) * to_pixels
-        # The error is the scatter, unless a given floor has raised it.
+        # The error is the scatter, unless the floor has raised it.
         scatter = min(row[[2, 5]].max() * to_pixels, MAD_TO_SIGMA * np.median(np.abs(vectors[cells] - shift)))
-        row[9], still = check_ground(vectors[cells], shift, scatter, limits[k])
-        if still is None:
-            cells &= np.abs(vectors - shift) <= max(APART, MISMATCH * scatter)
+        row[9], population = check_ground(vectors[cells], shift, scatter, limits[k])
+        if population is None:
+            cells &= np.abs(vectors - shift) <= max(MOTION_THRESHOLD_PX, MISMATCH_SIGMAS * scatter)
         else:
-            cells = still.members(vectors)
+            cells = population.members(vectors)
             row[:9] = statistics(k, cells)
-        # 2. The errors that hold on its withheld halves.
+        # 2. Calibrate the errors on withheld halves of the ground.
         for c, (values, errors) in enumerate(((vx[k], error_x[k]), (vy[k], error_y[k]))):
-            sized = calibrate(*(a[cells].astype(np.float64) for a in (values, errors, *places)))
-            row[7 + c], row[10 + c] = sized.scale, sized.floor
+            calibration = calibrate(*(a[cells].astype(np.float64) for a in (values, errors, *positions)))
+            row[7 + c], row[10 + c] = calibration.scale, calibration.floor
             shift_error, error = row[3 * c + 1 : 3 * c + 3]
-            row[3 * c + 1] = max(shift_error, sized.shift_error)
+            row[3 * c + 1] = max(shift_error, calibration.shift_error)
             row[3 * c + 2] = np.sqrt(error**2 - shift_error**2 + row[3 * c + 1] ** 2)
     return table

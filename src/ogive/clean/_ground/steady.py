@@ -1,7 +1,7 @@
-"""Offsets of pairs, read from the ice itself: its pattern of flow is steady, and an offset is the same everywhere.
+"""Offsets of pairs, estimated from the ice itself: its pattern of flow is steady, and an offset is the same everywhere.
 
 Pair p measures d_p(x) = a_p U(x) dt_p + o_p, with U the steady map, a_p how fast the ice was at that time, and o_p the
-offset of its images. Slow and fast cells together tell a_p from o_p. Vectors are complex, east + i north.
+offset of its images. Slow and fast cells together separate a_p from o_p. Vectors are complex, east + i north.
 """
 
 import warnings
@@ -14,27 +14,27 @@ Complex = NDArray[np.complex128]
 Float = NDArray[np.float64]
 
 ROUNDS = 4
-"""Of fitting the map and the pairs by turns; the offsets change by a hundredth after that."""
+"""Rounds of fitting the map and the pairs alternately; the offsets change by a hundredth after that."""
 MIN_CELLS = 20
-"""Fewest cells that a pair must share with others."""
-CHANCE = 4.0
-"""A pair whose median misfit is so many times the usual one, and over `_PRECISE`, consists of chance matches."""
-_PRECISE = 0.01
-"""Share of a pair's displacement: so small a misfit is no sign of chance, however exact the others are."""
+"""Minimum number of cells that a pair must share with others."""
+MAX_MISFIT_RATIO = 4.0
+"""A median misfit of this many times the usual one marks chance matches, if it also exceeds `_NEGLIGIBLE_MISFIT`."""
+_NEGLIGIBLE_MISFIT = 0.01
+"""Fraction of a pair's displacement: so small a misfit is no sign of chance, however exact the others are."""
 _REWEIGHTINGS = 3
-_UNIFORM = 0.1
-"""Where speeds vary by less than this share of their mean, a_p is held near 1: it cannot be told from an offset."""
+_UNIFORM_FLOW_FRACTION = 0.1
+"""If speeds vary by less than this fraction of their mean, a_p is held near 1: it cannot be separated from o_p."""
 
 
 class SteadyFit(NamedTuple):
-    """The parts of the displacements of M pairs at n cells, in the unit in which these were given."""
+    """Decomposition of the displacements of M pairs at n cells, in the unit of the input."""
 
     flow: Complex
     """(n,) U, per day; NaN where fewer than two pairs have a vector."""
     factors: Float
     """(M,) a_p; NaN for a pair with too few cells, or with mostly false matches."""
     offsets: Complex
-    """(M,) o_p; NaN likewise. What grows with the baseline is not in them but in U."""
+    """(M,) o_p; NaN likewise. Any part that grows with the baseline is assigned to U."""
 
 
 def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
@@ -57,7 +57,9 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
             factors[p], offsets[p], misfits[p] = _fit_pair(vectors, flow * dt)
         if np.isnan(misfits).all():
             break
-        fitted = misfits <= np.fmax(CHANCE * np.nanmedian(misfits), _PRECISE * np.nanmedian(np.abs(flow)) * days)
+        fitted = misfits <= np.fmax(
+            MAX_MISFIT_RATIO * np.nanmedian(misfits), _NEGLIGIBLE_MISFIT * np.nanmedian(np.abs(flow)) * days
+        )
         factors[~fitted], offsets[~fitted] = np.nan, np.nan
         # U and the offsets can trade a constant velocity: give all of it to U.
         spans = (factors * days)[fitted]
@@ -67,7 +69,7 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
 
 
 def _median_flow(displacements: Complex, spans: Float) -> Complex:
-    """Of the longer half of the pairs that each cell has: their velocities are the more precise."""
+    """Return each cell's median velocity over the longer half of its pairs, which are the more precise."""
     spans = np.where(np.isfinite(displacements) & (spans[:, None] > 0), spans[:, None], np.nan)
     with warnings.catch_warnings(action="ignore", category=RuntimeWarning):  # cells without a pair
         rates = displacements / np.where(spans >= np.nanmedian(spans, 0), spans, np.nan)
@@ -75,19 +77,19 @@ def _median_flow(displacements: Complex, spans: Float) -> Complex:
 
 
 def _fit_pair(vectors: Complex, steady: Complex) -> tuple[float, complex, float]:
-    """Factor, offset and median misfit of one pair, by least squares with Cauchy weights."""
-    known = np.isfinite(vectors) & np.isfinite(steady)
-    if known.sum() < MIN_CELLS:
+    """Fit factor and offset of one pair, and return them with the median misfit; least squares with Cauchy weights."""
+    valid = np.isfinite(vectors) & np.isfinite(steady)
+    if valid.sum() < MIN_CELLS:
         return np.nan, complex(np.nan, np.nan), np.nan
-    steady = steady[known]
-    excess = vectors[known] - steady
+    steady = steady[valid]
+    excess = vectors[valid] - steady
     gain, offset = 0.0, complex(np.median(excess.real), np.median(excess.imag))
     for _ in range(_REWEIGHTINGS):
         misfit = np.abs(excess - gain * steady - offset)
         weights = 1 / (1 + (misfit / max(2 * float(np.median(misfit)), 1e-9)) ** 2)
         weights /= weights.sum()
         mean = weights @ steady
-        spread = max(weights @ np.abs(steady - mean) ** 2, abs(_UNIFORM * mean) ** 2, 1e-18)
+        spread = max(weights @ np.abs(steady - mean) ** 2, abs(_UNIFORM_FLOW_FRACTION * mean) ** 2, 1e-18)
         gain = float(np.real(weights @ (np.conj(steady - mean) * excess)) / spread)
         offset = complex(weights @ excess - gain * mean)
     return 1 + gain, offset, float(np.median(np.abs(excess - gain * steady - offset)))
