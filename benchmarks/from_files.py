@@ -126,17 +126,17 @@ def spent(call: Callable[[], None]) -> dict[str, float]:
         timed(Runner, "compute", time.process_time),
         timed(Windows, "__call__"),
         timed(SceneStack, "__getitem__"),
-        timed(decode, "pixels"),
+        timed(decode, "read_aligned"),
         timed(quality, "usable"),
-        timed(_runner, "end"),
+        timed(_runner, "end_run"),
     ):
         start = time.process_time()
         call()
         whole = time.process_time() - start
     kernel = seconds["prepare"] + seconds["match"]
     # The geometry of a window and the settings of GDAL are overhead, not reading.
-    reading = seconds["__call__"] - (seconds["__getitem__"] - seconds["pixels"]) + seconds["usable"]
-    seconds["compute"] -= seconds["end"]  # the decoded pixels are freed once, after the last block
+    reading = seconds["__call__"] - (seconds["__getitem__"] - seconds["read_aligned"]) + seconds["usable"]
+    seconds["compute"] -= seconds["end_run"]  # the decoded pixels are freed once, after the last block
     blocks = seconds["compute"] - kernel - reading
     return {"kernel": kernel, "reading": reading, "per block": blocks, "once": whole - seconds["compute"]}
 

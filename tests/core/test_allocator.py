@@ -15,7 +15,7 @@ PROGRAM = """
 import time
 from concurrent.futures import ThreadPoolExecutor
 import numpy as np, psutil
-from ogive.core._runtime.allocator import memory_reused
+from ogive.core._runtime.allocator import retain_freed_memory
 
 def held():
     return (psutil.Process().memory_info().rss - start) // 2**20
@@ -24,14 +24,14 @@ def take_and_free():
     [np.ones(40 * 2**20, np.uint8) for _ in range(5)]
 
 def block(linger):
-    with memory_reused(linger):
+    with retain_freed_memory(linger):
         take_and_free()
     return held()
 
 start = psutil.Process().memory_info().rss
 # In a thread, as Dask runs blocks: the heap of the main thread keeps only 64 MB, and what chance pins below that.
 with ThreadPoolExecutor(1) as pool:
-    with memory_reused():
+    with retain_freed_memory():
         within_a_run = pool.submit(block, 0).result()
     between_blocks = list(pool.map(block, (600, 0.5)))[0]
 end = time.monotonic() + 30

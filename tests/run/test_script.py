@@ -6,6 +6,7 @@ from unittest import mock
 import numpy as np
 import pytest
 
+import ogive as og
 from ogive import run
 from ogive.run import summary
 from ogive.run.config import RunConfig
@@ -45,7 +46,7 @@ def test_the_program_repeats_the_run(tmp_path: Path) -> None:
     )
     with mock.patch.object(summary, "write", plain_report):  # the program draws its own figures
         result = run.run(config, progress=False)
-    series = run.store.open_velocity(tmp_path / "result" / "series.zarr")
+    series = og.open_velocity(tmp_path / "result" / "series.zarr")
     speed = np.nan_to_num(series["v"].values).max(0)
     speed[[0, -1]] = speed[:, [0, -1]] = 0  # a line from the rim may end where it begins
     row, column = divmod(int(speed.argmax()), series.sizes["x"])
