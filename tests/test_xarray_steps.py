@@ -286,9 +286,9 @@ def test_every_variable_without_time_or_place_is_known_as_such(inputs):
 SPEEDS_ONLY = {
     *("outlines", "ice", "stable", "slope", "image_pixel", "correction", "find_stable_ground", "coherence", "gaps"),
     *("why", "layer_map", "flag_map", "speed_animation", "hovmoller", "pair_network", "plot_series", "map_scores"),
-    *("comparison_map", "stakes_series"),
+    *("comparison_map", "stakes_series", "open_stack"),
 }
-OF_IMAGES = {"make_pairs", "ladder_pairs", "without_melt", "try_tile", "tile_map", "append"}
+OF_IMAGES = {"make_pairs", "ladder_pairs", "without_melt", "try_tile", "tile_map", "append", "map_windows"}
 
 
 @pytest.mark.slow
