@@ -16,32 +16,27 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import dask.array as da
 import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
 from affine import Affine
-from dask.highlevelgraph import HighLevelGraph
-from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from .. import flags, store
+from .. import store
 from ..core import grid as grids
 from ..core import provenance
 from ..core._affine import compose_affine
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import opened, storage_of
-from ..core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store
-from ..core._storage.objects import Folder
+from ..core._storage._ledger import Ledger, attributes_of
 from ..cube import open_cube, usable_share
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
 from ..scenes import sensors
 from ..scenes._acquisitions import find_replacements
 from ..store._append import append, pair_names, pending_pairs, roll_back_append
-from ..store._append_state import APPENDED
 from ..store._identity.graph import identify_computation
 from ..store._identity.metadata import kernel_changes, step_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
@@ -67,18 +62,17 @@ from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
 from ._steps.series import plan_series
+from ._steps.series_update import SERIES_NEXT as SERIES_NEXT
+from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
 from ._steps.stored_pairs import exclude_matched_cells, merge_stored_pairs, restore_stored_cube, stored_dates
 from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun, load, pair_rules
 from .result import RunResult
 
 log = logging.getLogger("ogive")
 
-SERIES_NEXT = "series.next.zarr"
-"""The store of the new series until it is complete."""
+
 _SAMPLE_RADIUS_CELLS = 16
 """Half the side of the window that is matched again to recover an alignment [cells]."""
-_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED)
-"""Flags of a pixel that has no series at all, in any window."""
 
 
 @accepts_text
@@ -137,7 +131,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         warn_if_uncorrected(config, velocity)
         planned_series, _ = plan_series(config, velocity)
         if planned_series is not None:
-            _update_series(velocity, planned_series, output, write_options)
+            update_series(velocity, planned_series, output, write_options)
         if _is_report_outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
@@ -203,7 +197,7 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
         )
 
     # 2. If blocks are missing, after an interruption or a repair, resume with all stored pairs in their order.
-    if not (is_complete := _is_complete(path)):
+    if not (is_complete := is_finished_store(path)):
         if missing := [pair for pair in stored_pairs if pair not in row_of]:
             raise StoreError(
                 str(path),
@@ -344,17 +338,17 @@ def _update_velocity(config: RunConfig, output: Path, write_options: dict[str, A
     """Correct and filter the pairs that the velocity lacks, or all pairs if it was made with other steps."""
     raw, path = store.open_velocity(output / MATCHES), output / VELOCITY
     n_reusable = 0
-    if _is_complete(path):
+    if is_finished_store(path):
         pending_pairs(path)
         stored = store.open_velocity(path)
         stored_pairs = pair_names(stored)
         # The provenance of the steps depends on masks and parameters, not on pairs, so one pair is enough to get it.
         with _suppress_log():
             first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
-        same_steps = not step_changes(_without_fits(_read_steps(first_pair)), _without_fits(_read_steps(stored)))
+        same_steps = not step_changes(_without_fits(read_steps(first_pair)), _without_fits(read_steps(stored)))
         if same_steps and not is_same_release(read_record(Ledger(storage_of(path))), identify_computation(first_pair)):
             log.info("%s: made by another version of ogive, and made anew with its series", path)
-            _remove_series(output)
+            remove_series(output)
             same_steps = False
         n_reusable = len(stored_pairs) if same_steps and pair_names(raw)[: len(stored_pairs)] == stored_pairs else 0
     if n_reusable == raw.sizes["mid_date"]:
@@ -362,7 +356,7 @@ def _update_velocity(config: RunConfig, output: Path, write_options: dict[str, A
     velocity = correct_and_filter(config, raw)
     if n_reusable and not _can_append(velocity, stored):
         log.info("%s: the new pairs change the old ones or their errors, so it is made anew with its series", path)
-        _remove_series(output)
+        remove_series(output)
         n_reusable = 0
     if n_reusable:
         append(velocity.isel(mid_date=slice(n_reusable, None)), path, overwrite=True, **write_options)
@@ -372,7 +366,7 @@ def _update_velocity(config: RunConfig, output: Path, write_options: dict[str, A
 
 def _can_append(velocity: xr.Dataset, stored: xr.Dataset) -> bool:
     """Return True if the new pairs leave the corrections and errors of the stored (leading) pairs unchanged."""
-    if step_changes(_read_steps(velocity), _read_steps(stored)):
+    if step_changes(read_steps(velocity), read_steps(stored)):
         return False
     per_pair_names = [name for name, v in velocity.data_vars.items() if v.dims == ("mid_date",) and v.dtype.kind == "f"]
     return all(
@@ -384,11 +378,6 @@ def _can_append(velocity: xr.Dataset, stored: xr.Dataset) -> bool:
 def _without_fits(steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Strip from the provenance steps the values that were fitted to all pairs."""
     return [{"step": step["step"]} if step["step"] == "correct.sunlight" else step for step in steps]
-
-
-def _remove_series(output: Path) -> None:
-    for name in (SERIES_NEXT, SERIES):
-        store.remove(storage_of(output / name))
 
 
 @contextmanager
@@ -403,121 +392,6 @@ def _suppress_log() -> Iterator[None]:
         yield
     finally:
         log.removeFilter(reject)
-
-
-def _is_complete(path: Path) -> bool:
-    return is_store(storage_of(path)) and attributes_of(storage_of(path)).get(STATUS) == COMPLETE
-
-
-def _read_steps(ds: xr.Dataset) -> list[dict[str, Any]]:
-    steps: list[dict[str, Any]] = provenance.read(ds).get("steps", [])
-    return steps
-
-
-# --- series -----------------------------------------------------------------------------------------------------------
-
-
-def _update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_options: dict[str, Any]) -> None:
-    """Invert the tiles that new pairs touch, or all tiles if the windows or parameters have changed."""
-    _replace_series(output)
-    path = output / SERIES
-    old = store.open_velocity(path) if _is_complete(path) else None
-    n_new_pairs = None if old is None else _count_new_pairs(old, series)
-    touched = (
-        _find_touched_tiles(velocity.isel(mid_date=slice(velocity.sizes["mid_date"] - n_new_pairs, None)))
-        if n_new_pairs
-        else None
-    )
-    if old is not None and touched is not None and touched.any():
-        log.info("%s: new vectors in %d of %d tiles", path.name, touched.sum(), touched.size)
-        store.write(
-            _merge_series(series, old, touched), output / SERIES_NEXT, **write_options, overwrite=True, resume=True
-        )
-        _replace_series(output)
-        return
-    store.remove(storage_of(output / SERIES_NEXT))
-    if n_new_pairs is None:
-        store.write(series, path, **write_options, overwrite=True, resume=True)
-
-
-def _count_new_pairs(old: xr.Dataset, series: xr.Dataset) -> int | None:
-    """Count the pairs that the old series lacks; None if it cannot be extended."""
-    old_provenance, new_provenance = provenance.read(old), provenance.read(series)
-    steps, old_steps = _read_steps(series), _read_steps(old)
-    n_old_appends = len(old_provenance.get(APPENDED, []))
-    can_extend = (
-        all(old.attrs[name] == series.attrs[name] for name in ("method", "parameters"))
-        and set(old.variables) == set(series.variables)
-        and old_steps[: len(steps)] == steps
-        and all(step["step"] == "update" for step in old_steps[len(steps) :])
-        and new_provenance.get(APPENDED, [])[:n_old_appends] == old_provenance.get(APPENDED, [])
-        and all(old.chunksizes[dim] == series.chunksizes[dim] for dim in ("y", "x"))
-        and np.array_equal(series["time_bnds"].values[: old.sizes["time"]], old["time_bnds"].values)
-    )
-    return sum(entry["pairs"] for entry in new_provenance.get(APPENDED, [])[n_old_appends:]) if can_extend else None
-
-
-def _find_touched_tiles(new: xr.Dataset) -> NDArray[np.bool_]:
-    """Find the tiles in which any of these pairs was matched; failed matches decide which baselines a cell drops."""
-    attempted = (new["vx"].notnull() | flags.failed(new["flag"])).any("mid_date").data
-    return np.asarray(
-        attempted.map_blocks(np.any, keepdims=True, chunks=[(1,) * n for n in attempted.numblocks]).compute()
-    )
-
-
-def _merge_series(series: xr.Dataset, old: xr.Dataset, touched: NDArray[np.bool_]) -> xr.Dataset:
-    """Return the new series, with untouched tiles copied from the old one."""
-    merged = series.copy()
-    n_windows = series.sizes["time"]
-    for name, variable in series.data_vars.items():
-        old_data = old[name].variable.transpose(*variable.dims).data
-        if "time" in variable.dims:
-            old_data = old_data.map_blocks(
-                _lengthened, str(name), n_windows, chunks=variable.chunks, dtype=variable.dtype
-            )
-        merged[name] = variable.copy(data=_select_blocks(variable.data, old_data, touched))
-    update_step = {"step": "update", "tiles": np.argwhere(touched).tolist(), "windows": n_windows}
-    for step in [*_read_steps(old)[len(_read_steps(series)) :], update_step]:
-        merged = provenance.record(merged, **step)
-    return merged
-
-
-# Pickled tasks of earlier releases refer to this function by its name.
-def _lengthened(block: NDArray[Any], name: str, n_windows: int) -> NDArray[Any]:
-    """Pad an old block at the end with windows that have no observations."""
-    last = block[-1:]
-    if name == "flag":
-        padding = np.where(last & _NO_SERIES_FLAGS, last & _NO_SERIES_FLAGS, np.uint16(flags.GAP))
-    elif name == "count":
-        padding = last * 0  # no pairs; NaN where the pixel has no series
-    else:
-        padding = np.full_like(last, np.nan)
-    return np.concatenate([block, np.repeat(padding.astype(block.dtype), n_windows - len(block), axis=0)])
-
-
-def _select_blocks(fresh: da.Array, old: da.Array, touched: NDArray[np.bool_]) -> da.Array:
-    """Take touched tiles from `fresh` and all others from `old`; the remaining blocks are never computed."""
-    name = f"chosen-{fresh.name}"
-    blocks: dict[Any, Any] = {
-        (name, *index): ((fresh if touched[index[-2:]] else old).name, *index) for index in np.ndindex(fresh.numblocks)
-    }
-    sources: Any = [fresh, old]
-    graph = HighLevelGraph.from_collections(name, blocks, sources)
-    return da.Array(graph, name, fresh.chunks, fresh.dtype)
-
-
-def _replace_series(output: Path) -> None:
-    """Replace the old series with a complete new one; the process may be killed after any step."""
-    new, old = storage_of(output / SERIES_NEXT), storage_of(output / SERIES)
-    assert isinstance(new, Folder)
-    assert isinstance(old, Folder)
-    if not _is_complete(new.path):
-        return
-    ledger = new.sidecar(".ledger")
-    if ledger.exists():
-        store.remove(old)
-        ledger.rename(old.sidecar(".ledger"))
-    new.rename(old)
 
 
 def _is_report_outdated(output: Path) -> bool:

@@ -114,6 +114,7 @@ def id_and_product_names(item: pystac.Item, sensor: Sensor) -> list[str]:
 
 
 def normalise_name(text: Any) -> str:
+    """Return a name in lower case, with hyphens for spaces and underscores."""
     return re.sub(r"[_ ]", "-", str(text or "").strip().lower())
 
 

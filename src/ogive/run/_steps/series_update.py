@@ -1,0 +1,145 @@
+"""Updating the series of a run: tiles that new pairs touch are inverted again, and the others are copied."""
+
+import logging
+from pathlib import Path
+from typing import Any
+
+import dask.array as da
+import numpy as np
+import xarray as xr
+from dask.highlevelgraph import HighLevelGraph
+from numpy.typing import NDArray
+
+from ... import flags, store
+from ...core import provenance
+from ...core._storage import storage_of
+from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
+from ...core._storage.objects import Folder
+from ...store._append_state import APPENDED
+from ..config import SERIES
+
+log = logging.getLogger("ogive")
+
+SERIES_NEXT = "series.next.zarr"
+"""The store of the new series until it is complete."""
+_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED)
+"""Flags of a pixel that has no series at all, in any window."""
+
+
+def update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_options: dict[str, Any]) -> None:
+    """Invert the tiles that new pairs touch, or all tiles if the windows or parameters have changed."""
+    _replace_series(output)
+    path = output / SERIES
+    old = store.open_velocity(path) if is_finished_store(path) else None
+    n_new_pairs = None if old is None else _count_new_pairs(old, series)
+    touched = (
+        _find_touched_tiles(velocity.isel(mid_date=slice(velocity.sizes["mid_date"] - n_new_pairs, None)))
+        if n_new_pairs
+        else None
+    )
+    if old is not None and touched is not None and touched.any():
+        log.info("%s: new vectors in %d of %d tiles", path.name, touched.sum(), touched.size)
+        store.write(
+            _merge_series(series, old, touched), output / SERIES_NEXT, **write_options, overwrite=True, resume=True
+        )
+        _replace_series(output)
+        return
+    store.remove(storage_of(output / SERIES_NEXT))
+    if n_new_pairs is None:
+        store.write(series, path, **write_options, overwrite=True, resume=True)
+
+
+def _count_new_pairs(old: xr.Dataset, series: xr.Dataset) -> int | None:
+    """Count the pairs that the old series lacks; None if it cannot be extended."""
+    old_provenance, new_provenance = provenance.read(old), provenance.read(series)
+    steps, old_steps = read_steps(series), read_steps(old)
+    n_old_appends = len(old_provenance.get(APPENDED, []))
+    can_extend = (
+        all(old.attrs[name] == series.attrs[name] for name in ("method", "parameters"))
+        and set(old.variables) == set(series.variables)
+        and old_steps[: len(steps)] == steps
+        and all(step["step"] == "update" for step in old_steps[len(steps) :])
+        and new_provenance.get(APPENDED, [])[:n_old_appends] == old_provenance.get(APPENDED, [])
+        and all(old.chunksizes[dim] == series.chunksizes[dim] for dim in ("y", "x"))
+        and np.array_equal(series["time_bnds"].values[: old.sizes["time"]], old["time_bnds"].values)
+    )
+    return sum(entry["pairs"] for entry in new_provenance.get(APPENDED, [])[n_old_appends:]) if can_extend else None
+
+
+def _find_touched_tiles(new: xr.Dataset) -> NDArray[np.bool_]:
+    """Find the tiles in which any of these pairs was matched; failed matches decide which baselines a cell drops."""
+    attempted = (new["vx"].notnull() | flags.failed(new["flag"])).any("mid_date").data
+    return np.asarray(
+        attempted.map_blocks(np.any, keepdims=True, chunks=[(1,) * n for n in attempted.numblocks]).compute()
+    )
+
+
+def _merge_series(series: xr.Dataset, old: xr.Dataset, touched: NDArray[np.bool_]) -> xr.Dataset:
+    """Return the new series, with untouched tiles copied from the old one."""
+    merged = series.copy()
+    n_windows = series.sizes["time"]
+    for name, variable in series.data_vars.items():
+        old_data = old[name].variable.transpose(*variable.dims).data
+        if "time" in variable.dims:
+            old_data = old_data.map_blocks(
+                _pad_windows, str(name), n_windows, chunks=variable.chunks, dtype=variable.dtype
+            )
+        merged[name] = variable.copy(data=_select_blocks(variable.data, old_data, touched))
+    update_step = {"step": "update", "tiles": np.argwhere(touched).tolist(), "windows": n_windows}
+    for step in [*read_steps(old)[len(read_steps(series)) :], update_step]:
+        merged = provenance.record(merged, **step)
+    return merged
+
+
+def _pad_windows(block: NDArray[Any], name: str, n_windows: int) -> NDArray[Any]:
+    """Pad an old block at the end with windows that have no observations."""
+    last = block[-1:]
+    if name == "flag":
+        padding = np.where(last & _NO_SERIES_FLAGS, last & _NO_SERIES_FLAGS, np.uint16(flags.GAP))
+    elif name == "count":
+        padding = last * 0  # no pairs; NaN where the pixel has no series
+    else:
+        padding = np.full_like(last, np.nan)
+    return np.concatenate([block, np.repeat(padding.astype(block.dtype), n_windows - len(block), axis=0)])
+
+
+def _select_blocks(fresh: da.Array, old: da.Array, touched: NDArray[np.bool_]) -> da.Array:
+    """Take touched tiles from `fresh` and all others from `old`; the remaining blocks are never computed."""
+    name = f"chosen-{fresh.name}"
+    blocks: dict[Any, Any] = {
+        (name, *index): ((fresh if touched[index[-2:]] else old).name, *index) for index in np.ndindex(fresh.numblocks)
+    }
+    sources: Any = [fresh, old]
+    graph = HighLevelGraph.from_collections(name, blocks, sources)
+    return da.Array(graph, name, fresh.chunks, fresh.dtype)
+
+
+def _replace_series(output: Path) -> None:
+    """Replace the old series with a complete new one; the process may be killed after any step."""
+    new, old = storage_of(output / SERIES_NEXT), storage_of(output / SERIES)
+    assert isinstance(new, Folder)
+    assert isinstance(old, Folder)
+    if not is_finished_store(new.path):
+        return
+    ledger = new.sidecar(".ledger")
+    if ledger.exists():
+        store.remove(old)
+        ledger.rename(old.sidecar(".ledger"))
+    new.rename(old)
+
+
+def remove_series(output: Path) -> None:
+    """Delete the series of a run, and a new one that was begun."""
+    for name in (SERIES_NEXT, SERIES):
+        store.remove(storage_of(output / name))
+
+
+def is_finished_store(path: Path) -> bool:
+    """Return True if there is a complete store at the path."""
+    return is_store(storage_of(path)) and attributes_of(storage_of(path)).get(STATUS) == COMPLETE
+
+
+def read_steps(ds: xr.Dataset) -> list[dict[str, Any]]:
+    """Return the steps in the provenance of a dataset."""
+    steps: list[dict[str, Any]] = provenance.read(ds).get("steps", [])
+    return steps
