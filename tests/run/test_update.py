@@ -20,7 +20,7 @@ from ogive.cli import app
 from ogive.errors import GridError, OgiveError, ParameterError, StoreError
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
-from support import programs
+from support import LONG, programs
 from support.runs import INVERTED, READER, counted_run, run_file, unreadable
 
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
@@ -350,7 +350,8 @@ print(json.dumps([count, list(chosen)]))
 @pytest.mark.slow
 def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
     script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
-    count, chosen = json.loads(programs.run(script, folder=tmp_path))
+    # The long form runs two updates for each of more than a hundred steps.
+    count, chosen = json.loads(programs.run(script, folder=tmp_path, timeout=3600 if LONG else 540))
     assert count > 100
     assert len(chosen) >= 2
 

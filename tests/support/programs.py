@@ -102,9 +102,10 @@ def run(text: str, *arguments: Any, folder: Path | None = None, timeout: float =
     "['3', '4']\\n"
     """
     program = Program(text, *arguments, folder=folder)
-    if program.wait(timeout) != 0:
+    if (status := program.wait(timeout)) != 0:
         program.kill()
-        raise RuntimeError(f"the program ended with {program.returncode}: {program.stderr}")
+        outcome = f"timed out after {timeout:g} s" if status is None else f"ended with {status}"
+        raise RuntimeError(f"the program {outcome}: {program.stderr}")
     return program.stdout
 
 
