@@ -162,6 +162,16 @@ def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
         write(masked(*CROSSED), path)
 
 
+def test_a_row_in_the_place_of_the_record_is_found_and_stops_no_write(tmp_path):
+    path = write(masked(*DIAGONAL), tmp_path / "m.zarr")
+    ledger = Ledger(storage_of(path))
+    ledger.storage.put(COMPUTATION, seal(ledger.rows()[0]))
+    assert len(og.verify(path)) == 1
+    write(masked(*DIAGONAL), path)
+    assert og.verify(path).empty
+    assert "built_by" in read_record(ledger)
+
+
 def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:

@@ -81,10 +81,18 @@ def write_record(
     ledger.storage.put(files.computation, seal(record))
 
 
+def unseal_record(data: bytes) -> dict[str, Any]:
+    """Parse the record of a computation; raise ValueError if it is damaged, or is another file of the ledger."""
+    record = unseal(data)
+    if "built_by" not in record:
+        raise ValueError("not the record of a computation")
+    return record
+
+
 def read_record(ledger: Ledger, files: LedgerFiles = PRESENT) -> dict[str, Any]:
     """Read the record of a store's computation; empty if it is damaged, or the store is too old to have one."""
     try:
-        return unseal(ledger.storage.get(files.computation))
+        return unseal_record(ledger.storage.get(files.computation))
     except parse_error_classes(FileNotFoundError):
         return {}
 

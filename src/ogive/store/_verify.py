@@ -23,13 +23,13 @@ from ..core._storage._ledger import (
     accepted_checksums,
     digest,
     is_done,
-    unseal,
 )
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import map_keys
 from ..errors import StoreError
 from ._append_state import pending_plan, publish_if_done, roll_back
+from ._resume import unseal_record
 from ._snapshots import reopen
 from ._template import mark_unfinished
 
@@ -118,7 +118,7 @@ class _Check:
             raise StoreError(
                 self.target.name, rule="is not an ogive store yet: making it was interrupted", fix="run the same write"
             )
-        self.record_fault = _try_read(lambda: unseal(ledger.storage.get(COMPUTATION)), *parse_error_classes())[1]
+        self.record_fault = _try_read(lambda: unseal_record(ledger.storage.get(COMPUTATION)), *parse_error_classes())[1]
         if self.record_fault == "missing":  # older stores have none
             self.record_fault = ""
         ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, COMPUTATION: self.record_fault}
