@@ -14,16 +14,17 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive.kernels import NCC, _ncc_cpu
-from ogive.kernels._correlation import dense
+from ogive.kernels._correlation import dense, direct, sweep
 from ogive.kernels._correlation import search as _search
 from ogive.kernels._correlation.dense import search_dense
 from ogive.kernels._correlation.fft import search_fft
+from ogive.kernels._correlation.geometry import Pass
 from ogive.track.blocks import OUTPUTS
 from support.matching import match
 
 # Chips even, odd, one more and one less than a power of two; windows apart and overlapping; tiles cut and whole.
 DENSE = [NCC(chip=c, search=r, step=1) for c, r in ((9, 4), (65, 2), (31, 3), ((9, 15), 3))]
-SPARSE = [NCC(chip=c, search=r, step=s) for c, r, s in ((16, 12, 64), (8, 4, 48), (15, 5, 55), ((8, 16), 6, 56))]
+SPARSE = [NCC(chip=c, search=r, step=s) for c, r, s in ((16, 12, 112), (8, 4, 80), (15, 5, 85), ((8, 16), 6, 96))]
 
 
 def plain(kernel: NCC) -> NCC:
@@ -48,10 +49,13 @@ def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[n
     """What blocks, transforms and, with step 1, whole rows find where nothing is masked."""
     first, second = (kernel.prepare(im, v).search for im, v in zip(images[:2], images[2:], strict=True))
     kind = np.zeros(kernel._cells(first), np.uint8)
-    engines = {"blocks": lambda *given: _search._blocks(_search.Points(*given, 16.0)), "fft": search_fft}
-    engines |= {"dense": search_dense} if kernel.step == 1 else {}
-    sizes = kernel._geometry.sizes
-    return {name: np.stack([search(first, second, size, kind) for size in sizes]) for name, search in engines.items()}
+    wanted, sizes = np.ones((len(kernel.chips), *kind.shape), bool), kernel._geometry.sizes
+    # Around priors, every search is one of blocks.
+    around_zero = Pass(kernel.search, wanted, np.zeros((2, *kind.shape), np.int64))
+    blocks = _search.PairSearch(_search.Pair(first, second), around_zero, kernel._rules(1))
+    engines = {"fft": search_fft} | ({"dense": search_dense} if kernel.step == 1 else {})
+    found = {name: np.stack([search(first, second, size, kind) for size in sizes]) for name, search in engines.items()}
+    return found | {"blocks": np.stack([blocks.find_peaks(k, kind, wanted[k], wanted[k]) for k in range(len(sizes))])}
 
 
 # --- which engine ---
@@ -71,19 +75,28 @@ def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[n
         ("blocks", 32, 16, 32),
         ("blocks", 16, 4, 16),
         ("blocks", 32, 8, 48),
-        ("fft", 32, 8, 96),
-        ("fft", 64, 32, 48),
-        ("fft", 16, 4, 64),
+        ("blocks", 32, 8, 96),
+        ("blocks", 64, 32, 48),
+        ("blocks", (32, 64), 25, 32),
+        ("blocks", 128, 32, 64),
+        ("fft", 32, 8, 256),
+        ("fft", 64, 64, 64),
+        ("fft", 128, 32, 128),
     ],
 )
 def test_the_engine_is_the_one_that_was_measured_to_be_the_fastest(engine, chip, search, step) -> None:
     assert _search.engine_of(NCC(chip, search, step)._geometry) == engine
 
 
+def test_a_chip_that_few_cells_want_shares_less_and_may_take_another_engine() -> None:
+    alone, second = NCC(128, 40, 64)._geometry, NCC((32, 128), 40, 64)._geometry
+    assert [_search.engine_of(*asked) for asked in ((alone,), (second, 0), (second, 1))] == ["blocks", "blocks", "fft"]
+
+
 def test_the_reason_is_told(caplog) -> None:
     with caplog.at_level(logging.DEBUG, "ogive"):
-        _search.engine_of(NCC(32, 16, 96)._geometry)
-    assert all(part in caplog.text for part in ("chip 32", "step 96", "search 16", ": fft "))
+        _search.engine_of(NCC(32, 16, 192)._geometry)
+    assert all(part in caplog.text for part in ("chip 32", "step 192", "search 16", ": fft "))
 
 
 # --- the same answer ---
@@ -201,7 +214,6 @@ def test_large_chips_find_the_same_when_they_are_searched_everywhere(monkeypatch
     scenes[1][150:200, 150:200], scenes[2][330:380, 300:350] = noise[1:, :50, :50]
 
     def both_pairs() -> list[Any]:
-        # Image 2 is shared, so the second pair finds its tables partly filled.
         last, *others = (kernel.prepare(scene, np.ones(scene.shape, bool)) for scene in scenes)
         return [kernel.match(first, last) for first in others]
 
@@ -211,12 +223,76 @@ def test_large_chips_find_the_same_when_they_are_searched_everywhere(monkeypatch
     np.testing.assert_equal(sparing, both_pairs())
 
 
+def with_patches_of_noise(kernel: NCC, cells: tuple[int, int]) -> list[NDArray[Any]]:
+    """Images in which small chips fail here and there."""
+    images = windows(kernel, cells, seed=8)
+    y, x = np.indices(images[0].shape)
+    images[1] = np.where((y % 90 < 30) & (x % 110 < 40), images[0][::-1, ::-1], images[1])
+    return images
+
+
+@pytest.mark.parametrize(("chips", "step"), [((16, 32, 64), 8), ((32, 64), 32), ((16, 36), 8)], ids=str)
+def test_no_bit_depends_on_which_sums_are_shared(chips, step, monkeypatch) -> None:
+    kernel = NCC(chips, 5, step, "none", "quadric", backend="numba")
+    images = with_patches_of_noise(kernel, (12, 40))
+    images[2][:, :70] = images[3][-90:] = False
+    expected = match(kernel, *images)
+    assert set(chips[:2]) <= set(expected["chip"].flat)
+    monkeypatch.setattr(sweep, "_CACHE_BYTES", 1)
+    for forecast in ((-9.0, 9.0), (9.0, 0.0)):  # hardly any chip fails; every chip fails
+        monkeypatch.setattr(_search, "Fallback", lambda *given, forecast=forecast: direct.Fallback(*forecast, given[2]))
+        np.testing.assert_equal(match(kernel, *images), expected)
+
+
+def test_larger_chips_are_searched_in_the_sweep_of_the_smallest_and_only_near_its_failures() -> None:
+    kernel = NCC((16, 32, 64), 5, 8, "none", "quadric", backend="numba")
+    images = with_patches_of_noise(kernel, (30, 40))
+    pair = _search.Pair(*(kernel.prepare(image, images[2]).search for image in images[:2]))
+    every = np.ones((3, *kernel._cells(pair.first)), bool)
+    search = _search.PairSearch(pair, Pass(5, every), kernel._rules(1))
+    search.find_peaks(0, np.zeros(every[0].shape, np.uint8), every[0], every[0])
+    inner = np.s_[kernel.margin : -kernel.margin]
+    taken = match(kernel, *images)["chip"]
+    assert (taken == 32).sum() > 20
+    assert search._done[1, inner, inner][taken == 32].mean() > 0.9
+    assert search._done[1].mean() < 0.5
+
+
+@settings(max_examples=20)
+@given(
+    geometry=st.sampled_from([((8, 16), 8, 3), (16, 12, 6), (20, 20, 2), (9, 3, 9)]),
+    spread=st.sampled_from([0, 2, 12]),
+    seed=st.integers(0, 10**6),
+)
+def test_straight_borders_and_any_priors_give_the_answer_of_the_reference_in_any_company(
+    geometry, spread, seed
+) -> None:
+    """Chips are whole or cut, and so are their windows; blocks lie in a mask, beside it, and on its rim."""
+    (chip, step, search), rng = geometry, np.random.default_rng(seed)
+    kernel = plain(NCC(chip, search, step, prior=12))
+    images = windows(kernel, (3, 5), seed)
+    for valid in images[2:]:
+        y, x = kernel.halo() + rng.integers(-search, 2 * step, 2)
+        valid[:y, :x] = valid[: y - step] = False
+    prior = rng.integers(-spread, spread + 1, (2, 3 + 2 * kernel.margin, 5 + 2 * kernel.margin)).astype(np.float32)
+
+    def matched(k: NCC, skip: int = 0) -> dict[str, NDArray[Any]]:
+        cut = [np.ascontiguousarray(image[:, skip * step :]) for image in images]
+        return k.match(k.prepare(cut[0], cut[2]), k.prepare(cut[1], cut[3]), prior[..., skip:])
+
+    got, expected = matched(kernel), matched(replace(kernel, backend="reference"))
+    np.testing.assert_array_equal(got["flag"], expected["flag"])
+    for name in ("corr", "snr", "peak_ratio"):
+        np.testing.assert_allclose(got[name], expected[name], atol=1e-4, err_msg=name)
+    np.testing.assert_equal(matched(kernel, 2), {name: values[:, 2:] for name, values in got.items()})
+
+
 # --- round priors ---
 
 
 @pytest.mark.parametrize("holes", [0.0, 0.02])
 def test_priors_at_their_limit_along_one_axis_and_different_along_the_other(holes: float) -> None:
-    """The window of a tile is as high as it is wide, and must not leave the image on the side of the common prior."""
+    """The common window of several cells must not leave the image on the side of their common prior."""
     kernel = NCC(chip=8, search=2, step=8, prior=4, enhance="none", refine="quadric", backend="numba")
     images = windows(kernel, (3, 4), seed=3, holes=holes)
     prior = np.full((2, 3, 4), -4, np.float32)

@@ -13,11 +13,12 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.core._jit.simd import WIDTH, allocate_padded
+from ogive.core._jit.simd import WIDTH, filled
 from ogive.kernels import NCC
-from ogive.kernels._correlation import block_sums, direct, peaks, reference
-from ogive.kernels._correlation import search as _search
-from ogive.kernels._correlation.geometry import Geometry, Scene
+from ogive.kernels._correlation import direct, peaks, reference, sweep
+from ogive.kernels._correlation.geometry import Geometry, Pass, Scene
+from ogive.kernels._correlation.products import Window
+from ogive.kernels._correlation.search import Pair
 from ogive.kernels.subpixel import quadric
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene
@@ -88,8 +89,8 @@ def test_numba_agrees_with_the_reference_whatever_the_holes(geometry, seed, hole
 
 def test_a_long_row_is_cut_into_strips_without_a_seam(monkeypatch) -> None:
     kernel = NCC(chip=8, search=4, step=4, enhance="none", backend="numba")
-    monkeypatch.setattr(_search, "_CACHE_BYTES", 1)
-    assert [strip.stop for strip in _search.strips(kernel._geometry, 4, 50)] == [16, 32, 48, 50]
+    monkeypatch.setattr(sweep, "_CACHE_BYTES", 1)
+    assert sweep.plan_layout(kernel._geometry, 4, False, 50).strip == 4
     assert compare(kernel, seed=1, holes=0.0, cells=(1, 50)) > 40
 
 
@@ -186,16 +187,13 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
     # A constant changes nothing, and leaves float32 its digits.
     first[radius : radius + c, radius : radius + c] = chip - chip.mean(dtype=float)
     second[: search.shape[0], : search.shape[1]] = search - search.mean(dtype=float)
-    every, kind = np.ones(first.shape, bool), np.zeros((1, 1), np.uint8)
-    one, two = (Scene(image, every, geometry) for image in (first, second))
-    sums, tile = _search.tile_of(
-        _search.Points(one, two, geometry, kind, 16.0), slice(0, 1), slice(0, 1), (0, 0), radius
-    )
-    surfaces = allocate_padded(tile.size**2 * WIDTH)
-    block_sums.sum_down(sums, 0)
-    assert direct.surfaces(sums, tile, 0, 0, surfaces)
+    pair = Pair(*(Scene(image, np.ones(first.shape, bool), geometry) for image in (first, second)))
+    layout, side = sweep.plan_layout(geometry, radius, False, 1), 2 * radius + 1
+    sums, points = pair.begin(geometry, Pass(radius, np.ones((1, 1, 1), bool)), layout, NCC(c, radius, c)._rules(1))
+    surface = peaks.allocate_surface(side)
+    assert direct.correlate(sums, points, Window(-radius, -radius, side, side), (0, 0, 0), surface)
     size = search.shape[0] - c + 1
-    return surfaces[::WIDTH].reshape(2 * radius + 1, -1)[:size, :size]
+    return surface[: side * filled(side)].reshape(side, -1)[:size, :size]
 
 
 def reference_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float64]:
@@ -258,11 +256,15 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
         # Each value among displacements that have none: the peak stays on its whole pixel.
         apart = np.full((2 * size, 2 * size, WIDTH), peaks.NOTHING)
         apart[::2, ::2] = surface.reshape(size, size, 1)
-        out = np.empty((8, 2), np.float32)[:, :1]
-        peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, size * size, (0, 0), out)
-        assert (out[:2, 0] / 2).tolist() == meta["params"]["row_col_0based"]
-        assert float(out[2, 0]) == meta["params"]["maxval"]
-        assert float(out[4, 0]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
+        out, rows = np.empty((8, 2), np.float32), peaks.allocate_surface(2 * size)
+        peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, (0, 0), out[:, :1])
+        rows[:] = peaks.NOTHING
+        rows[: 2 * size * filled(2 * size)].reshape(2 * size, -1)[:, : 2 * size] = apart[..., 0]
+        peaks.read_peak(rows, 2 * size, (0, 0), out[:, 1])
+        for peak in out.T:
+            assert (peak[:2] / 2).tolist() == meta["params"]["row_col_0based"]
+            assert float(peak[2]) == meta["params"]["maxval"]
+            assert float(peak[4]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
 
 
 @given(

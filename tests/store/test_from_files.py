@@ -2,6 +2,7 @@
 
 import json
 import threading
+import weakref
 
 import numpy as np
 import pytest
@@ -15,7 +16,7 @@ import ogive as og
 from ogive.cube._io import prefetch
 from ogive.errors import CancelledError
 from ogive.kernels import _ncc_cpu
-from ogive.kernels._correlation import tables
+from ogive.kernels._correlation import search
 from ogive.store import _template
 from ogive.track import blocks
 from support.chaos.archive import scenes
@@ -113,21 +114,26 @@ def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
 
 
 @pytest.mark.slow
-def test_tables_are_made_once_for_a_scene_and_freed_before_its_last_refinement(items, monkeypatch) -> None:
-    cube, phases, refined, made, kept = og.open_cube(items), tables.phases, _ncc_cpu._refined, [], []
+def test_a_scene_is_prepared_once_and_its_tables_are_freed_before_the_refinement(items, monkeypatch) -> None:
+    cube, allocate, refined, tables, kept = og.open_cube(items), search.allocate_table, _ncc_cpu._refined, [], []
     scenes, prepare = [], og.NCC.prepare
     monkeypatch.setattr(og.NCC, "prepare", lambda *given: scenes.append(prepare(*given)) or scenes[-1])
-    monkeypatch.setattr(tables, "phases", lambda *given: made.append(1) or phases(*given))
 
-    def noted(*given) -> None:
-        kept.append(["phased" in vars(scene.search) for scene in scenes])
+    def noted_table(*given):
+        table = allocate(*given)
+        tables.append(weakref.ref(table.values))
+        return table
+
+    def noted_refinement(*given) -> None:
+        kept.append([table() is not None for table in tables])
         refined(*given)
 
-    monkeypatch.setattr(_ncc_cpu, "_refined", noted)
+    monkeypatch.setattr(search, "allocate_table", noted_table)
+    monkeypatch.setattr(_ncc_cpu, "_refined", noted_refinement)
     pairs = og.make_pairs(cube).query("i2 == i1 + 1")
     og.track(cube, pairs, og.NCC(chip=16, search=4, backend="numba"), tile=999)["vx"].compute()
-    assert len(made) == 3
-    assert kept == [[False, True], [False, False, False]]
+    assert len(scenes) == 3
+    assert kept == [[False], [False, False]]
 
 
 def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:

@@ -5,16 +5,17 @@ as if every scene had masked pixels; `benchmarks/memory.py` compares it with the
 """
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-import numpy as np
 from scipy import fft
 
 from ..core._jit.simd import WIDTH, filled
-from ._correlation import block_sums, dense, search
+from ._correlation import dense, search
 from ._correlation import fft as _ncc_fft
 from ._correlation.geometry import Geometry
 from ._correlation.simd import LANES
+from ._correlation.sweep import plan_layout
 
 PREPARE = 24
 """Bytes a pixel while a window is read, decoded and filtered."""
@@ -65,63 +66,42 @@ class Footprint:
         )
 
 
-def polyphase(shape: Shape, step: int) -> float:
-    """One plane in polyphase order, rows padded."""
-    return 4 * shape[0] * (shape[1] + step)
-
-
 def searched(
-    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int | None = None, whole: Shape = search._TILE
+    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limits: dict[int, bool], precise: bool = False
 ) -> Footprint:
-    """The search of whole pixels: everywhere, or within `limit` of a prior; the mean of `pairs` surfaces.
+    """The search of whole pixels, of one pair or of the mean of `pairs` surfaces.
 
-    Kept are image and mask, the mask's integral image, the image in polyphase order, and the tables of the chips.
-    With a limit, tiles of at most `whole` points may still need the window of all displacements.
+    Kept are image, mask and the mask's integral image. The tables of image 2 last only as long as a search. `limits`
+    holds half the width of the windows of each pass, and whether they lie around priors.
     """
     n, sizes = window[0] * window[1], len(geometry.chips)
-    tabled = math.prod(geometry.table_cells(window, geometry.search)) * geometry.step**2
-    work = max(_work(size, cells, pairs, limit, whole) for size in geometry.sizes)
-    return Footprint(
-        scene=9 * n + polyphase(window, geometry.step),
-        first=8 * sizes * cells[0] * cells[1],
-        second=8 * sizes * tabled,
-        prepare=PREPARE * n,
-        match=max(work, 4 * n) + FOUND * sizes * cells[0] * cells[1],
-    )
+    work = max(_work(geometry, window, cells, pairs, limit, guided) for limit, guided in limits.items())
+    searching = pairs * (8 * sizes + 2) * n + (2 if precise else 1) * work
+    return Footprint(scene=9 * n, prepare=PREPARE * n, match=searching + (FOUND * sizes + JUDGED) * cells[0] * cells[1])
 
 
-def _work(geometry: Geometry, cells: Shape, pairs: int, limit: int | None, whole: Shape) -> float:
-    """What the engine of one chip size works in."""
-    engine = "blocks" if limit is not None or pairs > 1 else search.engine_of(geometry)
-    tile = _tile(geometry, cells, whole, geometry.search)
-    if limit is not None:
-        return max(tile, _tile(geometry, cells, search._TILE, min(2 * limit, geometry.search)))
-    if engine == "blocks":
-        widest = max(columns.stop - columns.start for columns in search.strips(geometry, geometry.search, cells[1]))
-        return max(tile, _tile(geometry, cells, (cells[0], widest), geometry.search, pairs))
-    return max(tile, _dense(geometry, cells) if engine == "dense" else _transforms(geometry))
+def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool) -> float:
+    """What the engines of one pass work in."""
+    if pairs > 1:
+        return pairs * max(block_sums(size, limit, cells[1], 6) for size in geometry.sizes) + search.STACK_BYTES
+    if search.shares_blocks(geometry):
+        reaches = [max(2, round(chip / (2 * geometry.step))) for chip in geometry.chips]
+        work = block_sums(geometry, limit, cells[1], 6, guided, reaches)
+    else:
+        work = max(block_sums(size, limit, cells[1], 6, guided) for size in geometry.sizes)
+    for k, size in enumerate(() if guided else geometry.sizes):
+        if (engine := search.engine_of(geometry, k)) != "blocks":
+            work = max(work, _dense(size, cells) + 16 * math.prod(window) if engine == "dense" else _transforms(size))
+    return work
 
 
-def precise(geometry: Geometry, cells: Shape, pairs: int, limit: int | None) -> Footprint:
-    """The search of faint chips in float64: tiles of a pair, within `limit` of a prior, or strips of a stack."""
-    radius, work = geometry.search if limit is None else min(2 * limit, geometry.search), 0.0
-    for size in geometry.sizes:
-        most = search._TILE if pairs == 1 else (cells[0], next(search.strips(size, size.search, cells[1])).stop)
-        work = max(work, _tile(size, cells, most, radius, pairs), _tile(size, cells, (4, 4), size.search))
-    return Footprint(match=2 * work + FOUND * len(geometry.chips) * cells[0] * cells[1])
-
-
-def ring(geometry: Geometry, radius: int, nx: int, products: int) -> float:
-    """Sums of blocks, of their columns, and of the chips of one vector of points."""
-    blocks, columns = block_sums.shapes(geometry, radius, nx, products)
-    side = 2 * radius + int(np.diff(geometry.cuts).max())
-    return 4 * (math.prod(blocks) + math.prod(columns) + (products + 2) * side**2 * WIDTH)
-
-
-def _tile(geometry: Geometry, cells: Shape, most: Shape, radius: int, pairs: int = 1) -> float:
-    """A tile of points some of which are masked: six sums for each pair, and a row of surfaces of their stack."""
-    nx = min(cells[1], most[1])
-    return pairs * ring(geometry, radius, nx, 6) + 8 * filled(nx) * (2 * radius + 1) ** 2
+def block_sums(
+    geometry: Geometry, limit: int, columns: int, products: int, guided: bool = False, reaches: Sequence[int] = (0,)
+) -> float:
+    """The caches of blocks and of their columns, for so many columns of cells."""
+    layout = plan_layout(geometry, limit, guided, columns, reaches)
+    surfaces = math.prod(layout.blocks) + layout.blocks[0] + 2
+    return 4 * products * surfaces * (layout.window[0] * filled(layout.window[1]) + WIDTH)
 
 
 def _dense(geometry: Geometry, cells: Shape) -> float:

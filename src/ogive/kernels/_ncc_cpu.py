@@ -9,11 +9,9 @@ from numpy.typing import NDArray
 from .. import flags
 from ._contract import Displacements
 from ._correlation import reference
-from ._correlation import search as _search
-from ._correlation.direct import CLEAN, EMPTY, MASKED
 from ._correlation.geometry import Geometry, Pass, Scene
-from ._correlation.quality import GRADIENT, MIN_VALID, Rules, judged
-from ._correlation.search import Kinds, Points
+from ._correlation.quality import CLEAN, EMPTY, GRADIENT, MASKED, MIN_VALID, Rules, judged
+from ._correlation.search import Cells, Kinds, Pair, PairSearch, Peaks, search_stack
 from ._correlation.tables import eroded
 from ._neighbours import REJECTED, agreement
 from ._refinement import refine
@@ -21,47 +19,70 @@ from ._refinement import scene as _refine_scene
 
 Pairs = Sequence[tuple[Scene, Scene]]
 Fine = tuple[_refine_scene.Scene, _refine_scene.Scene]
-Peaks = NDArray[np.float32]
 
 
 def match(pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, slow: bool = False) -> Displacements:
     """All cells of a pair or a stack, those of the margin included; refined if the `fine` images are given."""
-    g, shape = pairs[0][0].geometry, (passes[0].wanted.shape[1], passes[0].wanted.shape[2])
-    # 1. Each cell takes the smallest chip that passes; the outermost ones only judge their neighbours.
-    still_open, rim = np.zeros(shape, np.bool_), 2 * rules.strides[-1] if len(g.chips) > 1 else 0
-    still_open[rim : shape[0] - rim, rim : shape[1] - rim] = True
-    chosen = _judged(pairs, passes, rules, 0, still_open, slow)
-    for size in range(1, len(g.chips)):
-        still_open &= flags.invalid(chosen["flag"])
-        if still_open.any():
-            larger = _judged(pairs, passes, rules, size, still_open, slow)
-            chosen = {name: np.where(still_open, larger[name], values) for name, values in chosen.items()}
+    # 1. Each cell takes the smallest chip that passes.
+    chosen = _choose_chips(_Searches(pairs, passes, rules, slow))
     chosen["chip"] = np.where(chosen["flag"] & (flags.NO_DATA | flags.FLAT) != 0, np.uint16(0), chosen["chip"])
     nan, bad = np.float32(np.nan), flags.invalid(chosen["flag"])
     chosen["dy"], chosen["dx"] = np.where(bad, nan, chosen["dy"]), np.where(bad, nan, chosen["dx"])
     # 2. Refinement, which gives errors and strain.
-    chosen |= {name: np.full(shape, nan) for name in ("dy_error", "dx_error", *GRADIENT)}
+    chosen |= {name: np.full(bad.shape, nan) for name in ("dy_error", "dx_error", *GRADIENT)}
     if fine is not None:
-        for scene in pairs[0]:
-            scene.searched()
-        _refined(chosen, fine, g, rules)
+        _refined(chosen, fine, pairs[0][0].geometry, rules)
     return chosen
 
 
-def _judged(
-    pairs: Pairs, passes: Sequence[Pass], rules: Rules, size: int, cells: NDArray[np.bool_], slow: bool
-) -> Displacements:
+class _Searches:
+    """The passes over a pair or a stack. Their tables and peaks are freed with this object, before the refinement."""
+
+    def __init__(self, pairs: Pairs, passes: Sequence[Pass], rules: Rules, slow: bool) -> None:
+        self.pairs, self.passes, self.rules, self._slow = [Pair(*pair) for pair in pairs], passes, rules, slow
+        self._searches = [PairSearch(self.pairs[0], search, rules) for search in passes if len(pairs) == 1]
+
+    def find_peaks(self, index: int, size: int, wanted: Cells, still_open: Cells) -> tuple[Kinds, Peaks]:
+        """Return the classes and the peaks of the wanted cells, for one pass and one chip size."""
+        search, pairs, rules = self.passes[index], self.pairs, self.rules
+        g = pairs[0].first.geometry.sizes[size]
+        centre = np.zeros((2, *wanted.shape), np.int64) if search.centre is None else search.centre
+        # CLEAN < MASKED < EMPTY: a cell is empty where all pairs are.
+        kind = np.min([_classes(pair.first, pair.second, g, centre, search.limit) for pair in pairs], axis=0)
+        kind[~wanted] = EMPTY
+        if len(pairs) > 1:
+            return kind, search_stack(pairs, size, search, kind != EMPTY, rules)
+        if self._slow:
+            return kind, _slow(pairs[0], g, kind, int(rules.least[size]), centre, search.limit)
+        return kind, self._searches[index].find_peaks(size, kind, kind != EMPTY, still_open)
+
+
+def _choose_chips(searches: _Searches) -> Displacements:
+    """Give each cell the smallest chip that passes; the outermost cells only judge their neighbours."""
+    (sizes, ny, nx), rules = searches.passes[0].wanted.shape, searches.rules
+    still_open, rim = np.zeros((ny, nx), np.bool_), 2 * rules.strides[-1] if sizes > 1 else 0
+    still_open[rim : ny - rim, rim : nx - rim] = True
+    chosen = _judged(searches, 0, still_open)
+    for size in range(1, sizes):
+        still_open &= flags.invalid(chosen["flag"])
+        if still_open.any():
+            larger = _judged(searches, size, still_open)
+            chosen = {name: np.where(still_open, larger[name], values) for name, values in chosen.items()}
+    return chosen
+
+
+def _judged(searches: _Searches, size: int, cells: Cells) -> Displacements:
     """Displacements, quality and flags with one chip size, at these cells."""
-    g = pairs[0][0].geometry.sizes[size]
+    pairs, rules, g = searches.pairs, searches.rules, searches.pairs[0].first.geometry.sizes[size]
     (chip,), shape = g.chips, (cells.shape[0], cells.shape[1])
-    masked = np.min([first.masked(*g.corners(chip, shape), chip) / chip**2 for first, _ in pairs], axis=0)
+    masked = np.min([pair.first.masked(*g.corners(chip, shape), chip) / chip**2 for pair in pairs], axis=0)
     # A cell that can have a vector also needs the neighbours that judge it.
     needed = ~eroded(~cells | (masked > 1 - MIN_VALID), 2 * rules.strides[size]) if len(rules.strides) > 1 else cells
     kind, peaks = np.full(shape, EMPTY, np.uint8), np.full((8, *shape), np.nan, np.float32)
-    for search in passes:
+    for index, search in enumerate(searches.passes):
         wanted = search.wanted[size] & needed
         if wanted.any():
-            more_kinds, more_peaks = _searched(pairs, g, search._replace(wanted=wanted), float(rules.least[size]), slow)
+            more_kinds, more_peaks = searches.find_peaks(index, size, wanted, cells)
             np.copyto(kind, more_kinds, where=wanted)
             np.copyto(peaks, more_peaks, where=wanted)
     table = judged(peaks, kind, rules.min_correlation, rules.max_peak_ratio)
@@ -72,24 +93,6 @@ def _judged(
         dy, dx = (np.where(good, table[name], np.float32(np.nan)) for name in ("dy", "dx"))
         table["flag"][good & (agreement(dy, dx, rules.strides[size], rules.tolerance) == REJECTED)] |= flags.NEIGHBOURS
     return table
-
-
-def _searched(pairs: Pairs, g: Geometry, search: Pass, least: float, slow: bool) -> tuple[Kinds, Peaks]:
-    """Classes of all cells, and the peaks of those wanted."""
-    centre = np.zeros((2, *search.wanted.shape), np.int64) if search.centre is None else search.centre
-    kinds = [_classes(*pair, g, centre, search.limit) for pair in pairs]
-    simplest = np.where(search.wanted, MASKED if search.precise else CLEAN, EMPTY).astype(np.uint8)
-    asked = [Points(*pair, g, np.maximum(kind, simplest), least) for pair, kind in zip(pairs, kinds, strict=True)]
-    if len(pairs) > 1:
-        peaks = _search.search_stack(asked, search.precise)
-    elif slow:
-        peaks = _slow(asked[0], centre, search.limit)
-    elif search.centre is None and not search.precise:
-        peaks = _search.search_window(asked[0])
-    else:
-        peaks = _search.search_centred(asked[0], search.centre, search.limit, search.precise)
-    # CLEAN < MASKED < EMPTY: a cell is empty where all pairs are.
-    return np.min(kinds, axis=0), peaks
 
 
 def _classes(first: Scene, second: Scene, g: Geometry, centre: NDArray[np.int64], reach: int) -> Kinds:
@@ -103,17 +106,15 @@ def _classes(first: Scene, second: Scene, g: Geometry, centre: NDArray[np.int64]
     return kind
 
 
-def _slow(points: Points, centre: NDArray[np.int64], limit: int) -> Peaks:
-    first, second, g = points.first, points.second, points.geometry
-    (chip,), out = g.chips, np.full((8, *points.kind.shape), np.nan, np.float32)
-    for i, j in np.argwhere(points.kind != EMPTY):
+def _slow(pair: Pair, g: Geometry, kind: Kinds, least: int, centre: NDArray[np.int64], limit: int) -> Peaks:
+    first, second = pair.first, pair.second
+    (chip,), out = g.chips, np.full((8, *kind.shape), np.nan, np.float32)
+    for i, j in np.argwhere(kind != EMPTY):
         y, x = (g.origin + g.step * k for k in (i, j))
         v, u = y + int(centre[0, i, j]) - limit, x + int(centre[1, i, j]) - limit
         cut, window = np.s_[y : y + chip, x : x + chip], chip + 2 * limit
         moved = np.s_[v : v + window, u : u + window]
-        surface = reference.surface(
-            first.image[cut], first.valid[cut], second.image[moved], second.valid[moved], int(points.least)
-        )
+        surface = reference.surface(first.image[cut], first.valid[cut], second.image[moved], second.valid[moved], least)
         out[:, i, j] = reference.peak(surface) if np.isfinite(surface).any() else -2
         out[:2, i, j] += centre[:, i, j]
     return out

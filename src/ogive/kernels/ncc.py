@@ -47,10 +47,6 @@ class Prepared(NamedTuple):
     fine: Any
     coarse: Any
 
-    def before_last_pair(self) -> None:
-        """Mark the window as needed for only one more pair, so that its tables are freed after that search."""
-        self.search.is_last_pair = True
-
 
 @dataclass(frozen=True)
 class NCC(KernelBase):
@@ -286,13 +282,8 @@ class NCC(KernelBase):
         ny, nx = (n + 2 * self.margin for n in cells)
         window = (cells[0] * self.step + 2 * self.halo(), cells[1] * self.step + 2 * self.halo())
         footprint = _memory.Footprint(match=(_memory.JUDGED * len(self.chips) + _memory.CHOSEN) * ny * nx)
-        if pairs == 1 and self.prior:
-            footprint += _memory.searched(self._geometry, window, (ny, nx), 1, self.search, (4, 4))
-        else:
-            limit = self._coarse_factor // 2 + 2 if pairs == 1 and self._coarse_factor > 1 else None
-            footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, limit)
-        if self._unfiltered:
-            footprint += _memory.precise(self._geometry, (ny, nx), pairs, self.search if self.prior else None)
+        guided = pairs == 1 and (self.prior > 0 or self._coarse_factor > 1)
+        footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, {self.search: guided}, self._unfiltered)
         if self.search_enhance is not None and self.search_enhance != self.enhance:
             footprint += _memory.filtered(window)
         if self.refine != "quadric":

@@ -4,11 +4,11 @@ Every pixel becomes a unit vector along its gradient (as a complex number: z = (
 compared by r(d) = Re sum z_1 conj(z_2) / n: 1 for equal directions, 0 for unrelated ones, whatever the contrast. There
 is no mean and no variance: gain, offset and haze drop out, and bright edges weigh no more than faint ones.
 
-The real part is two plain products, so the sums are those of NCC: displacement-major, block sums in a ring
-(`_correlation.block_sums`), the same bits for any tiling. Counts of pixels are exact, so it does not matter which rows
-need them.
+The real part is two plain products, so the sums are those of NCC (`_correlation.block_sums`), with the same bits for
+any tiling.
 """
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,30 +18,31 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
-from ..core._jit.simd import LEAN, WIDTH, allocate_padded, load, pad_rows, single, some, store, where
+from ..core._jit.simd import LEAN, WIDTH, load, numbers, single, store, where
 from ..errors import ParameterError
 from . import enhance
 from ._contract import Displacements, KernelBase
-from ._correlation.block_sums import Product, begin, sum_across, sum_down
+from ._correlation.block_sums import allocate_sums, sum_chip
 from ._correlation.geometry import Geometry, Scene, check_centred, check_limits, check_window
-from ._correlation.peaks import NOTHING, peaks
+from ._correlation.peaks import NOTHING, allocate_surface, read_peak
+from ._correlation.products import Factor, make_factor, pitch_of
 from ._correlation.quality import MIN_SEARCHED, MIN_VALID
-from ._correlation.search import strips
-from ._correlation.tables import phases
-from ._memory import CHOSEN, JUDGED, Footprint, polyphase, ring
+from ._correlation.sweep import plan_layout, sweep
+from ._memory import CHOSEN, JUDGED, Footprint, block_sums
 
+_PRODUCTS = ((0, 1, 1), (1, 1, 1), (0, 0, 0))
+"""Sums of z_y z_y, of z_x z_x and of common pixels."""
 _ROUNDING = np.float32(1e-6)
 """A gradient this small beside the grey value is rounding, and has no direction."""
 
 
 @dataclass(frozen=True)
 class Directions:
-    """One scene window, prepared: which pixels are valid, which have a direction, and z_y and z_x in polyphase
-    order (2, h, step, columns)."""
+    """One scene window, prepared: which pixels are valid, which have a direction, and z_y and z_x."""
 
     valid: Scene
     aimed: Scene
-    planes: NDArray[np.float32]
+    planes: Factor
 
 
 @dataclass(frozen=True)
@@ -111,14 +112,10 @@ class OrientationCorrelation(KernelBase):
         return max(0, (self.chip - self.step) // 2) + self.search + enhance.get(self.enhance).halo + 1
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells: components and weight as images and in polyphase
-        order, two masks with their integral images; a strip's ring of products and counts."""
-        height, width = (n * self.step + 2 * self.halo() for n in cells)
-        g, n = self._geometry, height * width
-        widest = max(columns.stop - columns.start for columns in strips(g, g.search, cells[1]))
-        phased = 2 * polyphase((height, width), g.step)
-        match = ring(g, g.search, widest, 3) + (JUDGED + CHOSEN) * cells[0] * cells[1]
-        return Footprint(scene=26 * n + phased, prepare=46 * n + phased, match=match)
+        """Upper bound of the memory of a block of so many cells: images, components, masks, and the sums of a strip."""
+        n = math.prod(count * self.step + 2 * self.halo() for count in cells)
+        sums = block_sums(self._geometry, self.search, cells[1], len(_PRODUCTS))
+        return Footprint(scene=35 * n, prepare=54 * n, match=sums + (JUDGED + CHOSEN) * cells[0] * cells[1])
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Directions:
         """Directions of one window (h, w)."""
@@ -128,7 +125,7 @@ class OrientationCorrelation(KernelBase):
         filtered, valid = enhance.get(self.enhance).apply(np.where(valid, image, 0).astype(np.float32), valid)
         planes = directions(filtered, valid)
         whole, aimed = Scene(filtered, valid, self._geometry), Scene(planes[2], planes[2] > 0, self._geometry)
-        return Directions(whole, aimed, phases(planes[:2], aimed.valid, self.step))
+        return Directions(whole, aimed, make_factor(aimed, planes[:2]))
 
     def match(self, first: Directions, second: Directions) -> Displacements:
         """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors."""
@@ -168,22 +165,18 @@ class OrientationCorrelation(KernelBase):
         return scene.masked(y - margin, x - margin, self.chip + 2 * margin)
 
     def _surfaces(self, first: Directions, second: Directions) -> NDArray[np.float32]:
-        """Strips of points that fit the cache, each through `_match`."""
+        """Return the peaks of all cells, (8, ny, nx) as in `_correlation.peaks`."""
         g = self._geometry
         aimless = self._masked(first.aimed, 0) + self._masked(second.aimed, self.search) > 0
         # A chip half masked by a straight edge loses one more row to the difference.
         least = np.float32(MIN_VALID * self.chip * self.chip - self.chip)
-        parts = []
-        for columns in strips(g, g.search, aimless.shape[1]):
-            counted = aimless[:, columns]
-            every = np.ones_like(counted)
-            products = [Product(0, 1, 1, every), Product(1, 1, 1, every), Product(0, 0, 0, counted)]
-            sums = begin((first.planes, second.planes), g, products, (0, columns.start), (-g.search,) * 2, g.search)
-            parts.append(np.empty((8, *counted.shape), np.float32))
-            _match(
-                sums, pad_rows(counted), self.chip**2, least, g.search, allocate_padded(sums.chips[0].size), parts[-1]
-            )
-        return np.concatenate(parts, axis=2)
+        layout = plan_layout(g, g.search, False, aimless.shape[1])
+        sums = allocate_sums((first.planes, second.planes), g, layout, _PRODUCTS)
+        chip = g.cuts.size - 1, int(g.spans[0, 1]), self.chip**2, least
+        out, surface = np.empty((8, *aimless.shape), np.float32), allocate_surface(2 * g.search + 1)
+        for window, cells in sweep(np.ones_like(aimless)[None], None, g.search, layout):
+            _match(sums, chip, window, cells, aimless, surface, out)
+        return out
 
 
 def directions(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
@@ -221,17 +214,21 @@ def directions(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[
 
 
 @njit(**LEAN)
-def _match(sums: Any, counted: Any, whole: Any, least: Any, radius: Any, c: Any, out: Any) -> Any:
-    """Search a strip of points: products per common pixel, of which a chip has `whole` unless they are `counted`."""
-    ny, nx = counted.shape
-    size = 2 * radius + 1
-    for row in range(ny):
-        sum_down(sums, row)
-        for point in range(0, nx, WIDTH):
-            gaps = load(counted, row * nx + point) > 0
-            sum_across(sums, point, 3 if some(gaps) else 2)
-            for at in range(0, c.size, WIDTH):
-                pixels = where(gaps, load(sums.chips, at + 2 * c.size), single(whole))
-                cosine = (load(sums.chips, at) + load(sums.chips, at + c.size)) / pixels
-                store(c, at, where(pixels >= least, cosine, NOTHING))
-            peaks(c, (0, WIDTH), size, size * size, (-radius, -radius), out[:, row, point:])
+def _match(sums: Any, chip: Any, window: Any, cells: Any, counted: Any, c: Any, out: Any) -> Any:
+    """Search some cells: products per common pixel, of which a chip has `whole` unless they are `counted`.
+
+    `chip` is the blocks along a cell and along a chip, then `whole`, and the least number of common pixels.
+    """
+    (along, depth, whole, least), size, gap = chip, window.rows, sums.chips.shape[1]
+    pitch = pitch_of(size)
+    for cell in cells:
+        i, j = divmod(cell, counted.shape[1])
+        for product in range(2 + counted[i, j]):
+            sum_chip(sums, product, (i * along, j * along, depth), window, (np.int64(0), size))
+        for row in range(0, size * pitch, pitch):
+            for ox in range(0, pitch, WIDTH):
+                at = row + ox
+                pixels = load(sums.chips, at + 2 * gap) if counted[i, j] else single(whole)
+                cosine = (load(sums.chips, at) + load(sums.chips, at + gap)) / pixels
+                store(c, at, where((pixels >= least) & (numbers() < size - ox), cosine, NOTHING))
+        read_peak(c, size, (window.top, window.left), out[:, i, j])

@@ -244,8 +244,6 @@ class MatchJob(BlockJob):
             for scene in map(int, group.flat):
                 if scene not in prepared:
                     prepared[scene] = self._prepare(scene, y, x, pixels)
-                if last_use[scene] == k and hasattr(prepared[scene], "before_last_pair"):
-                    prepared[scene].before_last_pair()
             # 2. Match the pair, or the stack of pairs.
             layer = blocks.rows(batch).start + k
             guide: Any = None if self.ranges is None else int(self.ranges[layer])

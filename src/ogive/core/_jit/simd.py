@@ -25,9 +25,6 @@ from numpy.typing import DTypeLike, NDArray
 _FEATURES = codegen.get_host_cpu_features() if config.CPU_FEATURES is None else config.CPU_FEATURES  # type: ignore[attr-defined]
 WIDTH = 16 if "+avx512f" in _FEATURES else 8
 """Lanes of a vector: one register of AVX-512 or AVX2, two of NEON."""
-_HAS_AVX2 = "+avx2" in _FEATURES or config.CPU_NAME in ("x86-64-v3", "x86-64-v4")  # type: ignore[attr-defined]
-_PERMUTE = "llvm.x86.avx512.permvar.sf.512" if WIDTH == 16 else "llvm.x86.avx2.permps" if _HAS_AVX2 else ""
-"""The instruction that reorders lanes of float32, if there is one; within loops LLVM does not find it by itself."""
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
@@ -129,9 +126,12 @@ class _Call:
 
     def intrinsic(self, name: str) -> Any:
         """A function of LLVM, of all arguments."""
-        vectors = [self.vector(k) for k in range(len(self.values))]
+        return self.applied(name, self.result, *(self.vector(k) for k in range(len(self.values))))
+
+    def applied(self, name: str, lanes: Lanes, *vectors: Any) -> Any:
+        """A function of LLVM, of vectors of that kind."""
         kind = ir.FunctionType(vectors[0].type, [vector.type for vector in vectors])
-        name = f"llvm.{name}.v{self.result.count}f{self.result.dtype.bitwidth}"
+        name = f"llvm.{name}.v{lanes.count}f{lanes.dtype.bitwidth}"
         return self.builder.call(cgutils.get_or_insert_function(self.builder.module, kind, name), vectors)
 
     def compared(self, relation: str) -> Any:
@@ -197,6 +197,12 @@ _define(
 def load(call: _Call) -> Any:
     """`load(array, at)`: the values from that position on; `load(array, at, FOUR)`: so many."""
     return call.builder.load(call.address(call.result.count), align=4)
+
+
+@_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
+def repeated(call: _Call) -> Any:
+    """`repeated(array, at)`: the value at that position, in all lanes."""
+    return call.picked(call.builder.load(call.address(1), align=4), [0] * WIDTH)
 
 
 @_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype == types.boolean else None)
@@ -304,18 +310,39 @@ def lane(call: _Call) -> Any:
     return call.builder.extract_element(*call.values)
 
 
-@_operation(lambda values, order: values)
-def permuted(call: _Call) -> Any:
-    """`permuted(values, order)`: in each lane the one that `order` names, modulo `WIDTH`."""
-    builder, (values, order), whole = call.builder, call.values, ir.VectorType(_INT, WIDTH)
-    order = builder.and_(builder.fptosi(order, whole), whole([WIDTH - 1] * WIDTH))
-    if _PERMUTE and call.result == _SINGLE:
-        kind = ir.FunctionType(values.type, [values.type, whole])
-        return builder.call(cgutils.get_or_insert_function(builder.module, kind, _PERMUTE), [values, order])
-    out = values.type(None)
-    for k in map(_INT, range(WIDTH)):
-        out = builder.insert_element(out, builder.extract_element(values, builder.extract_element(order, k)), k)
-    return out
+@_operation(lambda array, marker: types.UniTuple(Lanes(array.dtype), len(marker)))
+def zero_vectors(call: _Call) -> Any:
+    """`zero_vectors(array, FOUR)`: a tuple of so many vectors of 0, in the precision of an array."""
+    return call.context.get_value_type(call.result)(None)
+
+
+@_operation(lambda array, at, pitch, taps, sums: sums if array.layout == "C" else None)
+def filtered_down(call: _Call) -> Any:
+    """`filtered_down(array, at, pitch, taps, sums)`: add `taps[v] * load(array, at + (k + v) * pitch)` to `sums[k]`.
+
+    `taps` and `sums` are tuples of vectors. Each row is loaded once, and each sum takes its taps in order, `fused`.
+    """
+    builder, (_, _, pitch, taps, sums) = call.builder, call.values
+    taps = [builder.extract_value(taps, v) for v in range(len(call.kinds[3]))]
+    first = builder.bitcast(call.address(), taps[0].type.element.as_pointer())
+    for row in range(len(call.result) + len(taps) - 1):
+        address = builder.gep(first, [builder.mul(pitch, pitch.type(row))])
+        values = builder.load(builder.bitcast(address, taps[0].type.as_pointer()), align=4)
+        for v, tap in enumerate(taps):
+            if 0 <= row - v < len(call.result):
+                summed = call.applied("fmuladd", call.result.dtype, tap, values, builder.extract_value(sums, row - v))
+                sums = builder.insert_value(sums, summed, row - v)
+    return sums
+
+
+@_operation(lambda values: values.dtype)
+def largest(call: _Call) -> Any:
+    """`largest(values)`: the maximum of all lanes, of which none may be NaN."""
+    values = call.values[0]
+    while half := values.type.count // 2:
+        low, high = call.picked(values, range(half)), call.picked(values, range(half, 2 * half))
+        values = call.builder.select(call.builder.fcmp_ordered(">", low, high), low, high)
+    return call.builder.extract_element(values, _INT(0))
 
 
 @_operation(lambda values: types.float64)

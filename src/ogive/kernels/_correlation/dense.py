@@ -15,9 +15,10 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import WIDTH
 from ..subpixel import JIT
-from .direct import CLEAN
 from .geometry import Geometry, Scene
+from .moments import tabulate
 from .peaks import peaks
+from .quality import CLEAN
 from .simd import LANES, TURN, column_sums, lead, row_correlations
 
 U = np.uint64
@@ -30,8 +31,8 @@ _TILE_POINTS = 176
 
 
 def search_dense(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
-    """Search the CLEAN points of a grid of step 1; (8, ny, nx) as in `_search`, of no meaning elsewhere."""
-    (chip,), clean, every = g.chips, kind == CLEAN, np.ones(kind.shape, np.bool_)
+    """Search the CLEAN points of a grid of step 1; (8, ny, nx) as in `peaks`, of no meaning elsewhere."""
+    (chip,), clean, start = g.chips, kind == CLEAN, g.origin - g.search
     out, before = np.full((8, *kind.shape), np.nan, np.float32), lead(chip)
     # An odd number of vectors: rows a power of two apart would compete for the same lines of the cache.
     points = (-(-(before + min(_TILE_POINTS, kind.shape[1])) // LANES) | 1) * LANES - before
@@ -42,8 +43,8 @@ def search_dense(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint
         second.image,
         (g.origin, g.search, before),
         (0,) * chip,
-        first.points(g, every),
-        second.tables(g, every)[:, 0, 0],
+        tabulate(first.image, chip)[:, g.origin :, g.origin :],
+        tabulate(second.image, chip)[:, start:, start:],
         clean,
         (rows, points),
         out,
@@ -66,9 +67,9 @@ def _search(
     chip : tuple
         As long as the chips are wide, a constant for the compiler.
     points1 : (2, ny, nx) float32
-        The `Table` of image 1 at the points.
+        The `moments` of image 1 at the points.
     tables2 : (2, J, I) float32
-        The `Table` of image 2, from the first point at the first displacement on.
+        The `moments` of image 2, from the first point at the first displacement on.
     wanted : (ny, nx) bool
     tile : (int, int)
         Rows of points, which with a chip less one are a multiple of TURN, and points along a row, a multiple of LANES.
@@ -115,7 +116,7 @@ def _search(
             for row in range(here.shape[0]):
                 for i in range(0, here.shape[1], WIDTH):
                     place = (row * size * size * points + i, points)
-                    peaks(c, place, size, size * size, (-radius, -radius), out[:, y + row, x + i :])
+                    peaks(c, place, size, (-radius, -radius), out[:, y + row, x + i :])
 
 
 @njit(**JIT)

@@ -1,8 +1,8 @@
 """NCC for sparse grids: one point at a time, by the Fourier transform of its chip and its search window.
 
 Where chips hardly overlap there is nothing to share, and the transform takes fewer operations than the products of all
-displacements. Chip and window are taken less their means, so float32 is enough. Means and deviations are those of
-`tables.Table`, made of the point's own window: tables of the whole scene would mostly be of places that no point
+displacements. Chip and window are taken less their means, so float32 is enough. Means and deviations (`moments`)
+are made of the point's own window: tables of the whole scene would mostly be of places that no point
 looks at. Points go in batches of one size, padded with zeros, so that the transform takes the same steps for each.
 """
 
@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 from scipy import fft
 
 from ...core._jit.simd import WIDTH
-from .direct import CLEAN
 from .geometry import Geometry, Scene
+from .moments import FLAT, tabulate
 from .peaks import peaks
-from .tables import Table
+from .quality import CLEAN
 
 _BATCH = 32
 """Points of one batch: a multiple of any register's length, and their spectra stay within the cache."""
@@ -30,7 +30,7 @@ def search_fft(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]
         y, x = (g.origin + g.step * index for index in (i, j))
         chips = _windows(first.image, y, x, chip)
         windows = _windows(second.image, y - g.search, x - g.search, chip + 2 * g.search)
-        out[:, i, j] = _read(_products(chips, windows), _levels(chips, chip), _levels(windows, chip))[:, : i.size]
+        out[:, i, j] = _read(_products(chips, windows), _chip_levels(chips), _levels(windows, chip))[:, : i.size]
     return out
 
 
@@ -51,12 +51,21 @@ def _products(chips: NDArray[np.float32], windows: NDArray[np.float32]) -> NDArr
     return np.ascontiguousarray(fft.irfft2(spectrum, (n, n))[:, :size, :size])
 
 
+def _chip_levels(chips: NDArray[np.float32]) -> NDArray[np.float32]:
+    """The `moments` of chips whose mean is taken off: (2, _BATCH)."""
+    sums, squares = chips.sum((1, 2), np.float64), np.einsum("kij,kij->k", chips, chips, dtype=np.float64)
+    mean = sums / chips.shape[1]
+    spread = squares - mean**2
+    inverse = np.divide(1, np.sqrt(np.abs(spread)), out=np.zeros_like(spread), where=spread > FLAT * squares)
+    return np.array([mean, inverse], np.float32)
+
+
 def _levels(windows: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
-    """The `Table` of each window: (2, size, size, _BATCH)."""
-    size = windows.shape[1] - chip + 1
-    # Side by side the windows are the cells of an image in polyphase order.
-    table = Table(np.ascontiguousarray(windows.transpose(1, 2, 0)), chip, 0, size, (1, _BATCH))
-    return table.of(np.ones((1, _BATCH), np.bool_), 0)[:, :, :, 0]
+    """The `moments` of the chips in each window: (2, size, size, _BATCH)."""
+    width = windows.shape[1]
+    # One below the other, the windows are one image; the chips that span two of them are left out.
+    moments = tabulate(windows.reshape(-1, width), chip)
+    return sliding_window_view(moments, width - chip + 1, axis=1)[:, ::width].transpose(0, 3, 2, 1)
 
 
 def _read(
@@ -67,5 +76,5 @@ def _read(
     c = ((products.transpose(1, 2, 0) - first[0] * second[0]) * (first[1] * second[1])).ravel()
     out = np.empty((8, _BATCH), np.float32)
     for i in range(0, _BATCH, WIDTH):
-        peaks(c, (i, _BATCH), size, size * size, (-(size // 2), -(size // 2)), out[:, i : i + WIDTH])
+        peaks(c, (i, _BATCH), size, (-(size // 2), -(size // 2)), out[:, i : i + WIDTH])
     return out

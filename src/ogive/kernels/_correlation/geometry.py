@@ -5,19 +5,18 @@ cube's grid. The origin of a geometry with several chip sizes is that of the lar
 """
 
 import math
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import filled
 from ...errors import ParameterError
 from . import tables as _tables
 
 MAX_BLOCK = 8
-"""Widest block [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
+"""Side of the largest square whose products are added one by one [px]: longer sums lose digits."""
 
 
 class Pass(NamedTuple):
@@ -130,22 +129,34 @@ class Geometry:
 
     @cached_property
     def cuts(self) -> NDArray[np.int64]:
-        """Edges of the blocks along a cell on the CPU [px]: as few as let the largest chip end on one.
+        """Edges of the blocks along a cell on the CPU [px]: as few as let every chip begin and end on one.
 
         Examples
         --------
-        >>> [Geometry((32,), step, 8, 0).cuts.tolist() for step in (8, 10, 12, 48)]
-        [[0, 8], [0, 2, 10], [0, 8, 12], [0, 8, 16, 24, 32]]
+        >>> [Geometry((32,), step, 8, 0).cuts.tolist() for step in (8, 10, 48)]
+        [[0, 8], [0, 2, 10], [0, 32, 48]]
+        >>> Geometry((32, 64), 32, 8, 0).cuts.tolist()
+        [0, 16, 32]
         """
-        end, last = self.chips[-1] % self.step, min(self.step, self.chips[-1])
-        # Up to three pixels that are left over join the block before them.
-        return np.unique([0, end, last, *range(0, end - 3, MAX_BLOCK), *range(end, last - 3, MAX_BLOCK)])
+        return np.unique([0, self.step, *(self._chip_edges % self.step).flat])
 
     @cached_property
-    def depth(self) -> int:
-        """How many of those blocks the largest chip is wide."""
-        cells, end = divmod(self.chips[-1], self.step)
-        return cells * (self.cuts.size - 1) + int(self.cuts.searchsorted(end))
+    def spans(self) -> NDArray[np.int64]:
+        """First block and number of blocks of each chip of cell (0, 0), along an axis: (chips, 2).
+
+        Examples
+        --------
+        >>> Geometry((16, 32, 64), 8, 8, 0).spans.tolist()
+        [[3, 2], [2, 4], [0, 8]]
+        """
+        cells, rest = np.divmod(self._chip_edges, self.step)
+        blocks = cells * (self.cuts.size - 1) + self.cuts.searchsorted(rest)
+        return np.asarray(np.diff(blocks, prepend=0))
+
+    @property
+    def _chip_edges(self) -> NDArray[np.int64]:
+        """Begin and end of each chip, from the begin of the largest [px]."""
+        return (self.chips[-1] + np.outer(self.chips, (-1, 1))) // 2
 
     @cached_property
     def sizes(self) -> tuple["Geometry", ...]:
@@ -161,29 +172,14 @@ class Geometry:
         """First pixel of a chip of cell (0, 0)."""
         return self.origin + (self.chips[-1] - chip) // 2
 
-    def table_cells(self, window: tuple[int, ...], around: int) -> tuple[int, int]:
-        """Rows and columns of cells in the tables of a window, which reach so many pixels beyond its chips."""
-        rows, columns = ((n - 2 * (self.origin - around) - self.chips[-1]) // self.step + 2 for n in window)
-        return rows, filled(columns)
-
 
 @dataclass
 class Scene:
-    """One scene window, prepared for the search: filtered image (0 where masked), mask, and tables made when needed."""
+    """One scene window, prepared for the search: the filtered image, 0 where masked, and its mask."""
 
     image: NDArray[np.float32]
     valid: NDArray[np.bool_]
     geometry: Geometry
-    _tabled: dict[tuple[Geometry, int], _tables.Table] = field(default_factory=dict, init=False, repr=False)
-    is_last_pair: bool = field(default=False, init=False)
-    """No other pair will ask for its tables."""
-
-    def searched(self) -> None:
-        """After its last search, free the tables: the refinement then needs no further memory."""
-        if self.is_last_pair:
-            self._tabled.clear()
-            for name in ("phased", "invalid"):
-                vars(self).pop(name, None)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:
@@ -192,39 +188,20 @@ class Scene:
             return None
         return _tables.integral(self.valid)
 
+    def with_chip(self, chip: int) -> "Scene":
+        """Return the same window for a search with a narrower chip around the same centres; both share `invalid`."""
+        scene = Scene(self.image, self.valid, replace(self.geometry, chips=(chip,), origin=self.geometry.first(chip)))
+        scene.invalid = self.invalid
+        return scene
+
     def masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
         """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
         if self.invalid is None:
             return np.zeros(np.broadcast_shapes(y.shape, x.shape), np.int32)
-        table, line = self.invalid.ravel(), self.invalid.shape[1]
-        at, down = y * line + x, width * line
-        return np.asarray(
-            table[down + width :].take(at) - table[width:].take(at) - table[down:].take(at) + table.take(at)
-        )
+        return _tables.count_in_squares(self.invalid, y * self.invalid.shape[1] + x, width)
 
     def faint(self, chip: int, shape: tuple[int, ...]) -> NDArray[np.bool_]:
         """Cells of little contrast on a high level, such as bright snow unfiltered."""
         out = np.empty(shape, np.bool_)
         _tables.faint(self.image, self.valid, self.geometry.first(chip), self.geometry.step, chip, out)
         return out
-
-    @cached_property
-    def phased(self) -> NDArray[np.float32]:
-        """The image in polyphase order (1, h, step, columns), NaN where masked."""
-        return _tables.phases(self.image[None], self.valid, self.geometry.step)
-
-    def tables(self, size: Geometry, wanted: NDArray[np.bool_]) -> NDArray[np.float32]:
-        """Means and inverse deviations of the chips that the wanted cells search: (2, step, step, J, I)."""
-        return self._table(size, size.search, size.step).of(wanted, 2 * size.search // size.step)
-
-    def points(self, size: Geometry, wanted: NDArray[np.bool_]) -> NDArray[np.float32]:
-        """The same at the cells alone, (2, J, I): all that image 1 of a pair needs."""
-        return self._table(size, 0, 1).of(wanted, 0)[:, 0, 0]
-
-    def _table(self, size: Geometry, around: int, places: int) -> _tables.Table:
-        if (size, around) not in self._tabled:
-            cells = size.table_cells(self.image.shape, around)
-            self._tabled[size, around] = _tables.Table(
-                self.phased[0], size.chips[0], size.origin - around, places, cells
-            )
-        return self._tabled[size, around]

@@ -7,8 +7,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ... import flags
-from .direct import EMPTY
 
+CLEAN, MASKED, EMPTY = 0, 1, 2
+"""Classes of points: all pixels valid; some masked; too few to match."""
 MIN_VALID = 0.5
 """Least share of a chip's pixels that must be valid in image 1."""
 MIN_SEARCHED = 0.5

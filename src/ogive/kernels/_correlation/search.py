@@ -1,133 +1,52 @@
-"""The whole-pixel search on the CPU: one window for all points, a window round a prior of each point, or a stack.
+"""The whole-pixel search on the CPU: of one pair, around zero or around priors, or of the mean surface of a stack.
 
-Every function searches with one chip size and returns (8, ny, nx) float32: dy, dx, corr, second peak, mean |r|, rim,
-refined, share searched (`peaks.peaks`), with the quadric's sub-pixel peak.
+The peaks of one chip size are (8, ny, nx) float32: dy, dx, corr, second peak, mean |r|, rim, refined, share searched
+(`peaks.peaks`), with the quadric's sub-pixel peak.
 """
 
-import itertools
 import logging
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
 from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import WIDTH, allocate_padded, filled, pad_rows
+from ...core._jit.simd import allocate_padded, filled
 from . import direct
-from .block_sums import Product, Sums, begin
+from .block_sums import Sums, allocate_sums
 from .dense import search_dense
-from .direct import EMPTY, MASKED, POWERS, Tile
+from .direct import DONE, OPEN, POWERS, SKIPPED, WANTED, Fallback, Points
 from .fft import search_fft
-from .geometry import Geometry, Scene, bounding_box
+from .geometry import MAX_BLOCK, Geometry, Pass, Scene
+from .moments import Table, allocate_columns, allocate_table
+from .peaks import allocate_surface
+from .products import Factor, make_factor
+from .quality import CLEAN, Rules
+from .sweep import Layout, plan_layout, sweep
 
 log = logging.getLogger("ogive")
-_CACHE_BYTES = 8_000_000
-"""Working set of one strip of points. Strips that fit the second-level cache are too narrow for a wide search: they
-make the blocks at their edges twice."""
-_TILE = (32, 64)
-"""Points of a tile with a common window, before it is cut because its points want different ones."""
-_WORTH_CUTTING = 200_000
-"""Correlations of a group of points that take about as long as setting up two smaller ones."""
+STACK_BYTES = 2_000_000
+"""Summed surfaces of the cells of a stack that are searched together."""
 Cells = NDArray[np.bool_]
 Kinds = NDArray[np.uint8]
+Peaks = NDArray[np.float32]
 
 
-@dataclass(frozen=True)
-class Points:
-    """The points of a pair, for one chip size; EMPTY ones are left out."""
+def engine_of(geometry: Geometry, size: int = 0) -> str:
+    """Return the engine that is the fastest for the unmasked points of one chip size: "blocks", "dense" or "fft".
 
-    first: Scene
-    second: Scene
-    geometry: Geometry
-    kind: Kinds
-    least: float
-    """Least number of common pixels."""
-
-    @cached_property
-    def tables(self) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-        """Of both images."""
-        wanted = self.kind != EMPTY
-        return self.first.points(self.geometry, wanted), self.second.tables(self.geometry, wanted)
-
-
-def strips(geometry: Geometry, radius: int, nx: int) -> Iterator[slice]:
-    """Columns of points that are searched together."""
-    per_point = 4 * (2 * radius + 1) ** 2 * (geometry.depth * (geometry.cuts.size - 1) + 1)
-    wide = max(16, _CACHE_BYTES // per_point // WIDTH * WIDTH)
-    for x in range(0, nx, wide):
-        yield slice(x, min(nx, x + wide))
-
-
-def tile_of(
-    points: Points,
-    rows: slice,
-    columns: slice,
-    offset: tuple[int, int],
-    radius: int,
-    precise: bool = False,
-    only: Cells | None = None,
-) -> tuple[Sums, Tile]:
-    """What the compiled search wants to know of some points, searched within `radius` of a common offset [px]."""
-    g, kind, (table_1, table_2) = points.geometry, points.kind[rows, columns], points.tables
-    kind = kind if only is None else np.where(only, kind, np.uint8(EMPTY))
-    corner, size = (offset[0] - radius, offset[1] - radius), 2 * radius + 1
-    products, masked = [Product(0, *POWERS[0], kind != EMPTY)], kind == MASKED
-    if masked.any():
-        products += [Product(0, *powers, masked) for powers in POWERS[1:]]
-    images = points.first.phased, points.second.phased
-    sums = begin(images, g, products, (rows.start, columns.start), corner, radius, precise)
-    # Tables begin at the first place that any point may search.
-    oy, ox = np.ogrid[:size, :size]
-    (j, v), (i, u) = (np.divmod(g.search + start + o, g.step) for start, o in zip(corner, (oy, ox), strict=True))
-    places = np.ravel_multi_index((v, u, rows.start + j, columns.start + i), table_2.shape[1:])
-    return sums, Tile(
-        pad_rows(kind, EMPTY),
-        points.least,
-        pad_rows(table_1[:, rows, columns]),
-        table_2,
-        places.ravel(),
-        corner,
-        size,
-        np.zeros((2, 0, 0), np.float32),
-        radius,
-    )
-
-
-def _searched(sums: Sums, tile: Tile, columns: slice) -> NDArray[np.float32]:
-    """The peaks of a tile."""
-    out = np.full((8, len(tile.kind), columns.stop - columns.start), np.nan, np.float32)
-    direct.match(sums, tile, allocate_padded(tile.size**2 * WIDTH), out)
-    return out
-
-
-def search_window(points: Points) -> NDArray[np.float32]:
-    """Search all points within the geometry's search of no displacement, with the engine that suits the grid."""
-    geometry, kind = points.geometry, points.kind
-    engine, masked = engine_of(geometry), kind == MASKED
-    if engine == "blocks":
-        return _blocks(points)
-    peaks = (search_dense if engine == "dense" else search_fft)(points.first, points.second, geometry, kind)
-    if masked.any():
-        # The six sums of masked points are left to the blocks, in tiles, so that the other points cost nothing more.
-        rest = replace(points, kind=np.where(masked, kind, np.uint8(EMPTY)))
-        np.copyto(peaks, search_centred(rest, None, geometry.search), where=masked)
-    return peaks
-
-
-def engine_of(geometry: Geometry) -> str:
-    """The engine that is the fastest for one chip size, by its parameters alone: "blocks", "dense" or "fft".
-
-    The number of points plays no part, so that no tiling can change the engine, and with it the last bits. Times were
-    measured on one core with AVX2 and with AVX-512 (chips and steps of 16 to 64 px, searches of 4 to 32 px); they hold
-    within a third, and engines whose times are so close are equally good.
+    Masked points always go to the blocks, where they cost no other point anything, so masks do not bear on the choice.
+    Only parameters count, so that no tiling can change the engine, and with it the last bits. Times were measured on
+    one core with AVX2, for chips of 16 to 128 px, steps of 32 to 256 px and searches of 4 to 64 px.
     """
     if geometry.step == 1:
         return "dense"
-    chip, step, terms = geometry.chips[-1], geometry.step, geometry.depth * (geometry.cuts.size - 1)
-    displacements = (2 * geometry.search + 1) ** 2
-    # Nanoseconds for a point: tables of all pixels; products of those under a chip; sums of blocks, and peaks.
-    blocks = 9.5 * step**2 + displacements * (0.022 * min(step, chip) ** 2 + 0.7 * terms)
+    chip, step, rows = geometry.chips[size], geometry.step, 2 * geometry.search + 1
+    # The first chip is needed everywhere, and a point adds one cell of blocks. A larger one is needed by a few cells
+    # and by the 5 x 5 that judge each: they share less.
+    side = min(step, chip) if size == 0 else min(chip, (4 * step + chip) / 5)
+    # Nanoseconds for a point: the table of image 2; then for each displacement products, the peak, sums of blocks.
+    blocks = 4 * step**2 + rows * (rows + 4) * (0.021 * side**2 + 0.5 + 0.15 * geometry.sizes[size].spans[0, 1])
     transforms = 15_000 + 16 * (chip + 2 * geometry.search) ** 2
     engine = "fft" if transforms < blocks else "blocks"
     log.debug(
@@ -142,112 +61,113 @@ def engine_of(geometry: Geometry) -> str:
     return engine
 
 
-def _blocks(points: Points) -> NDArray[np.float32]:
-    """Search all points by sums of blocks."""
-    (ny, nx), radius = points.kind.shape, points.geometry.search
-    parts = [
-        _searched(*tile_of(points, slice(0, ny), columns, (0, 0), radius), columns)
-        for columns in strips(points.geometry, radius, nx)
-    ]
-    return np.concatenate(parts, axis=2)
+def shares_blocks(geometry: Geometry) -> bool:
+    """Tell whether all chip sizes are summed from the same blocks: not if that takes many narrow ones.
 
-
-def search_stack(pairs: Sequence[Points], precise: bool) -> NDArray[np.float32]:
-    """Search the mean surface of several pairs."""
-    geometry, (ny, nx) = pairs[0].geometry, pairs[0].kind.shape
-    parts = []
-    for columns in strips(geometry, geometry.search, nx):
-        arguments = [tile_of(points, slice(0, ny), columns, (0, 0), geometry.search, precise) for points in pairs]
-        parts.append(np.empty((8, ny, columns.stop - columns.start), np.float32))
-        direct.match_stack(arguments, parts[-1])
-        del arguments  # before those of the next strip are made
-    return np.concatenate(parts, axis=2)
-
-
-def search_centred(
-    points: Points, prior: NDArray[np.int64] | None, limit: int, precise: bool = False
-) -> NDArray[np.float32]:
-    """Search each point within `limit` of its own prior (2, ny, nx) [whole px]; without priors, of zero.
-
-    Points are searched in groups with a common window, which holds the windows of all of them. What a point may not
-    have is left out before the peak is looked for, so that its answer is that of its own window.
+    Examples
+    --------
+    >>> [shares_blocks(Geometry(chips, 8, 16, 16)) for chips in ((16, 32, 64), (16, 36))]
+    [True, False]
     """
-    out = np.full((8, *points.kind.shape), np.nan, np.float32)
-    wanted, most = points.kind != EMPTY, points.geometry.search
-    any_window, prior = prior is not None, np.zeros((2, *wanted.shape), np.int64) if prior is None else prior
-    for rows, columns, group in _groups(prior, wanted, limit):
-        priors = prior[:, rows, columns]
-        sums, tile = tile_of(points, rows, columns, *_window(priors[:, group], limit, most), precise, group)
-        centres = pad_rows(priors - np.array(tile.corner)[:, None, None])
-        peaks = _searched(sums._replace(any_window=any_window), tile._replace(centres=centres, limit=limit), columns)
-        np.copyto(out[:, rows, columns], peaks, where=group)
-        del sums  # before those of the next group are made
-    return out
+    if len(geometry.chips) > 1 and any(engine_of(geometry, k) != "blocks" for k in range(len(geometry.chips))):
+        return False
+    return bool(geometry.cuts.size <= geometry.sizes[0].cuts.size or np.diff(geometry.cuts).min() >= MAX_BLOCK)
 
 
-def _groups(prior: NDArray[np.int64], wanted: Cells, limit: int) -> Iterator[tuple[slice, slice, Cells]]:
-    """Rows, columns and points of a tile whose priors are alike: fast ice and rock need no common window."""
-    corners = itertools.product(*(range(0, n, side) for n, side in zip(wanted.shape, _TILE, strict=True)))
-    todo = [(y, x, wanted[y : y + _TILE[0], x : x + _TILE[1]]) for y, x in corners]
-    while todo:
-        y, x, group = todo.pop()
-        if not group.any():
-            continue
-        rows, columns = bounding_box(group)
-        y, x, group = y + rows.start, x + columns.start, group[rows, columns]
-        rows, columns = slice(y, y + group.shape[0]), slice(x, x + group.shape[1])
-        priors = prior[:, rows, columns]
-        values = priors[:, group]
-        low, high = values.min(1), values.max(1)
-        axis = int(np.argmax(high - low))
-        spread = int(high[axis] - low[axis])
-        # Twice the radius is four times the products, but a small group costs less than setting up two.
-        correlations = (group.shape[0] + 4) * filled(group.shape[1] + 4) * (spread + 2 * limit + 1) ** 2
-        if spread > 2 * limit and correlations > _WORTH_CUTTING:
-            lower = priors[axis] <= (low[axis] + high[axis]) // 2
-            todo += [(y, x, group & lower), (y, x, group & ~lower)]
-        else:
-            yield rows, columns, group
+class Pair:
+    """Two scenes, and what their searches share; it is made when first needed."""
+
+    def __init__(self, first: Scene, second: Scene) -> None:
+        self.first, self.second = first, second
+
+    @cached_property
+    def factors(self) -> tuple[Factor, Factor]:
+        """Both images, as the products read them."""
+        return make_factor(self.first), make_factor(self.second)
+
+    @cached_property
+    def table(self) -> Table:
+        """The moments of image 2, for all chip sizes."""
+        return allocate_table(self.factors[1].pixels[0], self.second.geometry.chips)
+
+    def begin(self, geometry: Geometry, search: Pass, layout: Layout, rules: Rules) -> tuple[Sums, Points]:
+        """Return what the compiled search needs for the chips of a geometry: one size of the scenes', or all."""
+        first = self.first.geometry.chips.index(geometry.chips[0])
+        sizes = slice(first, first + len(geometry.chips))
+        masked = search.precise or any(factor.invalid.size for factor in self.factors)
+        products = [(0, *powers) for powers in POWERS[: len(POWERS) if masked else 1]]
+        points = Points(
+            np.column_stack([geometry.chips, rules.least[sizes], geometry.spans]).astype(np.int64),
+            geometry.cuts.size - 1,
+            search.limit,
+            np.zeros((2, 0, 0), np.int64) if search.centre is None else np.ascontiguousarray(search.centre),
+            allocate_columns(self.first.image),
+            self.table._replace(values=self.table.values[sizes], made=self.table.made[sizes]),
+        )
+        return allocate_sums(self.factors, geometry, layout, products, search.precise), points
 
 
-def _window(priors: NDArray[np.int64], limit: int, most: int) -> tuple[tuple[int, int], int]:
-    """Offset and radius of the window that holds those around all these priors (2, n)."""
-    low, high = priors.min(1), priors.max(1)
-    offset = (low + high) // 2
-    radius = int((high - offset).max()) + limit
-    # The wider axis sets the radius; along the other the window must not leave what was read.
-    y, x = offset.clip(radius - most, most - radius).tolist()
-    return (y, x), radius
+class PairSearch:
+    """One pass over a pair, one chip size after the other.
+
+    Where a chip fails, the larger ones are searched at once, from the same sums. Their peaks wait here until asked for.
+    """
+
+    def __init__(self, pair: Pair, search: Pass, rules: Rules) -> None:
+        self._pair, self._search, self._rules = pair, search, rules
+        sizes, ny, nx = search.wanted.shape
+        self._peaks = np.full((sizes, 8, ny, nx), np.nan, np.float32)
+        self._done = np.zeros((sizes, ny, nx), np.bool_)
+
+    def find_peaks(self, size: int, kind: Kinds, wanted: Cells, still_open: Cells) -> Peaks:
+        """Return the peaks of one chip size; they have a meaning at the `wanted` cells.
+
+        `kind` is EMPTY at the other cells. Cells that are `still_open` take a larger chip if this one fails.
+        """
+        pair, search, geometry = self._pair, self._search, self._pair.first.geometry
+        engine = engine_of(geometry, size) if search.centre is None and not search.precise else "blocks"
+        if engine != "blocks":
+            # Masked points are left to the blocks.
+            search_clean = search_dense if engine == "dense" else search_fft
+            self._peaks[size] = search_clean(pair.first, pair.second, geometry.sizes[size], kind)
+            self._done[size] = kind == CLEAN
+        if (wanted & ~self._done[size]).any():
+            self._search_blocks(size, wanted, still_open)
+        return np.asarray(self._peaks[size])
+
+    def _search_blocks(self, size: int, wanted: Cells, still_open: Cells) -> None:
+        geometry, search, rules = self._pair.first.geometry, self._search, self._rules
+        sizes, first = slice(None), size
+        if not shares_blocks(geometry):
+            geometry, sizes, first = geometry.sizes[size], slice(size, size + 1), 0
+        cells = search.wanted[sizes] & ~self._done[sizes]
+        cells[:first] = False
+        cells[first] &= wanted
+        states = np.full(cells.shape, SKIPPED, np.uint8)
+        states[first] = np.where(still_open, OPEN, WANTED)
+        reaches = [2 * stride for stride in rules.strides[sizes]]
+        fallback = Fallback(float(rules.min_correlation), float(rules.max_peak_ratio), np.array(reaches, np.int64))
+        layout = plan_layout(geometry, search.limit, search.centre is not None, cells.shape[2], reaches)
+        (sums, points), surface = self._pair.begin(geometry, search, layout, rules), allocate_surface(layout.window[0])
+        for window, group in sweep(cells, search.centre, search.limit, layout):
+            sums.forget()
+            direct.match(sums, points, window, group, states, fallback, surface, self._peaks[sizes])
+        self._done[sizes] |= states == DONE
 
 
-def tiles(
-    prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int, most: int, largest: tuple[int, int] = _TILE
-) -> Iterator[tuple[slice, slice, tuple[int, int], int]]:
-    """Rows, columns, common offset and radius of tiles that cover all wanted points, none beyond `most` px."""
-    ny, nx = wanted.shape
-    todo = [
-        (slice(y, min(ny, y + largest[0])), slice(x, min(nx, x + largest[1])))
-        for y in range(0, ny, largest[0])
-        for x in range(0, nx, largest[1])
-    ]
-    while todo:
-        rows, columns = todo.pop()
-        inside = wanted[rows, columns]
-        if not inside.any():
-            continue
-        y, x = np.nonzero(inside)
-        rows = slice(rows.start + int(y.min()), rows.start + int(y.max()) + 1)
-        columns = slice(columns.start + int(x.min()), columns.start + int(x.max()) + 1)
-        inside = wanted[rows, columns]
-        offset, radius = _window(prior[:, rows, columns][:, inside], limit, most)
-        height, width = inside.shape
-        # Twice the radius is four times the products; a tile of few columns wastes lanes.
-        if radius > 2 * limit and max(height, width) > 4:
-            if height >= width:
-                middle = rows.start + height // 2
-                todo += [(slice(rows.start, middle), columns), (slice(middle, rows.stop), columns)]
-            else:
-                middle = columns.start + width // 2
-                todo += [(rows, slice(columns.start, middle)), (rows, slice(middle, columns.stop))]
-            continue
-        yield rows, columns, offset, radius
+def search_stack(pairs: Sequence[Pair], size: int, search: Pass, wanted: Cells, rules: Rules) -> Peaks:
+    """Return the peaks of the mean surface of several pairs, for one chip size."""
+    geometry, (ny, nx), side = pairs[0].first.geometry.sizes[size], wanted.shape, 2 * search.limit + 1
+    layout = plan_layout(geometry, search.limit, False, nx)
+    searches = [pair.begin(geometry, search, layout, rules) for pair in pairs]
+    batch = max(1, STACK_BYTES // (8 * side * filled(side)))
+    stack, surface = allocate_padded((batch, 2, side * filled(side))), allocate_surface(side)
+    peaks = np.full((8, ny, nx), np.nan, np.float32)
+    for window, group in sweep(wanted[None], None, search.limit, layout):
+        for start in range(0, group.size, batch):
+            cells = group[start : start + batch]
+            stack[: cells.size] = 0
+            for sums, points in searches:
+                direct.accumulate(sums, points, window, cells, nx, surface, stack)
+            direct.read_means(stack, cells, search.limit, surface, peaks)
+    return peaks

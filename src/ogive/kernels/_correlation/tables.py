@@ -1,8 +1,4 @@
-"""What belongs to one scene and serves all its pairs: tables of chips, and the image in polyphase order.
-
-A table holds mean and deviation of the chip that starts at each pixel. Both orders put what a row of points needs at
-one displacement side by side in memory.
-"""
+"""Small passes over a scene window and its mask: zeroing, eroding, counting masked pixels, reducing."""
 
 from typing import Any
 
@@ -10,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, allocate_padded, double, filled, fused, load, root, single, store, where
+from ...core._jit.simd import LEAN, allocate_padded
 from ..subpixel import JIT
 
 FAINT = 0.25
@@ -37,146 +33,6 @@ def _zero(image: Any, usable: Any, out: Any) -> Any:
         value = image[k]
         is_usable = usable[k] & (abs(value) < np.float32(np.inf))
         usable[k], out[k] = is_usable, value if is_usable else np.float32(0)
-
-
-def phases(planes: NDArray[np.float32], valid: NDArray[np.bool_], step: int) -> NDArray[np.float32]:
-    """Planes (n, h, w) in polyphase order: pixel (y, x) at [:, y, x % step, x // step], NaN where it is not valid.
-
-    Examples
-    --------
-    >>> phases(np.arange(5, dtype="f4")[None, None], np.arange(5)[None] != 2, 2)[0, 0].tolist()
-    [[0.0, nan, 4.0], [1.0, 3.0, 0.0]]
-    """
-    out = allocate_padded((*planes.shape[:2], step, planes.shape[2] // step + 1), blank=False)
-    for plane, phased in zip(planes, out, strict=True):
-        _phases(plane, valid, np.zeros(phased[0].size, np.float32), phased)
-    return out
-
-
-@njit(**LEAN)
-def _phases(image: Any, valid: Any, row: Any, out: Any) -> Any:
-    height, step, cells = out.shape
-    for y in range(height):
-        for x in range(image.shape[1]):
-            value = image[y, x]
-            row[x] = value if valid[y, x] else np.float32(np.nan)
-        for phase in range(step):
-            for cell in range(cells):
-                out[y, phase, cell] = row[cell * step + phase]
-
-
-def columns_of(phased: NDArray[np.float32], first: int, count: int) -> NDArray[np.int64]:
-    """Where in a row of polyphase order so many neighbouring pixels lie."""
-    cell, phase = np.divmod(np.arange(first, first + count), phased.shape[-2])
-    return np.asarray(phase * phased.shape[-1] + cell)
-
-
-class Table:
-    """`(mean * sqrt(n), 1 / sqrt(sum of squared deviations))` of chips, 0 where flat; made where a pair asks for them.
-
-    Parameters
-    ----------
-    phased : (h, step, columns) float32
-        An image in polyphase order. Chips that leave it, or see a masked pixel, get values of no meaning.
-    chip, first : int
-        Width of the chips, and where the first one starts in y and x [px].
-    places : int
-        Chips along each side of a cell.
-    cells : (int, int)
-        Rows J and columns I; rows are whole vectors.
-    """
-
-    def __init__(self, phased: NDArray[np.float32], chip: int, first: int, places: int, cells: tuple[int, int]) -> None:
-        self._phased, self._chip, self._first = phased, chip, first
-        self._values = allocate_padded((2, places, places, *cells), blank=False)
-        self._made = np.zeros((cells[0], cells[1] // WIDTH), np.bool_)
-
-    def of(self, wanted: NDArray[np.bool_], beyond: int) -> NDArray[np.float32]:
-        """The table, filled at the wanted cells and at so many to the right of and below them.
-
-        The chip that starts at first + (step j + v, step i + u) stands at [:, v, u, j, i].
-        """
-        (ny, nx), (_, places, _, height, width) = wanted.shape, self._values.shape
-        wider, missing = np.zeros((ny, width), np.bool_), np.zeros((height, width // WIDTH), np.bool_)
-        for k in range(beyond + 1):
-            wider[:, k : k + nx] |= wanted
-        vectors = wider.reshape(ny, -1, WIDTH).any(2)
-        for k in range(beyond + 1):
-            missing[k : k + ny] |= vectors
-        missing &= ~self._made
-        j, edges = np.nonzero(np.diff(missing, prepend=False, append=False))
-        if j.size:
-            phased, chip, first, line = self._phased, self._chip, self._first, self._phased[0].size
-            runs = np.stack([j[::2], WIDTH * edges[::2], WIDTH * edges[1::2]], 1)
-            rows, columns = line * np.arange(chip + places), columns_of(phased, first, chip + places)
-            down = allocate_padded((2, places, filled(line) + WIDTH), np.float64, behind=first + chip + width)
-            _tables(
-                phased,
-                chip,
-                first,
-                runs,
-                rows,
-                columns,
-                down,
-                allocate_padded((2, places, WIDTH), np.float64),
-                self._values,
-            )
-            self._made |= missing
-        return self._values
-
-
-@njit(**LEAN)
-def _tables(
-    phased: Any, chip: Any, first: Any, runs: Any, rows: Any, columns: Any, down: Any, across: Any, out: Any
-) -> Any:
-    """Fill `runs` of cells, each (row, first column, end)."""
-    height, step, pitch = phased.shape
-    _, places, _, cells_y, cells_x = out.shape
-    for run in range(runs.shape[0]):
-        j, start, stop = runs[run, 0], runs[run, 1], runs[run, 2]
-        y = first + j * step
-        fitting = min(places, height - chip - y + 1)
-        left, right = start + first // step, min(pitch, stop + (first + chip + places - 2) // step)
-        for phase in range(0, rows[1], pitch):
-            for x in range(phase + left, phase + right, WIDTH):
-                _boxes(phased, y * rows[1] + x, 0, rows, chip, fitting, down, x)
-        for v in range(fitting):
-            for i in range(start, stop, WIDTH):
-                _boxes(down, v * down.shape[2] + i, down.size // 2, columns, chip, places, across, 0)
-                for u in range(places):
-                    mean, squares = load(across, u * WIDTH) * (1.0 / chip), load(across, (places + u) * WIDTH)
-                    spread = single(squares - mean * mean)
-                    to = ((v * places + u) * cells_y + j) * cells_x + i
-                    store(out, to, mean)
-                    # A variance at the level of rounding is none.
-                    store(out, to + out.size // 2, where(spread > 1e-12 * single(squares), 1 / root(spread), 0))
-
-
-@njit(**LEAN)
-def _boxes(values: Any, at: Any, gap: Any, offsets: Any, chip: Any, count: Any, out: Any, to: Any) -> Any:
-    """out[:, k, to] = sums of `chip` values from offset k on, and of their squares, for `count` of k.
-
-    Squares stand a `gap` behind their values; without one they are made here. A sum is the end of the first box and
-    what follows it: nothing is taken off, so a bright neighbour leaves no rounding behind.
-    """
-    pitch, half = out.shape[2], out.size // 2
-    for start in range(0, count, chip):
-        sums = squares = double(0)
-        for k in range(start + chip - 1, start - 1, -1):
-            value = double(load(values, at + offsets[k]))
-            sums += value
-            squares = squares + load(values, at + gap + offsets[k]) if gap else fused(value, value, squares)
-            if k < count:
-                store(out, to + k * pitch, sums)
-                store(out, to + k * pitch + half, squares)
-        sums = squares = double(0)
-        for k in range(start + 1, min(count, start + chip)):
-            last = at + offsets[k + chip - 1]
-            value = double(load(values, last))
-            sums += value
-            squares = squares + load(values, last + gap) if gap else fused(value, value, squares)
-            store(out, to + k * pitch, load(out, to + k * pitch) + sums)
-            store(out, to + k * pitch + half, load(out, to + k * pitch + half) + squares)
 
 
 @njit(**LEAN)
@@ -243,6 +99,21 @@ def _integrate(valid: Any, along: Any, out: Any) -> Any:
             along[x + 1] = count
         for x in range(along.size):
             out[y + 1, x] = out[y, x] + along[x]
+
+
+def count_in_squares(counts: NDArray[np.int32], corners: NDArray[np.int64], width: int) -> NDArray[np.int32]:
+    """Return the sums of squares of that width, from an integral image and the flat indices of their first pixels."""
+    out, down = np.empty(corners.shape, np.int32), width * counts.shape[1]
+    if corners.size and not 0 <= corners.min() <= corners.max() < counts.size - down - width:
+        raise IndexError("a square leaves its image")
+    _count_in_squares(counts.ravel(), corners.ravel(), width, down, out.ravel())
+    return out
+
+
+@njit(**LEAN)
+def _count_in_squares(counts: Any, corners: Any, width: Any, down: Any, out: Any) -> Any:
+    for k, at in enumerate(corners):
+        out[k] = counts[at + down + width] - counts[at + width] - counts[at + down] + counts[at]
 
 
 @njit(**JIT)

@@ -15,16 +15,16 @@ import numpy as np
 
 from ...errors import quoted
 from .._contract import Displacements
-from .._correlation import search as _search
-from .._correlation.direct import CLEAN, EMPTY, MASKED, POWERS
+from .._correlation.direct import POWERS
 from .._correlation.geometry import Geometry, Pass, Scene
-from .._correlation.quality import Rules
+from .._correlation.quality import CLEAN, EMPTY, MASKED, Rules
 from .._ncc_cpu import Fine, Pairs
 from .._refinement import refine
 from .._refinement import scene as _refine_scene
 from .device import BrokenError, Device, Gpu, GpuError, end_worker, for_each, this_worker
 from .scenes import SHELF, Scenes
 from .source import ANSWERS, CELL_FLOATS, JUDGED, WARP
+from .tiles import cut_into_tiles
 
 log = logging.getLogger("ogive")
 TILE_BYTES, LEAST_BYTES = 512 << 20, 1 << 16
@@ -228,7 +228,7 @@ def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
     g, (_, ny, nx), line = pairs[0][0].geometry, search.wanted.shape, pairs[0][0].image.shape[1]
     windows = [(slice(0, ny), slice(0, nx), (0, 0), search.limit)]
     if search.centre is not None:
-        windows = list(_search.tiles(search.centre, np.max(search.wanted, 0), search.limit, g.search, (ny, nx)))
+        windows = list(cut_into_tiles(search.centre, np.max(search.wanted, 0), search.limit, g.search, (ny, nx)))
     todo = [
         Tile(
             rows.start,
