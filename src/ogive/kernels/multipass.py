@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._inputs.arguments import read_fields
+from ..core._jit.simd import allocate_padded
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
@@ -153,8 +154,10 @@ class Multipass(KernelBase):
         """
         plan, (ny, nx) = self._plan, self.cells(first.image.pixels)
         # One of the working cells within an output cell has the same centre.
-        stride, (start, corner) = self.step // plan.cell, divmod(self.halo() + (self.step - plan.cell) // 2, plan.cell)
-        rows, columns = ((n - corner) // plan.cell for n in first.image.pixels.shape)
+        # The lattice ends one cell beyond those that are searched.
+        stride, start = self.step // plan.cell, plan.searched + 1
+        corner = self.halo() + (self.step - plan.cell) // 2 - start * plan.cell
+        rows, columns = ((n - 1) * stride + 1 + 2 * start for n in (ny, nx))
         output = (
             slice(start, start + (ny - 1) * stride + 1, stride),
             slice(start, start + (nx - 1) * stride + 1, stride),
@@ -171,7 +174,7 @@ class Multipass(KernelBase):
         cropped = math.prod(n * self.step + 2 * border for n in cells)
         refined = math.prod(n * self.step // plan.cell + 2 * plan.refined for n in cells)
         coarse = Geometry((guide.chip_of(self.chips[0]),), guide.STEP, 0, 0)
-        sums = _memory.ring(coarse, self.max_shift // guide.FACTORS[-1] + 1, 32, 1)
+        sums = _memory.block_sums(coarse, self.max_shift // guide.FACTORS[-1] + 1, 32, 1)
         work = (
             (5 + _BYTES_PER_CELL / plan.cell**2) * window
             + _BYTES_PER_CROPPED_PIXEL * cropped
@@ -201,7 +204,7 @@ class Multipass(KernelBase):
 
 def _apply_filter(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Image:
     """Apply a pre-filter to the bounding box of the valid pixels; around a small area most of a window is empty."""
-    pixels, usable = np.zeros(image.shape, np.float32), np.zeros(image.shape, np.bool_)
+    pixels, usable = allocate_padded(image.shape), np.zeros(image.shape, np.bool_)
     if valid.any():
         prefilter, (rows, columns) = enhance.get(name), bounding_box(valid)
         box = tuple(slice(max(0, span.start - prefilter.halo), span.stop + prefilter.halo) for span in (rows, columns))

@@ -1,16 +1,32 @@
-"""Deforming image 2 by a field of displacements, and how well a displacement fits the pixels of a cell."""
+"""Deforming image 2 by a field of displacements."""
 
 import math
-from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.simd import (
+    LEAN,
+    WIDTH,
+    absolute,
+    allocate_padded,
+    floor,
+    fused,
+    largest,
+    load,
+    numbers,
+    single,
+    smaller,
+    some,
+    store,
+    weights,
+    where,
+)
 from .._correlation.geometry import bounding_box
 from .._correlation.tables import eroded
 from .._refinement import scene
+from .._refinement.icgn import taps
 from ..subpixel import JIT
 from .lattice import Cells, Field, Image, Lattice, cut_chips
 
@@ -120,7 +136,7 @@ def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:
 
     The guide is linear between the middles of the cells; the image is sampled on its cubic spline.
     """
-    out = Image(np.zeros(image.pixels.shape, np.float32), np.zeros(image.pixels.shape, np.bool_))
+    out = Image(allocate_padded(image.pixels.shape), np.zeros(image.pixels.shape, np.bool_))
     cells = cells & eroded(np.isfinite(guide[0]), 1)
     cells[[0, -1]] = cells[:, [0, -1]] = False
     if not cells.any():
@@ -129,30 +145,64 @@ def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:
     pixels, valid = cut_chips(image, lattice, box, lattice.step, reach)
     first = [corner + lattice.step * span.start - reach for corner, span in zip(lattice.corner, box, strict=True)]
     source = scene.spline(pixels), eroded(valid, 2), *first
-    _sample(source, np.ascontiguousarray(guide), cells, (*lattice.corner, lattice.step), out.pixels, out.valid)
+    cell_grid, row = (*lattice.corner, lattice.step), allocate_padded(WIDTH)
+    _sample(source, np.ascontiguousarray(guide), cells, cell_grid, row, out.pixels, out.valid)
     return out
 
 
-@njit(**JIT)
-def _sample(source: Any, guide: Any, cells: Any, lattice: Any, pixels: Any, valid: Any) -> Any:
+@njit(**LEAN)
+def _sample(source: Any, guide: Any, cells: Any, lattice: Any, row: Any, pixels: Any, valid: Any) -> Any:
+    """Sample the cells, a vector of neighbouring pixels at a time; `row` has room for one."""
     (spline, usable, top, left), (corner_y, corner_x, step) = source, lattice
     for i in range(cells.shape[0]):
         for j in range(cells.shape[1]):
-            for k in range(step * cells[i, j]):
-                for m in range(step):
-                    y, x = corner_y + i * step + k, corner_x + j * step + m
-                    dy, dx = _between(guide, i, j, (k + 0.5) / step - 0.5, (m + 0.5) / step - 0.5)
-                    down, right = math.floor(dy), math.floor(dx)
-                    v, u = y - top + down, x - left + right
-                    if usable[v, u]:
-                        rows, columns, value = _taps(dy - down), _taps(dx - right), 0.0
-                        for n in range(4):
-                            row = v - 1 + n
-                            value += rows[n] * (
-                                (columns[0] * spline[row, u - 1] + columns[1] * spline[row, u])
-                                + (columns[2] * spline[row, u + 1] + columns[3] * spline[row, u + 2])
-                            )
-                        pixels[y, x], valid[y, x] = value, True
+            for m in range(0, step * cells[i, j], WIDTH):
+                right = (smaller(numbers() + m, step - 1) + 0.5) / step - 0.5
+                own = _along_row(guide, i, j, right)
+                above, below = _along_row(guide, i - 1, j, right), _along_row(guide, i + 1, j, right)
+                for k in range(step):
+                    down, y, x = (k + 0.5) / step - 0.5, corner_y + i * step + k, corner_x + j * step + m
+                    other = below if down > 0 else above
+                    dy, dx = own[0] + abs(down) * (other[0] - own[0]), own[1] + abs(down) * (other[1] - own[1])
+                    store(row, 0, _interpolate(spline, usable, (y - top) * spline.shape[1] + x - left, dy, dx))
+                    line, mask = pixels[y, x:], valid[y, x:]
+                    for n in range(min(WIDTH, step - m)):
+                        mask[n] = known = row[n] == row[n]
+                        line[n] = row[n] if known else 0
+
+
+@njit(**LEAN, forceinline=True)
+def _along_row(guide: Any, i: Any, j: Any, right: Any) -> Any:
+    """Return dy and dx of the guide at most a cell to the right or left of the middle of cell (i, j)."""
+    dy, dx = (
+        where(right > 0, guide[0, i, j + 1], guide[0, i, j - 1]),
+        where(right > 0, guide[1, i, j + 1], guide[1, i, j - 1]),
+    )
+    share = absolute(right)
+    return guide[0, i, j] + share * (dy - guide[0, i, j]), guide[1, i, j] + share * (dx - guide[1, i, j])
+
+
+@njit(**LEAN, forceinline=True)
+def _interpolate(spline: Any, usable: Any, at: Any, dy: Any, dx: Any) -> Any:
+    """Return the spline at the displaced pixels from position `at` on; NaN where it is not usable.
+
+    Along a vector the displacement passes few whole pixels: it is sampled once for each of them.
+    """
+    line, down, right, out = spline.shape[1], floor(dy), floor(dx), single(np.nan)
+    rows, columns = taps(dy - down), taps(dx - right)
+    for oy in range(-int(largest(0 - down)), int(largest(down)) + 1):
+        for ox in range(-int(largest(0 - right)), int(largest(right)) + 1):
+            here, lanes = at + oy * line + ox, (down == oy) & (right == ox)
+            if some(lanes):
+                # Without its level, a constant area stays exactly constant.
+                level, value = load(spline, here), single(0)
+                for k in range(4):
+                    summed = single(0)
+                    for m in range(4):
+                        summed = fused(columns[m], load(spline, here + (k - 1) * line + m - 1) - level, summed)
+                    value = fused(rows[k], summed, value)
+                out = where(lanes & (weights(usable, here) > 0), level + value, out)
+    return out
 
 
 @njit(**JIT)
@@ -164,13 +214,6 @@ def _between(guide: Any, i: Any, j: Any, down: Any, right: Any) -> Any:
         own * guide[0, i, j] + beside * guide[0, i, m] + below * guide[0, k, j] + across * guide[0, k, m],
         own * guide[1, i, j] + beside * guide[1, i, m] + below * guide[1, k, j] + across * guide[1, k, m],
     )
-
-
-@njit(**JIT)
-def _taps(t: Any) -> Any:
-    """Weights of a cubic B-spline."""
-    r = 1 - t
-    return r * r * r * (1 / 6), t * t * (0.5 * t - 1) + 2 / 3, r * r * (0.5 * r - 1) + 2 / 3, t * t * t * (1 / 6)
 
 
 def composed(guide: Field, rest: Field, step: int) -> Field:
@@ -191,42 +234,3 @@ def _compose(guide: Any, rest: Any, step: Any, out: Any) -> Any:
                 if 0 < i + k < ny - 1 and 0 < j + m < nx - 1:
                     dy, dx = _between(guide, i + k, j + m, down - k, right - m)
                     out[0, i, j], out[1, i, j] = rest[0, i, j] + dy, rest[1, i, j] + dx
-
-
-def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
-    """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
-    out = np.full(lattice.shape, np.nan, np.float32)
-    corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
-    _fit(pair[0].pixels, pair[1].pixels, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
-    return out
-
-
-@njit(**JIT)
-def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
-    """Filtered images have a mean of 0, and masked pixels are 0: they lower the correlation of any vector alike."""
-    corner_y, corner_x, step, width = lattice
-    sums = np.empty((3, width), np.float32)
-    for i in range(out.shape[0]):
-        for j in range(out.shape[1]):
-            if math.isnan(field[0, i, j]):
-                continue
-            down, right = math.floor(field[0, i, j]), math.floor(field[1, i, j])
-            a, b = np.float32(field[0, i, j] - down), np.float32(field[1, i, j] - right)
-            y, x = corner_y + i * step, corner_x + j * step
-            sums[:] = 0
-            for k in range(width):
-                own, upper, lower = (
-                    first[y + k, x:],
-                    second[y + k + down, x + right :],
-                    second[y + k + down + 1, x + right :],
-                )
-                for m in range(width):
-                    high, low = upper[m] + b * (upper[m + 1] - upper[m]), lower[m] + b * (lower[m + 1] - lower[m])
-                    moved = high + a * (low - high)
-                    sums[0, m] += own[m] * moved
-                    sums[1, m] += own[m] * own[m]
-                    sums[2, m] += moved * moved
-            both = one = two = 0.0
-            for m in range(width):
-                both, one, two = both + sums[0, m], one + sums[1, m], two + sums[2, m]
-            out[i, j] = both / math.sqrt(one * two) if one * two > 0 else 0.0

@@ -4,13 +4,11 @@ The half chip has twice the noise, so it counts only as far as the bias exceeds 
 larger, the two are extrapolated towards a chip without width (Richardson).
 """
 
-from collections.abc import Sequence
-
 import numpy as np
 from numpy.typing import NDArray
 
 from .deform import smoothed, widened
-from .lattice import Cells, Field, Image, Lattice, Refined, refine_cells
+from .lattice import Cells, Field, Refined, Refiner
 from .plan import Plan
 
 NAN = np.float32(np.nan)
@@ -48,7 +46,7 @@ def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
 
 
 def sharpen(
-    pair: Sequence[Image], lattice: Lattice, plan: Plan, start: Field, whole: Refined, bias: NDArray[np.float32]
+    refiner: Refiner, plan: Plan, start: Field, whole: Refined, bias: NDArray[np.float32]
 ) -> tuple[Refined, NDArray[np.float32]]:
     """The refined matches of `whole` chips with their half chips weighed in, and the weight of these.
 
@@ -58,7 +56,7 @@ def sharpen(
     wanted: Cells = (bias > WORTH_TRYING * np.sqrt((1 - corr) / corr)) & (plan.middle >= NARROWEST)
     witnesses = np.isfinite(start[0])
     start = np.where(widened(wanted, plan.witnesses(plan.middle)), start, NAN)
-    half = refine_cells(pair, lattice, start, np.full(lattice.shape, plan.middle), wanted, witnesses)
+    half = refiner.refine(start, np.full(bias.shape, plan.middle), wanted, witnesses)
     step, noise = half.field - whole.field, np.sqrt((half.error**2).mean(0))
     taken = (bias > noise) & (np.abs(step).max(0) < FARTHEST)
     weight = np.minimum(bias / noise - 1, EXTRAPOLATED) * np.minimum(TRUSTED / noise, 1)

@@ -76,34 +76,55 @@ class Search(NamedTuple):
     """(2, ny, nx): the displacement that each is searched around [px]; by default none."""
 
 
-def search_cells(engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: int, *searches: Search) -> Matches:
-    """The highest peak of each wanted cell, however low; the other cells get NO_DATA."""
-    matches = Matches(
-        np.full((2, *lattice.shape), np.nan, np.float32),
-        np.full(lattice.shape, flags.NO_DATA, np.uint16),
-        np.full((len(QUALITY), *lattice.shape), np.nan, np.float32),
-    )
-    matches.quality[QUALITY.index("valid_fraction")] = 0
-    searches = tuple(search for search in searches if search.wanted.any())
-    if not searches:
+class Searcher:
+    """The pixels of a pair under some cells, cut out once for several searches.
+
+    Parameters
+    ----------
+    engine : Engine
+    pair : sequence of Image
+    lattice : Lattice
+    cells : (ny, nx) bool
+        The cells that may be searched.
+    chip, reach : int
+        The widest chip, and the largest displacement of any search [px].
+    """
+
+    def __init__(
+        self, engine: Engine, pair: Sequence[Image], lattice: Lattice, cells: Cells, chip: int, reach: int
+    ) -> None:
+        self._engine, self._shape, self._scenes = engine, lattice.shape, list[Scene]()
+        if cells.any():
+            self._box, geometry = bounding_box(cells), Geometry((chip,), lattice.step, reach, reach)
+            self._scenes = [Scene(*cut_chips(image, lattice, self._box, chip, reach), geometry) for image in pair]
+
+    def search(self, chip: int, *searches: Search) -> Matches:
+        """Return the highest peak of each wanted cell, however low; the other cells get NO_DATA."""
+        matches = Matches(
+            np.full((2, *self._shape), np.nan, np.float32),
+            np.full(self._shape, flags.NO_DATA, np.uint16),
+            np.full((len(QUALITY), *self._shape), np.nan, np.float32),
+        )
+        matches.quality[QUALITY.index("valid_fraction")] = 0
+        searches = tuple(search for search in searches if search.wanted.any())
+        if not searches:
+            return matches
+        box, (first, second) = self._box, (scene.with_chip(chip) for scene in self._scenes)
+        passes = [
+            Pass(s.limit, s.wanted[box][None], None if s.centre is None else s.centre[:, *box] * s.wanted[box])
+            for s in searches
+        ]
+        rules = Rules(np.array([max(16, int(MIN_COMMON * chip * chip))], np.float64), 0.0, 1.0, [1], 1.0, "quadric", 0)
+        peaks = self._engine([(first, second)], passes, rules)
+        matches.field[:, *box] = peaks["dy"], peaks["dx"]
+        matches.flag[box] = peaks["flag"]
+        matches.quality[:, *box] = [peaks[name] for name in QUALITY]
         return matches
-    box = bounding_box(np.any([search.wanted for search in searches], axis=0))
-    reach = max(s.limit + (0 if s.centre is None else int(np.abs(s.centre[:, s.wanted]).max())) for s in searches)
-    if any(search.centre is not None for search in searches):
-        # In whole cells, so that the tables of chips are summed in one order wherever the block ends.
-        reach = -(-reach // lattice.step) * lattice.step
-    geometry = Geometry((chip,), lattice.step, reach, reach)
-    first, second = (Scene(*cut_chips(image, lattice, box, chip, reach), geometry) for image in pair)
-    passes = [
-        Pass(s.limit, s.wanted[box][None], None if s.centre is None else np.where(s.wanted, s.centre, 0)[:, *box])
-        for s in searches
-    ]
-    rules = Rules(np.array([max(16, int(MIN_COMMON * chip * chip))], np.float64), 0.0, 1.0, [1], 1.0, "quadric", 0)
-    peaks = engine([(first, second)], passes, rules)
-    matches.field[:, *box] = peaks["dy"], peaks["dx"]
-    matches.flag[box] = peaks["flag"]
-    matches.quality[:, *box] = [peaks[name] for name in QUALITY]
-    return matches
+
+
+def search_cells(engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: int, search: Search) -> Matches:
+    """Search some cells once, around no displacement."""
+    return Searcher(engine, pair, lattice, search.wanted, chip, search.limit).search(chip, search)
 
 
 class Refined(NamedTuple):
@@ -114,27 +135,31 @@ class Refined(NamedTuple):
     corr: NDArray[np.float32]
 
 
-def refine_cells(
-    pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any], wanted: Cells, witnesses: Cells
-) -> Refined:
-    """Refine the wanted cells; those `witnesses` that have a start say how their neighbours are sheared."""
-    refined = Refined(start.copy(), np.full_like(start, np.nan), np.full_like(start[0], np.nan))
-    started = np.isfinite(start[0])
-    if not (started & wanted).any():
+class Refiner:
+    """The pixels of a pair under the cells that have a start, prepared once for whole chips and half ones."""
+
+    def __init__(self, pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any]) -> None:
+        self._step, started = lattice.step, np.isfinite(start[0])
+        if started.any():
+            self._box, chip = bounding_box(started), int(chips[started].max())
+            reach = int(np.nanmax(np.abs(start))) + 1 + refine.PIXELS
+            self._centre = reach + (chip - 1) / 2
+            self._scenes = [scene.prepare(*cut_chips(image, lattice, self._box, chip, reach)) for image in pair]
+
+    def refine(self, start: Field, chips: NDArray[Any], wanted: Cells, witnesses: Cells) -> Refined:
+        """Refine the wanted cells; those `witnesses` that have a start say how their neighbours are sheared."""
+        refined = Refined(start.copy(), np.full_like(start, np.nan), np.full_like(start[0], np.nan))
+        if not (np.isfinite(start[0]) & wanted).any():
+            return refined
+        box, (first, second), (dy, dx) = self._box, self._scenes, start[:, *self._box]
+        better = refine.refine(
+            first, second, dy, dx, witnesses[box], chips[box], centre=self._centre, step=self._step, only=wanted[box]
+        )
+        done = (better["iterations"] > 0) & wanted[box]
+        np.copyto(refined.field[:, *box], [better["dy"], better["dx"]], where=done)
+        np.copyto(refined.error[:, *box], [better["dy_error"], better["dx_error"]], where=done)
+        np.copyto(refined.corr[box], np.minimum(better["corr"], 1), where=done)
         return refined
-    box, chip = bounding_box(started), int(chips[started].max())
-    reach = int(np.abs(start[:, started]).max()) + 1 + refine.PIXELS
-    first, second = (scene.prepare(*cut_chips(image, lattice, box, chip, reach)) for image in pair)
-    dy, dx = start[:, *box]
-    centre = reach + (chip - 1) / 2
-    better = refine.refine(
-        first, second, dy, dx, witnesses[box], chips[box], centre=centre, step=lattice.step, only=wanted[box]
-    )
-    done = (better["iterations"] > 0) & wanted[box]
-    np.copyto(refined.field[:, *box], [better["dy"], better["dx"]], where=done)
-    np.copyto(refined.error[:, *box], [better["dy_error"], better["dx_error"]], where=done)
-    np.copyto(refined.corr[box], np.minimum(better["corr"], 1), where=done)
-    return refined
 
 
 def cut_chips(

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from .deform import fit
+from .fit import fit
 from .lattice import Cells, Field, Image, Lattice
 from .plan import SIDE, Plan
 

@@ -9,6 +9,7 @@ match is decided by patches (`_evidence`). Thresholds are in pixels and correlat
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -21,8 +22,22 @@ from . import deform
 from . import guide as _guide
 from . import plan as _plan
 from .deform import widened
+from .fit import fit
 from .half_chip import estimate_bias, pool_bias, sharpen
-from .lattice import QUALITY, Cells, Engine, Field, Image, Lattice, Matches, Refined, Search, refine_cells, search_cells
+from .lattice import (
+    QUALITY,
+    Cells,
+    Engine,
+    Field,
+    Image,
+    Lattice,
+    Matches,
+    Refined,
+    Refiner,
+    Search,
+    Searcher,
+    search_cells,
+)
 from .margins import estimate_offset, find_margins, settle_margins
 from .patches import in_patches
 from .plan import Plan
@@ -151,12 +166,16 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     plan, lattice, chip = job.plan, job.lattice, job.plan.chips[0]
     area = job.within(plan.searched)
     near, far = _guide.measure_guide(job.engine, [w.levels for w in job.pair], lattice, area, chip, search)
+    cells = area & _has_data(job)
+    reach = UNGUIDED + int(np.rint(np.abs(np.nan_to_num([near[:, cells], far[:, cells]])).max(initial=0)))
+    searcher = Searcher(job.engine, job.images, lattice, cells, plan.chips[-1], reach)
+    search_around = partial(_search_around, searcher, cells)
     # 1. The smallest chip. Along a margin the guide may be that of the other side, so weak cells try the others, too.
     guide = np.where(np.isfinite(near), near, far)
-    peaks = _search_around(job, chip, area, guide)
+    peaks = search_around(chip, area, guide)
     for other in (far, np.zeros_like(far)):
         again = area & ~(peaks.quality[0] >= WEAK) & (np.abs(other - guide).max(0) > GUIDED - 1)
-        others = _search_around(job, chip, again, other)
+        others = search_around(chip, again, other)
         peaks = peaks.updated(others.valid & (others.quality[0] >= WEAK), others)
     sparse = min(1.0, chip / (_plan.NEIGHBOURS * plan.stride * plan.cell)) ** 2
     needed = EVIDENCE * max(0.5, sparse * max(1.0, 32 / chip))
@@ -173,12 +192,12 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     for large in plan.chips[1:]:
         stride = plan.large_stride(large)
         wanted = area & widened(weak, stride)
-        larger = _search_around(job, large, wanted, np.where(np.isfinite(far), far, near))
+        larger = search_around(large, wanted, np.where(np.isfinite(far), far, near))
         both = peaks.updated(wanted, larger)
         weight = _evidence(both, large) / LARGE_EVIDENCE
         kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
         larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
-        middle = deform.fit(job.highpassed, lattice, larger.field, chip)
+        middle = fit(job.highpassed, lattice, larger.field, chip)
         # Ground under its rim that matches well, such as rock on both sides of the ice, raises the bar for its middle.
         taken = middle > np.maximum(CENTRED * larger.quality[0], FRINGE * (_best_nearby(peaks, stride) - WEAK))
         taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
@@ -201,16 +220,16 @@ def _without_fringe(job: Job, matches: Matches, gaps: Cells) -> Matches:
     reach = _plan.FRINGE * job.plan.stride
     best = ndimage.maximum_filter(np.where(matches.valid, matches.quality[0], 0), 2 * reach + 1)
     fringe = widened(gaps, reach) & (best > WEAK)
-    middle = deform.fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
+    middle = fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
     return matches.without(middle < FRINGE * (best - WEAK), flags.LOW_CORRELATION)
 
 
-def _search_around(job: Job, chip: int, wanted: Cells, guide: Field) -> Matches:
+def _search_around(searcher: Searcher, cells: Cells, chip: int, wanted: Cells, guide: Field) -> Matches:
     guided = np.isfinite(guide[0])
     centre = np.rint(np.where(guided, guide, 0)).astype(np.int64)
-    wanted = wanted & _has_data(job)
+    wanted = wanted & cells
     searches = Search(wanted & guided, GUIDED, centre), Search(wanted & ~guided, UNGUIDED, centre)
-    return search_cells(job.engine, job.images, job.lattice, chip, *searches)
+    return searcher.search(chip, *searches)
 
 
 def _has_data(job: Job) -> Cells:
@@ -250,15 +269,14 @@ def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     # 2. The rest, there and at the neighbours that the refinement asks.
     asked = job.within(plan.matched_again) & widened(wanted, plan.witnesses(chip))
     image = deform.deform(job.images[1], job.lattice, guide, widened(asked, plan.deformed_around))
-    centre = np.zeros((2, *job.lattice.shape), np.int64)
-    rest = search_cells(job.engine, (job.images[0], image), job.lattice, chip, Search(asked, _plan.REST, centre))
+    rest = search_cells(job.engine, (job.images[0], image), job.lattice, chip, Search(asked, _plan.REST))
     both = first._replace(field=0 * first.field).updated(asked, rest)
     weight = _evidence(both, chip) / REST_EVIDENCE
     kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.REST_PATCH, stride=stride)
     rest = rest.without(~kept | (rest.quality[0] < REST_CORRELATION), flags.NEIGHBOURS)
     # Peaks lie on whole pixels, so one that is a little lower may be the better match.
     worse = first.valid & (rest.quality[0] < np.maximum(REPLACING, corr - 0.05))
-    middle = deform.fit((job.images[0], image), job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
+    middle = fit((job.images[0], image), job.lattice, np.where(first.valid, NAN, rest.field), plan.middle)
     taken = wanted & rest.valid & ~worse & ~(middle < CENTRED * rest.quality[0])
     return Deformed(image, guide, rest, taken, pool_bias(bias, plan))
 
@@ -270,11 +288,12 @@ def _refine_rigid(
     plan, cells, witnesses = job.plan, cells & rigid.matches.valid, rigid.matches.valid & ~beside_margin
     around = np.any([widened(cells & (rigid.chips == c), plan.witnesses(c)) for c in plan.chips], axis=0)
     start = np.where(around, rigid.matches.field, NAN)
-    whole = refine_cells(job.images, job.lattice, start, rigid.chips, cells, witnesses)
+    refiner = Refiner(job.images, job.lattice, start, rigid.chips)
+    whole = refiner.refine(start, rigid.chips, cells, witnesses)
     smallest = witnesses & (rigid.chips == plan.chips[0])
     # A jump is no curve: beside it, chips that lie on one side have no bias.
     bias = np.where(smallest & ~widened(beside_margin, _plan.SIDE * plan.stride), bias, NAN)
-    refined, weight = sharpen(job.images, job.lattice, plan, np.where(smallest, start, NAN), whole, bias)
+    refined, weight = sharpen(refiner, plan, np.where(smallest, start, NAN), whole, bias)
     refined.error[:, rigid.chips > plan.chips[0]] *= np.float32(LARGE_ERROR)
     return refined, np.where(weight > 0.5, plan.middle, rigid.chips)
 
@@ -283,9 +302,10 @@ def _refine_deformed(job: Job, deformed: Deformed, cells: Cells) -> tuple[Refine
     """The same on the deformed image."""
     plan, chip, rest = job.plan, job.plan.chips[0], deformed.rest
     start = np.where(widened(cells, plan.witnesses(chip)), rest.field, NAN)
-    pair, chips = (job.images[0], deformed.image), np.full(job.lattice.shape, chip)
-    whole = refine_cells(pair, job.lattice, start, chips, cells, rest.valid)
-    (field, error, corr), weight = sharpen(pair, job.lattice, plan, start, whole, deformed.bias)
+    chips = np.full(job.lattice.shape, chip)
+    refiner = Refiner((job.images[0], deformed.image), job.lattice, start, chips)
+    whole = refiner.refine(start, chips, cells, rest.valid)
+    (field, error, corr), weight = sharpen(refiner, plan, start, whole, deformed.bias)
     error = np.sqrt(error**2 + (np.float32(UNSETTLED) * np.maximum(1 - weight, 0) * whole.field) ** 2)
     refined = Refined(deform.composed(deformed.guide, field, plan.cell), error, corr)
     return refined, np.where(weight > 0.5, plan.middle, chips)

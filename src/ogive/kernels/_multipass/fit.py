@@ -1,0 +1,55 @@
+"""How well a displacement fits the pixels around the middle of a cell."""
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN, WIDTH, as_padded, fused, load, numbers, single, total, where
+from .lattice import Field, Image, Lattice
+
+
+def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
+    """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
+    out = np.full(lattice.shape, np.nan, np.float32)
+    corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
+    first, second = (as_padded(image.pixels, np.float32) for image in pair)
+    _fit(first, second, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
+    return out
+
+
+@njit(**LEAN)
+def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
+    """Filtered images have a mean of 0, and masked pixels are 0: they lower the correlation of any vector alike."""
+    (corner_y, corner_x, step, width), line = lattice, first.shape[1]
+    for i in range(out.shape[0]):
+        for j in range(out.shape[1]):
+            if math.isnan(field[0, i, j]):
+                continue
+            down, right = math.floor(field[0, i, j]), math.floor(field[1, i, j])
+            a, b = single(field[0, i, j] - down), single(field[1, i, j] - right)
+            start, shift = (corner_y + i * step) * line + corner_x + j * step, down * line + right
+            both = one = two = 0.0
+            for m in range(0, width, WIDTH):
+                products = squares_1 = squares_2 = single(0)
+                high = _between(second, start + m + shift, b)
+                for at in range(start + m, start + m + width * line, line):
+                    own, low = load(first, at), _between(second, at + shift + line, b)
+                    moved, high = fused(a, low - high, high), low
+                    products = fused(own, moved, products)
+                    squares_1, squares_2 = fused(own, own, squares_1), fused(moved, moved, squares_2)
+                inside = numbers() < width - m
+                both += total(where(inside, products, 0))
+                one += total(where(inside, squares_1, 0))
+                two += total(where(inside, squares_2, 0))
+            out[i, j] = both / math.sqrt(one * two) if one * two > 0 else 0.0
+
+
+@njit(**LEAN, forceinline=True)
+def _between(image: Any, at: Any, share: Any) -> Any:
+    """Interpolate linearly between a vector of pixels and their neighbours to the right."""
+    left = load(image, at)
+    return fused(share, load(image, at + 1) - left, left)
