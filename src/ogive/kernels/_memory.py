@@ -42,11 +42,13 @@ class Footprint:
         While a window is read and prepared.
     match : float
         While a pair, or a stack of pairs, is matched.
+    freed : float
+        The part of `match` that is free again when `first` and `second` are made.
 
     Examples
     --------
     >>> Footprint(scene=5, match=2) + Footprint(scene=1, match=3)
-    Footprint(scene=6, first=0, second=0, prepare=0, match=3)
+    Footprint(scene=6, first=0, second=0, prepare=0, match=3, freed=0)
     """
 
     scene: float = 0
@@ -54,6 +56,7 @@ class Footprint:
     second: float = 0
     prepare: float = 0
     match: float = 0
+    freed: float = 0
 
     def __add__(self, other: "Footprint") -> "Footprint":
         """One stage of a match and another one after it: what is kept adds up, what is in the making does not."""
@@ -63,21 +66,22 @@ class Footprint:
             self.second + other.second,
             self.prepare + other.prepare,
             max(self.match, other.match),
+            max(self.match, other.match) - max(self.match - self.freed, other.match - other.freed),
         )
 
 
 def searched(
-    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limits: dict[int, bool], precise: bool = False
+    geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool, precise: bool
 ) -> Footprint:
     """The search of whole pixels, of one pair or of the mean of `pairs` surfaces.
 
-    Kept are image, mask and the mask's integral image. The tables of image 2 last only as long as a search. `limits`
-    holds half the width of the windows of each pass, and whether they lie around priors.
+    Kept are image, mask and the mask's integral image. The tables of image 2 last only as long as a search. `limit` is
+    half the width of a point's window, which lies around a prior if `guided`; `precise` sums are in float64.
     """
     n, sizes = window[0] * window[1], len(geometry.chips)
-    work = max(_work(geometry, window, cells, pairs, limit, guided) for limit, guided in limits.items())
-    searching = pairs * (8 * sizes + 2) * n + (2 if precise else 1) * work
-    return Footprint(scene=9 * n, prepare=PREPARE * n, match=searching + (FOUND * sizes + JUDGED) * cells[0] * cells[1])
+    work = _work(geometry, window, cells, pairs, limit, guided)
+    match = pairs * (8 * sizes + 2) * n + (2 if precise else 1) * work + (FOUND * sizes + JUDGED) * cells[0] * cells[1]
+    return Footprint(scene=9 * n, prepare=PREPARE * n, match=match, freed=match)
 
 
 def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool) -> float:

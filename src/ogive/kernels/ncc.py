@@ -283,7 +283,7 @@ class NCC(KernelBase):
         window = (cells[0] * self.step + 2 * self.halo(), cells[1] * self.step + 2 * self.halo())
         footprint = _memory.Footprint(match=(_memory.JUDGED * len(self.chips) + _memory.CHOSEN) * ny * nx)
         guided = pairs == 1 and (self.prior > 0 or self._coarse_factor > 1)
-        footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, {self.search: guided}, self._unfiltered)
+        footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, self.search, guided, self._unfiltered)
         if self.search_enhance is not None and self.search_enhance != self.enhance:
             footprint += _memory.filtered(window)
         if self.refine != "quadric":
