@@ -1,1 +1,1 @@
-"""Reading pixels: loaders, decoding, the tile cache and prefetching."""
+"""Reading pixels: loaders, decoding, the tile cache, prefetching and hedged requests."""

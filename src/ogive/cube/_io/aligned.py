@@ -1,7 +1,8 @@
 """Reading windows whose pixels coincide with those of a file: no resampling, and through the tile cache in a run."""
 
-from collections.abc import Callable
-from contextlib import nullcontext
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, cast
@@ -17,53 +18,96 @@ from ...core._inputs.urls import is_url
 from . import cache_policy
 from .cache_policy import NO_MARGINS, Margins
 from .handles import CLOSER
+from .hedging import hedge
 from .tile_cache import TILE_CACHE, Area, Layout, assemble, unit_side
 
 Decoder = Callable[[NDArray[np.float32]], NDArray[Any]]
 """Converts raw values to physical values or mask bits, pixel by pixel, possibly in place; NaN is no data."""
 _ALIGNMENT_TOLERANCE_PX = 1e-3
 """Pixels that are offset by less than this coincide."""
+_REMOTE_OPEN_OPTIONS = {"OVERVIEW_LEVEL": "NONE"}
+"""Makes GDAL read all of a header while it opens a file. Otherwise the first read asks for the rest while rasterio
+holds the GIL, and a stall there would stop every thread."""
 
 
 class _Source:
-    """A lazily opened file: no request is sent if all its tiles are cached."""
+    """A lazily opened file: no request is sent if all its tiles are cached.
+
+    A remote file may be open under several addresses (see `hedging`). A request has its dataset to itself, and closes
+    it if it ends after the source.
+    """
 
     def __init__(self, href: str) -> None:
         self._href = href
-        self._dataset: Any = None
         self._remote = is_url(href)
+        self._lock = threading.Lock()
+        self._idle: dict[str, Any] = {}
+        """The open datasets that no request is using, by address."""
+        self._is_closed = False
 
     def __enter__(self) -> "_Source":
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._dataset is None:
-            return
-        if self._remote:
-            CLOSER.close(self._dataset)
-        else:
-            self._dataset.close()
-
-    @property
-    def file(self) -> Any:
-        """The open file."""
-        if self._dataset is None:
-            with CLOSER.reading() if self._remote else nullcontext():
-                self._dataset = rasterio.open(self._href, driver=driver_of_scene(self._href), sharing=False)
-        return self._dataset
+        with self._lock:
+            self._is_closed = True
+            datasets, self._idle = self._idle, {}
+        for dataset in datasets.values():
+            self._close(dataset)
 
     def layout(self, crs: Any) -> Layout:
         """Read the layout; `crs` applies if the file has no coordinate system."""
-        geobox = GeoBox(self.file.shape, self.file.transform, self.file.crs or crs)
-        height, width = self.file.block_shapes[0]
-        return Layout(geobox, self.file.nodata, (unit_side(height), unit_side(width)))
+
+        def fetch(address: str) -> Layout:
+            with self._borrow(address) as file:
+                geobox = GeoBox(file.shape, file.transform, file.crs or crs)
+                height, width = file.block_shapes[0]
+                return Layout(geobox, file.nodata, (unit_side(height), unit_side(width)))
+
+        return hedge(self._href, fetch, kind="header")
 
     def read(self, rows: slice, columns: slice) -> NDArray[Any]:
         """Read the stored values of the first band."""
-        height, width = self.file.shape
-        window = (rows.start, min(rows.stop, height)), (columns.start, min(columns.stop, width))
-        with CLOSER.reading() if self._remote else nullcontext():
-            return np.asarray(self.file.read(1, window=window))
+
+        def fetch(address: str) -> NDArray[Any]:
+            with self._borrow(address) as file:
+                window = (rows.start, min(rows.stop, file.height)), (columns.start, min(columns.stop, file.width))
+                return np.asarray(file.read(1, window=window))
+
+        if not self._idle:
+            hedge(self._href, self._open, kind="header")
+        return hedge(self._href, fetch, kind="tiles", pixels=(rows.stop - rows.start) * (columns.stop - columns.start))
+
+    def _open(self, address: str) -> None:
+        with self._borrow(address):
+            pass
+
+    @contextmanager
+    def _borrow(self, address: str) -> Iterator[Any]:
+        """Yield the dataset of an address, which is opened if none is idle."""
+        with self._lock:
+            dataset = self._idle.pop(address, None)
+        try:
+            with CLOSER.reading() if self._remote else nullcontext():
+                if dataset is None:
+                    open_options = _REMOTE_OPEN_OPTIONS if self._remote else {}
+                    dataset = rasterio.open(address, driver=driver_of_scene(self._href), sharing=False, **open_options)
+                yield dataset
+        finally:
+            if dataset is not None:
+                self._give_back(address, dataset)
+
+    def _give_back(self, address: str, dataset: Any) -> None:
+        with self._lock:
+            is_kept = not self._is_closed and self._idle.setdefault(address, dataset) is dataset
+        if not is_kept:
+            self._close(dataset)
+
+    def _close(self, dataset: Any) -> None:
+        if self._remote:
+            CLOSER.close(dataset)
+        else:
+            dataset.close()
 
 
 def read_aligned(

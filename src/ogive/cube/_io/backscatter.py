@@ -21,6 +21,7 @@ from ...scenes._files import gcov
 from ...scenes._remote.signing import Sign
 from .aligned import read_aligned
 from .assets import Reader
+from .hedging import hedge
 from .rasters import OwnFile, Tile, open_raster, pixel_ratio
 from .read import read
 
@@ -77,9 +78,13 @@ class RadarFile(OwnFile):
             )
             if stored is not None:
                 return stored
-        with open_raster(self.href) as source:
-            grid = GeoBox(source.shape, source.transform, source.crs or self.geobox.crs)
-            return self._read_on_window(source, grid, window, resampling)
+
+        def fetch(address: str) -> NDArray[np.float32]:
+            with open_raster(self.href, address=address) as source:
+                grid = GeoBox(source.shape, source.transform, source.crs or self.geobox.crs)
+                return self._read_on_window(source, grid, window, resampling)
+
+        return hedge(self.href, fetch, kind="window", pixels=window.height * window.width)
 
     def _resample(self, source: Any, grid: GeoBox, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         power = super()._resample(source, grid, window, resampling)

@@ -31,6 +31,7 @@ from ...scenes._remote import signing
 from ...scenes._remote.signing import Sign, needs_payment_consent
 from .assets import Asset, check_asset_href
 from .environment import read_environment
+from .hedging import hedge
 from .quantities import QuantityFile
 from .rasters import open_raster
 from .read import READ_ERRORS, requester_pays_error
@@ -176,10 +177,15 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
         raise requester_pays_error(asset)
     # A local header includes its sidecar files (.aux.xml, .tfw); later reads ignore them.
     sidecars = {} if is_url(href) else {"GDAL_DISABLE_READDIR_ON_OPEN": "TRUE"}
-    try:
-        with read_environment(asset, signer) as signed, rasterio.Env(**sidecars), open_raster(signed.href) as source:
+
+    def describe(address: str) -> DatedRaster:
+        with open_raster(signed.href, address=address) as source:
             file = _describe_file(source, asset, None if band is None else int(band), what)
             return DatedRaster(file, time, _vertical_crs(source.crs.to_wkt()), signer)
+
+    try:
+        with read_environment(asset, signer) as signed, rasterio.Env(**sidecars):
+            return hedge(signed.href, describe, kind="header")
     except ItemError:
         raise
     except READ_ERRORS as error:

@@ -14,6 +14,7 @@ from ...core._inputs.urls import is_http, is_url
 from ...scenes._remote.rate_limits import GDAL_LOG_REQUESTS, Limit
 from ...scenes._remote.signing import Sign, s3_settings
 from .assets import Asset
+from .hedging import allow_hedging
 
 GDAL_OPTIONS = {
     "GDAL_DISABLE_READDIR_ON_OPEN": "EMPTY_DIR",
@@ -47,7 +48,12 @@ def read_environment(asset: Asset, sign: Sign | None, attempt: int = 1) -> Itera
             | counting
         )
     # Without a session, rasterio creates a boto3 one wherever AWS keys are set, which takes longer than most reads.
-    with nullcontext() if limit is None else limit.connection(), rasterio.Env(session=DummySession(), **gdal):
+    with (
+        nullcontext() if limit is None else limit.connection(),
+        rasterio.Env(session=DummySession(), **gdal),
+        # A request that is left behind would use a connection that the rate limit has given to the next read.
+        allow_hedging(limit is None),
+    ):
         yield signed
 
 

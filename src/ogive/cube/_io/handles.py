@@ -6,11 +6,14 @@ to report a failed request to Python waits for the GIL, so that neither would ev
 
 import threading
 from collections.abc import Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any
 
 _MAX_PENDING_FILES = 32
 """With so many files waiting to be closed, new reads wait until the running ones have finished."""
+_MAX_PENDING_FILES_IF_LATE = 512
+"""The same limit while a read is late: new reads would wait for its timeout."""
 
 
 class DeferredCloser:
@@ -18,14 +21,14 @@ class DeferredCloser:
 
     def __init__(self) -> None:
         self._condition = threading.Condition()
-        self._readers = 0
+        self._readers = self._late_reads = 0
         self._pending: list[Any] = []
 
     @contextmanager
     def reading(self) -> Iterator[None]:
         """Defer all closing while GDAL opens a file or reads from it."""
         with self._condition:
-            self._condition.wait_for(lambda: len(self._pending) < _MAX_PENDING_FILES)
+            self._condition.wait_for(self._has_room)
             self._readers += 1
         try:
             yield
@@ -39,6 +42,19 @@ class DeferredCloser:
         with self._condition:
             self._pending.append(file)
             self._close_if_idle()
+
+    def expect_late(self, read: Future[Any]) -> None:
+        """Let more files wait until a read that may be stalled has ended."""
+        self._count_late(1)
+        read.add_done_callback(lambda _: self._count_late(-1))
+
+    def _count_late(self, change: int) -> None:
+        with self._condition:
+            self._late_reads += change
+            self._condition.notify_all()
+
+    def _has_room(self) -> bool:
+        return len(self._pending) < (_MAX_PENDING_FILES_IF_LATE if self._late_reads else _MAX_PENDING_FILES)
 
     def _close_if_idle(self) -> None:
         if self._readers == 0:

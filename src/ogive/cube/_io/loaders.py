@@ -7,7 +7,7 @@ import datetime as dt
 import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 import numpy as np
@@ -19,9 +19,10 @@ from rasterio.enums import Resampling
 from rasterio.errors import NotGeoreferencedWarning
 from rasterio.vrt import WarpedVRT
 
-from ...core._inputs.untrusted import assert_image
+from ...core._inputs.untrusted import assert_image, driver_of_scene
 from .aligned import read_aligned
 from .assets import Asset, Reader, compare_grids
+from .hedging import hedge
 
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
@@ -37,7 +38,19 @@ class Loader:
         grid_relation = compare_grids(window, asset.geobox)  # almost equal grids are refused before a file is opened
         if (values := self._read_unresampled(asset, window, resampling)) is not None:
             return values
-        assert_image(asset.href)
+        fetch = partial(self._read_from, asset=asset, window=window, resampling=resampling, grid_relation=grid_relation)
+        return hedge(asset.href, fetch, kind=type(self).__name__, pixels=window.height * window.width)
+
+    def _read_from(
+        self, address: str, *, asset: Asset, window: GeoBox, resampling: str, grid_relation: str
+    ) -> NDArray[np.float32]:
+        """Read a window through the loader, from one of the addresses of an asset."""
+        if address == asset.href:
+            assert_image(address)
+        else:
+            # The same check; this address need not end like the file's name.
+            with rasterio.open(address, driver=driver_of_scene(asset.href)):
+                asset = replace(asset, href=address)
         if grid_relation == "resample" and _lacks_nodata_tag(asset.href):
             return _warp_untagged(asset, window, resampling)
         return np.asarray(self._load(asset, window, resampling), np.float32)

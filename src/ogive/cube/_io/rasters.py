@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -35,6 +36,7 @@ from ...errors import GridError, ItemError
 from ...scenes import _assets, sensors
 from ...scenes._files.drivers import assert_safe_vrt, driver_of
 from .assets import Asset, Reader, compare_grids
+from .hedging import hedge
 
 _PASTE_TOLERANCE_PX = 1e-3
 """Pixels that coincide within this distance are pasted."""
@@ -99,15 +101,16 @@ class OwnFile(Asset):
         # The first address may have been signed since.
         for tile in (replace(tiles[0], href=self.href), *tiles[1:]):
             if len(tiles) == 1 or _is_near(tile.geobox, window):
-                values, empty = self._read(tile, window, resampling), np.isnan(out)
+                fetch = partial(self._read, tile, window, resampling)
+                values, empty = hedge(tile.href, fetch, kind="window", pixels=out.size), np.isnan(out)
                 if len(self.bands) > 1:
                     # The mask of one frame has no class where only the next frame has pixels.
                     empty |= (np.nan_to_num(out) % _UDM2_CLASS_MODULUS == 0) & ~np.isnan(values)
                 np.copyto(out, values, where=empty)
         return out
 
-    def _read(self, tile: Tile, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        with open_raster(tile.href, self.member) as source:
+    def _read(self, tile: Tile, window: GeoBox, resampling: str, address: str) -> NDArray[np.float32]:
+        with open_raster(tile.href, self.member, address=address) as source:
             if source.shape != tuple(tile.geobox.shape):
                 raise ValueError(
                     f"{Path(tile.href).name} has {source.shape} pixels, its item {tuple(tile.geobox.shape)}"
@@ -248,11 +251,15 @@ class OwnReader:
         try:
             return self.loader.read(asset, window, resampling)
         except (AssertionError, CRSError):
-            with open_raster(asset.href) as source:
-                if source.crs is not None:
-                    raise
+            if hedge(asset.href, partial(_has_crs, asset.href), kind="header"):
+                raise
             # The file has no coordinate system: use the grid of its item.
             return OwnFile(asset.scene, asset.href, asset.geobox, blank=0).read_window(window, resampling)
+
+
+def _has_crs(href: str, address: str) -> bool:
+    with open_raster(href, address=address) as source:
+        return source.crs is not None
 
 
 _UDM1_LAYER, _UDM1_CLOUD = 7, 2
@@ -362,15 +369,15 @@ def _is_near(scene: GeoBox, window: GeoBox) -> bool:
 
 
 @contextmanager
-def open_raster(href: str, member: str = "") -> Iterator[Any]:
-    """Open an image, but only with a driver for plain raster formats."""
+def open_raster(href: str, member: str = "", *, address: str = "") -> Iterator[Any]:
+    """Open an image, but only with a driver for plain raster formats; `address` is another spelling of `href`."""
     name = href.partition("?")[0]
     if member:
         if name != href or is_url(href) or ".." in member.split("/") or "}" in name:
             raise ItemError(f"file {name}", rule="must be an archive on this machine", value=member, fix="unpack it")
-        name = href = f"/vsitar/{{{href}}}/{member.removeprefix('./')}"
+        name = address = f"/vsitar/{{{href}}}/{member.removeprefix('./')}"
     driver = driver_of(name)
     if driver == "VRT":
         assert_safe_vrt(name)
-    with rasterio.open(href, driver=driver) as source:
+    with rasterio.open(address or href, driver=driver) as source:
         yield source

@@ -1,0 +1,143 @@
+"""The race of two requests for the same part of a remote file.
+
+The caller only waits. Each request runs in a thread of its own, with the caller's GDAL options, on its own dataset and
+into its own array. The slower one runs on until its answer or its timeout, and its result is dropped.
+"""
+
+import logging
+import re
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, as_completed, wait
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, Generic, TypeVar
+
+import rasterio
+from rasterio.env import getenv, setenv
+from rasterio.session import DummySession, Session
+
+from ....core._inputs.urls import is_http, is_web, strip_secrets
+from ..handles import CLOSER
+from .addresses import free_address, is_stalled, mark_stalled
+from .hosts import Host, host_of
+from .threads import run_in_background
+
+log = logging.getLogger("ogive")
+
+_CACHE_OPTION = "CPL_VSIL_CURL_NON_CACHED"
+_POLL_S = 0.05
+"""A slow request that the budget cannot pay for asks again after this time."""
+_REFUSAL = re.compile(r"Retrying again in (?P<pause_s>[\d.]+) secs|failed with response_code")
+"""GDAL's warnings about a request that it is going to repeat itself."""
+_Result = TypeVar("_Result")
+_is_allowed: ContextVar[bool] = ContextVar("ogive_hedging", default=False)
+_running: ContextVar["_Request[Any] | None"] = ContextVar("ogive_request", default=None)
+
+
+@contextmanager
+def allow_hedging(is_allowed: bool) -> Iterator[None]:
+    """Allow or forbid second requests inside a `rasterio.Env`; by default there are none."""
+    token = _is_allowed.set(is_allowed)
+    try:
+        yield
+    finally:
+        _is_allowed.reset(token)
+
+
+def hedge(href: str, fetch: Callable[[str], _Result], *, kind: str, pixels: int = 0) -> _Result:
+    """Call a function that reads a file; if the file is remote and the call slow, call it again in parallel.
+
+    Parameters
+    ----------
+    href : str
+        The signed address.
+    fetch : callable
+        Takes the address to open, which only GDAL has to understand. Two calls may overlap, with different addresses,
+        and one may outlast this function. A local file is read by one call in this thread.
+    kind : str
+        A call is compared with recent ones of the same kind and host.
+    pixels : int
+        The size of the read.
+
+    Returns
+    -------
+    object
+        The result of the call that succeeds first. If all fail, the error of the first is raised.
+    """
+    if not _is_allowed.get() or not is_web(href):
+        return fetch(href)
+    host, gdal = host_of(href), getenv()
+    # With a cached header, the same call takes fewer requests.
+    kind = kind if gdal.get(_CACHE_OPTION) else f"cached {kind}"
+    first = winner = _Request(fetch, href, free_address(href), gdal)
+    if _wait_until_slow(first, host, kind, pixels):
+        text = "%s: no answer for %.1f s, sending a second request"
+        log.info(text, strip_secrets(href), time.monotonic() - first.started_at)
+        CLOSER.expect_late(first.future)
+        second = _Request(fetch, href, free_address(href, first.address), gdal)
+        CLOSER.expect_late(second.future)
+        winner = _pick_winner(first, second)
+    result = winner.future.result()
+    if winner is first:
+        host.record(kind, pixels, time.monotonic() - first.started_at)
+    return result
+
+
+class _Request(Generic[_Result]):
+    """One call of `fetch`, which starts at once."""
+
+    def __init__(self, fetch: Callable[[str], _Result], href: str, address: str, gdal: dict[str, Any]) -> None:
+        self.address = address
+        self.started_at = time.monotonic()
+        self.silent_since = self.started_at
+        """The start, or the end of the pause after the server's last refusal."""
+        self.future = run_in_background(lambda: self._run(fetch, href, gdal))
+
+    def _run(self, fetch: Callable[[str], _Result], href: str, gdal: dict[str, Any]) -> _Result:
+        _running.set(self)
+        _is_allowed.set(False)
+        session = DummySession()
+        if self.address != href:
+            # What GDAL has cached under another spelling may come from an earlier run.
+            gdal = gdal | {_CACHE_OPTION: "/vsi"}
+            # rasterio finds the keys of a bucket only by its usual address.
+            if not is_http(href) and not Session.cls_from_path(href).hascreds(gdal):
+                session = Session.from_path(href)
+        with rasterio.Env(session=session):
+            setenv(**gdal)  # `Env` refuses keys as options
+            return fetch(self.address)
+
+
+def _wait_until_slow(request: _Request[Any], host: Host, kind: str, pixels: int) -> bool:
+    """Wait for a request; return True as soon as a second one is due and the budget allows it."""
+    while True:
+        remaining_s = request.silent_since + host.delay(kind, pixels) - time.monotonic()
+        if request.future.done():
+            return False
+        # Behind a stalled request, GDAL has probably sent nothing yet: the second one adds no load.
+        if remaining_s <= 0 and (is_stalled(request.address) or host.spend()):
+            return True
+        if wait([request.future], remaining_s if remaining_s > 0 else _POLL_S).done:
+            return False
+
+
+def _pick_winner(first: _Request[_Result], second: _Request[_Result]) -> _Request[_Result]:
+    """Wait for the request that succeeds first; return `first` if both fail."""
+    requests: dict[Future[_Result], _Request[_Result]] = {first.future: first, second.future: second}
+    winner = next((requests[future] for future in as_completed(requests) if future.exception() is None), first)
+    if winner is second:
+        mark_stalled(first.address, first.future)
+    return winner
+
+
+def _note_refusal(record: logging.LogRecord) -> bool:
+    """Restart the clock of a request that was refused: a server that asks for a pause must not get a second one."""
+    request = _running.get()
+    if request is not None and (refusal := _REFUSAL.search(record.getMessage())):
+        request.silent_since = time.monotonic() + float(refusal["pause_s"] or 0)
+    return True
+
+
+for _name in ("rasterio._env", "rasterio._err"):
+    logging.getLogger(_name).addFilter(_note_refusal)
