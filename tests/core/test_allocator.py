@@ -35,12 +35,12 @@ with ThreadPoolExecutor(1) as pool:
         within_a_run = pool.submit(block, 0).result()
     between_blocks = list(pool.map(block, (600, 0.5)))[0]
 end = time.monotonic() + 30
-while held() > 100 and time.monotonic() < end:
+while held() > 10 and time.monotonic() < end:
     time.sleep(0.05)
 idle = held()
 take_and_free()
-# Of each thread, glibc keeps the end of the last heap: up to 64 MB.
-print(*(megabytes > 100 for megabytes in (within_a_run, between_blocks, idle, held())))
+# Idle, the end of the thread's heap is gone too. Later the main heap may keep up to 64 MB, as it does untuned.
+print(within_a_run > 100, between_blocks > 100, idle > 10, held() > 100)
 """
 
 

@@ -14,7 +14,7 @@ import xarray as xr
 from ..cluster._affinity import Rows, Task
 from ..cluster._execute import execute
 from ..core import options
-from ..core._runtime.allocator import retain_freed_memory
+from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.progress import on_compiling
 from ..core._runtime.unreadable import log_unreadable
 from ..core._storage._ledger import Ledger, Plan, accepted_checksums, key_of
@@ -179,6 +179,7 @@ class Runner:
                 yield
             finally:
                 end_run(self._run)
+                return_freed_memory()
 
     def _tasks(self, grid: BlockGrid, todo: dict[str, BlockIndex], plan: Plan) -> Iterator[Task] | Rows:
         """Return the tasks in the order of the ledger or, if blocks share pixels, region by region."""

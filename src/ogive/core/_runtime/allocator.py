@@ -34,6 +34,9 @@ class _Retention:
         self._n_tasks = 0
         self._defaults: Mapping[int, int] | None = None
         self._timer: threading.Timer | None = None
+        self._anchors: dict[int, bytearray] = {}
+        """An allocation in the heap of each thread. `malloc_trim` leaves the end of such a heap alone, up to 64 MB;
+        glibc shortens it only when a large piece of that heap is freed."""
 
     def acquire(self, defaults: Mapping[int, int]) -> None:
         """Start retaining memory for one more task; `defaults` are restored after the last one."""
@@ -44,22 +47,27 @@ class _Retention:
             if self._defaults is None:
                 self._defaults = defaults
                 _mallopt(_RETAINING)
+            if (thread := threading.get_ident()) not in self._anchors:
+                self._anchors[thread] = bytearray(_DEFAULT_THRESHOLD_BYTES)
 
     def release(self, delay_s: float) -> None:
         """Stop retaining memory for one task; the last one returns it to the system after a delay."""
         with self._lock:
             self._n_tasks -= 1
             if delay_s and not self._n_tasks:
-                self._timer = threading.Timer(delay_s, self._trim)
+                self._timer = threading.Timer(delay_s, self.trim)
                 self._timer.daemon = True
                 self._timer.start()
                 return
-        self._trim()
+        self.trim()
 
-    def _trim(self) -> None:
+    def trim(self) -> None:
+        """Return the retained memory to the system, unless a task is running."""
         with self._lock:
             if not self._n_tasks and self._defaults is not None:
-                _mallopt(self._defaults)
+                _mallopt({**self._defaults, _TRIM_THRESHOLD: 0})
+                self._anchors.clear()
+                _mallopt({_TRIM_THRESHOLD: _HEAP_BYTES, **self._defaults})
                 self._defaults = None
                 ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
 
@@ -77,6 +85,11 @@ def _mallopt(parameters: Mapping[int, int]) -> None:
     libc = ctypes.CDLL(None)
     for parameter, value in parameters.items():
         libc.mallopt(parameter, value)
+
+
+def return_freed_memory() -> None:
+    """Return the memory that lingers after `retain_freed_memory` now: no task follows."""
+    _retention.trim()
 
 
 @contextmanager
