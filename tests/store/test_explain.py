@@ -59,10 +59,10 @@ def groups(*rows: Sequence[Sequence[int]]) -> list[np.ndarray]:
     [
         # One pair: while the second scene is prepared the first is kept; then both are matched.
         (groups([(0, 1)]), 1, 5000 + 1000),
-        # The first two scenes stay until the next pair is ready; the match needs less than preparing.
-        (groups([(0, 1)], [(1, 2)]), 2, 5000 + 2000 + 100 + 10),
-        # Long before the last scene is prepared the first has gone.
-        (groups([(0, 1)], [(1, 2)], [(2, 3)]), 3, 5000 + 2000 + 110 + 10),
+        # The first scene has gone when the third is prepared; the match needs less than preparing.
+        (groups([(0, 1)], [(1, 2)]), 2, 5000 + 1000 + 10),
+        # So it goes on in a longer chain.
+        (groups([(0, 1)], [(1, 2)], [(2, 3)]), 3, 5000 + 1000 + 10),
         # Scenes 0 to 2 wait for the end.
         (groups([(0, 1)], [(1, 2)], [(0, 2)]), 3, 5000 + 2000 + 100 + 10),
         # In blocks of their own they do not.

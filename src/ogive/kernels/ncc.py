@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._inputs.arguments import read_fields
+from ..core._jit.simd import as_padded
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
@@ -352,7 +353,7 @@ class NCC(KernelBase):
 
     def _apply_filter(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
         filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)
-        return np.ascontiguousarray(filtered), np.ascontiguousarray(usable)
+        return as_padded(filtered, np.float32), np.ascontiguousarray(usable)
 
     # --- search ---
 

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
-from ..core._jit.simd import LEAN, WIDTH, load, numbers, single, store, where
+from ..core._jit.simd import LEAN, WIDTH, allocate_padded, load, numbers, single, store, where
 from ..errors import ParameterError
 from . import enhance
 from ._contract import Displacements, KernelBase
@@ -115,7 +115,7 @@ class OrientationCorrelation(KernelBase):
         """Upper bound of the memory of a block of so many cells: images, components, masks, and the sums of a strip."""
         n = math.prod(count * self.step + 2 * self.halo() for count in cells)
         sums = block_sums(self._geometry, self.search, cells[1], len(_PRODUCTS))
-        return Footprint(scene=35 * n, prepare=54 * n, match=sums + (JUDGED + CHOSEN) * cells[0] * cells[1])
+        return Footprint(scene=27 * n, prepare=46 * n, match=sums + (JUDGED + CHOSEN) * cells[0] * cells[1])
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Directions:
         """Directions of one window (h, w)."""
@@ -125,7 +125,7 @@ class OrientationCorrelation(KernelBase):
         filtered, valid = enhance.get(self.enhance).apply(np.where(valid, image, 0).astype(np.float32), valid)
         planes = directions(filtered, valid)
         whole, aimed = Scene(filtered, valid, self._geometry), Scene(planes[2], planes[2] > 0, self._geometry)
-        return Directions(whole, aimed, make_factor(aimed, planes[:2]))
+        return Directions(whole, aimed, make_factor(aimed, planes))
 
     def match(self, first: Directions, second: Directions) -> Displacements:
         """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors."""
@@ -199,7 +199,7 @@ def directions(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[
     >>> directions(ramp, np.ones(ramp.shape, bool))[:, 2, 2].round(3).tolist()
     [0.6000000238418579, 0.800000011920929, 1.0]
     """
-    out = np.zeros((3, *image.shape), np.float32)
+    out = allocate_padded((3, *image.shape))
     inner = np.s_[1:-1, 1:-1]
     gy = image[2:, 1:-1] - image[:-2, 1:-1]
     gx = image[1:-1, 2:] - image[1:-1, :-2]

@@ -33,8 +33,8 @@ HOLES = 0.3
 """Fragmentation of the pixel cache once pixels were replaced, per size of the cache: up to 0.23 after a full tile."""
 TASK = 0.01
 """Memory of a block in addition to its arrays [GB]: its graph and the buffers of the codecs."""
-UNUSED = 1.1
-"""Memory taken from the system per memory in use: an allocator does not return freed memory at once."""
+UNUSED = 1.2
+"""Memory taken from the system per memory in use: an allocator leaves gaps, and keeps what was freed."""
 
 
 @dataclass(frozen=True, kw_only=True)

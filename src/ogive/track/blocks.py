@@ -405,13 +405,12 @@ def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) 
             for scene in {int(scene) for scene in group.flat} - set(scene_bytes):
                 peak = max(peak, io_bytes + sum(scene_bytes.values()) + footprint.prepare)
                 scene_bytes[scene] = footprint.scene
-            # The scenes of a pair stay until the next pair is prepared.
-            scene_bytes = {scene: size for scene, size in scene_bytes.items() if last_use[scene] >= k}
             peak = max(peak, io_bytes + sum(scene_bytes.values()) + footprint.match)
             for role, scene in {(role, int(pair[role])) for pair in group for role in (0, 1)} - roles:
                 roles.add((role, scene))
                 scene_bytes[scene] += (footprint.first, footprint.second)[role]
             peak = max(peak, io_bytes + sum(scene_bytes.values()) + footprint.match - footprint.freed)
+            scene_bytes = {scene: size for scene, size in scene_bytes.items() if last_use[scene] > k}
         peak = max(peak, _COPIES_WHILE_WRITING * len(batch) * layer_bytes)
     return math.ceil(peak)
 
