@@ -130,7 +130,7 @@ def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: flo
     positions = np.stack([y, x], 1).astype(np.float64)
     used = np.isfinite(scores).any(axis=0) & np.isfinite(positions).all(axis=1)
     scores, positions = scores[:, used], positions[used]
-    n_chips = len(np.unique(np.floor(positions / chip), axis=0)) if 0 < chip < np.inf else 0
+    n_chips = len(np.unique(np.floor(positions / chip) @ [1, 1j])) if 0 < chip < np.inf else 0
     if n_chips < MIN_CHIPS:
         return None
     extent = float(np.hypot(*np.ptp(positions, axis=0)))
@@ -165,11 +165,11 @@ def _semivariogram(scores: Float, positions: Float, chip: float, extent: float) 
     rng, count = np.random.default_rng(0), len(order)
     start = rng.integers(count, size=min(_MAX_CELL_PAIRS, 200 * count))
     first, second = order[start], order[(start + (count ** rng.random(len(start))).astype(np.int64)) % count]
-    offsets = positions[second] - positions[first]
+    offsets = positions.take(second, axis=0) - positions.take(first, axis=0)
     distance = np.hypot(*offsets.T)
     # Within a chip the texture decides; beyond half the extent only the ends of the ground meet.
-    usable = (distance >= chip) & (distance <= extent / 2)
-    first, second, offsets = first[usable], second[usable], offsets[usable]
+    usable = np.flatnonzero((distance >= chip) & (distance <= extent / 2))
+    first, second = first[usable], second[usable]
     bin_index = np.floor(np.log(distance[usable] / chip) / np.log(1.6)).astype(np.int64)
     differences, squares, counts = np.zeros((3, bin_index.max(initial=0) + 1))
     for row in scores:
@@ -179,7 +179,9 @@ def _semivariogram(scores: Float, positions: Float, chip: float, extent: float) 
             total += np.bincount(bin_index, np.where(valid, values, 0.0), len(total))
     # Relative to the variance of the paired values: ground that is noisier at one end shows no range.
     usable_bins = np.flatnonzero((counts >= _MIN_PAIRS_PER_BIN) & (squares > 0))
-    return [(offsets[bin_index == k][:256], float(differences[k] / squares[k])) for k in usable_bins]
+    return [
+        (offsets[usable[np.flatnonzero(bin_index == k)[:256]]], float(differences[k] / squares[k])) for k in usable_bins
+    ]
 
 
 def _fit_semivariogram(

@@ -49,8 +49,10 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
     """
     # A cell of one pair would fit that pair exactly.
     displacements = np.where(np.isfinite(displacements).sum(0) >= 2, displacements, np.nan)
+    flow = np.full(displacements.shape[1], complex(np.nan, np.nan))
+    if not np.isfinite(displacements).any():
+        return SteadyFit(flow, np.full(len(days), np.nan), np.full(len(days), complex(np.nan, np.nan)))
     factors, offsets, misfits = np.ones(len(days)), np.zeros(len(days), complex), np.zeros(len(days))
-    flow = np.full(displacements.shape[1], np.nan, complex)
     for _ in range(ROUNDS):
         flow = _median_flow(displacements - offsets[:, None], factors * days)
         for p, (vectors, dt) in enumerate(zip(displacements, days, strict=True)):
