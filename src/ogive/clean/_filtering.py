@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import starmap
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import dask.array as da
 import numpy as np
@@ -12,12 +12,14 @@ from numpy.typing import DTypeLike, NDArray
 
 from .. import flags
 from ..core import grid
-from ..core._attrs import flag_attributes, with_attrs
+from ..core._attrs import flag_attributes, make_variable, with_attrs
 from ..core.provenance import record
 from ..errors import ParameterError
 from ..kernels import _neighbours as neighbours
 from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, patch_halo, small_patches
 from ._scales import DEFAULT_CHIP_CELLS, NOISE_PX, TOLERANCE_PX, Scales, chip_cells, scales_of
+
+Array = TypeVar("Array", xr.DataArray, xr.Variable)
 
 
 class Step(NamedTuple):
@@ -92,8 +94,8 @@ def agreement_step(plan: Plan, tolerance: float, share: float, min_neighbours: i
 def apply_plan(velocity: xr.Dataset, plan: Plan) -> xr.Dataset:
     """Run the tests of a plan on every pair, and add their flags."""
     dx, dy = _displacements(velocity)
-    others = [flags.failed(velocity["flag"]), chip_cells(velocity, plan.scales)]
-    arrays = [dy, dx, *(array.broadcast_like(dy).transpose(*dy.dims) for array in others)]
+    others = [flags.failed(velocity.variables["flag"]), chip_cells(velocity, plan.scales)]
+    arrays = [dy, dx, *(array.set_dims(dy.sizes) for array in others)]
     return add_flags(velocity, map_with_halo(_flag_block, arrays, plan.halo, np.uint16, plan=plan))
 
 
@@ -146,8 +148,8 @@ def rejections(
 
 
 def map_with_halo(
-    function: Callable[..., NDArray[Any]], arrays: list[xr.DataArray], halo: int, dtype: DTypeLike, **options: Any
-) -> xr.DataArray:
+    function: Callable[..., NDArray[Any]], arrays: list[Array], halo: int, dtype: DTypeLike, **options: Any
+) -> Array:
     """Apply a function to (M, y, x) arrays in blocks with a halo [cells]; lazy if one of the arrays is."""
     first = arrays[0]
     chunks = next((a.chunks for a in arrays if a.chunks is not None), None)
@@ -162,22 +164,20 @@ def map_with_halo(
     return first.copy(data=result.rechunk(chunks))
 
 
-def add_flags(velocity: xr.Dataset, bits: xr.DataArray) -> xr.Dataset:
+def add_flags(velocity: xr.Dataset, bits: xr.Variable) -> xr.Dataset:
     """Add flag bits and drop the values that they make invalid."""
-    bits = bits.astype(np.uint16)
-    out = velocity.copy()
+    old, bits = velocity.variables, bits.astype(np.uint16)
     valid = ~flags.invalid(bits)
-    for name in ("vx", "vy", "v"):
-        out[name] = with_attrs(velocity[name].where(valid), velocity[name].attrs)
-    out["flag"] = with_attrs(velocity["flag"] | bits, flag_attributes(velocity["flag"]))
-    return out
+    new = {name: make_variable(old[name].where(valid), old[name].attrs) for name in ("vx", "vy", "v")}  # type: ignore[no-untyped-call]
+    new["flag"] = make_variable(old["flag"] | bits, flag_attributes(old["flag"]))
+    return velocity.assign(new)
 
 
-def _displacements(velocity: xr.Dataset) -> tuple[xr.DataArray, xr.DataArray]:
+def _displacements(velocity: xr.Dataset) -> tuple[xr.Variable, xr.Variable]:
     """Convert vx, vy to displacements between the images [m], whose noise is the same for any baseline."""
-    days = grid.pair_days(velocity)
+    days = grid.pair_days(velocity).variable
     years = (days / grid.YEAR_DAYS).astype(np.float64)
-    dx, dy = ((velocity[name] * years).transpose("mid_date", "y", "x") for name in ("vx", "vy"))
+    dx, dy = ((velocity.variables[name] * years).transpose("mid_date", "y", "x") for name in ("vx", "vy"))
     return dx, dy
 
 

@@ -12,7 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
-from ..core._attrs import with_attrs
+from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
 from ..core._statistics import MAD_TO_SIGMA
@@ -155,7 +155,7 @@ def select_cells(velocity: xr.Dataset, rows: NDArray[Any], columns: NDArray[Any]
     """Select vectors, errors and chip sizes at cells, lazily; dims (mid_date, cell), with `y` and `x` in metres."""
     names = [name for name in ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width") if name in velocity]
     cells = {"y": xr.Variable("cell", rows), "x": xr.Variable("cell", columns)}
-    vectors = {name: velocity[name].variable.transpose("mid_date", "y", "x").isel(cells) for name in names}
+    vectors = {name: velocity.variables[name].transpose("mid_date", "y", "x").isel(cells) for name in names}
     cell_size = ground.pixel_size(grid.geobox_of(velocity))
     return xr.Dataset(vectors, {"y": ("cell", rows * cell_size), "x": ("cell", columns * cell_size)})
 
@@ -216,37 +216,37 @@ def _exceeds(observed: Float, expected: Float, minimum: float) -> bool:
 
 def apply_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:
     """Add the registration error to all errors. `vx_error` of corrected pairs already includes the shift's error."""
-    out = velocity.copy()
+    old, new = velocity.variables, dict[str, Any]()
     for c, name in enumerate(COMPONENTS):
         error, scale, floor, shift_error = (
             xr.Variable("mid_date", a[c].astype(np.float32))
             for a in (registration.errors, registration.scales, registration.floors, rock.shift_errors)
         )
         # The error of an uncorrected pair, modelled or stated by its producer, allows for some offset.
-        pair_error = velocity[f"{name}_error"]
-        widened = np.hypot(pair_error, np.sqrt(np.maximum(error**2 - shift_error**2, 0)))
-        total = xr.DataArray(widened).where(xr.Variable("mid_date", rock.corrected), np.fmax(pair_error, floor))
-        out[f"{name}_error"] = with_attrs(total.astype(pair_error.dtype), pair_error.attrs)
+        pair_error = old[f"{name}_error"]
+        widened: Any = np.hypot(pair_error, np.sqrt(np.maximum(error**2 - shift_error**2, 0)))
+        total = widened.where(xr.Variable("mid_date", rock.corrected), np.fmax(pair_error, floor))
+        new[f"{name}_error"] = make_variable(total.astype(pair_error.dtype), pair_error.attrs)
         if f"{name}_error_px" in velocity:
-            kernel_error = velocity[f"{name}_error_px"]
+            kernel_error = old[f"{name}_error_px"]
             calibrated = np.hypot(kernel_error * scale, floor).astype(kernel_error.dtype)
-            out[f"{name}_error_px"] = with_attrs(
+            new[f"{name}_error_px"] = make_variable(
                 calibrated, kernel_error.attrs | {"description": _TOTAL_ERROR_DESCRIPTION}
             )
             long_name = f"by what the kernel's errors of {name} were multiplied"
-            scale = scale * velocity.get(f"{name}_error_scale", np.float32(1))
-            out[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": long_name}
+            scale = scale * old.get(f"{name}_error_scale", np.float32(1))
+            new[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": long_name}
             long_name = f"what was added to the kernel's errors of {name} in quadrature, registration included"
-            out[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": long_name}
+            new[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": long_name}
         long_name = f"part of the error of {name} that all cells of the pair share, 1 sigma"
-        out[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": long_name}
+        new[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": long_name}
     source_attrs = {
         "long_name": "what the registration error was taken from",
         "flag_values": np.array(list(Source), np.uint8),
         "flag_meanings": " ".join(source.name.lower() for source in Source),
     }
-    out["registration_source"] = "mid_date", registration.source, source_attrs
-    return out
+    new["registration_source"] = "mid_date", registration.source, source_attrs
+    return velocity.assign(new)
 
 
 def restore_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:

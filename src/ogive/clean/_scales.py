@@ -78,8 +78,9 @@ def scales_of(velocity: xr.Dataset) -> Scales:
     return Scales(cell / step, cell, True, float(min_chip), float(max_chip))
 
 
-def chip_cells(velocity: xr.Dataset, scales: Scales) -> xr.DataArray:
+def chip_cells(velocity: xr.Dataset, scales: Scales) -> xr.Variable:
     """Return the width of every vector's chip [cells], from its stored width in integer metres; 0 if unknown."""
     if "chip_size_width" not in velocity:
-        return xr.zeros_like(velocity["vx"], np.float32)
-    return velocity["chip_size_width"].fillna(0).astype(np.float32) / np.float32(scales.cell)
+        return xr.zeros_like(velocity.variables["vx"], np.float32)
+    width: xr.Variable = velocity.variables["chip_size_width"].fillna(0)  # type: ignore[no-untyped-call]
+    return width.astype(np.float32) / np.float32(scales.cell)

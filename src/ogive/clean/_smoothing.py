@@ -12,7 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, provenance
-from ..core._attrs import with_attrs
+from ..core._attrs import make_variable
 from ._filtering import map_with_halo
 from ._scales import chip_cells, scales_of
 
@@ -58,28 +58,28 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
     """
     if "vx_smoothing_error" in velocity or not _has_chips_on_a_map(velocity):
         return velocity
-    scales, years = scales_of(velocity), grid.pair_days(velocity) / grid.YEAR_DAYS
-    errors, chip = [velocity[f"{name}_error_px"] for name in ("vx", "vy")], chip_cells(velocity, scales)
-    offsets = [velocity.get(f"{name}_registration_error", 0 * years) for name in ("vx", "vy")]
+    old, scales, years = velocity.variables, scales_of(velocity), grid.pair_days(velocity).variable / grid.YEAR_DAYS
+    errors, chip = [old[f"{name}_error_px"] for name in ("vx", "vy")], chip_cells(velocity, scales)
+    offsets = [old.get(f"{name}_registration_error", 0 * years) for name in ("vx", "vy")]
     # In one array, so that blocks exchange their edges once.
     inputs = xr.apply_ufunc(
         _pack_inputs,
-        *(velocity["vx"], velocity["vy"], *errors, *offsets, chip, scales.pixel / years),
+        *(old["vx"], old["vy"], *errors, *offsets, chip, scales.pixel / years),
         kwargs={"half_chip_limit": 0.75 * scales.min_chip if _kernel_name(velocity) == "multipass" else 0.0},
         dask="parallelized",
         output_dtypes=[_INPUT_DTYPE],
     ).transpose("mid_date", "y", "x")
     spacing = max(1, int(scales.min_chip / 2 + 0.5))
     fields = map_with_halo(_estimate_block, [inputs], 2 * spacing + spacing // 2, _OUTPUT_DTYPE, spacing=spacing).data
-    out = velocity.copy()
+    new = {}
     for name in _OUTPUT_NAMES:
         attrs = {"units": "meter/year", "grid_mapping": "mapping"}
         attrs["long_name"] = _LONG_NAMES[name.split("_")[-1]].format(name[:2])
-        out[name] = with_attrs(xr.DataArray(fields[name], dims=inputs.dims), attrs)
+        new[name] = xr.Variable(inputs.dims, fields[name], attrs)
     for name, error in zip(("vx", "vy"), errors, strict=True):
-        total = np.hypot(error, out[f"{name}_smoothing_error"].fillna(0)).astype(error.dtype)
-        out[f"{name}_error_px"] = with_attrs(total, error.attrs)
-    return out
+        total = np.hypot(error, new[f"{name}_smoothing_error"].fillna(0)).astype(error.dtype)  # type: ignore[no-untyped-call]
+        new[f"{name}_error_px"] = make_variable(total, error.attrs)
+    return velocity.assign(new)
 
 
 def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int, pixel: float) -> Smoothing:
@@ -197,7 +197,7 @@ def _local_mean(values: Real, spacing: int) -> Real:
 def _has_chips_on_a_map(velocity: xr.Dataset) -> bool:
     """Return True if a kernel with chips made these vectors, and their cells still form a regular grid."""
     names = ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width")
-    if not all(name in velocity and set(velocity[name].dims) == {"mid_date", "y", "x"} for name in names):
+    if not all(name in velocity and set(velocity.variables[name].dims) == {"mid_date", "y", "x"} for name in names):
         return False
     if _kernel_name(velocity) in (None, *DENSE_KERNELS) or "mapping" not in velocity.variables:
         return False

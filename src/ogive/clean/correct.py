@@ -15,7 +15,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
-from ..core._attrs import ATTRIBUTES, map_attributes, with_attrs
+from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.pair_error import modelled_error as modelled_error
@@ -166,14 +166,14 @@ def stable_ground(
         vectors.isel(mid_date=sampled_pairs),
         sample_ice(velocity, not_ice) if has_matcher_errors(velocity) else None,
     )
-    statistics = {name: xr.DataArray(column, dims="mid_date") for name, column in zip(COLUMNS, table.T, strict=True)}
+    statistics = {name: xr.Variable("mid_date", column) for name, column in zip(COLUMNS, table.T, strict=True)}
     enough = statistics["count"] >= min_count
     stationary = enough & (statistics["ground"] < Ground.TOO_FAR)
     warn_of_ground(statistics["ground"].values.astype(int), enough.values, limits * pixel, min_count)
     # 2. Subtract it, and add the uncertainty of the registration to the errors.
     out = _subtract_shifts(velocity, statistics, stationary)
     estimates = (
-        np.array([statistics[f"{name}_{field}"].where(stationary, 0.0) for name in COMPONENTS])
+        np.array([statistics[f"{name}_{field}"].where(stationary, 0.0) for name in COMPONENTS])  # type: ignore[no-untyped-call]
         for field in _ROCK_FIELDS
     )
     rock = Rock(stationary.values, *estimates)
@@ -190,13 +190,15 @@ def stable_ground(
         out = out.assign_attrs(correlation.attributes())
     # Two bytes if they suffice, as in existing stores that may be extended.
     count = statistics["count"].astype(np.uint16 if max_count < 65_536 else np.uint32)
-    out["stable_count_stationary"] = with_attrs(count, {"units": "count", "long_name": "number of stable vectors used"})
+    out["stable_count_stationary"] = make_variable(
+        count, {"units": "count", "long_name": "number of stable vectors used"}
+    )
     flag_attrs = {
         "long_name": "what the stable shift was taken from",
         "flag_values": np.array([0, 1], np.uint8),
         "flag_meanings": "no_correction stationary_ground",
     }
-    out["stable_shift_flag"] = with_attrs(stationary.astype(np.uint8), flag_attrs)
+    out["stable_shift_flag"] = make_variable(stationary.astype(np.uint8), flag_attrs)
     warn_of_drift(out, pixel)
     settings: dict[str, Any] = {"min_count": min_count, "max_count": max_count, "floor": floor}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
@@ -207,25 +209,23 @@ def stable_ground(
     return add_smoothing_error(record(out, "correct.stable_ground", **settings))
 
 
-def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.DataArray], stationary: xr.DataArray) -> xr.Dataset:
+def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.Variable], stationary: xr.Variable) -> xr.Dataset:
     """Subtract the shifts of the stationary pairs, and use the scatter of their ground as their error."""
-    out = velocity.copy()
+    old, new = velocity.variables, {}
     for name in COMPONENTS:
-        shift = statistics[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)
-        out[name] = with_attrs((velocity[name] - shift).astype(velocity[name].dtype), velocity[name].attrs)
+        shift = statistics[f"{name}_shift"].where(stationary, 0.0).astype(np.float32)  # type: ignore[no-untyped-call]
+        new[name] = make_variable((old[name] - shift).astype(old[name].dtype), old[name].attrs)
         # Our kernels without per-vector errors need the floor here. Third-party products keep the plain scatter.
         min_error = statistics[f"{name}_floor"] if has_matcher_errors(velocity) else 0.0
-        error = statistics[f"{name}_error"].clip(min_error).where(stationary, velocity[f"{name}_error"])
-        shift_error = statistics[f"{name}_shift_error"].where(stationary)
-        out[f"{name}_error"] = _with_velocity_attrs(error, ATTRIBUTES[f"{name}_error"]["long_name"], _ERROR_DESCRIPTION)
-        out[f"{name}_stable_shift"] = _with_velocity_attrs(
+        error = statistics[f"{name}_error"].clip(min_error).where(stationary, old[f"{name}_error"])  # type: ignore[no-untyped-call]
+        shift_error = statistics[f"{name}_shift_error"].where(stationary)  # type: ignore[no-untyped-call]
+        new[f"{name}_error"] = _with_velocity_attrs(error, ATTRIBUTES[f"{name}_error"]["long_name"], _ERROR_DESCRIPTION)
+        new[f"{name}_stable_shift"] = _with_velocity_attrs(
             shift, f"shift subtracted from {name}: median of stable ground"
         )
-        out[f"{name}_stable_shift_error"] = _with_velocity_attrs(shift_error, f"standard error of {name}_stable_shift")
-    out["v"] = with_attrs(
-        np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
-    )
-    return out
+        new[f"{name}_stable_shift_error"] = _with_velocity_attrs(shift_error, f"standard error of {name}_stable_shift")
+    new["v"] = make_variable(np.hypot(new["vx"], new["vy"]), old["v"].attrs if "v" in old else map_attributes("v"))
+    return velocity.assign(new)
 
 
 def _correlation_on_rock(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]) -> Correlation | None:
@@ -254,6 +254,6 @@ def _select_stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: 
     return select_cells(velocity, iy[::step], ix[::step]), step * cell_area
 
 
-def _with_velocity_attrs(values: xr.DataArray, long_name: str, description: str = "") -> xr.DataArray:
+def _with_velocity_attrs(values: xr.Variable, long_name: str, description: str = "") -> xr.Variable:
     attrs = {"long_name": long_name, "description": description}
-    return with_attrs(values.astype(np.float32), {"units": "meter/year"} | {k: v for k, v in attrs.items() if v})
+    return make_variable(values.astype(np.float32), {"units": "meter/year"} | {k: v for k, v in attrs.items() if v})

@@ -337,9 +337,9 @@ def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
         raise ParameterError("velocity", rule="needs a variable 'corr'", fix="track with a correlating kernel")
     if not -1 <= minimum <= 1:
         raise ParameterError("minimum", rule="a correlation lies between -1 and 1", value=minimum)
-    low = velocity["corr"] < minimum
+    low = (velocity["corr"] < minimum) & np.isfinite(velocity["vx"])
     velocity = record(velocity, "filters.correlation", minimum=float(minimum))
-    return add_flags(velocity, (low & np.isfinite(velocity["vx"])) * np.uint16(flags.LOW_CORRELATION))
+    return add_flags(velocity, low.variable * np.uint16(flags.LOW_CORRELATION))
 
 
 @standard_input(directions="warn", velocity="flags")
@@ -368,7 +368,7 @@ def speed_limit(velocity: xr.Dataset, maximum: float) -> xr.Dataset:
         raise ParameterError("maximum", rule="must be positive [meter/year]", value=maximum)
     too_fast = velocity["vx"] ** 2 + velocity["vy"] ** 2 > maximum**2
     velocity = record(velocity, "filters.speed_limit", maximum=float(maximum))
-    return add_flags(velocity, too_fast * np.uint16(flags.OUTLIER))
+    return add_flags(velocity, too_fast.variable * np.uint16(flags.OUTLIER))
 
 
 @standard_input(directions="warn", velocity=("layers", "flags"))
@@ -411,7 +411,7 @@ def fill(velocity: xr.Dataset, *, min_neighbours: int = 5) -> xr.Dataset:
     computed = (velocity["flag"] & np.uint16(flags.NOT_COMPUTED)) == 0
     filled = computed & ~np.isfinite(vx + vy) & np.isfinite(values["vx"])
     values |= {"interp_mask": 1, "vx_error_px": np.nan, "vy_error_px": np.nan}
-    return add_flags(replace_values(out, filled, values), filled * np.uint16(flags.INTERPOLATED))
+    return add_flags(replace_values(out, filled, values), filled.variable * np.uint16(flags.INTERPOLATED))
 
 
 @standard_input(directions="warn", velocity=("layers", "flags"))

@@ -115,7 +115,22 @@ def with_attrs(values: Any, attrs: Mapping[Any, Any]) -> xr.DataArray:
     return array
 
 
-def flag_attributes(flag: xr.DataArray) -> dict[str, Any]:
+def make_variable(values: Any, attrs: Mapping[Any, Any]) -> xr.Variable:
+    """Return a computed Variable with exactly these attributes; typed to accept the result of a ufunc.
+
+    Steps that every run takes compute on Variables: DataArrays would compare and copy the twenty coordinates of a
+    velocity in every operation, which takes longer than the arithmetic of a pair.
+
+    Examples
+    --------
+    >>> rate = xr.Variable("x", [1.0], {"units": "meter/year"})
+    >>> make_variable(rate > 0, {"long_name": "moving"}).attrs
+    {'long_name': 'moving'}
+    """
+    return xr.Variable(values.dims, values.data, dict(attrs))
+
+
+def flag_attributes(flag: xr.DataArray | xr.Variable) -> dict[str, Any]:
     """Return the current attributes of a flag variable. Of those in an older store, only the grid mapping is retained.
 
     Examples

@@ -141,11 +141,12 @@ def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
     """
     if isinstance(obj, GeoBox):
         return obj
+    coords = obj.coords.variables
     for name in ("y", "x"):
-        if name not in obj.coords or obj[name].dims not in ((name,), ()) or obj[name].size < 1:
+        if name not in coords or coords[name].dims not in ((name,), ()) or coords[name].size < 1:
             raise GridError("dataset", rule=f"needs a coordinate {name!r}", fix="open it with ogive.open_velocity")
     # 1. The coordinate system; the mapping may be a coordinate or, in files of other software, a data variable.
-    groups = (obj.coords, obj.data_vars if isinstance(obj, xr.Dataset) else {})
+    groups = (coords, obj.variables if isinstance(obj, xr.Dataset) else {})
     attrs = next((group[n].attrs for group in groups for n in ("mapping", "spatial_ref") if n in group), {})
     # Prefer `spatial_ref`, which is identical in stores of every version.
     wkt = attrs.get("spatial_ref") or attrs.get("crs_wkt")
@@ -158,13 +159,13 @@ def geobox_of(obj: xr.Dataset | xr.DataArray | GeoBox) -> GeoBox:
     c, a, _, f, _, e = (float(t) for t in text.split()) if text else (np.nan,) * 6
     steps = {}
     for name, declared_step in (("y", e), ("x", a)):
-        values = obj[name].values.astype(float)
+        values = coords[name].values.astype(float)
         step = float(values[-1] - values[0]) / (values.size - 1) if values.size > 1 else declared_step
         if values.size > 1 and np.abs(np.diff(values) - step).max() > 1e-6 * abs(step):
             raise GridError(f"coordinate {name!r}", rule="must be evenly spaced", fix="select whole slices only")
         # Keep the exact figure of the file: a spacing recovered by subtraction carries rounding noise.
         steps[name] = declared_step if np.isclose(step, declared_step, rtol=1e-9) else step
-    left, top = float(obj["x"][0]) - steps["x"] / 2, float(obj["y"][0]) - steps["y"] / 2
+    left, top = (float(coords[name].values[0]) - steps[name] / 2 for name in ("x", "y"))
     left = c if np.isclose(left, c, rtol=0, atol=1e-6) else left
     top = f if np.isclose(top, f, rtol=0, atol=1e-6) else top
     return GeoBox((obj.sizes["y"], obj.sizes["x"]), Affine(steps["x"], 0, left, 0, steps["y"], top), crs)
@@ -198,5 +199,5 @@ def pair_days(velocity: xr.Dataset) -> xr.DataArray:
     """
     if "stack_count" in velocity:
         return velocity["date_dt"].astype(np.float64)
-    span = velocity["acquisition_date_img2"] - velocity["acquisition_date_img1"]
-    return span / np.timedelta64(86400, "s")
+    span = velocity["acquisition_date_img2"] - velocity.variables["acquisition_date_img1"]
+    return (span / np.timedelta64(86400, "s")).rename(None)

@@ -115,9 +115,9 @@ def _choose_pairs(velocity: xr.Dataset) -> NDArray[np.intp]:
 
 def _read_displacements(velocity: xr.Dataset, to_pixels: NDArray[np.float64]) -> Complex:
     """Read the displacements (M, y, x) [px]; filled cells become NaN, as they are not measurements."""
-    vectors = velocity["vx"] + np.complex64(1j) * velocity["vy"]
+    vectors = velocity.variables["vx"] + np.complex64(1j) * velocity.variables["vy"]
     if "interp_mask" in velocity:
-        vectors = vectors.where(velocity["interp_mask"] != 1)
+        vectors = vectors.where(velocity.variables["interp_mask"] != 1)  # type: ignore[no-untyped-call]
     values = vectors.transpose("mid_date", "y", "x").values.astype(np.complex64, copy=False)
     return np.asarray(values * to_pixels.astype(np.float32)[:, None, None])
 

@@ -65,10 +65,11 @@ def unusual_axes(data: xr.Dataset | xr.DataArray) -> dict[str, Positions]:
     {'y': slice(None, None, -1), 'x': array([1, 2, 0])}
     """
     axes: dict[str, Positions] = {}
+    coords = data.coords.variables
     for name, sign in (("y", -1), ("x", 1)):
-        if name not in data.indexes or data.sizes.get(name, 0) < 2 or data[name].dtype.kind not in "fiu":
+        if name not in data.indexes or data.sizes.get(name, 0) < 2 or coords[name].dtype.kind not in "fiu":
             continue
-        values = sign * data[name].values.astype(np.float64)
+        values = sign * coords[name].values.astype(np.float64)
         if np.isnan(values).any():
             fix = f"drop the cells without one, or use reindex({name}=...) to widen the map"
             raise GridError(f"coordinate {name!r}", rule="must be a number in every cell", value="NaN", fix=fix)

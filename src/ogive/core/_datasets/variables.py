@@ -70,7 +70,8 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
 def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
     """Replace the `_FillValue` with which rioxarray pads a new grid by NaN, or by the flags of no data."""
     blanked = {}
-    for name, values in dataset.data_vars.items():
+    for name in [name for name in dataset.data_vars if "_FillValue" in dataset.variables[name].attrs]:
+        values = dataset[name]
         # Only the user knows which value means no data in their own integer variables.
         is_standard = name in (*_FILL_VALUES, *_INTEGER_MAP_DTYPES, "count") or CELL_VARIABLE_PATTERN.fullmatch(
             str(name)
@@ -78,7 +79,7 @@ def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:
         can_replace = values.dtype.kind == "f" or (
             values.dtype.kind in "iu" and is_standard and _has_measurements(dataset)
         )
-        if "_FillValue" in values.attrs and can_replace and {"y", "x"} <= set(values.dims):
+        if can_replace and {"y", "x"} <= set(values.dims):
             attrs, fill = dict(values.attrs), values.attrs["_FillValue"]
             del attrs["_FillValue"]
             blank = values.dtype.type(np.nan if values.dtype.kind == "f" else _FILL_VALUES.get(str(name), 0))
@@ -167,7 +168,7 @@ def _restore_cells(dataset: xr.Dataset) -> xr.Dataset:
     """Remove the time dimension from the maps that do not depend on time."""
     time = {"time", "mid_date"} & set(dataset.dims)
     broadcast = [
-        n for n, v in dataset.data_vars.items() if time & set(v.dims) and CELL_VARIABLE_PATTERN.fullmatch(str(n))
+        n for n in dataset.data_vars if CELL_VARIABLE_PATTERN.fullmatch(str(n)) and time & set(dataset[n].dims)
     ]
     single = {name: with_attrs(_largest(dataset[name], time), dataset[name].attrs) for name in broadcast}
     return dataset.assign(single) if single else dataset
@@ -175,7 +176,7 @@ def _restore_cells(dataset: xr.Dataset) -> xr.Dataset:
 
 def restore_labels(velocity: xr.Dataset) -> xr.Dataset:
     """Give each pair one date and one name again; they are broadcast where a file held them as plain variables."""
-    labels = [n for n in (*PAIR_ATTRIBUTES, "mapping") if n in velocity.variables and velocity[n].ndim > 1]
+    labels = [n for n in (*PAIR_ATTRIBUTES, "mapping") if n in velocity.variables and velocity.variables[n].ndim > 1]
     if not labels or "mid_date" not in velocity.dims:
         return velocity
     out = velocity.assign_coords({name: _first_value(velocity[name]) for name in labels})
@@ -187,7 +188,7 @@ def _restore_pairs(velocity: xr.Dataset) -> xr.Dataset:
     """Take y and x out of the variables that have one value for each pair."""
     out = restore_labels(velocity)
     is_selected = "flag" in out and out["flag"].dtype.kind == "f"
-    broadcast = [n for n, v in out.data_vars.items() if v.ndim > 1 and PAIR_VARIABLE_PATTERN.fullmatch(str(n))]
+    broadcast = [n for n in out.data_vars if PAIR_VARIABLE_PATTERN.fullmatch(str(n)) and out.variables[n].ndim > 1]
     # Errors may be true maps. Lazy matches keep them broadcast, because inspecting them would match all pairs now.
     errors = [
         n for n in ("vx_error", "vy_error") if n in out and (out[n].ndim == 2 or (is_selected and out[n].ndim > 2))
