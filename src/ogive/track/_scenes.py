@@ -29,6 +29,11 @@ MATCHED_PAIRS = "before"
 _TEXT_COLUMNS = ("platform", "sensor", "relative_orbit", "processing_baseline")
 _NUMERIC_COLUMNS = ("cloud_cover", "cloud_cover_land", "sun_azimuth", "sun_elevation", "time_error")
 """Numeric properties of a scene; NaN where its table lacks them."""
+_DEFAULTS: dict[str, Any] = {
+    **dict.fromkeys(_TEXT_COLUMNS, ""),
+    **dict.fromkeys(_NUMERIC_COLUMNS, np.nan),
+    "loose": True,
+}
 MAX_BASELINE_ERROR_FRACTION = 0.01
 """Largest error of a baseline that gives no warning, as a fraction of the baseline."""
 _REMAKE_FIX = "make the pairs from this cube: make_pairs(cube, ...)"
@@ -41,7 +46,7 @@ def build_scene_table(scenes: Scenes) -> pd.DataFrame:
         columns |= {name: name for name in (*_TEXT_COLUMNS, *_NUMERIC_COLUMNS)}
         table = pd.DataFrame(
             {
-                column_name: np.atleast_1d(scenes[coord].values)
+                column_name: np.atleast_1d(scenes.variables[coord].values)
                 for column_name, coord in columns.items()
                 if coord in scenes.coords
             }
@@ -53,12 +58,13 @@ def build_scene_table(scenes: Scenes) -> pd.DataFrame:
         texts, loose, errors = ([details.get(name, ("", True, 0.0))[k] for name in table["id"]] for k in range(3))
         table["footprint"], table["loose"], table["time_error"] = _project_footprints(texts), loose, errors
     table["datetime"] = _to_utc(table["datetime"], "scenes")
-    for column in _TEXT_COLUMNS:
-        table[column] = table.get(column, pd.Series("", index=table.index))
+    for column, default in _DEFAULTS.items():
+        if column not in table:
+            table[column] = default
     for column in _NUMERIC_COLUMNS:
-        table[column] = table.get(column, pd.Series(np.nan, index=table.index)).astype(float)
-    table["loose"] = table.get("loose", True)
-    table["tile"] = [_acquisitions.parse_tile(*row) for row in table[["id", "sensor", "relative_orbit"]].to_numpy()]
+        if table[column].dtype != float:
+            table[column] = table[column].astype(float)
+    table["tile"] = list(map(_acquisitions.parse_tile, table["id"], table["sensor"], table["relative_orbit"]))
     orbits = table["relative_orbit"].astype(str)
     table["track"] = orbits.where(table["sensor"] != "landsat", orbits.str[:3])
     return table
@@ -197,4 +203,6 @@ def list_earlier_pairs(cube: xr.Dataset, pairs: pd.DataFrame) -> NDArray[np.int6
     before = [
         (position[a], position[b]) for a, b in cube.encoding.get(MATCHED_PAIRS, ()) if a in position and b in position
     ]
+    if len(pairs) == 1 and not before:
+        return pairs[["i1", "i2"]].to_numpy(np.int64)
     return earlier_pairs(build_scene_table(cube), pairs[["i1", "i2"]].to_numpy(np.int64), before)

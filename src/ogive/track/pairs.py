@@ -317,7 +317,7 @@ def _apply_rules(
     """
     times = scenes["datetime"].to_numpy()
     partners, removed = _group_scenes(scenes, rules)
-    sun = scenes[["sun_azimuth", "sun_elevation"]].to_numpy()
+    sun = _stack_sun_angles(scenes)
     tests: dict[str, PairTest] = {}
     if rules.max_sun_difference is not None:
         tests["max_sun_difference"] = lambda i, j: _angle_between(sun[i], sun[j]) > rules.max_sun_difference
@@ -440,8 +440,12 @@ def _in_range(days: Any, rules: PairRules) -> Any:
 
 def _sun_difference(first: pd.DataFrame, second: pd.DataFrame) -> Any:
     """Return the angle between the directions to the sun of two tables of scenes, row by row [degrees]."""
-    columns = ["sun_azimuth", "sun_elevation"]
-    return _angle_between(first[columns].to_numpy(), second[columns].to_numpy())
+    return _angle_between(_stack_sun_angles(first), _stack_sun_angles(second))
+
+
+def _stack_sun_angles(scenes: pd.DataFrame) -> Any:
+    """Return a row of the sun's azimuth and elevation for each scene [degrees]."""
+    return np.stack([scenes["sun_azimuth"].to_numpy(), scenes["sun_elevation"].to_numpy()]).T
 
 
 def _angle_between(first: Any, second: Any) -> Any:

@@ -54,6 +54,8 @@ def views(scenes: pd.DataFrame) -> "pd.Series[str]":
     track, it follows from the time, because a radar's orbit repeats to the second.
     """
     radar = scenes["sensor"].isin(sensors.radars())
+    if not radar.any():
+        return pd.Series("", scenes.index)
     orbits = scenes.loc[radar, "relative_orbit"].astype(str)
     labels = scenes.loc[radar, "sensor"].astype(str) + " " + orbits
     times = scenes.loc[orbits.index[~orbits.str.match(r"R?\d")], "datetime"].dropna()
