@@ -114,7 +114,8 @@ def prepare(
     velocity = track(cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths)
     # Try the later steps on the lazy velocity, so that a wrong filter or mask fails now and not hours later.
     check_masks(config, velocity)
-    series, _ = plan_series(config, apply_filters(config, velocity))
+    has_own_filters = config.filters != RunConfig.model_fields["filters"].default
+    series, _ = plan_series(config, apply_filters(config, velocity) if has_own_filters else velocity)
     check_areas(config, velocity)
     check_periods(config, velocity if series is None else series)
     cube.encoding["choices"], cube.encoding["alignment"] = choices, alignment
