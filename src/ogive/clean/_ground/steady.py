@@ -4,11 +4,12 @@ Pair p measures d_p(x) = a_p U(x) dt_p + o_p, with U the steady map, a_p how fas
 offset of its images. Slow and fast cells together separate a_p from o_p. Vectors are complex, east + i north.
 """
 
-import warnings
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+
+from ...core._velocity.median_map import median_valid
 
 Complex = NDArray[np.complex128]
 Float = NDArray[np.float64]
@@ -73,9 +74,9 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
 def _median_flow(displacements: Complex, spans: Float) -> Complex:
     """Return each cell's median velocity over the longer half of its pairs, which are the more precise."""
     spans = np.where(np.isfinite(displacements) & (spans[:, None] > 0), spans[:, None], np.nan)
-    with warnings.catch_warnings(action="ignore", category=RuntimeWarning):  # cells without a pair
-        rates = displacements / np.where(spans >= np.nanmedian(spans, 0), spans, np.nan)
-        return np.asarray(np.nanmedian(rates.real, 0) + 1j * np.nanmedian(rates.imag, 0))
+    with np.errstate(invalid="ignore"):  # the shorter pairs, and those without a vector
+        rates = displacements / np.where(spans >= median_valid(spans.T), spans, np.nan)
+    return np.asarray(median_valid(rates.real.T) + 1j * median_valid(rates.imag.T))
 
 
 def _fit_pair(vectors: Complex, steady: Complex) -> tuple[float, complex, float]:
