@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pandas as pd
 import xarray as xr
 from pydantic import TypeAdapter
@@ -92,11 +93,14 @@ def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[p
     kernel = config.make_kernel() if kernel is None else kernel
     if not (automatic or adjustable):
         return Choices()
-    days = None if automatic else select_pairs(cube, rules)["date_dt"]
 
     def within_range(longest: float) -> bool:
         return not adjustable or bool(kernel.max_speed * longest / grids.YEAR_DAYS / pixel_size <= kernel.max_shift)
 
+    # No pair is longer than the time that the scenes span, which is quicker to find.
+    if not automatic and within_range(np.ptp(cube["time"].values) / np.timedelta64(1, "D")):
+        return Choices()
+    days = None if automatic else select_pairs(cube, rules)["date_dt"]
     if days is not None and within_range(days.max()):
         return Choices()
     candidates = candidate_pairs(cube, rules)
