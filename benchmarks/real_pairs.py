@@ -1,4 +1,4 @@
-"""The default chain of a run file on real pairs, beside plain NCC and autoRIFT; prints a Markdown table.
+"""The default chain of a run file on real pairs, beside plain NCC and autoRIFT; prints Markdown tables.
 
 OGIVE_DATA       the folder of real data (default ../shared/data)
 AUTORIFT_PYTHON  a Python with conda-forge's autorift: micromamba create -p DIR -c conda-forge autorift, then
@@ -11,8 +11,10 @@ import os
 import sys
 import tempfile
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from real_pairs_methods import AutoRift, Map, default_chain, plain_ncc
@@ -22,6 +24,18 @@ from real_pairs_scores import Figures, Scorer, Tracker
 DEFAULT, PLAIN = "default chain", "`NCC()`, `local_median`"
 TURNS = 3
 """Timings of each tracker, in turns; the best counts."""
+SPEED_SETTINGS: dict[str, tuple[Callable[[Pair, Path], Map], dict[str, Any]]] = {
+    "chips 16, 32, 64, step 8, search 25": (
+        partial(plain_ncc, chip=(16, 32, 64), step=8, search=25),
+        {"chips": (16, 32, 64), "spacing": 8},
+    ),
+    "chips 32, 64, step 32, search 25": (
+        partial(plain_ncc, chip=(32, 64), step=32, search=25),
+        {"chips": (32, 64), "spacing": 32},
+    ),
+    "each with its defaults": (default_chain, {}),
+}
+"""Our tracker and the arguments of `AutoRift`, which always searches 25 px, for each row of the table of speed."""
 PICTURED = {
     "Yahtse, 16 days": YAHTSE,
     "Ice Stream D, 2 years": ICE_STREAM[1],
@@ -53,12 +67,30 @@ def time_pair(methods: dict[str, Callable[..., Map]], folder: Path) -> dict[str,
     }
 
 
+def tabulate_speed(folder: Path, peer: AutoRift | None, turns: int = TURNS) -> str:
+    """A Markdown table of the CPU time from the files of Yahtse; both tools are warm, and take turns."""
+    lines = [["CPU time from files, one thread", "ogive [s]"], ["---", "--:"]]
+    if peer is not None:
+        lines[0] += [f"autoRIFT {peer.version()} [s]", "autoRIFT / ogive"]
+        lines[1] += ["--:"] * 2
+    for name, (ours, settings) in SPEED_SETTINGS.items():
+        ours(YAHTSE, folder)
+        tools = [ours] if peer is None else [ours, partial(replace(peer, **settings), again=True)]
+        seconds = np.min([[tool(YAHTSE, folder).seconds for tool in tools] for _ in range(turns)], axis=0)
+        lines.append([name, *(f"{figure:.2f}" for figure in (*seconds, *seconds[1:] / seconds[0]))])
+    return _join_cells(lines)
+
+
 def to_markdown(columns: dict[str, Figures]) -> str:
     """A row for each figure, a column for each tracker."""
     lines = [["", *columns], ["---", *["--:"] * len(columns)]]
     for row in columns[DEFAULT]:
         digits = 3 if row.endswith("[px]") else 0 if row.endswith("points") else 1 if row.endswith("[%]") else 2
         lines.append([row, *(f"{figures[row]:.{digits}f}" for figures in columns.values())])
+    return _join_cells(lines)
+
+
+def _join_cells(lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
@@ -86,20 +118,26 @@ def main() -> str | None:
     kept = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ogive" / "autorift"
     parser.add_argument("--cache", type=Path, default=kept, help="folder for the peer's results (default: %(default)s)")
     parser.add_argument("--picture", type=Path, help="save maps of some pairs side by side, as this PNG file")
+    parser.add_argument("--speed", action="store_true", help="print only the table of speed")
     arguments = parser.parse_args()
     data, python = Path(os.environ.get("OGIVE_DATA", "../shared/data")), os.environ.get("AUTORIFT_PYTHON")
     if not (data / "imagery").is_dir():
         return f"No real data in {data}: set OGIVE_DATA to their folder."
     logging.getLogger("ogive").setLevel(logging.ERROR)  # every pair would say that it has no stable ground
     methods: dict[str, Callable[[Pair, Path], Map]] = {DEFAULT: default_chain, PLAIN: plain_ncc}
-    if python:
-        methods |= peers(python, arguments.cache)
-        print(f"The peer is autoRIFT {AutoRift(python, arguments.cache).version()}.\n", flush=True)
+    peer = AutoRift(python, arguments.cache) if python else None
+    if peer is not None:
+        methods |= peers(peer.python, arguments.cache)
+        print(f"The peer is autoRIFT {peer.version()}.\n", flush=True)
     else:
         print("autoRIFT is left out: set AUTORIFT_PYTHON to a Python that has it.\n", flush=True)
     with tempfile.TemporaryDirectory(prefix="ogive-bench-") as name:
         folder = Path(name)
-        scorer = Scorer(folder, write_sites(data, folder))
+        areas = write_sites(data, folder)
+        print(tabulate_speed(folder, peer), end="\n\n", flush=True)
+        if arguments.speed:
+            return None
+        scorer = Scorer(folder, areas)
         trackers = {name: cache(partial(method, folder=folder)) for name, method in methods.items()}
         scores = {name: scorer.score(track) for name, track in trackers.items()}
         times = time_pair(methods, folder)

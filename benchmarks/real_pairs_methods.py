@@ -9,7 +9,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import rasterio
@@ -49,13 +49,14 @@ def default_chain(pair: Pair, folder: Path) -> Map:
     return Map(_in_pixels(velocity, pair, folder), 1, seconds)
 
 
-def plain_ncc(pair: Pair, folder: Path) -> Map:
-    """`NCC()` and `local_median`."""
+def plain_ncc(pair: Pair, folder: Path, **settings: Any) -> Map:
+    """`NCC(**settings)` and `local_median`."""
     with tempfile.TemporaryDirectory() as name:
         images = _copied(pair, folder, Path(name))
         start = time.process_time()
         cube = og.open_cube(og.local_items(images))
-        matches = og.track(cube, og.make_pairs(cube, days=ANY_BASELINE), og.NCC()).compute(scheduler="synchronous")
+        pairs = og.make_pairs(cube, days=ANY_BASELINE)
+        matches = og.track(cube, pairs, og.NCC(**settings)).compute(scheduler="synchronous")
         velocity = og.filters.local_median(matches).compute(scheduler="synchronous")
         seconds = time.process_time() - start
     return Map(_in_pixels(velocity, pair, folder), 1, seconds)
@@ -101,7 +102,7 @@ class AutoRift:
     spacing: int = 32
 
     def __call__(self, pair: Pair, folder: Path, again: bool = False) -> Map:
-        """Track a pair, unless the result is cached."""
+        """Track a pair, unless the result is cached; `again` ignores the cache, and times a warm process."""
         with np.load(self._result(pair, folder, again)) as result:
             return Map(result["dx"] + 1j * result["dy"], self.spacing // CELL, float(result["seconds"]))
 
@@ -121,7 +122,8 @@ class AutoRift:
             threads = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMBA_NUM_THREADS"), "1")
             done = subprocess.run(
                 [self.python, str(WORKER)],
-                input=json.dumps([job]),
+                # The second run of a process has its libraries loaded, and replaces the result of the first.
+                input=json.dumps([job, job] if again else [job]),
                 capture_output=True,
                 text=True,
                 env=os.environ | threads,

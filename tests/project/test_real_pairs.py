@@ -23,9 +23,8 @@ def bench(data: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Simp
         main, scenes = map(importlib.import_module, ("real_pairs", "real_pairs_scenes"))
         folder = tmp_path_factory.mktemp("pairs")
         scorer = main.Scorer(folder, scenes.write_sites(data, folder))
-        yield SimpleNamespace(
-            main=main, scenes=scenes, scorer=scorer, track=cache(partial(main.default_chain, folder=folder))
-        )
+        track = cache(partial(main.default_chain, folder=folder))
+        yield SimpleNamespace(main=main, scenes=scenes, folder=folder, scorer=scorer, track=track)
     for name in [name for name in sys.modules if name.startswith("real_pairs")]:
         del sys.modules[name]
 
@@ -53,6 +52,26 @@ def test_long_and_cloudy_pairs_of_perito_moreno(bench: SimpleNamespace, name: st
 
 def test_a_triangle_of_clear_pairs_closes(bench: SimpleNamespace) -> None:
     assert bench.scorer.closure(bench.track)["Perito Moreno, clear: closure [px]"] <= 0.06
+
+
+def test_the_table_of_speed_has_both_tools_at_every_setting(bench: SimpleNamespace, tmp_path: Path) -> None:
+    asked = []
+
+    class Peer(bench.main.AutoRift):
+        def __call__(self, pair: object, folder: Path, again: bool = False) -> object:
+            asked.append((self.chips, self.spacing, again))
+            return bench.main.Map(np.zeros((1, 1)), 1, 1000.0)
+
+        def version(self) -> str:
+            return "1.2.3"
+
+    table = bench.main.tabulate_speed(bench.folder, Peer("python", tmp_path), turns=1)
+    header, _, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
+    assert header[1:] == ["ogive [s]", "autoRIFT 1.2.3 [s]", "autoRIFT / ogive"]
+    assert [row[0] for row in rows] == list(bench.main.SPEED_SETTINGS)
+    assert asked == [((16, 32, 64), 8, True), ((32, 64), 32, True), ((32, 64), 32, True)]
+    for _, ours, theirs, ratio in rows:
+        assert float(theirs) / float(ratio) == pytest.approx(float(ours), abs=0.01)
 
 
 def test_the_scores_distinguish_right_from_wrong(bench: SimpleNamespace) -> None:
