@@ -5,7 +5,8 @@ import math
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
-from importlib.metadata import distributions, version
+from functools import cache
+from importlib import metadata
 from typing import Any
 
 import dask.array as da
@@ -372,7 +373,7 @@ def _global_attributes(
 ) -> dict[str, Any]:
     used = np.unique(pairs[["i1", "i2"]].to_numpy())
     # The GPU's compiler affects the last bits.
-    compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in distributions(name=name)]
+    compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in metadata.distributions(name=name)]
     provenance = {
         "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr", *compilers)},
         "kernel": described(kernel),
@@ -425,6 +426,8 @@ def _describe_function(kernel: Custom) -> dict[str, Any]:
     return {"function": f"{module}.{name}", "step": kernel.step, "chip": kernel.chip, "margin": kernel.margin}
 
 
+version = cache(metadata.version)
+"""Version of a package. Parsing its metadata takes milliseconds, so it is read once."""
 _NVRTC = ("nvidia-cuda-nvrtc", "nvidia-cuda-nvrtc-cu12")
 STACK_SPANS = 1.1
 """Longest / shortest time span of the pairs of one stack."""
