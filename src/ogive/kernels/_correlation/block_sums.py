@@ -114,10 +114,16 @@ def _add_up(values: Any, terms: Any, depth: Any, out: Any, to: Any, start: Any, 
     """Add `count` displacements from `start` on of `depth` terms, in passes of eight, four, two and one."""
     k, stop = np.int64(0), start + count
     while k < depth:
-        four, more = (_two(terms, k), _two(terms, k + 2)), (_two(terms, k + 4), _two(terms, k + 6))
+        four = _two(terms, k), _two(terms, k + 2)
         if depth - k >= 8:
-            for at in range(start, stop, WIDTH):
-                _put(_sum_four(values, four, at) + _sum_four(values, more, at), out, to + at, k)
+            more, at = (_two(terms, k + 4), _two(terms, k + 6)), start
+            # Eight positions fit the registers, but not eight strides as well.
+            if _is_dense(four) and _is_dense(more):
+                while at < stop:
+                    _put(_sum_dense(values, four, at) + _sum_dense(values, more, at), out, to + at, k)
+                    at += WIDTH
+            for rest in range(at, stop, WIDTH):
+                _put(_sum_four(values, four, rest) + _sum_four(values, more, rest), out, to + rest, k)
             k += 8
         elif depth - k >= 4:
             for at in range(start, stop, WIDTH):
@@ -146,6 +152,16 @@ def _sum_two(values: Any, two: Any, at: Any) -> Any:
 @njit(**LEAN, forceinline=True)
 def _sum_four(values: Any, four: Any, at: Any) -> Any:
     return _sum_two(values, four[0], at) + _sum_two(values, four[1], at)
+
+
+@njit(**LEAN, forceinline=True)
+def _is_dense(four: Any) -> Any:
+    return four[0][1] & four[0][3] & four[1][1] & four[1][3]
+
+
+@njit(**LEAN, forceinline=True)
+def _sum_dense(values: Any, four: Any, at: Any) -> Any:
+    return _sum_four(values, ((four[0][0], 1, four[0][2], 1), (four[1][0], 1, four[1][2], 1)), at)
 
 
 @njit(**LEAN, forceinline=True)

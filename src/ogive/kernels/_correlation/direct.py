@@ -122,11 +122,12 @@ def correlate(sums: Any, points: Any, window: Any, cell: Any, c: Any) -> Any:
         # 2. All pixels valid: (ab - a b) * (inverse a * inverse b).
         mean, inverse = normalise(plain, squares, width)
         for ox in range(0, pitch, WIDTH):
-            inside = numbers() < size - ox
-            for oy in range(size):
-                k = there + oy * line + ox
-                r = (load(six, at + oy * step + ox) - mean * load(table, k)) * (inverse * load(table, k + plane))
-                store(c, oy * pitch + ox, where(inside, r, NOTHING))
+            inside, k, m, to = numbers() < size - ox, there + ox, at + ox, ox
+            # The compiler would unroll a counted loop, and run out of registers.
+            while to < size * pitch:
+                r = (load(six, m) - mean * load(table, k)) * (inverse * load(table, k + plane))
+                store(c, to, where(inside, r, NOTHING))
+                k, m, to = k + line, m + step, to + pitch
     else:
         # 3. Over the pixels that are valid in both images.
         n, a, aa = like(six, width * width - masked), like(six, plain), like(six, squares)

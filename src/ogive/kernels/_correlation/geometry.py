@@ -16,7 +16,7 @@ from ...errors import ParameterError
 from . import tables as _tables
 
 MAX_BLOCK = 8
-"""Side of the largest square whose products are added one by one [px]: longer sums lose digits."""
+"""Widest block on a GPU [px]: the sums of wider ones lose digits. Narrow blocks cost more sums."""
 
 
 class Pass(NamedTuple):

@@ -28,12 +28,14 @@ from ...core._jit.simd import (
     weights,
     zero_vectors,
 )
-from .geometry import MAX_BLOCK, Scene
+from .geometry import Scene
 
 _TALL, _MIDDLE, _LOW, _ONE = ((0.0,) * rows for rows in (11, 9, 7, 1))
 """Rows of displacements in a band. Eleven sums, four pixels and a row fill the 16 registers of AVX2; fewer than seven
 sums would wait for each other."""
 _MAX_BAND = len(_TALL)
+_PART_ROWS, _PART_COLUMNS = 16, 8
+"""The largest part of a block whose products are added one by one [px]: longer sums lose digits."""
 _PITCH = 2 * WIDTH
 """Columns of image 2 that a vector of displacements reads, in whole vectors."""
 
@@ -52,7 +54,7 @@ class Room(NamedTuple):
     """Small arrays to multiply in, in rows of two vectors; float64 where the sums are to be precise."""
 
     square: NDArray[np.float32]
-    """Up to 8 x 8 px of image 1."""
+    """A part of a block of image 1."""
     strip: NDArray[np.float32]
     """The pixels of image 2 that they meet at one vector of displacements across, and at all displacements down."""
     ones: NDArray[np.float32]
@@ -79,7 +81,7 @@ def make_factor(scene: Scene, planes: NDArray[np.float32] | None = None) -> Fact
 
 def allocate_room(rows: int, dtype: DTypeLike) -> Room:
     """Return the room for windows of up to so many rows."""
-    square, strip, ones = (allocate_padded((n + MAX_BLOCK, _PITCH), dtype) for n in (0, rows + _MAX_BAND, 0))
+    square, strip, ones = (allocate_padded((n + _PART_ROWS, _PITCH), dtype) for n in (0, rows + _MAX_BAND, 0))
     ones[:] = 1
     return Room(square, strip, ones)
 
@@ -118,9 +120,9 @@ def multiply_block(pair: Any, product: Any, block: Any, window: Any, room: Any, 
     if not varies:
         rows = columns = 1
     band = -(-rows // -(-rows // _MAX_BAND))
-    for y in range(top, top + high, MAX_BLOCK):
-        for x in range(left, left + wide, MAX_BLOCK):
-            height, width = min(MAX_BLOCK, top + high - y), min(MAX_BLOCK, left + wide - x)
+    for y in range(top, top + high, _PART_ROWS):
+        for x in range(left, left + wide, _PART_COLUMNS):
+            height, width = min(_PART_ROWS, top + high - y), min(_PART_COLUMNS, left + wide - x)
             shape = 1 if is_box else height, width
             v, u, adding = y + window.top, x + window.left, (y > top) | (x > left)
             _cut(first, plane, power_1, y, x, height, room.square)

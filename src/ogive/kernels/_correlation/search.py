@@ -17,7 +17,7 @@ from .block_sums import Sums, allocate_sums
 from .dense import search_dense
 from .direct import DONE, OPEN, POWERS, SKIPPED, WANTED, Fallback, Points
 from .fft import search_fft
-from .geometry import MAX_BLOCK, Geometry, Pass, Scene
+from .geometry import Geometry, Pass, Scene
 from .moments import Table, allocate_columns, allocate_table
 from .peaks import allocate_surface
 from .products import Factor, make_factor
@@ -27,6 +27,8 @@ from .sweep import Layout, plan_layout, sweep
 log = logging.getLogger("ogive")
 STACK_BYTES = 2_000_000
 """Summed surfaces of the cells of a stack that are searched together."""
+_NARROW_BLOCK_PX = 8
+"""Narrower blocks take longer to add up than to multiply."""
 Cells = NDArray[np.bool_]
 Kinds = NDArray[np.uint8]
 Peaks = NDArray[np.float32]
@@ -71,7 +73,7 @@ def shares_blocks(geometry: Geometry) -> bool:
     """
     if len(geometry.chips) > 1 and any(engine_of(geometry, k) != "blocks" for k in range(len(geometry.chips))):
         return False
-    return bool(geometry.cuts.size <= geometry.sizes[0].cuts.size or np.diff(geometry.cuts).min() >= MAX_BLOCK)
+    return bool(geometry.cuts.size <= geometry.sizes[0].cuts.size or np.diff(geometry.cuts).min() >= _NARROW_BLOCK_PX)
 
 
 class Pair:
