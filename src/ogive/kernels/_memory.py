@@ -25,6 +25,8 @@ CHOSEN = 240
 """Bytes a cell: what is refined, and the answers."""
 REFINED = 900
 """Bytes a cell: the sums of its chip, and what its neighbours say of it."""
+GUIDED = 48
+"""Bytes a cell: its prior as given, in pixels, and rounded."""
 Shape = tuple[int, int]
 
 
@@ -128,7 +130,8 @@ def filtered(window: Shape) -> Footprint:
     return Footprint(scene=5 * n, prepare=5 * n)
 
 
-def refined(window: Shape, cells: Shape) -> Footprint:
+def refined(window: Shape, cells: Shape, guided: bool) -> Footprint:
     """The refinement: usable pixels and their integral image; gradients of image 1; spline of image 2."""
     n = window[0] * window[1]
-    return Footprint(scene=5 * n, first=8 * n, second=4 * n, match=2 * n + (JUDGED + REFINED) * cells[0] * cells[1])
+    match = 2 * n + (JUDGED + REFINED + GUIDED * guided) * cells[0] * cells[1]
+    return Footprint(scene=5 * n, first=8 * n, second=4 * n, match=match)

@@ -288,7 +288,7 @@ class NCC(KernelBase):
         if self.search_enhance is not None and self.search_enhance != self.enhance:
             footprint += _memory.filtered(window)
         if self.refine != "quadric":
-            footprint += _memory.refined(window, (ny, nx))
+            footprint += _memory.refined(window, (ny, nx), guided)
         if self._coarse_factor > 1:
             coarse = self._coarse_kernel
             coarse_cells = tuple((n // self._coarse_factor - 2 * coarse.halo()) // coarse.step for n in window)
