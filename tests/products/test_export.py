@@ -1,5 +1,6 @@
 """Exports are read back with other readers: GDAL (rasterio), xarray, pandas."""
 
+import asyncio
 import tracemalloc
 from collections.abc import Callable
 from pathlib import Path
@@ -20,6 +21,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 from odc.geo.geobox import GeoBox
+from zarr.buffer import cpu
 
 import ogive as og
 from ogive import export, flags, grid
@@ -539,3 +541,14 @@ def peak_of_export(function: str, name: str) -> float:
         tracemalloc.start()
         write(data, Path(name))
     return tracemalloc.get_traced_memory()[1] / (pairs * size**2 * 4)
+
+
+@pytest.mark.parametrize("method", ["set", "set_if_not_exists"])
+def test_a_failed_write_of_either_kind_waits_for_the_others(method: str, tmp_path: Path) -> None:
+    """Zarr writes many keys at once, and those of parent groups only if they do not exist."""
+    store, content = export._GuardedStore(tmp_path), cpu.Buffer.from_bytes(b"{}")
+    (tmp_path / "file").touch()
+    asyncio.run(getattr(store, method)("file/below/.zattrs", content))
+    asyncio.run(getattr(store, method)(".zgroup", content))
+    assert isinstance(store.error, OSError)
+    assert [path.name for path in tmp_path.iterdir()] == ["file"]

@@ -8,7 +8,7 @@ Where pairs are not corrected by stable ground, the copy and the log say so.
 
 import logging
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -269,9 +269,15 @@ class _GuardedStore(LocalStore):
     error: OSError | None = None
 
     async def set(self, key: str, value: Any) -> None:
+        await self._write(super().set, key, value)
+
+    async def set_if_not_exists(self, key: str, value: Any) -> None:
+        await self._write(super().set_if_not_exists, key, value)
+
+    async def _write(self, write: Callable[[str, Any], Awaitable[None]], key: str, value: Any) -> None:
         try:
             if self.error is None:
-                await super().set(key, value)
+                await write(key, value)
         except OSError as error:
             self.error = error
 
