@@ -52,21 +52,6 @@ def peers(python: str, cache_folder: Path) -> dict[str, AutoRift]:
     }
 
 
-def time_pair(methods: dict[str, Callable[..., Map]], folder: Path) -> dict[str, Figures]:
-    """CPU time of each tracker for the pair of Yahtse, never from a cache, and the vectors that it has looked for."""
-    timed = {name: partial(m, again=True) if isinstance(m, AutoRift) else m for name, m in methods.items()}
-    turns = [{name: method(YAHTSE, folder) for name, method in timed.items()} for _ in range(TURNS)]
-    seconds = {name: min(turn[name].seconds for turn in turns) for name in methods}
-    return {
-        name: {
-            "Yahtse: grid points": turns[0][name].shifts.size,
-            "Yahtse: CPU time [s]": seconds[name],
-            "CPU time of the default chain / this": seconds[DEFAULT] / seconds[name],
-        }
-        for name in methods
-    }
-
-
 def tabulate_speed(folder: Path, peer: AutoRift | None, turns: int = TURNS) -> str:
     """A Markdown table of the CPU time from the files of Yahtse; both tools are warm, and take turns."""
     lines = [["CPU time from files, one thread", "ogive [s]"], ["---", "--:"]]
@@ -85,7 +70,7 @@ def to_markdown(columns: dict[str, Figures]) -> str:
     """A row for each figure, a column for each tracker."""
     lines = [["", *columns], ["---", *["--:"] * len(columns)]]
     for row in columns[DEFAULT]:
-        digits = 3 if row.endswith("[px]") else 0 if row.endswith("points") else 1 if row.endswith("[%]") else 2
+        digits = 3 if row.endswith("[px]") else 1 if row.endswith("[%]") else 2
         lines.append([row, *(f"{figures[row]:.{digits}f}" for figures in columns.values())])
     return _join_cells(lines)
 
@@ -140,8 +125,7 @@ def main() -> str | None:
         scorer = Scorer(folder, areas)
         trackers = {name: cache(partial(method, folder=folder)) for name, method in methods.items()}
         scores = {name: scorer.score(track) for name, track in trackers.items()}
-        times = time_pair(methods, folder)
-        print(to_markdown({name: scores[name] | times[name] for name in methods}))
+        print(to_markdown(scores))
         if arguments.picture:
             save_picture(trackers, scorer, arguments.picture)
     return None
