@@ -23,8 +23,8 @@ FOUND, JUDGED = 64, 100
 """Bytes a cell and chip size: two copies of what a search returns; what it returned, and what is judged of it."""
 CHOSEN = 240
 """Bytes a cell: what is refined, and the answers."""
-REFINED = 900
-"""Bytes a cell: the sums of its chip, and what its neighbours say of it."""
+REFINED = 1050
+"""Bytes a cell: 900 for the sums of its chip and what its neighbours say of it, and the gaps between so many arrays."""
 GUIDED = 48
 """Bytes a cell: its prior as given, in pixels, and rounded."""
 Shape = tuple[int, int]

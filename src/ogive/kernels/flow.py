@@ -189,7 +189,8 @@ class HornSchunck(KernelBase):
         n = height * width
         pyramid = 4 / 3 if self.levels > 1 else 1
         taken = Footprint(
-            scene=(24 * bands + 4) * n * pyramid + n,
+            # Planes take 24 bytes a band, and leave gaps in the heap where their temporaries were.
+            scene=(28 * bands + 4) * n * pyramid + n,
             prepare=(28 * bands * pyramid + 36) * n,
             match=68 * n + CHOSEN * cells[0] * cells[1],
         )

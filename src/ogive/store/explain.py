@@ -31,7 +31,7 @@ AHEAD = 0.44
 """Largest memory of the prefetching threads [GB]: rows of tiles, compressed and decoded, and GDAL's caches."""
 HOLES = 0.3
 """Fragmentation of the pixel cache once pixels were replaced, per size of the cache: up to 0.23 after a full tile."""
-TASK = 0.015
+TASK = 0.01
 """Memory of a block in addition to its arrays [GB]: its graph and the buffers of the codecs."""
 UNUSED = 1.2
 """Memory taken from the system per memory in use: an allocator leaves gaps, and keeps what was freed."""
