@@ -27,6 +27,9 @@ REFINED = 1050
 """Bytes a cell: 900 for the sums of its chip and what its neighbours say of it, and the gaps between so many arrays."""
 GUIDED = 48
 """Bytes a cell: its prior as given, in pixels, and rounded."""
+_MOVED = 1.4
+"""Memory that the caches of a search take, per their size: each pair makes them anew, and smaller arrays have
+meanwhile settled in a part of their old place."""
 Shape = tuple[int, int]
 
 
@@ -82,7 +85,11 @@ def searched(
     """
     n, sizes = window[0] * window[1], len(geometry.chips)
     work = _work(geometry, window, cells, pairs, limit, guided)
-    match = pairs * (8 * sizes + 2) * n + (2 if precise else 1) * work + (FOUND * sizes + JUDGED) * cells[0] * cells[1]
+    match = (
+        pairs * (8 * sizes + 2) * n
+        + (2 if precise else 1) * _MOVED * work
+        + (FOUND * sizes + JUDGED) * cells[0] * cells[1]
+    )
     return Footprint(scene=9 * n, prepare=PREPARE * n, match=match, freed=match)
 
 
