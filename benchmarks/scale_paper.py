@@ -47,7 +47,7 @@ class Assumptions:
     """Pairs in a block."""
     keeps: float = 1.5
     """Memory for pixels that a process keeps from block to block [GB], at most."""
-    points: float = 127_000
+    points: float = 84_000
     """Matches of the whole chain a second and core (docs/tracking.md)."""
     values: float = 3.0e6
     """Values of pairs inverted a second and core: 1522 px/s with 2000 pairs (docs/inversion.md)."""

@@ -162,7 +162,7 @@ def ratios(setting: Setting) -> Table:
         setting,
         [
             Entry("chip 32, R 8, quadric", PLAIN, (Limit(RATIO, 12), Limit("points/s", 450e3))),
-            Entry("chip 32, R 8, scenes' tables at hand", PLAIN, at_hand=True),
+            Entry("chip 32, R 8, scenes prepared", PLAIN, at_hand=True),
             Entry("chip 32, R 8, with filter", filtered),
             Entry("chip 32, R 8, 15 % of both images masked", PLAIN, (Limit(RATIO, 11),), cloud=0.15),
             Entry("chip 32, R 8, refined, with sigma", replace(PLAIN, refine="translation"), (Limit(RATIO, 6),)),
