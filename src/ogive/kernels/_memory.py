@@ -19,6 +19,8 @@ from ._correlation.sweep import plan_layout
 
 PREPARE = 24
 """Bytes a pixel while a window is read, decoded and filtered."""
+_AS_READ = 5
+"""Those of them that hold image and mask as read. The block counts these itself; NCC's filters take up to 15 more."""
 FOUND, JUDGED = 64, 100
 """Bytes a cell and chip size: two copies of what a search returns; what it returned, and what is judged of it."""
 CHOSEN = 240
@@ -90,7 +92,7 @@ def searched(
         + (2 if precise else 1) * _MOVED * work
         + (FOUND * sizes + JUDGED) * cells[0] * cells[1]
     )
-    return Footprint(scene=9 * n, prepare=PREPARE * n, match=match, freed=match)
+    return Footprint(scene=9 * n, prepare=(PREPARE - _AS_READ) * n, match=match, freed=match)
 
 
 def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool) -> float:
