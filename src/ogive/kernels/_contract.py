@@ -97,8 +97,8 @@ class KernelBase:
     """
 
     reuses_memory: ClassVar[bool] = False
-    """True if blocks should run with the allocator that retains freed memory. Not every kernel gains: the arrays of
-    phase correlation fit badly into it, and outgrow `memory`."""
+    """True if blocks should run with the allocator that retains freed memory. Arrays of many sizes leave gaps in it,
+    for which `memory` must allow."""
 
     @property
     def extras(self) -> tuple[str, ...]:

@@ -82,6 +82,8 @@ class PhaseCorrelation(KernelBase):
     min_correlation: float = 0.2
     max_peak_ratio: float = 0.8
 
+    reuses_memory = True
+
     def __post_init__(self) -> None:
         read_fields(self)
         if self._whole.chips[0] < 16:
