@@ -51,7 +51,10 @@ otherwise; read separately, they mean a gap left by outliers."""
 BEYOND_FRONT = OUTSIDE | SCREENED
 """The cell lies beyond the calving front of its dates. These two bits never occur together otherwise; read
 separately, they mean that the cell lies outside and was screened out."""
-_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT)
+TOO_NARROW = FLAT | NEIGHBOURS
+"""The outlined ice is too narrow for any window. These two bits never occur together otherwise; read separately, they
+mean that the cell has neither texture of its own nor neighbours that move like it."""
+_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT, TOO_NARROW)
 
 MEANINGS: dict[int, str] = {
     OUTSIDE: "outside_image",
@@ -73,6 +76,7 @@ MEANINGS: dict[int, str] = {
     UNREADABLE: "scene_unreadable",
     RANDOM_MATCHES: "random_matches",
     BEYOND_FRONT: "beyond_calving_front",
+    TOO_NARROW: "ice_too_narrow",
 }
 WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 

@@ -31,6 +31,7 @@ from ..errors import GridError, PairError, ParameterError
 from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
 from . import blocks as block_layer
 from . import radar
+from ._ice import IceMask, read_ice
 from ._metres import convert_to_velocity, wrap_pair_factors
 from ._scenes import list_earlier_pairs, locate_pairs
 from ._wanted import WantedCells
@@ -50,6 +51,7 @@ def track(
     offset: int = 0,
     lengths: str = ground.GROUND,
     where: xr.DataArray | NDArray[np.bool_] | None = None,
+    ice: Any = None,
 ) -> xr.Dataset:
     """Match the pairs of a cube; lazy, nothing is read before `write` or `compute`.
 
@@ -86,6 +88,9 @@ def track(
     where : bool array (y, x) on the grid of the result, optional
         Match only these cells, with the same result; the others have the flag NOT_COMPUTED. A block without any reads
         no pixel, and `write(..., where=)` leaves it out. The grid is that of `track` without it.
+    ice : outlines, mask or "auto", optional
+        With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
+        pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.
 
     Returns
     -------
@@ -101,13 +106,13 @@ def track(
     PairError
         No pairs, or pairs of scenes that the cube lacks or dates otherwise.
     ParameterError
-        The chip does not fit into the image, the kernel does not support the prior, the stack or several bands,
+        The chip does not fit into the image, the kernel does not support the prior, stack, ice or several bands,
         `unreadable` or `lengths` has another value, or the offset is not within a batch.
     GridError
         Pixels are not square, the grid is in degrees, `lengths` is "map" where the map is more than 5 % off, or the
         prior is in another coordinate system.
     MaskError
-        `where` is not a mask of the result's grid, or is False everywhere.
+        `where` is not a mask of the result's grid, or is False everywhere; `ice` does not lie on the cube.
 
     Examples
     --------
@@ -159,7 +164,8 @@ def track(
     wanted = None
     if where is not None:
         wanted = WantedCells(grids.read_cell_mask(where, grids.coarsen(geobox, kernel.step), "where"), blocks)
-    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted)
+    ice = None if ice is None else IceMask(read_ice(ice, cube, kernel))
+    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted, ice)
     # 4. Units, coordinates and provenance.
     settings: dict[str, Any] = {"unreadable": unreadable}
     if "band" in cube.dims:
@@ -168,6 +174,8 @@ def track(
         settings["stack"] = stack if isinstance(stack, str) else rows
     if wanted is not None:
         settings["where"] = wanted.checksum
+    if ice is not None:
+        settings["ice"] = ice.checksum
     if prior_shifts is not None:
         settings["prior_crc"] = zlib.crc32(prior_shifts.rate.tobytes())
     return _build_dataset(arrays, cube, _tabulate_layers(pairs, rows), kernel, geobox, blocks, settings, lengths)

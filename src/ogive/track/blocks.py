@@ -47,8 +47,10 @@ from ..cube._window_reader import begin_reading as begin_reading
 from ..cube._window_reader import read_bytes as read_bytes
 from ..errors import ParameterError
 from ..kernels import NCC, Kernel, KernelBase, Multiband, Multipass
+from ..kernels._multipass.ice import Outline
 from ._gpu import CARD_FRACTION, why_no_card
 from ._gpu import on_gpu as on_gpu
+from ._ice import IceMask
 from ._matching import Measured, drop_measured_cells, match
 from ._matching import Prior as Prior
 from ._matching import compile_kernel as compile_kernel
@@ -162,6 +164,7 @@ def map_overlapping(
     unreadable: str = "flag",
     ranges: NDArray[np.int64] | None = None,
     wanted: WantedCells | None = None,
+    ice: IceMask | None = None,
 ) -> dict[str, da.Array]:
     """Apply a matching kernel lazily to every tile of every pair, or stack of pairs.
 
@@ -184,6 +187,8 @@ def map_overlapping(
         Search range of `Multipass` for each pair [px]; by default its largest.
     wanted : WantedCells, optional
         The cells to match; by default all.
+    ice : IceMask, optional
+        With it, `Multipass` matches margins in strips.
 
     Returns
     -------
@@ -214,6 +219,7 @@ def map_overlapping(
             unreadable=unreadable,
             ranges=ranges,
             wanted=wanted,
+            ice=ice,
         ),
         "byx",
         *inputs,
@@ -246,6 +252,7 @@ class MatchJob(BlockJob):
     unreadable: str
     ranges: NDArray[np.int64] | None = None
     wanted: WantedCells | None = None
+    ice: IceMask | None = None
 
     def __call__(self, *inputs: Any) -> dict[str, NDArray[Any]]:
         """Match a block, given its groups, its indices along the three axes, and without `source` image and mask."""
@@ -292,11 +299,12 @@ class MatchJob(BlockJob):
         begin_reading(self.source, last_use, blocks, y, x)
         prepared: dict[int, Any] = {}
         measured: Measured = {}
+        outline = None if self.ice is None else Outline(self.ice.read_window(*windows))
         for k, group in enumerate(groups):
             # 1. Read and prepare the scenes that no earlier pair has used.
             for scene in map(int, group.flat):
                 if scene not in prepared:
-                    prepared[scene] = self._prepare(scene, blocks, y, x, pixels)
+                    prepared[scene] = self._prepare(scene, blocks, y, x, pixels, outline)
             # 2. Match the pair, or the stack of pairs.
             layer = blocks.rows(batch).start + k
             guide: Any = None if self.ranges is None else int(self.ranges[layer])
@@ -314,7 +322,9 @@ class MatchJob(BlockJob):
                 del prepared[scene]
         return out
 
-    def _prepare(self, scene: int, blocks: Blocks, y: int, x: int, pixels: Sequence[NDArray[Any]]) -> Any:
+    def _prepare(
+        self, scene: int, blocks: Blocks, y: int, x: int, pixels: Sequence[NDArray[Any]], outline: Outline | None
+    ) -> Any:
         """Read a scene's window of tile (y, x) and prepare it for matching; None if it is unreadable."""
         window: Window | None
         if self.source is None:
@@ -322,7 +332,9 @@ class MatchJob(BlockJob):
         elif (window := read_window(self.source, scene, blocks, y, x, self.unreadable)) is None:
             return None
         origin = blocks.window(0, y)[0], blocks.window(1, x)[0]
-        return _kernel_method(self.kernel, "prepare_at")(window[0], quality.usable(window[1]), origin)
+        valid = quality.usable(window[1])
+        prepared = _kernel_method(self.kernel, "prepare_at")(window[0], valid, origin)
+        return prepared if outline is None else prepared.add_texture(window[0], valid, outline)
 
     def groups(self, context: JobContext) -> list[NDArray[np.int64]]:
         """Return the positions of the scenes behind each layer, as `map_overlapping` got them."""
@@ -358,7 +370,8 @@ class MatchJob(BlockJob):
         if not scenes:
             return None
         pairs = [[scenes[scene] for scene in group.flat] for group in self.groups(context)]
-        return pairs, self.kernel, self.prior, self.unreadable, *([] if self.wanted is None else [self.wanted.checksum])
+        masks = [mask.checksum for mask in (self.wanted, self.ice) if mask is not None]
+        return pairs, self.kernel, self.prior, self.unreadable, *masks
 
     def sources(self) -> Iterable[Any]:
         """Return the cube, unless it comes through Dask."""

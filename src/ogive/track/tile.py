@@ -17,6 +17,7 @@ from ..cube.places import read_point
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
 from ..kernels.multipass import COARSE_CELL, Multipass
+from ._ice import read_ice
 from ._scenes import locate_pairs
 from ._track import matcher, pair_error, track
 
@@ -32,6 +33,7 @@ def try_tile(
     pair: int = 0,
     cells: int = 32,
     crs: Any = None,
+    ice: Any = None,
 ) -> xr.Dataset:
     """Match one pair on the cells around a point, now; nothing is written.
 
@@ -51,6 +53,8 @@ def try_tile(
         Cells along a side of the tile; fewer at the edge of the cube.
     crs : optional
         Coordinate system of the point: 4326 for longitude and latitude.
+    ice : outlines, mask or "auto", optional
+        As in `track`.
 
     Returns
     -------
@@ -111,7 +115,9 @@ def try_tile(
     # 2. Match them, in a window of the cube.
     selected, window = locate_pairs(cube, pairs.iloc[[pair]]), geobox[outer[0], outer[1]]
     clipped = cube.isel(y=outer[0], x=outer[1]).assign_coords(mapping=grids.mapping(window))
-    tile = track(clipped, selected, kernel).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
+    if ice is not None and (mask := read_ice(ice, cube, kernel)) is not None:
+        ice = mask[outer[0], outer[1]]
+    tile = track(clipped, selected, kernel, ice=ice).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
     # The error of a pair follows from the pixel size in the middle of the full cube, not of the tile.
     for name in ("vx_error", "vy_error"):
         tile[name] = tile[name].copy(data=pair_error(geobox, selected["date_dt"].to_numpy()))

@@ -83,6 +83,10 @@ class Window(NamedTuple):
     highpassed: Image
     levels: tuple[_guide.Level, ...]
 
+    def add_texture(self, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Any) -> "Window":
+        """Return the window with what strips need."""
+        return self
+
 
 class Job(NamedTuple):
     """What all passes share."""
