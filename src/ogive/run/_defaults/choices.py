@@ -51,18 +51,25 @@ class Choices:
         Search range of `Multipass`, if the ice needs more than the default [px].
     survey : Survey
         The measurement from which both are derived.
+    strips : bool
+        Whether `track` gets `ice`, and so matches margins in strips. False in runs begun by an earlier version.
+    step : int, optional
+        Side of a cell of `Multipass` that suits the outlined ice, if the run file specifies none [px].
     """
 
     rungs: tuple[Rung, ...] = DEFAULT_RUNGS
     max_shift: int | None = None
     survey: Survey = field(default_factory=Survey)
+    strips: bool = False
+    step: int | None = None
 
     def kernel(self, config: RunConfig) -> Kernel:
-        """Build the kernel of the run file, with the chosen search range."""
+        """Build the kernel of the run file, with the chosen search range and cell size."""
         kernel = config.make_kernel()
-        if isinstance(kernel, Multipass) and self.max_shift and "max_shift" not in config.kernel:
-            return replace(kernel, max_shift=self.max_shift)
-        return kernel
+        if not isinstance(kernel, Multipass):
+            return kernel
+        chosen: dict[str, Any] = {"max_shift": self.max_shift, "step": self.step}
+        return replace(kernel, **{name: value for name, value in chosen.items() if value and name not in config.kernel})
 
     def pairs(self, config: RunConfig, scenes: Any) -> pd.DataFrame:
         """Select the pairs that the run file specifies, or else those on the rungs."""
@@ -76,7 +83,7 @@ def chooses_pairs(config: RunConfig) -> bool:
 
 
 def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[pd.DataFrame], Survey]) -> Choices:
-    """Choose the baselines and the search range of a new run.
+    """Choose the baselines and the search range of a new run, and strips if its kernel is `Multipass`.
 
     Parameters
     ----------
@@ -87,6 +94,13 @@ def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[p
     survey : callable
         Candidate pairs -> `Survey`; called only if its result can change the choices.
     """
+    strips = isinstance(config.make_kernel() if kernel is None else kernel, Multipass)
+    return replace(_choose_from_speed(config, cube, kernel, survey), strips=strips)
+
+
+def _choose_from_speed(
+    config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[pd.DataFrame], Survey]
+) -> Choices:
     rules, pixel_size = pair_rules(config.pairs), ground.pixel_size(grids.geobox_of(cube))
     automatic = chooses_pairs(config)
     adjustable = kernel is None and config.kernel_name() == "multipass" and "max_shift" not in config.kernel
