@@ -6,6 +6,7 @@ import runpy
 import subprocess
 import sys
 import zipfile
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -20,9 +21,9 @@ from support.runs import READER
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("schema", [2, 3])
-def test_all_modules_and_their_names_are_found(schema: int) -> None:
-    released = dict(line.split(":") for line in (GOLDEN / f"names-{schema}.txt").read_text().splitlines())
+@pytest.mark.parametrize("listing", sorted(GOLDEN.glob("names-*.txt")), ids=lambda path: path.stem)
+def test_all_modules_and_their_names_are_found(listing: Path) -> None:
+    released = dict(line.split(":") for line in listing.read_text(encoding="utf-8").splitlines())
     assert len(released) > 200
     # Two modules that replaced parts of numba's compiler are gone. They defined nothing for programs or tasks.
     modules = {name: importlib.import_module(name) for name in released.keys() - {"ogive._linked", "ogive._lowering"}}

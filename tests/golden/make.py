@@ -4,27 +4,47 @@ A zip file holds two stores with their ledgers and, beside them, the values that
 `unfinished-*.zip`, made by `python tests/golden/make.py unfinished`, holds the first one as a killed run leaves it.
 `python tests/golden/make.py release`, run with a release on the path, writes the names that it defines, its pickled
 tasks, and stores that it left unfinished at each later step.
-What is committed stays as it is: `tests/store/test_golden.py` opens, or finishes, it with every later ogive.
+`PYTHONPATH=RELEASE/src:tests python tests/golden/make.py freeze COMMIT` writes the names and interface of a release,
+and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs.
+What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_names.py` and `test_releases.py` open,
+or finish, it with every later ogive.
 """
 
 import ast
+import inspect
+import json
+import pkgutil
 import sys
 import tempfile
 import zipfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager, nullcontext, suppress
+from dataclasses import fields
+from enum import EnumType
+from itertools import chain, repeat
 from pathlib import Path
+from typing import Any
+from unittest import mock
 
 import cloudpickle
+import geopandas as gpd
 import numpy as np
 import pandas as pd
 import pystac
+import shapely
+import typer
 import xarray as xr
+import yaml
 from affine import Affine
 from odc.geo.geobox import GeoBox
+from scipy import ndimage
 
 import ogive as og
-from ogive import grid
+from ogive import cli, grid, run
+from ogive.testing.correlated import Bend
 from ogive.testing.readers import FakeReader
+from support import own_scenes
+from support.dem_stacks import make_stack
 from support.runs import READER
 
 GRID = GeoBox((80, 96), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
@@ -139,9 +159,162 @@ def release(target: Path) -> None:
         packed(folder, target)
 
 
+def describe_parameters(function: Any) -> str | None:
+    """Write the parameters as in a `lambda`, with `...` for each default; None for a property or a built-in."""
+    try:
+        parameters = inspect.signature(function).parameters.values()
+    except (TypeError, ValueError):
+        return None
+    bare = [p.replace(annotation=p.empty, default=p.empty if p.default is p.empty else ...) for p in parameters]
+    return str(inspect.Signature(bare))[1:-1].replace("Ellipsis", "...")
+
+
+def list_signatures(public: dict[str, Any]) -> dict[str, str | None]:
+    """List the parameters of functions, classes and their members, each under its shortest name."""
+    found, seen = {}, set()
+    for name, thing in sorted(public.items(), key=lambda entry: (len(entry[0]), entry[0])):
+        if id(thing) in seen or not (callable(thing) and getattr(thing, "__module__", "").startswith("ogive")):
+            continue
+        seen.add(id(thing))
+        found[name] = None if isinstance(thing, EnumType) else describe_parameters(thing)
+        for base in [base for base in getattr(thing, "__mro__", ()) if base.__module__.startswith("ogive")]:
+            for member, value in vars(base).items():
+                if hasattr(value, "__get__") and (member == "__call__" or not member.startswith("_")):
+                    found[f"{name}.{member}"] = describe_parameters(getattr(thing, member))
+    return found
+
+
+def list_commands() -> dict[str, dict[str, str]]:
+    """List the flags of each command, and its arguments by position: what they take, and if they are required."""
+    group, found = typer.main.get_command(cli.app), {}
+    for name, command in {"ogive": group, **group.commands}.items():
+        arguments = [p for p in command.params if p.param_type_name == "argument"]
+        found[name] = {
+            flag: "required " * p.required
+            + ("switch" if getattr(p, "is_flag", False) else "values" if p.multiple or p.nargs != 1 else "value")
+            for p in command.params
+            for flag in ([f"argument {arguments.index(p) + 1}"] if p in arguments else [*p.opts, *p.secondary_opts])
+        }
+    return found
+
+
+def list_run_keys() -> dict[str, list[str]]:
+    """List the keys of a run file, each with the types or the words that its JSON schema allows."""
+    schema, found = run.RunConfig.model_json_schema(), {}
+
+    def visit(section: dict[str, Any], prefix: str) -> None:
+        for key, field in section.get("properties", {}).items():
+            for option in field.get("anyOf", [field]):
+                form = schema["$defs"][option["$ref"].rpartition("/")[2]] if "$ref" in option else option
+                found.setdefault(prefix + key, []).extend(form.get("enum", [form.get("type", "any")]))
+                visit(form, f"{prefix}{key}.")
+
+    visit(schema, "")
+    return found
+
+
+def describe_interface() -> dict[str, Any]:
+    """Describe what programs, shell scripts and run files rely on."""
+    modules = [line.split() for line in names().splitlines()]
+    public = {module + name: pkgutil.resolve_name(module + name) for module, *defined in modules for name in defined}
+    kinds = {kind.name: name for name, kind in public.items() if isinstance(kind, og.Kind) and kind.flags}
+    return {
+        "signatures": list_signatures(public),
+        "commands": list_commands(),
+        "flags": {name: bits for name, bits in vars(og.flags).items() if name.isupper() and isinstance(bits, int)},
+        "flag meanings": {"ogive.flags:MEANINGS": og.flags.MEANINGS}
+        | {f"{name}.flags": dict(public[name].flags) for name in kinds.values()},
+        "run keys": list_run_keys(),
+        "run defaults": run.RunConfig().model_dump(mode="json"),
+        "kernels": {name: [field.name for field in fields(kernel)] for name, kernel in og.kernels.KERNELS.items()},
+    }
+
+
+def write_scenes() -> None:
+    """Write two tiles, each with a glacier 400 m wide that flows south at up to 146 m/yr, and one later scene."""
+    shape, outlines = (80, 160), []
+    rows, columns = np.indices(shape)
+    px_per_day = 0.04 * np.clip(1 - ((columns - 79.5) / 20) ** 4, 0, None)
+    # The first tile has more pairs than one block holds.
+    for seed, (tile, days) in enumerate({"32VNM": range(0, 101, 10), "32VPM": range(0, 40, 10)}.items()):
+        west, surface = 600_000 + 1600 * seed, own_scenes.texture(shape, seed=seed)
+        outlines.append(shapely.box(west + 600, 6_699_240, west + 1000, 6_699_960))
+        for day in days:
+            image = ndimage.map_coordinates(surface, [rows - day * px_per_day, columns], mode="grid-wrap")
+            file = own_scenes.sentinel(day, "B08").replace("32VNM", tile)
+            path = Path("later" if day == 100 else "images", tile, file)
+            own_scenes.save(path, image.round(-2), Affine(10, 0, west, 0, -10, 6_700_000))
+    gpd.GeoDataFrame({"rgi_id": ["west", "east"]}, geometry=outlines, crs=32632).to_file("ice.geojson")
+
+
+@contextmanager
+def stop_in_second_block() -> Iterator[None]:
+    """Leave exactly one block written; `interrupt` lets a running block finish, which may be the last."""
+    target, effects = "ogive.store._tasks.compute_keys", chain([mock.DEFAULT], repeat(KeyboardInterrupt))
+    with mock.patch(target, wraps=pkgutil.resolve_name(target), side_effect=effects), suppress(KeyboardInterrupt):
+        yield
+
+
+def write_runs() -> None:
+    """Write a run and a region with outlines and default tracking, whole and interrupted after one block."""
+    jobs = {
+        "run": {"search": {"source": "images/32VNM"}},
+        "region": {"search": {"source": "images"}, "region": {"outlines": "ice.geojson", "years": "2020"}},
+    }
+    for job, sections in jobs.items():
+        for output, context in ((job, nullcontext), (f"{job}-unfinished", stop_in_second_block)):
+            content = {"output": output, **sections, "stable": {"ice": "ice.geojson"}, "workers": 1}
+            Path(f"{output}.yaml").write_text(yaml.safe_dump(content), encoding="utf-8")
+            with context():
+                run.run(run.RunConfig(**content), progress=False)  # `load` would make the paths absolute
+    # No step reads figures or reports, and they are larger than all the rest.
+    for path in [path for path in Path().rglob("*") if path.suffix in (".png", ".html")]:
+        path.unlink()
+
+
+def plan_map(name: str) -> xr.Dataset:
+    """Return dh/dt or the strain rates of the inputs in the working folder, lazy."""
+    if name == "dhdt":
+        return og.elevation.trend(og.open_store("dems.zarr"), tile=16)
+    return og.structure.strain_rates(og.open_velocity("pairs.zarr"), tile=16)
+
+
+def write_maps() -> None:
+    """Write dh/dt and strain rates with their inputs, whole and interrupted after one block."""
+    years, (rows, columns) = np.arange(0, 10, 2), np.indices((32, 32))
+    ice = abs(columns - 16) < 8
+    heights = 2000 + 3 * rows - years[:, None, None] * np.clip(1 - ((columns - 16) / 8) ** 2, 0, None)
+    heights += np.random.default_rng(0).normal(0, 0.5, heights.shape).round(1)
+    heights[:, 28:, :4] = np.nan
+    og.write(make_stack(years, heights, ice=ice, stable=~ice).chunk(), "dems.zarr", progress=False)
+    og.write(Bend(shape=(16, 32)).pairs(seed=0).isel(mid_date=[0, 1]).chunk(), "pairs.zarr", progress=False)
+    for name in ("dhdt", "strain"):
+        og.write(plan_map(name), f"{name}.zarr", progress=False)
+        with stop_in_second_block():
+            og.write(plan_map(name), f"{name}-unfinished.zarr", progress=False, workers=1)
+
+
+def freeze(commit: str) -> None:
+    """Write the names, the interface and the results of the release that is on the path."""
+    target = Path(__file__).resolve().with_name(f"results-{commit}.zip")
+    if target.exists():
+        raise SystemExit(f"{target} stays as it is")
+    target.with_name(f"names-{commit}.txt").write_text(names())
+    interface = json.dumps(describe_interface(), indent=1, sort_keys=True)
+    target.with_name(f"interface-{commit}.json").write_text(interface + "\n")
+    with tempfile.TemporaryDirectory() as name, chdir(name):
+        write_scenes()
+        write_runs()
+        write_maps()
+        packed(Path(name), target)
+
+
 def main() -> None:
     """Both stores, computed once and written from memory, so that the arrays beside them are what was asked for."""
     kind = sys.argv[1] if sys.argv[1:] else "schema"
+    if kind == "freeze":
+        freeze(sys.argv[2])
+        return
     target = Path(__file__).with_name(f"{kind}-{grid.SCHEMA_VERSION}.zip")
     if target.exists():
         raise SystemExit(f"{target} stays as it is")

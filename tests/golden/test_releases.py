@@ -1,0 +1,194 @@
+"""The interface of each frozen release still holds, and its runs, regions and maps go on as they were begun."""
+
+import inspect
+import json
+import runpy
+import shutil
+import zipfile
+from dataclasses import fields
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
+
+import numpy as np
+import pytest
+import xarray as xr
+
+import ogive as og
+from ogive import run
+from ogive.core._storage import ledger
+from support import GOLDEN
+from support.runs import plain_report
+
+RELEASES = [path.stem.removeprefix("results-") for path in sorted(GOLDEN.glob("results-*.zip"))]
+MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
+"""What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
+MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 1e-5, "e2": 1e-5, "rotation": 1e-5}}
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def make() -> dict[str, Any]:
+    return runpy.run_path(str(GOLDEN / "make.py"))
+
+
+# --- interface --------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture(params=RELEASES)
+def interface(request: pytest.FixtureRequest) -> dict[str, Any]:
+    return json.loads((GOLDEN / f"interface-{request.param}.json").read_text())
+
+
+def accepts(function: Any, released: str) -> bool:
+    """Return True if every call that fitted the released parameters still fits, with the same meaning."""
+    old, new = inspect.signature(eval(f"lambda {released}: None")).parameters.values(), inspect.signature(function)
+    kinds = {p.kind for p in new.parameters.values()}
+    named = [p for p in old if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)]
+    try:
+        for given in (named, [p for p in named if p.default is p.empty]):
+            unnamed = [p for p in given if p.kind == p.POSITIONAL_ONLY]
+            new.bind(*unnamed, **{p.name: p for p in given if p not in unnamed})
+        bound = new.bind_partial(*[p for p in named if p.kind != p.KEYWORD_ONLY]).arguments
+    except TypeError:
+        return False
+    is_in_order = all(bound.get(p.name) is p for p in named if p.kind == p.POSITIONAL_OR_KEYWORD)
+    return is_in_order and all(p.kind in kinds for p in old if p not in named)
+
+
+def test_only_additions_and_other_defaults_are_compatible() -> None:
+    assert accepts(lambda a, b=1, c=2, *, d=3: None, "a, b=..., *, c=...")
+    for released in ("a=..., b=...", "b, a", "a, z", "a, b, c", "a, **more", ""):
+        assert not accepts(lambda a, b=1, *, c=2: None, released), released
+
+
+def test_names_take_their_released_arguments(interface) -> None:
+    released = interface["signatures"]
+    today = {name: resolve_name(name) for name in released}
+    assert len(today) > 500
+    assert {name: text for name, text in released.items() if text is not None and not accepts(today[name], text)} == {}
+
+
+def test_commands_take_their_released_flags(interface, make) -> None:
+    today = make["list_commands"]()
+    for command, flags in interface["commands"].items():
+        for flag, takes in flags.items():
+            assert today[command].get(flag) in (takes, takes.removeprefix("required ")), (command, flag)
+        assert {flag for flag, takes in today[command].items() if "required" in takes} <= flags.keys(), command
+
+
+def test_quality_flags_keep_their_bits_and_meanings(interface) -> None:
+    assert {name: getattr(og.flags, name) for name in interface["flags"]} == interface["flags"]
+    for name, meanings in interface["flag meanings"].items():
+        assert {bits: resolve_name(name).get(int(bits)) for bits in meanings} == meanings, name
+
+
+def test_run_files_take_their_released_keys(interface, make) -> None:
+    today = make["list_run_keys"]()
+    for key, forms in interface["run keys"].items():
+        assert set(forms) <= set(today[key]) or "any" in today[key], key
+    run.RunConfig(**interface["run defaults"]).make_kernel()
+    for name, parameters in interface["kernels"].items():
+        assert set(parameters) <= {field.name for field in fields(og.kernels.KERNELS[name])}, name
+
+
+# --- results ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture(params=RELEASES)
+def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Work in a copy of the folder that a release left."""
+    with zipfile.ZipFile(GOLDEN / f"results-{request.param}.zip") as archive:
+        archive.extractall(tmp_path)
+    monkeypatch.chdir(tmp_path)
+
+
+def list_matches(output: str) -> list[Path]:
+    paths = sorted(Path(output).rglob("matches.zarr"))
+    assert paths
+    return paths
+
+
+def open_whole(path: Path | str) -> xr.Dataset:
+    count = og.status(path)
+    assert count["done"] == count["blocks"], path
+    assert og.verify(path).empty, path
+    return og.open_store(path).load()
+
+
+def assert_same(found: xr.Dataset, expected: xr.Dataset, tolerances: dict[str, float]) -> None:
+    xr.align(found, expected, join="exact")
+    for name, tolerance in tolerances.items():
+        assert np.isfinite(expected[name]).mean() > 0.1, name
+        np.testing.assert_allclose(found[name], expected[name], rtol=0, atol=tolerance, err_msg=name)
+
+
+def assert_same_matches(found: xr.Dataset, expected: xr.Dataset) -> None:
+    assert og.provenance.read(found)["kernel"].items() >= og.provenance.read(expected)["kernel"].items()
+    assert_same(found, expected, MATCHES)
+
+
+def assert_glacier_flows(output: str) -> None:
+    """Check the last product loosely, since later releases may correct it. The centre moves south at 146 m/yr."""
+    product = open_whole(Path(output, "series.zarr" if output.startswith("run") else "mosaic.zarr"))
+    assert float(product["vy"].min("x").median()) == pytest.approx(-146, rel=0.15)
+
+
+def test_finished_stores_open_whole(results) -> None:
+    stores = [path for path in Path().rglob("*.zarr") if "unfinished" not in str(path)]
+    assert {path.stem for path in stores} >= {"matches", "velocity", "series", "mosaic", "dhdt", "strain"}
+    for path in stores:
+        found = open_whole(path)
+        with xr.open_zarr(path) as plain:
+            for name in plain.keys() & {*MATCHES, *MAPS["dhdt"], *MAPS["strain"]}:
+                np.testing.assert_array_equal(found[name], plain[name], err_msg=f"{path} {name}")
+
+
+@pytest.mark.parametrize("name", MAPS)
+def test_an_unfinished_map_is_finished(results, make, name: str) -> None:
+    path = f"{name}-unfinished.zarr"
+    rows = ledger(path)
+    assert 0 < len(rows) < og.status(path)["blocks"]
+    og.write(make["plan_map"](name), path, progress=False)
+    assert all(row in ledger(path) for row in rows)
+    assert_same(open_whole(path), open_whole(f"{name}.zarr"), MAPS[name])
+
+
+@pytest.mark.parametrize("job", ["run", "region"])
+def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> None:
+    """The second unit of the region is planned, but has no store yet."""
+    output = f"{job}-unfinished"
+    (begun,) = list_matches(output)
+    rows = ledger(begun)
+    assert 0 < len(rows) < og.status(begun)["blocks"]
+    run.run(run.load(f"{output}.yaml"), progress=False)
+    assert all(row in ledger(begun) for row in rows)
+    for found, expected in zip(list_matches(output), list_matches(job), strict=True):
+        assert_same_matches(open_whole(found), open_whole(expected))
+    assert_glacier_flows(output)
+    assert Path(output, "report.html").is_file()
+
+
+@pytest.mark.parametrize("job", ["run", "region"])
+@pytest.mark.parametrize("step", ["again", "update"])
+def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A second run reads the run file; an update reads the settings that the release saved, and finds a new scene."""
+    monkeypatch.setattr("ogive.run.summary.write", plain_report)
+    monkeypatch.setattr("ogive.run.region._run.write_report", lambda *_: None)
+    before = {path: (open_whole(path), ledger(path)) for path in list_matches(job)}
+    if step == "again":
+        result = run.run(run.load(f"{job}.yaml"), progress=False)
+        assert all(ledger(path) == rows for path, (_, rows) in before.items())
+    else:
+        shutil.copytree("later", "images", dirs_exist_ok=True)
+        # Not by its folder: the saved paths are relative to the working folder, so that they name no machine.
+        result = og.update(run.RunConfig.model_validate_json(Path(job, "run.json").read_bytes()), progress=False)
+    assert job == "run" or result.failed == {}
+    added = 0
+    for path, (old, _) in before.items():
+        new = open_whole(path)
+        assert_same_matches(new.sel(mid_date=old["mid_date"]), old)
+        added += new.sizes["mid_date"] - old.sizes["mid_date"]
+    assert (added > 0) == (step == "update")
+    assert_glacier_flows(job)
