@@ -35,6 +35,8 @@ class Scales:
         True if the provenance records the pixel size.
     min_chip, max_chip : float
         Bounds of a chip's width [cells].
+    max_strip : float
+        Vectors with a narrower window [cells] come from strips; 0 if there are none.
     """
 
     pixel: float
@@ -42,6 +44,7 @@ class Scales:
     pixel_known: bool
     min_chip: float
     max_chip: float
+    max_strip: float = 0.0
 
     def to_metres(self, pixels: float) -> float:
         """Convert pixels to metres, rounded to two digits so that any part of a grid has the same thresholds."""
@@ -75,7 +78,8 @@ def scales_of(velocity: xr.Dataset) -> Scales:
     if not isinstance(chips, int | list):
         return Scales(cell / step, cell, True, 1.0, DEFAULT_CHIP_CELLS)
     min_chip, max_chip = np.clip(np.round([np.min(chips) / step, np.max(chips) / step], 3), 1.0, MAX_CHIP_CELLS)
-    return Scales(cell / step, cell, True, float(min_chip), float(max_chip))
+    max_strip = 0.4 * max(32, np.min(chips)) / step if "ice" in origin else 0.0
+    return Scales(cell / step, cell, True, float(min_chip), float(max_chip), float(max_strip))
 
 
 def chip_cells(velocity: xr.Dataset, scales: Scales) -> xr.Variable:

@@ -23,6 +23,7 @@ OFF_CENTRE_FRACTION = 0.15
 the bias times the difference across the chip. Without it, NCC's coverage in shear margins is 59-74 %, not 79-88 %."""
 HALF_CHIP_WIDTH_FACTOR = 0.7
 """Effective relative width of a half chip of `Multipass`: with its extrapolation it leaves half of the bias."""
+STRIP_OFFSET_FRACTION = 0.15
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0
@@ -70,7 +71,8 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
         output_dtypes=[_INPUT_DTYPE],
     ).transpose("mid_date", "y", "x")
     spacing = max(1, int(scales.min_chip / 2 + 0.5))
-    fields = map_with_halo(_estimate_block, [inputs], 2 * spacing + spacing // 2, _OUTPUT_DTYPE, spacing=spacing).data
+    options = {"spacing": spacing, "strip_limit": HALF_CHIP_WIDTH_FACTOR * scales.max_strip}
+    fields = map_with_halo(_estimate_block, [inputs], 2 * spacing + spacing // 2, _OUTPUT_DTYPE, **options).data
     new = {}
     for name in _OUTPUT_NAMES:
         attrs = {"units": "meter/year", "grid_mapping": "mapping"}
@@ -138,6 +140,19 @@ def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int,
     return Smoothing(error.astype(np.float32), (width**2 / 24 * laplacian).astype(np.float32))
 
 
+def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
+    """Return the steepest slope (2, n) from some cells to their neighbours, less its noise [per cell]."""
+    at, both = np.nonzero(cells), np.concatenate([field, variance])
+    own, steepest = both[:, *at], np.zeros((2, len(at[0])), np.float32)
+    for distance in {max(1, spacing // 2), spacing}:
+        for (down, right), values in _neighbours(both, distance).items():
+            if down or right:
+                other = values[:, *at]
+                excess = (other[:2] - own[:2]) ** 2 - NOISE_VARIANCE_FACTOR * (other[2:] + own[2:])
+                steepest = np.fmax(steepest, excess / (distance**2 * (abs(down) + abs(right))))
+    return np.sqrt(steepest)
+
+
 def _detect_jumps(line: list[Real], min_step: float) -> NDArray[np.bool_]:
     """Detect where five vectors in a line differ by a single step, or across a gap."""
     steps = np.nan_to_num([np.abs(after - before).max(0) for before, after in pairwise(line)])
@@ -157,7 +172,7 @@ def _pack_inputs(*arrays: NDArray[Any], half_chip_limit: float) -> NDArray[Any]:
     return out
 
 
-def _estimate_block(inputs: NDArray[Any], *, spacing: int) -> NDArray[Any]:
+def _estimate_block(inputs: NDArray[Any], *, spacing: int, strip_limit: float = 0.0) -> NDArray[Any]:
     """Apply `estimate_smoothing` to each pair of a block (M, y, x) of `_INPUT_DTYPE`; return `_OUTPUT_DTYPE`."""
     out = np.full(inputs.shape, np.nan, _OUTPUT_DTYPE)
     for pair, fields in zip(inputs, out, strict=True):
@@ -165,6 +180,10 @@ def _estimate_block(inputs: NDArray[Any], *, spacing: int) -> NDArray[Any]:
         if np.isfinite(field).any():
             pixel = pair["pixel"][0, 0]
             smoothing = estimate_smoothing(field, variance.clip(0), pair["chip"], spacing=spacing, pixel=pixel)
+            if (is_strip := (pair["chip"] < strip_limit) & np.isfinite(field[0])).any():
+                slope = _measure_steepest_slope(field, variance.clip(0), spacing, is_strip)
+                smoothing.error[:, is_strip] = STRIP_OFFSET_FRACTION * pair["chip"][is_strip] * slope
+                smoothing.estimate[:, is_strip] = 0
             for name, values in zip(_OUTPUT_NAMES, (*smoothing.error, *smoothing.estimate), strict=True):
                 fields[name] = _round_mantissa(values)
     return out

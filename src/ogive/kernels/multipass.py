@@ -20,6 +20,7 @@ from ._gpu.device import Device
 from ._multipass import guide, passes
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
+from ._strips.match import match_margins
 from .ncc import NCC
 
 COARSE_CELL = guide.FACTORS[-1] * guide.STEP
@@ -171,7 +172,10 @@ class Multipass(KernelBase):
         )
         lattice = Lattice((corner, corner), plan.cell, (rows, columns))
         job = passes.Job(self._engine(), (first, second), lattice, plan, output, wanted)
-        return passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
+        answers, rigid = passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
+        if first.texture is not None:
+            match_margins(job, rigid, answers)
+        return answers
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells."""

@@ -47,7 +47,7 @@ from ..cube._window_reader import begin_reading as begin_reading
 from ..cube._window_reader import read_bytes as read_bytes
 from ..errors import ParameterError
 from ..kernels import NCC, Kernel, KernelBase, Multiband, Multipass
-from ..kernels._multipass.ice import Outline
+from ..kernels._strips.texture import Outline, add_texture
 from ._gpu import CARD_FRACTION, why_no_card
 from ._gpu import on_gpu as on_gpu
 from ._ice import IceMask
@@ -334,7 +334,7 @@ class MatchJob(BlockJob):
         origin = blocks.window(0, y)[0], blocks.window(1, x)[0]
         valid = quality.usable(window[1])
         prepared = _kernel_method(self.kernel, "prepare_at")(window[0], valid, origin)
-        return prepared if outline is None else prepared.add_texture(window[0], valid, outline)
+        return prepared if outline is None else add_texture(prepared, window[0], valid, outline)
 
     def groups(self, context: JobContext) -> list[NDArray[np.int64]]:
         """Return the positions of the scenes behind each layer, as `map_overlapping` got them."""

@@ -82,10 +82,8 @@ class Window(NamedTuple):
     image: Image
     highpassed: Image
     levels: tuple[_guide.Level, ...]
-
-    def add_texture(self, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Any) -> "Window":
-        """Return the window with what strips need."""
-        return self
+    texture: Any = None
+    """A `_strips.texture.Texture`, if margins are matched in strips."""
 
 
 class Job(NamedTuple):
@@ -142,8 +140,8 @@ class Deformed(NamedTuple):
     """What the smallest chip has smoothed away around each cell in the first match [px]."""
 
 
-def match(job: Job, search: int) -> Displacements:
-    """Displacements of up to `search` [px] at the cells of the output."""
+def match(job: Job, search: int) -> tuple[Displacements, Field]:
+    """Displacements of up to `search` [px] at the cells of the output, and those of rigid chips around them too."""
     plan = job.plan
     rigid = _match_rigid(job, search)
     margins = find_margins(job.highpassed, job.lattice, rigid.matches.field, plan, job.within(plan.sided))
@@ -168,7 +166,8 @@ def match(job: Job, search: int) -> Displacements:
     error = np.hypot(error, estimate_offset(rigid.matches.field, margins.source * (beside & output))[:, *job.output])
     _, flag, quality = map(chosen, rigid.matches, deformed.rest)
     chips = chosen(first_chips, second_chips)
-    return _answers(Matches(field, flag, quality).without(across[job.output], flags.AMBIGUOUS), error, corr, chips)
+    matches = Matches(field, flag, quality).without(across[job.output], flags.AMBIGUOUS)
+    return _answers(matches, error, corr, chips), rigid.matches.field
 
 
 def _match_rigid(job: Job, search: int) -> Rigid:

@@ -1,0 +1,135 @@
+"""Where square chips do not do, and which way the margin runs there: from the outline, and from the motion.
+
+A direction is kept as a complex number (gx + i gy)² of the gradient across the margin. Such numbers can be averaged:
+the opposite gradients of a glacier's two sides add up, and those of noise cancel.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import ndimage
+
+from .._correlation.tables import integral
+from .._multipass.deform import widened
+from .._multipass.fit import fit
+from .._multipass.lattice import Cells, Field, Image, Lattice
+from .._multipass.plan import Plan
+from .texture import Outline
+
+Real = NDArray[np.float32]
+Index = tuple[NDArray[np.intp], ...]
+
+MIN_WIDTH_PX = 7
+MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 4.0
+LOST = 0.5
+OUTLINE_WEIGHT = 1000.0
+_ALONG = 3
+"""Neighbours to each side over which a misfit must persist."""
+
+
+class Outlined(NamedTuple):
+    """An outline, seen from the cells of a lattice."""
+
+    is_ice: Cells
+    crossed: dict[int, Cells]
+    """For each width of a chip, the cells where it holds both ice and other ground."""
+    too_narrow: Cells
+    direction: Real
+    """(2, ny, nx): real and imaginary part."""
+
+
+class Motion(NamedTuple):
+    """How the pixels of each cell itself agree with the vector of its chip."""
+
+    suspect: Cells
+    """They move otherwise, or do not match, along a line."""
+    lost: Cells
+    """They do not match, while those beside them do."""
+    direction: Real
+
+
+def read_outline(outline: Outline, lattice: Lattice, plan: Plan) -> Outlined:
+    """Measure the outline around each cell, once for all pairs of a block."""
+    if lattice not in outline.cache:
+        counts = integral(~outline.ice) if outline.has_margin else None
+
+        def share(width: int) -> Real:
+            if counts is None:
+                return np.full(lattice.shape, outline.ice[0, 0], np.float32)
+            y, x = np.ix_(*((lattice.centres(axis) - width / 2).astype(int) for axis in (0, 1)))
+            ice = counts[y + width, x + width] - counts[y, x + width] - counts[y + width, x] + counts[y, x]
+            return np.asarray(ice / width**2, np.float32)
+
+        is_ice, crossed = share(2) >= 0.5, {chip: share(chip) % 1 > 0 for chip in plan.chips}
+        too_narrow = is_ice & (share(4 * MIN_WIDTH_PX) < 1 / 4)
+        direction = _measure_direction(share(plan.cell * plan.stride)[None], plan.stride)
+        outline.cache[lattice] = Outlined(is_ice, crossed, too_narrow, direction)
+    return Outlined(*outline.cache[lattice])
+
+
+def examine_motion(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> Motion:
+    """Find the cells along which the chips have followed other ground, or flattened the profile."""
+    stride, width = plan.stride, max(8, plan.chips[0] // 4)
+    width += (width - plan.cell) % 2
+    # 1. Correlation of each cell's own pixels, and to which side it rises.
+    corr = fit(pair, lattice, field, width)
+    corr[corr == 0] = np.nan  # masked
+    field = np.where(np.isnan(corr), corr, field)
+    nudges = 0.5 * np.eye(2, dtype=np.float32)[..., None, None]
+    rise = np.stack([fit(pair, lattice, field + e, width) - fit(pair, lattice, field - e, width) for e in nudges])
+    misfit = np.float32(0.6) * rise
+    direction = _measure_direction(np.concatenate([field + misfit, corr[None]]), stride)
+    # 2. Their means along the direction, in which noise cancels and a margin does not.
+    at = np.nonzero(cells & np.isfinite(corr))
+    ty, tx = find_tangents(direction[:, *at])
+    maps = np.nan_to_num(np.concatenate([misfit, (misfit**2).sum(0)[None], corr[None], np.isfinite(corr)[None]]))
+    means = np.zeros_like(maps)
+    sums = sum(maps[:, *shift_cells(at, k * stride * ty, k * stride * tx)] for k in range(-_ALONG, _ALONG + 1))
+    means[:, *at] = sums / sums[-1]
+    size = means[0] ** 2 + means[1] ** 2
+    variance = _smooth(means[2] - size, stride) / (4 * _ALONG)
+    differs = size > MIN_MISFIT_PX**2 + MIN_MISFIT_SIGMAS**2 * variance
+    # 3. Ice that has moved more than a pixel from the rock shows no misfit, only a trough of the correlation.
+    sides = [
+        np.max([means[3][shift_cells(at, -k * stride * tx, k * stride * ty)] for k in steps], axis=0)
+        for steps in ((1, 2, 3), (-1, -2, -3))
+    ]
+    trough, lost = np.zeros((2, *lattice.shape), np.bool_)
+    own, low, high = means[3][at], np.minimum(*sides), np.maximum(*sides)
+    trough[at] = own < np.maximum(low - 0.25, high - 0.5)
+    lost[at] = trough[at] & (own < LOST * high)
+    return Motion(widened(differs | trough, stride), lost, direction)
+
+
+def shift_cells(at: Index, down: Any, right: Any) -> Index:
+    """Return the cells nearest to those so far from these [cells]."""
+    return at[0] + np.rint(down).astype(int), at[1] + np.rint(right).astype(int)
+
+
+def find_tangents(direction: Real) -> NDArray[np.float64]:
+    """Return the unit vectors (y, x) along the margins of these directions (2, n); down the image where there is none.
+
+    Examples
+    --------
+    >>> np.abs(find_tangents(np.float32([[1, -1], [0, 0]]))).tolist()
+    [[1.0, 0.0], [0.0, 1.0]]
+    """
+    real, imaginary = direction.astype(np.float64) + np.array([[1e-30], [0]])
+    cosine = real / np.sqrt(real**2 + imaginary**2)
+    return np.stack([np.sqrt((1 + cosine) / 2), np.where(imaginary > 0, -1, 1) * np.sqrt((1 - cosine) / 2)])
+
+
+def _measure_direction(maps: Real, stride: int) -> Real:
+    """Return the mean direction in which some maps (n, ny, nx) change; gradients beside a gap do not count."""
+    gradients = []
+    for axis, other in ((1, 2), (2, 1)):
+        step = np.nan_to_num(np.roll(maps, -stride, axis) - np.roll(maps, stride, axis))
+        gradients.append(step + np.float32(0.3) * (np.roll(step, stride, other) + np.roll(step, -stride, other)))
+    gy, gx = (_smooth(gradient, 0.7 * stride) for gradient in gradients)
+    return _smooth(np.stack([(gx * gx - gy * gy).sum(0), 2 * (gx * gy).sum(0)]), 1.6 * stride)
+
+
+def _smooth(maps: Real, sigma: float) -> Real:
+    return np.asarray(ndimage.gaussian_filter(maps, (0,) * (maps.ndim - 2) + (sigma, sigma), truncate=2.5))
