@@ -1,123 +1,197 @@
 """Matching one strip: a curved window, narrow across the flow and long along it, on one side of the outline.
 
 Its displacement is a parabola along each axis of the strip, so the value in the middle is neither the mean over a
-curved profile, nor that of a window that the margin has cut off on one side. Whole pixels are searched with the core of
-the strip; Gauss-Newton steps with the gradients of image 1 then fit all terms.
+curved profile, nor that of a window that the margin has cut off on one side. Whole pixels are searched with the inner
+half of the strip; Gauss-Newton steps with the gradients of image 1 then fit all terms.
+
+Both steps use only the pixels that tell most: the half with the largest values, or gradients, holds nine tenths of the
+information. They are chosen in image 1 alone, so the choice favours no displacement.
 """
 
 import math
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import FOUR, LEAN, WIDTH, fused, load, single, store, total
+from ...core._jit.simd import FOUR, LEAN, WIDTH, floor, fused, load, single, store, total
 
 TERMS = 5
-"""Of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
+"""Terms of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
 UNKNOWNS = 2 * TERMS
-WEIGHT, CORE, OWN, OWN_ALONG, OWN_ACROSS, DY, DX, MOVED, MOVED_ALONG, RESIDUAL, BASIS = range(11)
+WEIGHT, CORE, OWN, OWN_ALONG, OWN_ACROSS, DOWN, RIGHT, MOVED, RESIDUAL, TEMPLATE, TEMPLATE_N, BASIS = range(12)
 JACOBIAN = BASIS + TERMS
-ROWS = JACOBIAN + UNKNOWNS
 """Rows of the table that has a column for each pixel of a strip."""
+DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, LAST_STEP, RESULTS = range(11)
+"""Columns of the result. Variances are per variance of the noise; `CORR_ALONG` and `CORR_CORE` correlate the
+derivatives along the strip, which medial moraines and the margin itself do not have."""
 RANGE = 8
-"""One search covers -8 ... 7 px around its centre."""
+"""The widest search covers -8 ... 7 px around its centre."""
 REACH = 24
-"""No pixel is displaced farther than this from the centre of a search, its spline included [px]."""
-SHEARS = (0.0, 0.5, -0.5)
-"""Shears that are searched [px/px]; the fit converges from a quarter away."""
-CLEAR_PEAK = 0.55
+"""No pixel is read farther than this from the centre of a search [px]."""
+CLEAR_PEAK = 0.5
 """A correlation that ends the search."""
-MIN_PEAK = 0.2
-"""Lower peaks are not refined: the best of 256 unrelated displacements reaches that."""
-MAX_STEPS, CONVERGED_PX = 8, 0.02
-RESULTS = (
-    "dy",
-    "dx",
-    "var_along",
-    "var_across",
-    "corr",
-    "corr_along",
-    "corr_core",
-    "peak_ratio",
-    "pixels",
-    "last_step",
+MIN_PEAK_SIGMAS = 3.3
+"""Lower peaks are not refined: the best of some hundred unrelated displacements reaches that."""
+MAX_STEPS, CONVERGED_PX = 6, 0.03
+_PHASE_BITS = 9
+_PHASES = 2**_PHASE_BITS
+"""Positions between two pixels at which the weights of the spline are tabulated."""
+_SPLINE = np.array([[1, 4, 1, 0], [-3, 0, 3, 0], [3, -6, 3, 0], [-1, 3, -3, 1]]) / 6
+_TAPS = np.ascontiguousarray(
+    [
+        np.polynomial.polynomial.polyval(np.arange(_PHASES) / _PHASES, np.polynomial.polynomial.polyder(_SPLINE, k)).T
+        for k in (0, 1)
+    ],
+    np.float32,
 )
-SPLINE = np.float32([[-1, 3, -3, 1], [3, -6, 3, 0], [-3, 0, 3, 0], [1, 4, 1, 0]]) / np.float32(6)
-"""The four weights of a cubic B-spline, as polynomials from the highest power down."""
+"""(2, phases, 4): weights of a cubic B-spline, and of its derivative."""
+
+
+class Work(NamedTuple):
+    """The arrays in which a strip is matched."""
+
+    table: NDArray[np.float32]
+    at: NDArray[np.int64]
+    """Flat positions in the images: of the pixels of the fit, of the template, and of the displaced template."""
+    surface: NDArray[np.float32]
+    inverse: NDArray[np.float64]
+    values: NDArray[np.float64]
+    """The terms along the strip, then across it [px]."""
+    pull: NDArray[np.float64]
+    taps: NDArray[np.float32]
+
+
+def allocate_work(half_width: float, half_length: float) -> Work:
+    """Return the arrays for strips of this size [px]."""
+    pixels = (math.ceil((half_width + 1) * (half_length + 1) * 4 / WIDTH) + 2) * WIDTH
+    table, surface = np.zeros((JACOBIAN + UNKNOWNS, pixels), np.float32), np.zeros((2 * RANGE, 2 * RANGE), np.float32)
+    at, inverse = np.zeros((3, pixels), np.int64), np.zeros((UNKNOWNS, UNKNOWNS))
+    return Work(table, at, surface, inverse, np.zeros(UNKNOWNS), np.zeros(UNKNOWNS), _TAPS)
 
 
 @njit(**LEAN)
-def match_strips(images: Any, strips: Any, centres: Any, size: Any, damping: Any, work: Any, out: Any) -> Any:
-    """Match strips, and write their `RESULTS` to `out` (strips, results); rows without a peak are left as they are.
+def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any, work: Any, out: Any) -> Any:
+    """Match strips, and write the results to `out` (strips, RESULTS); rows without a peak are left as they are.
 
     Parameters
     ----------
     images : tuple of (h, w) arrays
-        Texture 1, its side (1 rock, 2 ice, 0 masked), texture 2, and the spline coefficients of that.
+        The side of each pixel (1 rock, 2 ice, 0 masked), texture 1, its two gradients, texture 2, and its spline.
     strips : (strips, 7) float64
         Middle y, x [px]; tangent y, x; curvature behind and ahead [1/px]; side.
-    centres : (strips, any, 2) float64
-        Displacements to search around, in that order; NaN ones are skipped.
+    trials : (strips, any, 4) float64
+        Searches, in that order: centre dy, dx [px], NaN to skip it; shear [px/px]; range, 4 or 8 px.
     size : (float, float)
         Half the width and half the length [px].
     damping : (UNKNOWNS,) float64
         Added to the diagonal of the normal matrix.
-    work : tuple of arrays
-        From `allocate_work`.
+    work : Work
     """
-    (first, side, second, spline), (table, at, shifted, surface, normal, terms, taps) = images, work
     for k in range(len(strips)):
-        tangent = strips[k, 2], strips[k, 3]
-        count = _list_pixels(first, side, strips[k], size, table, at)
-        best, ratio = MIN_PEAK, np.nan
-        for trial in range(len(SHEARS) * centres.shape[1]):
-            shear, centre = SHEARS[trial // centres.shape[1]] * size[0], centres[k, trial % centres.shape[1]]
-            if best < CLEAR_PEAK and not math.isnan(centre[0]):
-                peak, rival, dy, dx = _search(second, table, at, count, centre, tangent, shear, shifted, surface)
-                if peak > best:
-                    best, ratio, terms[:] = peak, rival / peak, 0.0
-                    out[k, 0], out[k, 1], terms[0, 1] = dy, dx, shear
-        if best > MIN_PEAK:
-            out[k, 7] = ratio
-            _invert_normal_matrix(table, count, damping, normal)
-            _refine(spline, taps, table, at, count, tangent, damping, normal, terms, out[k])
-
-
-def allocate_work(half_width: float, half_length: float) -> tuple[Any, ...]:
-    """Return the arrays that `match_strips` works in."""
-    pixels = (math.ceil((2 * half_width + 2) * (2 * half_length + 2) / WIDTH) + 1) * WIDTH
-    table, surface = np.zeros((ROWS, pixels), np.float32), np.zeros((2 * RANGE, 2 * RANGE), np.float32)
-    at, shifted = np.zeros((2, pixels), np.int64)
-    return table, at, shifted, surface, np.zeros((UNKNOWNS, UNKNOWNS)), np.zeros((2, UNKNOWNS)), SPLINE
+        ty, tx = strips[k, 2], strips[k, 3]
+        count = _list_pixels(images, strips[k], size, work.table, work.at[0])
+        used, energy = _select_template(work.table, work.at, count)
+        best = least = MIN_PEAK_SIGMAS / math.sqrt(energy)
+        for m in range(trials.shape[1]):
+            trial = trials[k, m]
+            if best < CLEAR_PEAK and not math.isnan(trial[0]):
+                shear = trial[2] * size[0]
+                peak, rival, dy, dx = _search(images[4], work, used, trial, shear * ty, shear * tx)
+                # Both textures have the same contrast everywhere, so one number turns all sums into correlations.
+                if peak / energy > best:
+                    best, work.values[:] = peak / energy, 0.0
+                    out[k, DY], out[k, DX], out[k, PEAK_RATIO], work.values[1] = dy, dx, rival / peak, shear
+        if best > least:
+            count = _select_gradients(work.table, work.at[0], count)
+            _invert_normal_matrix(work.table, count, damping, work.inverse)
+            _refine(images[5], work, count, ty, tx, damping, out[k])
 
 
 @njit(**LEAN)
-def _list_pixels(image: Any, side: Any, strip: Any, size: Any, table: Any, at: Any) -> Any:
-    """Fill the table with the pixels of a strip; return their number, padded to whole vectors without weight."""
-    (half_width, half_length), ty, tx, line, count = size, strip[2], strip[3], image.shape[1], 0
+def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any:
+    """Fill the table with the pixels of a strip, and return their number."""
+    (side, image, gy, gx), (half_width, half_length), count = images[:4], size, 0
+    ty, tx, line, own_side = np.float32(strip[2]), np.float32(strip[3]), image.shape[1], int(strip[6])
     # Walk along the image axis that is nearer to the strip, and cross the strip along the other one.
-    steep = abs(ty) > abs(tx)
-    major, minor, sign = (ty, tx, 1.0) if steep else (tx, ty, -1.0)
-    row, column, half = int(strip[0]), int(strip[1]), strip[0] % 1
-    for u in range(-int(half_length) - 1, int(half_length) + 2):
+    major, minor, sign, forward, sideways = (ty, tx, 1, line, 1) if abs(ty) > abs(tx) else (tx, ty, -1, 1, line)
+    start, half, scale = int(strip[0]) * line + int(strip[1]), strip[0] % 1, sign * major / half_width
+    for u in range(math.ceil(half - half_length * abs(major)), math.ceil(half + half_length * abs(major))):
         a = (u - half) / major
-        bend = sign * strip[5 if a > 0 else 4] * a * a / 2
-        middle, span = half + a * minor + bend / major, half_width / abs(major)
-        for v in range(math.ceil(middle - span), math.floor(middle + span) + 1 if abs(a) < half_length else -999):
-            y, x = (row + u, column + v) if steep else (row + v, column + u)
-            if side[y, x] == strip[6]:
-                gy = (8 * (image[y + 1, x] - image[y - 1, x]) - (image[y + 2, x] - image[y - 2, x])) * (1 / 12)
-                gx = (8 * (image[y, x + 1] - image[y, x - 1]) - (image[y, x + 2] - image[y, x - 2])) * (1 / 12)
-                at[count], table[OWN, count] = y * line + x, image[y, x]
-                table[OWN_ALONG, count], table[OWN_ACROSS, count] = ty * gy + tx * gx, ty * gx - tx * gy
-                table[BASIS + 1, count] = (v - middle) * (sign * major / half_width)
-                table[BASIS + 3, count] = a / half_length
-                count += 1
-    while count % WIDTH:
-        at[count], table[BASIS + 1, count], table[BASIS + 3, count] = at[0], 1, 0
-        count += 1
-    for p in range(0, count, WIDTH):
+        middle = half + a * minor + sign * strip[5 if a > 0 else 4] * a * a / (2 * major)
+        for v in range(math.ceil(middle - 1 / abs(scale)), math.ceil(middle + 1 / abs(scale))):
+            p, q = np.uint64(count), np.uint64(start + u * forward + v * sideways)
+            down, right = gy.flat[q], gx.flat[q]
+            at[p], table[OWN, p] = q, image.flat[q]
+            table[OWN_ALONG, p], table[OWN_ACROSS, p] = ty * down + tx * right, ty * right - tx * down
+            table[BASIS + 1, p], table[BASIS + 3, p] = (v - middle) * scale, a / half_length
+            count += side.flat[q] == own_side
+    return count
+
+
+@njit(**LEAN)
+def _select_template(table: Any, at: Any, count: Any) -> Any:
+    """Copy the bright and dark pixels of the inner half of the strip; return their number and their sum of squares."""
+    used, energy = 0, 0.0
+    for p in range(np.uint64(count)):
+        own, n, q = table[OWN, p], table[BASIS + 1, p], np.uint64(used)
+        table[TEMPLATE, q], table[TEMPLATE_N, q], at[1, q] = own, n, at[0, p]
+        used += (abs(n) < 0.5) & (abs(own) > 0.7)
+    for p in range(np.uint64(used)):
+        energy += table[TEMPLATE, p] ** 2
+    return used, energy
+
+
+@njit(**LEAN)
+def _search(image: Any, work: Any, used: Any, trial: Any, shear_y: Any, shear_x: Any) -> Any:
+    """Return the highest sum of products with the sheared template, the second peak, and dy, dx of the first."""
+    line, reach, surface, shifted = image.shape[1], int(trial[3]), work.surface, work.at[2]
+    for p in range(np.uint64(used)):
+        dy, dx = trial[0] + shear_y * work.table[TEMPLATE_N, p], trial[1] + shear_x * work.table[TEMPLATE_N, p]
+        shifted[p] = work.at[1, p] + (math.floor(dy + 0.5) - reach) * line + math.floor(dx + 0.5) - reach
+    for top in range(0, 2 * reach, 4):
+        for left in range(0, 2 * reach, WIDTH):
+            a = b = c = d = single(0)
+            for p in range(np.uint64(used)):
+                own, q = single(work.table[TEMPLATE, p]), shifted[p] + top * line + left
+                a, b = fused(own, load(image, q), a), fused(own, load(image, q + line), b)
+                c, d = fused(own, load(image, q + 2 * line), c), fused(own, load(image, q + 3 * line), d)
+            for m, sums in enumerate((a, b, c, d)):
+                store(surface[top + m], left, sums)
+    peak, rival, y, x = 0.0, 0.0, reach, reach
+    for i in range(1, 2 * reach - 1):
+        for j in range(1, 2 * reach - 1):
+            if surface[i, j] > peak:
+                peak, y, x = surface[i, j], i, j
+    for i in range(2 * reach):
+        for j in range(2 * reach):
+            if surface[i, j] > rival and (i - y) ** 2 + (j - x) ** 2 > 5:
+                rival = surface[i, j]
+    above, below, before, after = surface[y - 1, x], surface[y + 1, x], surface[y, x - 1], surface[y, x + 1]
+    if max(above, below, before, after) >= peak:  # on the rim of the search
+        return 0.0, 0.0, 0.0, 0.0
+    down, right = (below - above) / (2 * peak - above - below), (after - before) / (2 * peak - before - after)
+    return peak, rival, trial[0] + y - reach + down / 2, trial[1] + x - reach + right / 2
+
+
+@njit(**LEAN)
+def _select_gradients(table: Any, at: Any, count: Any) -> Any:
+    """Keep the pixels with steep gradients, and weigh them; return their number, padded to two vectors."""
+    mean, kept = 0.0, 0
+    for p in range(np.uint64(count)):
+        steepness = table[OWN_ALONG, p] ** 2 + np.float32(0.25) * table[OWN_ACROSS, p] ** 2
+        table[RESIDUAL, p] = steepness * (np.float32(1) - table[BASIS + 1, p] ** 2)
+        mean += table[RESIDUAL, p]
+    for p in range(np.uint64(count)):
+        at[np.uint64(kept)] = at[p]
+        for row in (OWN, OWN_ALONG, OWN_ACROSS, BASIS + 1, BASIS + 3):
+            table[row, np.uint64(kept)] = table[row, p]
+        kept += table[RESIDUAL, p] * count > mean / 2
+    while kept % (2 * WIDTH):  # pixels on the edge of the strip have no weight
+        at[kept], table[BASIS + 1, kept], table[BASIS + 3, kept] = at[0], 1, 0
+        kept += 1
+    for p in range(0, kept, WIDTH):
         across, along = load(table[BASIS + 1], p), load(table[BASIS + 3], p)
         n2, a2 = across * across, along * along
         near = (1 - n2) * (1 - n2) * (1 - a2)
@@ -126,77 +200,39 @@ def _list_pixels(image: Any, side: Any, strip: Any, size: Any, table: Any, at: A
         store(table[BASIS + 4], p, a2)
         store(table[WEIGHT], p, (1 - n2) * (1 - a2 * a2))
         store(table[CORE], p, near * near * near * near)
-    return count
-
-
-@njit(**LEAN)
-def _search(
-    image: Any, table: Any, at: Any, count: Any, centre: Any, tangent: Any, shear: Any, shifted: Any, surface: Any
-) -> Any:
-    """Return the highest correlation of the inner half of a sheared strip, the second peak, and dy, dx of the first."""
-    line, used, energy, template = image.shape[1], 0, 0.0, table[RESIDUAL]
-    for p in range(count):
-        n = table[BASIS + 1, p]
-        if abs(n) < 0.55:
-            dy, dx = centre[0] + shear * n * tangent[0], centre[1] + shear * n * tangent[1]
-            shifted[used] = at[p] + (math.floor(dy + 0.5) - RANGE) * line + math.floor(dx + 0.5) - RANGE
-            template[used] = table[WEIGHT, p] * table[OWN, p]
-            energy += template[used] * table[OWN, p]
-            used += 1
-    for top in range(0, 2 * RANGE, 4):
-        for left in range(0, 2 * RANGE, WIDTH):
-            a = b = c = d = single(0)
-            for p in range(used):
-                own, q = single(template[p]), shifted[p] + top * line + left
-                a, b = fused(own, load(image, q), a), fused(own, load(image, q + line), b)
-                c, d = fused(own, load(image, q + 2 * line), c), fused(own, load(image, q + 3 * line), d)
-            for m, sums in enumerate((a, b, c, d)):
-                store(surface[top + m], left, sums)
-    peak, rival, y, x = 0.0, 0.0, RANGE, RANGE
-    for i in range(1, 2 * RANGE - 1):
-        for j in range(1, 2 * RANGE - 1):
-            if surface[i, j] > peak:
-                peak, y, x = surface[i, j], i, j
-    for i in range(2 * RANGE):
-        for j in range(2 * RANGE):
-            if surface[i, j] > rival and (i - y) ** 2 + (j - x) ** 2 > 5:
-                rival = surface[i, j]
-    down = (surface[y + 1, x] - surface[y - 1, x]) / (2 * (2 * peak - surface[y + 1, x] - surface[y - 1, x]) + 1e-9)
-    right = (surface[y, x + 1] - surface[y, x - 1]) / (2 * (2 * peak - surface[y, x + 1] - surface[y, x - 1]) + 1e-9)
-    dy, dx = centre[0] + y - RANGE + min(max(down, -0.5), 0.5), centre[1] + x - RANGE + min(max(right, -0.5), 0.5)
-    # Both textures have the same contrast everywhere.
-    return peak / energy, rival / energy, dy, dx
+    return kept
 
 
 @njit(**LEAN)
 def _dot(weight: Any, one: Any, other: Any, count: Any) -> Any:
-    sums = single(0)
-    for p in range(0, count, WIDTH):
-        sums = sums + load(weight, p) * load(one, p) * load(other, p)
-    return float(total(sums))
+    even = odd = single(0)
+    for p in range(0, count, 2 * WIDTH):
+        even = fused(load(weight, p) * load(one, p), load(other, p), even)
+        odd = fused(load(weight, p + WIDTH) * load(one, p + WIDTH), load(other, p + WIDTH), odd)
+    return np.float64(total(even + odd))
 
 
 @njit(**LEAN)
 def _correlate(weight: Any, one: Any, other: Any, count: Any) -> Any:
-    return _dot(weight, one, other, count) / math.sqrt(
-        _dot(weight, one, one, count) * _dot(weight, other, other, count)
-    )
+    squares = _dot(weight, one, one, count) * _dot(weight, other, other, count)
+    return _dot(weight, one, other, count) / math.sqrt(squares)
 
 
 @njit(**LEAN)
 def _invert_normal_matrix(table: Any, count: Any, damping: Any, normal: Any) -> Any:
     """Fill the Jacobian, and invert the damped normal matrix by Gauss-Jordan steps; it is positive definite."""
-    for i in range(UNKNOWNS):
+    size = len(normal)
+    for i in range(size):
         for p in range(0, count, WIDTH):
             store(table[JACOBIAN + i], p, load(table[OWN_ALONG + i // TERMS], p) * load(table[BASIS + i % TERMS], p))
         for j in range(i + 1):
             normal[i, j] = normal[j, i] = _dot(table[WEIGHT], table[JACOBIAN + i], table[JACOBIAN + j], count)
         normal[i, i] += damping[i]
-    for k in range(UNKNOWNS):
+    for k in range(size):
         pivot, normal[k, k] = 1 / normal[k, k], 1.0
         for j in range(UNKNOWNS):
             normal[k, j] *= pivot
-        for i in range(UNKNOWNS):
+        for i in range(size):
             if i != k:
                 factor, normal[i, k] = normal[i, k], 0.0
                 for j in range(UNKNOWNS):
@@ -204,78 +240,57 @@ def _invert_normal_matrix(table: Any, count: Any, damping: Any, normal: Any) -> 
 
 
 @njit(**LEAN)
-def _sample(spline: Any, taps: Any, table: Any, at: Any, count: Any, tangent: Any) -> Any:
-    """Interpolate image 2 and its derivative along the strip at the displaced pixels."""
-    line, ty, tx = spline.shape[1], np.float32(tangent[0]), np.float32(tangent[1])
-    c3, c2, c1, c0 = load(taps, 0, FOUR), load(taps, 4, FOUR), load(taps, 8, FOUR), load(taps, 12, FOUR)
-    for p in range(count):
-        down, right = np.floor(table[DY, p]), np.floor(table[DX, p])
-        y, x, q = table[DY, p] - down, table[DX, p] - right, at[p] + (int(down) - 1) * line + int(right) - 1
-        r0, r1 = load(spline, q, FOUR), load(spline, q + line, FOUR)
-        r2, r3 = load(spline, q + 2 * line, FOUR), load(spline, q + 3 * line, FOUR)
-        # The four columns as cubics in y.
-        linear, square = (r2 - r0) * 0.5, (r0 + r2) * 0.5 - r1
-        cubic = ((r3 - r0) * (1 / 6) + (r1 - r2) * 0.5) * y
-        columns = ((cubic + square) * y + linear) * y + (r1 + square * (1 / 3))
-        slopes = (cubic * 3 + square * 2) * y + linear
-        weights, weight_slopes = ((c3 * x + c2) * x + c1) * x + c0, (c3 * 3 * x + c2 * 2) * x + c1
-        table[MOVED, p] = total(columns * weights)
-        table[MOVED_ALONG, p] = total(slopes * weights * ty + columns * weight_slopes * tx)
+def _sample(spline: Any, rows: Any, columns: Any, table: Any, at: Any, count: Any, out: Any) -> Any:
+    """Interpolate image 2 at the displaced pixels, with these weights of its rows and columns."""
+    line = spline.shape[1]
+    for p in range(np.uint64(count)):
+        y, x = int(table[DOWN, p]), int(table[RIGHT, p])
+        q, k = at[p] + ((y >> _PHASE_BITS) - 1) * line + (x >> _PHASE_BITS) - 1, y & (_PHASES - 1)
+        upper = load(spline, q, FOUR) * rows[k, 0] + load(spline, q + line, FOUR) * rows[k, 1]
+        lower = load(spline, q + 2 * line, FOUR) * rows[k, 2] + load(spline, q + 3 * line, FOUR) * rows[k, 3]
+        out[p] = total((upper + lower) * load(columns, 4 * (x & (_PHASES - 1)), FOUR))
 
 
 @njit(**LEAN)
-def _refine(
-    spline: Any,
-    taps: Any,
-    table: Any,
-    at: Any,
-    count: Any,
-    tangent: Any,
-    damping: Any,
-    inverse: Any,
-    terms: Any,
-    out: Any,
-) -> Any:
+def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, out: Any) -> Any:
     """Fit the terms from the displacement in `out`; a fit that runs away leaves the correlations NaN."""
-    (ty, tx), weight, values, gradient = tangent, table[WEIGHT], terms[0], terms[1]
-    own, moved, own_along, moved_along = table[OWN], table[MOVED], table[OWN_ALONG], table[MOVED_ALONG]
-    energy, sharpness, slope, change = (
-        _dot(weight, own, own, count),
-        _dot(weight, own_along, own_along, count),
-        1.0,
-        0.0,
-    )
+    table, at, values, value_taps, slope_taps = work.table, work.at[0], work.values, work.taps[0], work.taps[1]
+    weight, own, moved, residual = table[WEIGHT], table[OWN], table[MOVED], table[RESIDUAL]
+    energy, change = _dot(weight, own, own, count), 0.0
     for _ in range(MAX_STEPS):
         for p in range(0, count, WIDTH):
             along = across = single(0)
             for i in range(TERMS):
                 basis = load(table[BASIS + i], p)
                 along, across = along + basis * values[i], across + basis * values[TERMS + i]
-            store(table[DY], p, along * ty - across * tx + out[0])
-            store(table[DX], p, along * tx + across * ty + out[1])
-        _sample(spline, taps, table, at, count, tangent)
+            store(table[DOWN], p, floor((along * ty - across * tx + out[DY]) * _PHASES + 0.5))
+            store(table[RIGHT], p, floor((along * tx + across * ty + out[DX]) * _PHASES + 0.5))
+        _sample(spline, value_taps, value_taps, table, at, count, moved)
         gain = _dot(weight, own, moved, count) / energy
         for p in range(0, count, WIDTH):
-            store(table[RESIDUAL], p, load(own, p) * gain - load(moved, p))
-        # Noise in the gradients of image 1 inflates the normal matrix: only what both images share gives a slope.
-        slope = _dot(weight, own_along, moved_along, count) / sharpness
-        for i in range(UNKNOWNS):
-            pull = _dot(weight, table[JACOBIAN + i], table[RESIDUAL], count)
-            gradient[i] = pull / max(slope, gain, 0.4) - damping[i] * values[i]
+            store(residual, p, load(own, p) * gain - load(moved, p))
+        # Noise in the gradients of image 1 inflates the normal matrix: only what both images share pulls.
+        for i in range(len(values)):
+            work.pull[i] = _dot(weight, table[JACOBIAN + i], residual, count) / max(gain, 0.4) - damping[i] * values[i]
         change = extent = 0.0
-        for i in range(UNKNOWNS):
+        for i in range(len(values)):
             step = 0.0
             for j in range(UNKNOWNS):
-                step += inverse[i, j] * gradient[j]
+                step += work.inverse[i, j] * work.pull[j]
             values[i] += step
             change, extent = max(change, abs(step) * (0.25 if i % TERMS else 1.0)), extent + abs(values[i])
         if not extent < REACH - RANGE - 3:
             return
         if change < CONVERGED_PX:
             break
-    out[0] += values[0] * ty - values[TERMS] * tx
-    out[1] += values[0] * tx + values[TERMS] * ty
-    out[2], out[3] = inverse[0, 0], inverse[TERMS, TERMS]
-    out[4], out[5] = _correlate(weight, own, moved, count), _correlate(weight, own_along, moved_along, count)
-    out[6] = _correlate(table[CORE], own_along, moved_along, count)
-    out[8], out[9] = _dot(weight, table[BASIS], table[BASIS], count), change
+    out[DY] += values[0] * ty - values[TERMS] * tx
+    out[DX] += values[0] * tx + values[TERMS] * ty
+    out[VARIANCE_ALONG], out[VARIANCE_ACROSS] = work.inverse[0, 0], work.inverse[TERMS, TERMS]
+    out[CORR], out[LAST_STEP] = _correlate(weight, own, moved, count), change
+    out[PIXELS] = _dot(weight, table[BASIS], table[BASIS], count)
+    _sample(spline, slope_taps, value_taps, table, at, count, moved)
+    _sample(spline, value_taps, slope_taps, table, at, count, residual)
+    for p in range(0, count, WIDTH):
+        store(moved, p, load(moved, p) * ty + load(residual, p) * tx)
+    out[CORR_ALONG] = _correlate(weight, table[OWN_ALONG], moved, count)
+    out[CORR_CORE] = _correlate(table[CORE], table[OWN_ALONG], moved, count)

@@ -12,7 +12,6 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from .._correlation.tables import integral
-from .._multipass.deform import widened
 from .._multipass.fit import fit
 from .._multipass.lattice import Cells, Field, Image, Lattice
 from .._multipass.plan import Plan
@@ -100,7 +99,7 @@ def examine_motion(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: F
     own, low, high = means[3][at], np.minimum(*sides), np.maximum(*sides)
     trough[at] = own < np.maximum(low - 0.25, high - 0.5)
     lost[at] = trough[at] & (own < LOST * high)
-    return Motion(widened(differs | trough, stride), lost, direction)
+    return Motion(differs | trough, lost, direction)
 
 
 def shift_cells(at: Index, down: Any, right: Any) -> Index:
