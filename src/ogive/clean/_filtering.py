@@ -9,6 +9,7 @@ import dask.array as da
 import numpy as np
 import xarray as xr
 from numpy.typing import DTypeLike, NDArray
+from scipy import ndimage
 
 from .. import flags
 from ..core import grid
@@ -16,7 +17,7 @@ from ..core._attrs import flag_attributes, make_variable, with_attrs
 from ..core.provenance import record
 from ..errors import ParameterError
 from ..kernels import _neighbours as neighbours
-from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, patch_halo, small_patches
+from ._patches import AREA, RIDGE, Links, on_fast_ice, on_ridge, on_slope, on_small_glacier, patch_halo, small_patches
 from ._scales import DEFAULT_CHIP_CELLS, NOISE_PX, TOLERANCE_PX, Scales, chip_cells, scales_of
 
 Array = TypeVar("Array", xr.DataArray, xr.Variable)
@@ -105,6 +106,10 @@ def _flag_block(*arrays: NDArray[Any], plan: Plan) -> NDArray[np.uint16]:
     for m, (dy, dx, failed, chip) in enumerate(zip(*arrays, strict=True)):
         if np.isfinite(dy).any():
             bits[m] = _flag_pair(dy, dx, failed, chip, plan)
+            if (is_strip := (chip > 0) & (chip < plan.scales.max_strip) & np.isfinite(dy)).any():
+                stride = max(1, round(plan.scales.min_chip / 4))
+                rejected = flags.invalid(bits[m]) & ndimage.maximum_filter(is_strip, 4 * stride + 1)
+                bits[m][on_small_glacier(dy, dx, stride, rejected, shear=plan.links.shear)] = 0
     return bits
 
 

@@ -4,7 +4,7 @@ Overlapping chips repeat one false peak, so chance matches come in patches of ab
 Ice moves in far larger patches. `small_patches` rejects by that size.
 
 The tests of `_neighbours` compare a vector with a window of two chips, in which a narrow glacier is a minority and a
-shear margin agrees with nothing. `on_ridge`, `on_fast_ice` and `on_slope` recognise such ice among the rejected.
+shear margin agrees with nothing. The functions `on_...` recognise such ice among the rejected.
 
 Fields are float64 with NaN where there is no vector; limits are in their unit, lengths in cells.
 """
@@ -228,6 +228,29 @@ def on_fast_ice(dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask,
         spike &= (bent[1] > bend) & (abs(cells[3] - cells[1]) <= bend)
     spared = np.zeros(rejected.shape, np.bool_)
     spared[rows, columns] = fast & ~spike
+    return spared
+
+
+def on_small_glacier(dy: Field, dx: Field, stride: int, rejected: Mask, *, shear: float) -> Mask:
+    """Those of the rejected vectors that form a smooth line with two neighbours, one or two strides to each side.
+
+    Strips resolve glaciers that are smaller than the window of any test, whose fastest part would be its outlier.
+    Smooth means that slope and bend are within a third of the largest difference around, and within `shear` a cell.
+
+    Examples
+    --------
+    >>> d = np.zeros((9, 9)); d[2:7, 4] = 2, 3.5, 4, 3.5, 2; d[4, 1] = 4.0
+    >>> on_small_glacier(d, d, 1, d > 0, shear=3.0)[4].nonzero()[0].tolist()
+    [4]
+    """
+    (rows, columns), reach = np.nonzero(rejected), 4 * stride
+    field = np.pad(dx + 1j * dy, reach, constant_values=np.nan)
+    down, right = stride * np.array([(0, 1), (1, 0), (1, 1), (1, -1), (1, 2), (2, 1), (1, -2), (2, -1)]).T[..., None]
+    own = field[rows + reach, columns + reach]
+    steps = np.array([field[rows + reach + k * down, columns + reach + k * right] - own for k in (-1, 1, -2, 2)])
+    limit = np.minimum(np.nan_to_num(abs(steps)).max((0, 1)) / 3, shear * stride)
+    spared = np.zeros(rejected.shape, np.bool_)
+    spared[rows, columns] = ((abs(steps[0] + steps[1]) <= limit) & (abs(steps[0] - steps[1]) <= 2 * limit)).any(0)
     return spared
 
 

@@ -2,6 +2,8 @@
 
 A chip of width c is biased by c^2 / 24 times the Laplacian, which is estimated from a vector's neighbours. The bias is
 the same in all pairs of a cell, so it is stored separately for the time series. Each pair is processed independently.
+
+A map that chips have flattened shows too little curvature. Strips resolve such ice, and have an error of their own.
 """
 
 from itertools import pairwise
@@ -24,6 +26,8 @@ the bias times the difference across the chip. Without it, NCC's coverage in she
 HALF_CHIP_WIDTH_FACTOR = 0.7
 """Effective relative width of a half chip of `Multipass`: with its extrapolation it leaves half of the bias."""
 STRIP_OFFSET_FRACTION = 0.15
+"""A strip fits the profile, but not a kink in it, so its value may belong to a place this fraction of its effective
+width away: 0.6 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0
@@ -144,7 +148,7 @@ def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: ND
     """Return the steepest slope (2, n) from some cells to their neighbours, less its noise [per cell]."""
     at, both = np.nonzero(cells), np.concatenate([field, variance])
     own, steepest = both[:, *at], np.zeros((2, len(at[0])), np.float32)
-    for distance in {max(1, spacing // 2), spacing}:
+    for distance in {max(1, spacing // 4), max(1, spacing // 2), spacing}:
         for (down, right), values in _neighbours(both, distance).items():
             if down or right:
                 other = values[:, *at]

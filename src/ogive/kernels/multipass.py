@@ -1,6 +1,7 @@
 """Multi-pass cross-correlation, which finds its own search range: the speed need not be known in advance."""
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -20,7 +21,7 @@ from ._gpu.device import Device
 from ._multipass import guide, passes
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
-from ._strips.match import match_margins
+from ._strips.match import average_chips, match_margins
 from .ncc import NCC
 
 COARSE_CELL = guide.FACTORS[-1] * guide.STEP
@@ -29,6 +30,8 @@ _BYTES_PER_CELL = 360
 """Memory of the results of all passes for one cell."""
 _BYTES_PER_CROPPED_PIXEL = 24
 """Memory of both images with their tables or gradients, for one pixel that a pass crops."""
+_BYTES_PER_TEXTURE_PIXEL = 18
+"""Further memory while the texture of strips is filtered."""
 _SEARCH_SUMS_BYTES = 20e6
 """Memory of the sums of the cells that are searched together."""
 
@@ -65,7 +68,7 @@ class Multipass(KernelBase):
     Each pair is searched on images of half and a quarter the size first. Chips are then matched around that guide, and
     kept where they form coherent patches. Next to gaps, in shear and in curved flow, image 2 is warped back by the
     current estimate and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each
-    other.
+    other. With `track(ice=)`, as in runs, a last pass matches margins and narrow glaciers in strips along the flow.
 
     Examples
     --------
@@ -160,6 +163,16 @@ class Multipass(KernelBase):
         `search` is the range of the first pass [px], from `search_range`; by default `max_shift`. With a mask
         (ny, nx) of `wanted` cells, these get the same bits as without it, and the outputs of the others mean nothing.
         """
+        return self.match_stack([(first, second)], search, wanted)
+
+    def match_stack(
+        self,
+        pairs: Sequence[tuple[passes.Window, passes.Window]],
+        search: int | None = None,
+        wanted: NDArray[np.bool_] | None = None,
+    ) -> Displacements:
+        """Return the displacements common to pairs of similar baselines: strips match all at once, chips one by one."""
+        first = pairs[0][0]
         plan, (ny, nx) = self._plan, self.cells(first.image.pixels)
         # One of the working cells within an output cell has the same centre.
         # The lattice ends one cell beyond those that are searched.
@@ -171,13 +184,14 @@ class Multipass(KernelBase):
             slice(start, start + (nx - 1) * stride + 1, stride),
         )
         lattice = Lattice((corner, corner), plan.cell, (rows, columns))
-        job = passes.Job(self._engine(), (first, second), lattice, plan, output, wanted)
-        answers, rigid = passes.match(job, self.max_shift if search is None else min(search, self.max_shift))
+        jobs = [passes.Job(self._engine(), pair, lattice, plan, output, wanted) for pair in pairs]
+        chips = [passes.match(job, self.max_shift if search is None else min(search, self.max_shift)) for job in jobs]
+        answers, rigid = average_chips(chips) if len(chips) > 1 else chips[0]
         if first.texture is not None:
-            match_margins(job, rigid, answers)
+            match_margins(jobs, rigid, answers)
         return answers
 
-    def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
+    def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1, strips: bool = False) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells."""
         plan, window = self._plan, math.prod(n * self.step + 2 * self.halo() for n in cells)
         # Pixels that a pass crops at the largest displacement, and the cells that are refined.
@@ -188,13 +202,13 @@ class Multipass(KernelBase):
         sums = _memory.block_sums(coarse, self.max_shift // guide.FACTORS[-1] + 1, 32, 1)
         work = (
             (5 + _BYTES_PER_CELL / plan.cell**2) * window
-            + _BYTES_PER_CROPPED_PIXEL * cropped
+            + _BYTES_PER_CROPPED_PIXEL * cropped * pairs
             + _memory.REFINED * refined
         )
-        scene_bytes_per_pixel = 6.25 + 5 * (self.enhance != "high_pass")
+        scene_bytes_per_pixel = 6.25 + 5 * (self.enhance != "high_pass") + 4.5 * strips
         return _memory.Footprint(
             scene=scene_bytes_per_pixel * window,
-            prepare=_memory.PREPARE * window,
+            prepare=(_memory.PREPARE + _BYTES_PER_TEXTURE_PIXEL * strips) * window,
             match=work + sums + _SEARCH_SUMS_BYTES,
         )
 

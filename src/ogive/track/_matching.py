@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..kernels import Kernel, Multipass
+from ..kernels._strips.texture import Outline, add_texture
 
 Measured = dict[tuple[int, int, int | None], NDArray[np.bool_]]
 """Cells of a block in which a pair has found a vector, by its two scenes and its search range."""
@@ -56,6 +57,8 @@ def match(
     """
     if any(scene is None for pair in pairs for scene in pair):
         return None
+    if len(pairs) > 1 and isinstance(kernel, Multipass):
+        return kernel.match_stack(pairs, guide, wanted)
     if wanted is not None and type(kernel) is Multipass:
         return kernel.match(*pairs[0], guide, wanted)
     if len(pairs) == 1 and guide is None:
@@ -106,7 +109,9 @@ def drop_measured_cells(
             values[duplicates] = {"flag": flags.NO_DATA, "chip": 0}.get(name, np.nan)
 
 
-def compile_kernel(kernel: Any, *, bands: int = 1, stacked: bool = False, guided: bool = False) -> None:
+def compile_kernel(
+    kernel: Any, *, bands: int = 1, stacked: bool = False, guided: bool = False, strips: bool = False
+) -> None:
     """Compile a kernel by matching noise with itself: as pairs, as stacks, or around a prior.
 
     It matches once without and once with a masked pixel. The matches succeed, because a kernel skips steps such as the
@@ -118,6 +123,8 @@ def compile_kernel(kernel: Any, *, bands: int = 1, stacked: bool = False, guided
     image = noise((bands, side, side) if bands > 1 else (side, side), np.float32)
     for _ in range(2):
         pair = [kernel.prepare(image, valid) for _ in range(2)]
+        if strips:
+            pair = [add_texture(pair[0], image, valid, Outline(np.tri(side, dtype=np.bool_)))] * 2
         if stacked:
             kernel.match_stack([pair, pair])
         elif guided:

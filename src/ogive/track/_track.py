@@ -91,6 +91,7 @@ def track(
     ice : outlines, mask or "auto", optional
         With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
         pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.
+        With `stack`, a strip matches all pairs of its stack at once.
 
     Returns
     -------
@@ -131,7 +132,7 @@ def track(
     if not np.isclose(abs(geobox.resolution.x), abs(geobox.resolution.y)):
         raise GridError("cube", rule="pixels must be square", value=tuple(geobox.resolution.xy))
     ground.assert_map(geobox)
-    if (prior is not None or stack is not None) and not isinstance(kernel, Guided):
+    if (prior is not None or (stack is not None and ice is None)) and not isinstance(kernel, Guided):
         raise ParameterError(
             "kernel", rule="must know priors and stacks", value=type(kernel).__name__, fix="use the kernel NCC"
         )
@@ -158,7 +159,8 @@ def track(
     ranges = None
     if isinstance(kernel, Multipass):
         pixel_size = ground.pixel_size(geobox)
-        ranges = np.array([kernel.search_range(days, pixel_size) for days in pairs["date_dt"]], np.int64)
+        days = pairs["date_dt"].to_numpy()
+        ranges = np.array([kernel.search_range(days[row].max(), pixel_size) for row in rows], np.int64)
     scenes = list_earlier_pairs(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
     groups = [scenes[row] for row in rows]
     wanted = None

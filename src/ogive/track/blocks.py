@@ -348,7 +348,7 @@ class MatchJob(BlockJob):
         pixels = pixels_read(blocks, 1) if self.wanted is None else sum(self.wanted.count_pixels(blocks).values())
         return BlockCost(
             blocks=None if self.wanted is None else len(self.wanted) * len(blocks.chunks[0]),
-            memory_bytes=memory(blocks, groups, self.kernel),
+            memory_bytes=memory(blocks, groups, self.kernel, strips=self.ice is not None),
             read_bytes=read_bytes(blocks.bands) * windows * pixels,
             pairs=sum(len(group) for group in groups),
             scenes=np.unique(np.concatenate(groups)).size,
@@ -392,7 +392,13 @@ class MatchJob(BlockJob):
     def warm_up(self, context: JobContext) -> None:
         """Compile the kernel."""
         stacked = max(len(group) for group in self.groups(context)) > 1
-        compile_kernel(self.kernel, bands=self.blocks.bands, stacked=stacked, guided=self.prior is not None)
+        compile_kernel(
+            self.kernel,
+            bands=self.blocks.bands,
+            stacked=stacked,
+            guided=self.prior is not None,
+            strips=self.ice is not None,
+        )
 
     def regions(self, context: JobContext, max_bytes: int) -> Regions | None:
         """Plan regions, if the cube is read from files; with a mask of cells, each tile is a region."""
@@ -466,7 +472,7 @@ def _extreme_pairs(ds: xr.Dataset, kernel: Kernel) -> dict[str, tuple[float, flo
     return {name: (float(values[longest]), float(values[shortest])) for name, values in by_pair.items()}
 
 
-def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) -> int:
+def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel, *, strips: bool = False) -> int:
     """Return an upper bound of the memory of the largest block [bytes], by following `MatchJob` through its pairs.
 
     It counts the prepared scenes that are needed again, the window being read, the kernel's temporaries and the
@@ -475,8 +481,8 @@ def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel) 
     cells = (min(blocks.tile, blocks.cells[0]), min(blocks.tile, blocks.cells[1]))
     pixels = (cells[0] * blocks.step + 2 * blocks.halo) * (cells[1] * blocks.step + 2 * blocks.halo)
     layer_bytes = cells[0] * cells[1] * sum(np.dtype(dtype).itemsize for dtype in outputs(kernel).values())
-    bands = {"bands": blocks.bands} if blocks.bands > 1 else {}
-    footprints = {n: kernel.memory(cells, n, **bands) for n in {len(group) for group in groups}}
+    options = {"bands": blocks.bands} if blocks.bands > 1 else {"strips": True} if strips else {}
+    footprints = {n: kernel.memory(cells, n, **options) for n in {len(group) for group in groups}}
     peak = 0.0
     for b in range(len(blocks.chunks[0])):
         batch = groups[blocks.rows(b)]

@@ -63,9 +63,9 @@ class Work(NamedTuple):
     taps: NDArray[np.float32]
 
 
-def allocate_work(half_width: float, half_length: float) -> Work:
+def allocate_work(half_width: float, half_length: float, pairs: int) -> Work:
     """Return the arrays for strips of this size [px]."""
-    pixels = (math.ceil((half_width + 1) * (half_length + 1) * 4 / WIDTH) + 2) * WIDTH
+    pixels = (math.ceil((half_width + 1) * (half_length + 1) * 4 * pairs / WIDTH) + 2) * WIDTH
     table, surface = np.zeros((JACOBIAN + UNKNOWNS, pixels), np.float32), np.zeros((2 * RANGE, 2 * RANGE), np.float32)
     at, inverse = np.zeros((3, pixels), np.int64), np.zeros((UNKNOWNS, UNKNOWNS))
     return Work(table, at, surface, inverse, np.zeros(UNKNOWNS), np.zeros(UNKNOWNS), _TAPS)
@@ -77,8 +77,9 @@ def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any,
 
     Parameters
     ----------
-    images : tuple of (h, w) arrays
+    images : tuple
         The side of each pixel (1 rock, 2 ice, 0 masked), texture 1, its two gradients, texture 2, and its spline.
+        The pairs of a stack lie below each other; the last entry is the number of pixels of each.
     strips : (strips, 7) float64
         Middle y, x [px]; tangent y, x; curvature behind and ahead [1/px]; side.
     trials : (strips, any, 4) float64
@@ -120,13 +121,14 @@ def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any
     for u in range(math.ceil(half - half_length * abs(major)), math.ceil(half + half_length * abs(major))):
         a = (u - half) / major
         middle = half + a * minor + sign * strip[5 if a > 0 else 4] * a * a / (2 * major)
-        for v in range(math.ceil(middle - 1 / abs(scale)), math.ceil(middle + 1 / abs(scale))):
-            p, q = np.uint64(count), np.uint64(start + u * forward + v * sideways)
-            down, right = gy.flat[q], gx.flat[q]
-            at[p], table[OWN, p] = q, image.flat[q]
-            table[OWN_ALONG, p], table[OWN_ACROSS, p] = ty * down + tx * right, ty * right - tx * down
-            table[BASIS + 1, p], table[BASIS + 3, p] = (v - middle) * scale, a / half_length
-            count += side.flat[q] == own_side
+        for pair in range(0, image.size, images[6]):
+            for v in range(math.ceil(middle - 1 / abs(scale)), math.ceil(middle + 1 / abs(scale))):
+                p, q = np.uint64(count), np.uint64(pair + start + u * forward + v * sideways)
+                down, right = gy.flat[q], gx.flat[q]
+                at[p], table[OWN, p] = q, image.flat[q]
+                table[OWN_ALONG, p], table[OWN_ACROSS, p] = ty * down + tx * right, ty * right - tx * down
+                table[BASIS + 1, p], table[BASIS + 3, p] = (v - middle) * scale, a / half_length
+                count += side.flat[q] == own_side
     return count
 
 

@@ -21,9 +21,17 @@ Real = NDArray[np.float32]
 Index = tuple[NDArray[np.intp], ...]
 
 MIN_WIDTH_PX = 7
-MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 4.0
+"""Narrower ice is not matched: an outline is seldom right to a pixel, and the pixels on both margins are mixed."""
+MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 3.5
+"""A cell is suspect if its own pixels move so much otherwise than its chip: the scatter of real rock, and its noise."""
+MISFIT_PER_RISE = np.float32(0.6)
+"""Distance to the peak [px], per rise of the correlation over one pixel, for a texture as fine as that of strips."""
+TROUGH, CLIFF = 0.2, 0.5
+"""A cell is also suspect if its correlation lies so far below that on both sides, or on one."""
 LOST = 0.5
-OUTLINE_WEIGHT = 1000.0
+"""Below this share of the better side, its chip has matched other ground."""
+SATURATED = 0.8
+"""Larger steps count alike for the direction, so that a few chips that have jumped do not decide it."""
 _ALONG = 3
 """Neighbours to each side over which a misfit must persist."""
 
@@ -52,7 +60,7 @@ class Motion(NamedTuple):
 def read_outline(outline: Outline, lattice: Lattice, plan: Plan) -> Outlined:
     """Measure the outline around each cell, once for all pairs of a block."""
     if lattice not in outline.cache:
-        counts = integral(~outline.ice) if outline.has_margin else None
+        counts = integral(~outline.ice) if outline.ice.any() and not outline.ice.all() else None
 
         def share(width: int) -> Real:
             if counts is None:
@@ -68,17 +76,22 @@ def read_outline(outline: Outline, lattice: Lattice, plan: Plan) -> Outlined:
     return Outlined(*outline.cache[lattice])
 
 
-def examine_motion(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> Motion:
+def examine_motion(
+    pairs: Sequence[Sequence[Image]], lattice: Lattice, plan: Plan, field: Field, cells: Cells
+) -> Motion:
     """Find the cells along which the chips have followed other ground, or flattened the profile."""
     stride, width = plan.stride, max(8, plan.chips[0] // 4)
     width += (width - plan.cell) % 2
+
+    def correlate(field: Field) -> Real:
+        return np.asarray(sum(fit(pair, lattice, field, width) for pair in pairs) / np.float32(len(pairs)))
+
     # 1. Correlation of each cell's own pixels, and to which side it rises.
-    corr = fit(pair, lattice, field, width)
+    corr = correlate(field)
     corr[corr == 0] = np.nan  # masked
     field = np.where(np.isnan(corr), corr, field)
     nudges = 0.5 * np.eye(2, dtype=np.float32)[..., None, None]
-    rise = np.stack([fit(pair, lattice, field + e, width) - fit(pair, lattice, field - e, width) for e in nudges])
-    misfit = np.float32(0.6) * rise
+    misfit = MISFIT_PER_RISE * np.stack([correlate(field + nudge) - correlate(field - nudge) for nudge in nudges])
     direction = _measure_direction(np.concatenate([field + misfit, corr[None]]), stride)
     # 2. Their means along the direction, in which noise cancels and a margin does not.
     at = np.nonzero(cells & np.isfinite(corr))
@@ -97,7 +110,7 @@ def examine_motion(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: F
     ]
     trough, lost = np.zeros((2, *lattice.shape), np.bool_)
     own, low, high = means[3][at], np.minimum(*sides), np.maximum(*sides)
-    trough[at] = own < np.maximum(low - 0.25, high - 0.5)
+    trough[at] = own < np.maximum(low - TROUGH, high - CLIFF)
     lost[at] = trough[at] & (own < LOST * high)
     return Motion(differs | trough, lost, direction)
 
@@ -126,7 +139,8 @@ def _measure_direction(maps: Real, stride: int) -> Real:
     for axis, other in ((1, 2), (2, 1)):
         step = np.nan_to_num(np.roll(maps, -stride, axis) - np.roll(maps, stride, axis))
         gradients.append(step + np.float32(0.3) * (np.roll(step, stride, other) + np.roll(step, -stride, other)))
-    gy, gx = (_smooth(gradient, 0.7 * stride) for gradient in gradients)
+    size = np.sqrt(1 + (gradients[0] ** 2 + gradients[1] ** 2).sum(0) / np.float32(SATURATED**2))
+    gy, gx = (_smooth(gradient / size, 0.7 * stride) for gradient in gradients)
     return _smooth(np.stack([(gx * gx - gy * gy).sum(0), 2 * (gx * gy).sum(0)]), 1.6 * stride)
 
 

@@ -1,22 +1,28 @@
-"""The images that strips match: fine texture of even contrast, filtered on each side of the outline by itself."""
+"""The images that strips match: fine texture of even contrast, without the edges between ice, rock and shadow.
+
+A linear high-pass spreads such an edge over several pixels, where it outweighs the ice and does not move with it.
+"""
 
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import allocate_padded
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, store, weights, where
 from .._correlation.geometry import bounding_box
 from .._correlation.tables import zeroed
 from .._high_pass import less_mean
-from .._multipass.lattice import Image
+from .._multipass.lattice import Image, cut
 from .._multipass.passes import Window
 from ..enhance import _NO_SMOOTHING, _gaussian
 
 SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
-"""Widths of the high-pass and of the local contrast. That of chips would spread the rock 9 px into the ice."""
+"""Widths of the high-pass, and of the mean that gives the local contrast."""
+EDGE = 7.0
+"""A difference between pixels of so many times the typical one counts half. That halves the wrong vectors at margins."""
+_WEIGHTS = np.exp(-((np.indices((5, 5)) - 2) ** 2).sum(0) / (2 * SIGMA_PX**2)).astype(np.float32)
 
 
 @dataclass(frozen=True)
@@ -26,11 +32,6 @@ class Outline:
     ice: NDArray[np.bool_]
     cache: dict[Any, Any] = field(default_factory=dict)
     """What the pairs of a block derive from it."""
-
-    @cached_property
-    def has_margin(self) -> bool:
-        """True if the window holds both ice and other ground."""
-        return bool(self.ice.any() and not self.ice.all())
 
 
 class Texture(NamedTuple):
@@ -42,14 +43,41 @@ class Texture(NamedTuple):
 
 def add_texture(window: Window, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Outline) -> Window:
     """Add the high-passed image, divided by its local contrast, so that no pixel of rock outweighs one of ice."""
-    texture, usable = allocate_padded(image.shape), np.zeros(image.shape, np.bool_)
+    texture = allocate_padded(image.shape)
     if valid.any():
         box = bounding_box(valid)
-        pixels, usable[box] = zeroed(image[box], valid[box])
-        for side in (usable[box] & outline.ice[box], usable[box] & ~outline.ice[box]):
-            if side.any():
-                fine, _ = less_mean(pixels, side, _gaussian(SIGMA_PX), _NO_SMOOTHING)
-                contrast = fine * fine
-                contrast -= less_mean(contrast, side, _gaussian(CONTRAST_SIGMA_PX), _NO_SMOOTHING)[0]
-                np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[box], where=contrast > 0)
-    return window._replace(texture=Texture(Image(texture, usable), outline))
+        pixels, valid = zeroed(image[box], valid[box])
+        # A mean of fourth roots keeps an edge from setting the scale of the texture beside it.
+        fine, _ = less_mean(pixels, valid, _gaussian(SIGMA_PX / 2), _NO_SMOOTHING)
+        typical = _average(np.sqrt(np.sqrt(np.abs(fine, out=fine), out=fine), out=fine), valid, 2 * CONTRAST_SIGMA_PX)
+        shape = tuple(n + 4 for n in pixels.shape)
+        _subtract_neighbours(cut(pixels, (-2, -2), shape), cut(valid, (-2, -2), shape), typical, _WEIGHTS, fine)
+        contrast = _average(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
+        np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[box], where=contrast > 0)
+    return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline))
+
+
+def _average(values: NDArray[np.float32], valid: NDArray[np.bool_], sigma: float) -> NDArray[np.float32]:
+    """Return the Gaussian mean of the valid values around each valid pixel."""
+    out, _ = less_mean(values, valid, _gaussian(sigma), _NO_SMOOTHING)
+    return np.subtract(values, out, out=out)
+
+
+@njit(**LEAN)
+def _subtract_neighbours(pixels: Any, valid: Any, typical: Any, taps: Any, out: Any) -> Any:
+    """Sum the differences to 5 x 5 pixels; large ones fade out. The sum is 0 where `typical`, a fourth root, is."""
+    (height, width), line = out.shape, pixels.shape[1]
+    for y in range(height):
+        for x in range(0, width, WIDTH):
+            corner, root = y * line + x, load(typical, y * width + x)
+            own, per_edge, summed = (
+                load(pixels, corner + 2 * line + 2),
+                1 / (root * root * root * root * EDGE),
+                single(0),
+            )
+            for i in range(5):
+                for j in range(5):
+                    difference = (own - load(pixels, corner + i * line + j)) * weights(valid, corner + i * line + j)
+                    ratio = difference * per_edge
+                    summed += difference * taps[i, j] / (1 + ratio * ratio)
+            store(out, y * width + x, where(summed == summed, summed, 0))

@@ -1,0 +1,115 @@
+"""Strips at some cells of a window: their shape, where they search, which are matches, and their errors."""
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .._correlation.geometry import bounding_box
+from .._multipass.lattice import Cells, Field, Image, cut
+from .._multipass.passes import Job
+from .._refinement import scene
+from . import fit
+from .margins import Index, Real, find_tangents, shift_cells
+
+Float = NDArray[np.float64]
+
+NARROW, WIDE = (6.0, 36.0), (11.0, 48.0)
+"""Half the width and half the length of a strip [px], and of the one that is tried where it fails. Weights fall to zero
+there, so half the width is also what a strip resolves, and is stored as the size of its chip."""
+REFERENCE_CHIP_PX = 32
+"""With larger chips, which users choose for a faint surface, strips grow in proportion."""
+DAMPING = np.array([1e-3, 0.3, 0.5, 2.0, 10.0, 1e-3, 2.0, 10.0, 2.0, 30.0])
+"""Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are nearly
+free; the others are held where the margin leaves few pixels."""
+MIN_RADIUS_PX = 40.0
+"""The sharpest bend of a strip."""
+SHEAR, FARTHER_PX = 0.5, 12
+"""Further searches: at this shear [px/px], as the fit converges from half of it, and so far along the margin."""
+EVIDENCE, NEAR_EVIDENCE = 6.0, 4.8
+"""Least correlation, times the root of the number of pixels: anywhere, and within 2 px of the chip."""
+MIN_CORE = 0.5
+"""The middle 3 px must reach this share of the correlation, or the strip has matched the ground beside its cell."""
+MAX_PEAK_RATIO, MAX_LAST_STEP_PX = 0.85, 0.2
+OUTPUTS = ("dy", "dx", "dy_error", "dx_error", "corr", "peak_ratio", "chip")
+
+
+class Strips:
+    """The pixels of one or more pairs around some cells, cut out once, and the `OUTPUTS` of the strips so far."""
+
+    def __init__(
+        self, job: Job, pairs: Sequence[Sequence[Image]], guide: Field, direction: Real, is_ice: Cells, cells: Cells
+    ) -> None:
+        self._job, self._guide, self._direction, self._is_ice = job, guide, direction, is_ice
+        self._scale, self._pairs = max(1.0, job.plan.chips[0] / REFERENCE_CHIP_PX), len(pairs)
+        self.results = np.full((len(OUTPUTS), *cells.shape), np.nan, np.float32)
+        if not cells.any():
+            return
+        reach = 2 * self._scale * WIDE[1] + np.nanmax(np.abs(guide), initial=0) + FARTHER_PX + fit.REACH
+        border = math.ceil(reach) + scene.TAPS
+        centres = [job.lattice.centres(axis)[span] for axis, span in enumerate(bounding_box(cells))]
+        self._corner = [int(line[0]) - border for line in centres]
+        shape = tuple(int(np.ptp(line)) + 2 * border for line in centres)
+
+        def join(planes: Sequence[Any]) -> NDArray[Any]:
+            parts = [cut(plane, self._corner, shape) for plane in planes]
+            return np.concatenate(parts) if len(parts) > 1 else parts[0]
+
+        first, second = (join([pair[k].pixels for pair in pairs]) for k in (0, 1))
+        side = join([job.pair[0].texture.outline.ice] * len(pairs)) + np.uint8(1)
+        side *= join([pair[0].valid for pair in pairs])
+        self._images = side, first, *scene.gradients(first), second, scene.spline(second), math.prod(shape)
+
+    def match(self, cells: Cells, size: tuple[float, float]) -> None:
+        """Match strips of one size at these cells, and keep those that pass."""
+        if not cells.any():
+            return
+        at, scaled = np.nonzero(cells), (self._scale * size[0], self._scale * size[1])
+        strips, work = self._lay(at), fit.allocate_work(*scaled, self._pairs)
+        trials = self._propose_trials(at, strips[:, 2:4].T)[:, : 1 if size == WIDE else None].copy()
+        out = np.full((len(strips), fit.RESULTS), np.nan)
+        fit.match_strips(self._images, strips, trials, scaled, DAMPING, work, out)
+        errors, width = _estimate_errors(out.T, strips[:, 2:4].T), np.full(len(out), round(scaled[0]))
+        results = [out[:, fit.DY], out[:, fit.DX], *errors, *out.T[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width]
+        self.results[:, *at] = np.where(_accept(out.T, self._guide[:, *at]), results, np.nan)
+
+    def _lay(self, at: Index) -> Float:
+        """Return strips as `fit.match_strips` takes them; they bend towards the direction half a chip further on."""
+        lattice, (ty, tx), bends = self._job.lattice, find_tangents(self._direction[:, *at]), []
+        for k in (-2 * self._job.plan.stride, 2 * self._job.plan.stride):
+            y, x = find_tangents(self._direction[:, *shift_cells(at, k * ty, k * tx)])
+            turn, limit = (ty * x - tx * y) * (ty * y + tx * x), 1 / (MIN_RADIUS_PX * self._scale)
+            bends.append(np.clip(turn / (k * lattice.step), -limit, limit))
+        middles = (lattice.centres(axis)[at[axis]] - 0.5 - self._corner[axis] for axis in (0, 1))
+        return np.stack([*middles, ty, tx, *bends, 1 + self._is_ice[at]], 1)
+
+    def _propose_trials(self, at: Index, tangent: Float) -> Float:
+        """Return searches around the cell's chip, the chips to both sides, and farther along the margin."""
+        ty, tx = self._job.plan.stride * tangent
+        own, *beside = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
+        own = np.nan_to_num(own)
+        centres = np.rint([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent])
+        for k in range(1, len(centres)):
+            centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= fit.RANGE // 2).any(0)] = np.nan
+        shear = SHEAR / self._scale
+        searches = [(centres[0], 0.0, fit.RANGE // 2), *((centres[0], s, fit.RANGE) for s in (0.0, shear, -shear))]
+        searches += [(centre, 0.0, fit.RANGE) for centre in centres[1:]]
+        return np.array([np.broadcast_arrays(*centre, *rest) for centre, *rest in searches]).transpose(2, 0, 1)
+
+
+def _accept(out: Float, guide: Field) -> Any:
+    """Test which results (RESULTS, n) are matches; one near its chip had fewer rivals, and needs less."""
+    is_near = np.abs(out[[fit.DY, fit.DX]] - guide).max(0) < 2
+    good = out[fit.CORR_ALONG] * np.sqrt(out[fit.PIXELS]) > np.where(is_near, NEAR_EVIDENCE, EVIDENCE)
+    good &= (out[fit.CORR_CORE] > MIN_CORE * out[fit.CORR_ALONG]) & (out[fit.LAST_STEP] < MAX_LAST_STEP_PX)
+    return good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO))
+
+
+def _estimate_errors(out: Float, tangent: Float) -> Float:
+    """Return the errors of dy and dx [px]: those of least squares, with noise in the gradients as in the images."""
+    shared, noise = out[[fit.CORR_ALONG, fit.CORR]].clip(0.01), (1 - out[fit.CORR]).clip(0.01)
+    variances = out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] * noise * (1 + shared) / shared**2
+    along, across = variances + out[fit.LAST_STEP] ** 2
+    return np.asarray(np.sqrt(tangent**2 * along + tangent[::-1] ** 2 * across))
