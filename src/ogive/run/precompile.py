@@ -24,7 +24,7 @@ from ..clean import filters
 from ..core._jit.cache import PACKAGE
 from ..errors import OgiveError
 from ..invert import METHODS, AnnualOptions, Screening, invert
-from ..kernels import KERNELS, NCC
+from ..kernels import KERNELS, NCC, Multipass
 from ..testing.correlated import Bend
 from ..testing.fractures import crevasse_field
 from ..testing.velocity_cubes import velocity_cube
@@ -70,6 +70,7 @@ def _matching() -> Steps:
     yield "ncc, coarse first", lambda: compile_kernel(NCC(coarse=2))
     for refine in ("quadric", "affine"):
         yield f"ncc, {refine}", lambda refine=refine: compile_kernel(NCC(refine=refine))  # type: ignore[misc]
+    yield "multipass, strips", lambda: compile_kernel(Multipass(), strips=True)
     for name, kernel in KERNELS.items():
         if name != "ncc":
             yield name, lambda kernel=kernel: compile_kernel(kernel())  # type: ignore[misc]

@@ -23,9 +23,13 @@ UNKNOWNS = 2 * TERMS
 WEIGHT, CORE, OWN, OWN_ALONG, OWN_ACROSS, DOWN, RIGHT, MOVED, RESIDUAL, TEMPLATE, TEMPLATE_N, BASIS = range(12)
 JACOBIAN = BASIS + TERMS
 """Rows of the table that has a column for each pixel of a strip."""
-DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, LAST_STEP, RESULTS = range(11)
+DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, FINENESS, LAST_STEP = range(
+    11
+)
+RESULTS = LAST_STEP + 1
 """Columns of the result. Variances are per variance of the noise; `CORR_ALONG` and `CORR_CORE` correlate the
-derivatives along the strip, which medial moraines and the margin itself do not have."""
+derivatives along the strip, which medial moraines and the margin itself do not have. `FINENESS` is the
+squared gradient per squared value, as the geometric mean of its principal directions."""
 RANGE = 8
 """The widest search covers -8 ... 7 px around its centre."""
 REACH = 24
@@ -290,6 +294,9 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
     out[VARIANCE_ALONG], out[VARIANCE_ACROSS] = work.inverse[0, 0], work.inverse[TERMS, TERMS]
     out[CORR], out[LAST_STEP] = _correlate(weight, own, moved, count), change
     out[PIXELS] = _dot(weight, table[BASIS], table[BASIS], count)
+    a, b = table[OWN_ALONG], table[OWN_ACROSS]
+    determinant = _dot(weight, a, a, count) * _dot(weight, b, b, count) - _dot(weight, a, b, count) ** 2
+    out[FINENESS] = math.sqrt(determinant) / energy
     _sample(spline, slope_taps, value_taps, table, at, count, moved)
     _sample(spline, value_taps, slope_taps, table, at, count, residual)
     for p in range(0, count, WIDTH):

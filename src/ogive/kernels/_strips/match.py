@@ -4,13 +4,14 @@ Around the output only the rigid chips are known, so everything that a cell take
 """
 
 from collections.abc import Sequence
+from itertools import product
 
 import numpy as np
 
 from ... import flags
 from .._contract import Displacements
 from .._multipass.deform import filled, widened
-from .._multipass.lattice import Field
+from .._multipass.lattice import Cells, Field
 from .._multipass.passes import Job
 from .margins import examine_motion, read_outline
 from .strips import NARROW, OUTPUTS, WIDE, Strips
@@ -21,6 +22,9 @@ WRONG_PX, WRONG_SIGMAS = 0.15, 3.0
 """A chip is wrong if its strip differs by more than the sum: twice the scatter of real rock, and the strip's noise."""
 GROWTH = 2
 """Neighbours by which the strips spread from wrong chips: half a chip."""
+CONFIRMED_SIGMAS = 2.0
+ALIKE_PX, APART_PX = 0.6, 2.0
+"""A vector within the first distance of the rock's is that of the rock; from the second on they make separate peaks."""
 STILL_PX = 3.0
 """A chip that moves less may have followed the rock, which moves by the offset between the images."""
 
@@ -43,9 +47,10 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     # Only strips add up the pairs of a stack, so there they match all outlined ice.
     needed = crossed | (motion.lost & is_still) | (outlined.is_ice & (len(jobs) > 1))
     needed &= is_open & ~outlined.too_narrow
+    edge_ice = outlined.is_ice & outlined.crossed[plan.chips[0]] & job.within(stride)
     todo = motion.suspect & widened(np.isfinite(rigid[0]), stride) & job.within(GROWTH * stride)
     direction = motion.direction + OUTLINE_WEIGHT * outlined.direction
-    strips = Strips(job, pairs, guide, direction, outlined.is_ice, needed | widened(todo, GROWTH * stride))
+    strips = Strips(job, pairs, guide, direction, outlined.is_ice, needed | edge_ice | widened(todo, GROWTH * stride))
     # 2. Where a strip contradicts its chip, the chips beside it are wrong too.
     tried, near_wrong = np.zeros_like(todo), np.zeros_like(todo)
     for left in range(GROWTH, -1, -1):
@@ -55,8 +60,14 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         if left:
             wrong = np.abs(strips.results[:2] - guide) > WRONG_PX + WRONG_SIGMAS * strips.results[2:4]
             near_wrong = widened(wrong.any(0), stride)
-    strips.match(needed & ~tried, NARROW)
+    strips.match((needed | edge_ice) & ~tried, NARROW)
+    around = np.where(edge_ice, strips.results[:2], rigid)
     strips.match(needed & np.isnan(strips.results[0]), WIDE)
+    strips.results[:, edge_ice & _follows_rock(strips.results[:2], around, outlined.is_ice, rigid, stride)] = np.nan
+    # A moving chip that its strip confirms is the more precise of the two.
+    results = strips.results[:, *output]
+    is_confirmed = (np.abs(results[:2] - [answers["dy"], answers["dx"]]) < CONFIRMED_SIGMAS * results[2:4]).all(0)
+    results[:, is_confirmed & ~(needed | is_still)[output]] = np.nan
     # 3. A chip that is known to hold other ground leaves a gap if no strip matches.
     taken, too_narrow = (is_open & np.isfinite(strips.results[0]))[output], (is_open & outlined.too_narrow)[output]
     failed = (needed | (near_wrong & is_still))[output] & ~taken & np.isfinite(answers["dy"])
@@ -66,6 +77,19 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         answers["flag"][cells] = flag
     for name in OUTPUTS[:4]:
         answers[name][failed | too_narrow] = np.nan
+
+
+def _follows_rock(own: Field, around: Field, is_ice: Cells, rigid: Field, stride: int) -> Cells:
+    """Find vectors that equal that of the rock, while two cells of ice beside them have moved or are lost.
+
+    The last pixels inside an outline hold moraine and the edge itself. In a long pair nothing else matches there, and
+    its small error would make the margin of any glacier stagnant.
+    """
+    rock = filled(np.where(widened(is_ice, stride), np.float32(np.nan), rigid), 4, stride)
+    is_gone = is_ice & ~(np.abs(around - np.nan_to_num(rock)).max(0) < APART_PX)
+    steps = product((-stride, 0, stride), repeat=2)
+    witnesses = sum(np.roll(is_gone, step, (0, 1)) for step in steps)
+    return np.asarray((np.abs(own - np.nan_to_num(rock)).max(0) < ALIKE_PX) & (witnesses >= 2))
 
 
 def average_chips(matches: Sequence[tuple[Displacements, Field]]) -> tuple[Displacements, Field]:

@@ -22,17 +22,19 @@ there, so half the width is also what a strip resolves, and is stored as the siz
 REFERENCE_CHIP_PX = 32
 """With larger chips, which users choose for a faint surface, strips grow in proportion."""
 DAMPING = np.array([1e-3, 0.3, 0.5, 2.0, 10.0, 1e-3, 2.0, 10.0, 2.0, 30.0])
-"""Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are nearly
-free; the others are held where the margin leaves few pixels."""
+"""Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are
+nearly free; the others are held where the margin leaves few pixels."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
 SHEAR, FARTHER_PX = 0.5, 12
 """Further searches: at this shear [px/px], as the fit converges from half of it, and so far along the margin."""
-EVIDENCE, NEAR_EVIDENCE = 6.0, 4.8
-"""Least correlation, times the root of the number of pixels: anywhere, and within 2 px of the chip."""
+EVIDENCE, NEAR_EVIDENCE = 5.5, 4.4
+"""Least correlation, times the root of the number of independent pixels: anywhere, and within 2 px of the chip."""
 MIN_CORE = 0.5
 """The middle 3 px must reach this share of the correlation, or the strip has matched the ground beside its cell."""
 MAX_PEAK_RATIO, MAX_LAST_STEP_PX = 0.85, 0.2
+FINE = 1.75
+"""The fineness from which pixels are independent. On blurred noise, errors grow as its inverse."""
 OUTPUTS = ("dy", "dx", "dy_error", "dx_error", "corr", "peak_ratio", "chip")
 
 
@@ -58,8 +60,7 @@ class Strips:
             return np.concatenate(parts) if len(parts) > 1 else parts[0]
 
         first, second = (join([pair[k].pixels for pair in pairs]) for k in (0, 1))
-        side = join([job.pair[0].texture.outline.ice] * len(pairs)) + np.uint8(1)
-        side *= join([pair[0].valid for pair in pairs])
+        side = join([job.pair[0].texture.outline.sides] * len(pairs)) * join([pair[0].valid for pair in pairs])
         self._images = side, first, *scene.gradients(first), second, scene.spline(second), math.prod(shape)
 
     def match(self, cells: Cells, size: tuple[float, float]) -> None:
@@ -71,6 +72,10 @@ class Strips:
         trials = self._propose_trials(at, strips[:, 2:4].T)[:, : 1 if size == WIDE else None].copy()
         out = np.full((len(strips), fit.RESULTS), np.nan)
         fit.match_strips(self._images, strips, trials, scaled, DAMPING, work, out)
+        # Neighbouring pixels of a smooth or striped texture tell the same, so fewer of them count.
+        independent = np.minimum(out[:, fit.FINENESS] / FINE, 1) ** 2
+        out[:, fit.PIXELS] *= independent
+        out[:, [fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] /= independent[:, None].clip(0.01)
         errors, width = _estimate_errors(out.T, strips[:, 2:4].T), np.full(len(out), round(scaled[0]))
         results = [out[:, fit.DY], out[:, fit.DX], *errors, *out.T[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width]
         self.results[:, *at] = np.where(_accept(out.T, self._guide[:, *at]), results, np.nan)

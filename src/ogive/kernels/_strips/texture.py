@@ -4,6 +4,7 @@ A linear high-pass spreads such an edge over several pixels, where it outweighs 
 """
 
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,7 +13,7 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, store, weights, where
 from .._correlation.geometry import bounding_box
-from .._correlation.tables import zeroed
+from .._correlation.tables import eroded, zeroed
 from .._high_pass import less_mean
 from .._multipass.lattice import Image, cut
 from .._multipass.passes import Window
@@ -21,7 +22,9 @@ from ..enhance import _NO_SMOOTHING, _gaussian
 SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
 """Widths of the high-pass, and of the mean that gives the local contrast."""
 EDGE = 7.0
-"""A difference between pixels of so many times the typical one counts half. That halves the wrong vectors at margins."""
+"""A difference between pixels of so many times the typical one counts half. That halves the errors at margins."""
+WIDE_ICE_PX = 24
+"""Ice of this width holds two strips side by side, and can spare some pixels."""
 _WEIGHTS = np.exp(-((np.indices((5, 5)) - 2) ** 2).sum(0) / (2 * SIGMA_PX**2)).astype(np.float32)
 
 
@@ -32,6 +35,14 @@ class Outline:
     ice: NDArray[np.bool_]
     cache: dict[Any, Any] = field(default_factory=dict)
     """What the pairs of a block derive from it."""
+
+    @cached_property
+    def sides(self) -> NDArray[np.uint8]:
+        """2 on ice and 1 elsewhere; 0 on the last pixel of the ice, which is mixed, or the last two of wide ice."""
+        if not self.ice.any():
+            return np.broadcast_to(np.uint8(1), self.ice.shape)
+        is_narrow = eroded(~eroded(self.ice, WIDE_ICE_PX // 2), WIDE_ICE_PX // 2)
+        return np.asarray((eroded(self.ice, 2) | (is_narrow & eroded(self.ice, 1))) * np.uint8(2) + ~self.ice)
 
 
 class Texture(NamedTuple):
