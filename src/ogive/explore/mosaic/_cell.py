@@ -18,12 +18,13 @@ _GAPS = {
     flags.OUTSIDE: "no scene covers it",
     flags.GAP: "no pair in this year",
     flags.TOO_FEW_PAIRS: "too few pairs have a match here",
+    flags.TOO_NARROW: "the ice is too narrow to measure",
 }
 """Flags that mean something more specific in a mosaic."""
 _REMARKS = {
     Quality.INCOMPLETE: "Incomplete: a unit that covers this cell has failed, or a scene cannot be read.",
     Quality.NO_STABLE_GROUND: "Most pairs had no stable ground in their unit, so the error is larger.",
-    Quality.MARGIN: f"Within {MARGIN_M:g} m of the edge of the ice, where chips also see rock.",
+    Quality.MARGIN: f"Within {MARGIN_M:g} m of the edge of the ice, where speeds are less certain.",
     Quality.RIM: "Outside the outlines.",
 }
 

@@ -4,6 +4,7 @@ Cells with the same owners are estimated together, from just these units' pairs,
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -78,6 +79,8 @@ def compute_block(
         for at, means in _estimate_strip(output, grid, years, readable, cells[inside], owned, ice):
             for name, values in means.items():
                 out[name][:, at] = values
+    rim = out["flag"][:, cells[~is_ice]]
+    out["flag"][:, cells[~is_ice]] = np.where(rim == flags.TOO_NARROW, flags.TOO_FEW_PAIRS, rim)
     # 3. Remarks.
     out["quality"][:, cells] |= np.where(is_inner, 0, np.where(is_ice, Quality.MARGIN, Quality.RIM)).astype(np.uint8)
     for unit in (unit for unit in units if unit.has_failed):
@@ -121,7 +124,7 @@ def _estimate_strip(
             scales = scales_of(matches.pairs)
             reach = float(np.clip(round(scales.min_chip * scales.cell / 2, -1), MARGIN_M, CONTEXT_M - RIM_M))
             points = Points(x, y, str(grid.crs), turn, ice.contains(x, y, 0.0), ~ice.contains(x, y, reach))
-            vectors[k] = read_vectors(output, unit, points)
+            vectors[k] = read_vectors(output, unit, points, partial(ice.contains, depth=0.0))
     pieces, column_in_unit = [], np.cumsum(owned, 1) - 1
     for combination in np.unique(owned, axis=1).T:
         members, owners = np.flatnonzero((combination == owned.T).all(1)), np.flatnonzero(combination).tolist()

@@ -1,4 +1,4 @@
-"""Vectors near the edge of the ice, whose chips hold rock too, and may follow either.
+"""Vectors near the edge of the ice in units without strips: their chips hold rock too, and may follow either.
 
 Such a chip finds the rock whenever the ice has moved far or changed, so long pairs would call the margin of a fast
 glacier stagnant, with tiny errors. Those vectors are dropped. The errors of the others grow by the range of the

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...core import grid as grids
+from ...core import provenance
 from ...core._storage import opened
 from ...core._storage.objects import map_keys
 from ...store import open_store
@@ -31,6 +32,8 @@ class Matches:
     pairs : xr.Dataset
         All that the store has for each pair, and its grid; no maps.
     grid : GeoBox
+    has_strips : bool
+        Ice and rock were matched apart.
     """
 
     def __init__(self, path: str) -> None:
@@ -39,6 +42,7 @@ class Matches:
         self._attrs = {name: (stored[name].dtype, stored[name].attrs) for name in NAMES}
         self.pairs = stored.drop_vars([name for name, variable in stored.data_vars.items() if variable.ndim == 3])
         self.grid = grids.geobox_of(stored)
+        self.has_strips = "ice" in provenance.without_versions(stored.attrs).get("provenance", {})
         self._edges = [np.cumsum((0, *sizes)) for sizes in self._plan.chunks]
         self._tiles = set(self._plan.tiles or product(*(range(len(sizes)) for sizes in self._plan.chunks[1:])))
 

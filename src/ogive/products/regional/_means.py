@@ -52,6 +52,7 @@ def estimate_means(parts: Sequence[Vectors], years: tuple[int, ...]) -> Values:
     values = {name: np.where(valid, array, np.float32(np.nan)) for name, array in values.items()}
     annual = _invert_years(pairs, values, years) if valid.any() else None
     out = make_empty((len(years), valid.shape[1]))
+    is_narrow = np.all([flags.has(part.values["flag"], flags.TOO_NARROW).any(0) for part in parts], 0)
     for k, year in enumerate(years):
         months = _list_months(pairs, year)
         in_season = _is_seasonal(pairs, year)[:, None]
@@ -71,6 +72,7 @@ def estimate_means(parts: Sequence[Vectors], years: tuple[int, ...]) -> Values:
         out["count"][k] = np.where(has_value, used.sum(0), 0)
         out["months"][k] = np.where(has_value, np.bitwise_or.reduce(used * months[:, None]), 0)
         out["flag"][k] = np.where(has_value, 0, flags.TOO_FEW_PAIRS if months.any() else flags.GAP)
+        out["flag"][k, is_narrow & ~has_value] = flags.TOO_NARROW
         is_unreadable = (flags.has(flag, flags.UNREADABLE) & (months > 0)[:, None]).any(0)
         out["quality"][k] = (
             Quality.SEASONAL * (has_value & ~is_annual)

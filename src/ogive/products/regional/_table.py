@@ -1,7 +1,8 @@
-"""The table of a region: one row for each glacier and year, from the cells of the mosaic inside its margins."""
+"""The table of a region: one row for each glacier and year, from the cells of the mosaic."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from functools import partial
 from io import BytesIO
 from typing import Any
 
@@ -13,12 +14,14 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...core import grid as grids
+from ...core import ground
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._runtime.progress import count_parts
 from ...core._storage._ledger import digest
 from ...core._storage.objects import Storage
 from ...core._tables.table import escape_formula
 from ...errors import StoreError
+from ._gaps import fill_gaps, locate_cells
 from ._store import MosaicStore
 from ._tasks import Executor, Failure, hash_values, put_if_changed, read_state, write_state
 from .layout import MARGIN_M, Level, Quality, Tile, describe_months
@@ -26,26 +29,36 @@ from .outlines import Outlines
 
 CSV, PARQUET = "glaciers.csv", "glaciers.parquet"
 MIN_COVER = 0.5
-"""Least share of a glacier's inner cells that must have a value."""
+"""Least share of the cells behind a statistic that must have a value."""
 MIN_CELLS = 3
-"""Least number of its inner cells."""
+"""Least number of them."""
 NO_SCENE, NO_PAIR, FAILED = "no scene covers it", "no pair in this year", "its unit failed"
 TOO_NARROW = f"too narrow: fewer than {MIN_CELLS} cells lie {MARGIN_M:.0f} m inside the ice"
 TOO_FEW = "too few matches: less than half of its inner cells have a value"
+UNRESOLVED = f"too narrow: most of it fits no window, or it has fewer than {MIN_CELLS} cells"
+TOO_FEW_OF_ALL = "too few matches: less than half of its cells have a value"
 """The reasons for an empty row."""
 _STATISTICS = ["v_mean", "v_median", "v_p90", "v_error"]
-_MEASURED = ["id", "year", "covered", *_STATISTICS, "seasonal", "months", "incomplete", "reason"]
-_COLUMNS = ["id", "year", "area_km2", *_MEASURED[2:], "lon", "lat"]
+_WHOLE = ["v_whole", "v_whole_error", "margin_m"]
+_SUMMARY = ["covered", *_STATISTICS, "seasonal", "months", "incomplete", "reason"]
+_MEASURED = ["id", "year", *_SUMMARY, *_WHOLE]
+_COLUMNS = ["id", "year", "area_km2", *_SUMMARY, "lon", "lat", *_WHOLE]
 _READ = ("v", "v_error", "flag", "quality", "months")
 _STAGE = "table"
 
 
 def renew_table(
-    output: Storage, store: MosaicStore, outlines: Outlines, tiles: Mapping[Tile, Sequence[int]], executor: Executor
+    output: Storage,
+    store: MosaicStore,
+    outlines: Outlines,
+    tiles: Mapping[Tile, Sequence[int]],
+    executor: Executor,
+    *,
+    strips: bool = False,
 ) -> gpd.GeoDataFrame:
     """Compute the rows of glaciers on changed blocks, write the table, and return it.
 
-    `tiles` lists the positions of the outlines on each block.
+    `tiles` lists the positions of the outlines on each block. Margins count only if they were matched in `strips`.
 
     Raises
     ------
@@ -75,7 +88,7 @@ def renew_table(
         (name, (level, blocks[name], ids[groups[name]], outlines.project(np.array(groups[name]), str(level.grid.crs))))
         for name in todo
     )
-    for name, rows in count_parts(executor.map(tabulate_glaciers, tasks), len(todo)):
+    for name, rows in count_parts(executor.map(partial(tabulate_glaciers, strips=strips), tasks), len(todo)):
         if isinstance(rows, Failure):
             value = f"block {name}: {rows.message}"
             raise StoreError(output.name, rule="the table was not made", value=value, fix="run the same line again")
@@ -93,7 +106,7 @@ def renew_table(
 
 
 def _read_previous(output: Storage) -> tuple[dict[str, str], pd.DataFrame]:
-    """Return the inputs and the rows of the last table; nothing if it is missing, or was edited."""
+    """Return the inputs and the rows of the last table; nothing if it is missing, lacks columns, or was edited."""
     state = read_state(output, _STAGE)
     try:
         data = output.get(PARQUET)
@@ -120,7 +133,9 @@ def _to_csv(table: gpd.GeoDataFrame) -> bytes:
     )
 
 
-def tabulate_glaciers(level: Level, tiles: Sequence[Tile], ids: Sequence[str], shapes: NDArray[Any]) -> pd.DataFrame:
+def tabulate_glaciers(
+    level: Level, tiles: Sequence[Tile], ids: Sequence[str], shapes: NDArray[Any], strips: bool = False
+) -> pd.DataFrame:
     """Return the rows of some glaciers, which lie on these blocks: the body of a task."""
     cells: list[list[dict[str, NDArray[Any]]]] = [[] for _ in ids]
     bounds, size = shapely.bounds(shapes), abs(level.grid.resolution.x)
@@ -135,17 +150,25 @@ def tabulate_glaciers(level: Level, tiles: Sequence[Tile], ids: Sequence[str], s
                 # A glacier between the centres of cells is too narrow, unless the cells around know a better reason.
                 at = np.nonzero(inside if inside.any() or max(east - west, north - south) > 2 * size else ~inside)
                 cells[k].append({name: array[:, rows[at[0]], columns[at[1]]] for name, array in values.items()})
-    table = []
-    for name, parts in zip(ids, cells, strict=True):
-        merged = {key: np.concatenate([part[key] for part in parts], 1) for key in _READ} if parts else None
+                cells[k][-1]["points"] = np.stack([x[columns[at[1]]], y[rows[at[0]]]])
+                if not inside.any():  # they may be a neighbour's
+                    cells[k][-1]["quality"] |= np.uint8(Quality.RIM * strips)
+    table, unit = [], ground.map_unit(str(level.grid.crs))
+    for name, shape, parts in zip(ids, shapes, cells, strict=True):
+        merged = {key: np.concatenate([part[key] for part in parts], 1) for key in parts[0]} if parts else None
+        places = locate_cells(merged["points"].T, shape, unit) if strips and merged else None
         for k, year in enumerate(level.years):
-            row = summarise_cells(**{key: np.empty(0, int) if merged is None else merged[key][k] for key in _READ})
-            table.append({"id": name, "year": year, **row})
-    return pd.DataFrame(table, columns=_MEASURED).round({"covered": 3, "seasonal": 3} | dict.fromkeys(_STATISTICS, 2))
+            of_year = {key: np.empty(0, int) if merged is None else merged[key][k] for key in _READ}
+            table.append({"id": name, "year": year, **summarise_cells(**of_year, places=places)})
+    digits = {"covered": 3, "seasonal": 3} | dict.fromkeys([*_STATISTICS, *_WHOLE], 2)
+    return pd.DataFrame(table, columns=_MEASURED).round(digits)
 
 
-def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any) -> dict[str, Any]:
+def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, places: Any = None) -> dict[str, Any]:
     """Return the row of a glacier from its cells of one year.
+
+    With their `places`, from `locate_cells`, the margins count: in the mean of the whole glacier, and in all statistics
+    of one that has too few inner cells.
 
     The error is the median of the cells' errors: registration, shadows and snow are alike over a glacier, so averaging
     is not trusted to reduce it.
@@ -158,20 +181,38 @@ def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any) 
     (20.0, 2.0, 1.0, 'Jan-Mar', '')
     """
     has_value = np.isfinite(v)
-    is_inner = (quality & (Quality.MARGIN | Quality.RIM) == 0) & (flag != flags.NOT_COMPUTED)
-    used, has_failed = has_value & is_inner, quality & Quality.INCOMPLETE != 0
+    is_ice = (quality & Quality.RIM == 0) & (flag != flags.NOT_COMPUTED)
+    is_inner, has_failed = is_ice & (quality & Quality.MARGIN == 0), quality & Quality.INCOMPLETE != 0
+    is_narrow = places is not None and is_inner.sum() < MIN_CELLS
+    counted = is_ice if is_narrow else is_inner
     row = {"covered": float(has_value.mean()) if v.size else 0.0, "incomplete": bool(has_failed.any())}
-    if used.sum() >= max(MIN_CELLS, MIN_COVER * is_inner.sum()):
-        speeds = v[used].astype(np.float64)
-        statistics = speeds.mean(), np.median(speeds), np.percentile(speeds, 90), np.median(v_error[used])
+    row |= dict.fromkeys(_WHOLE, np.nan)
+
+    def is_covered(cells: Any) -> bool:
+        return bool((has_value & cells).sum() >= max(MIN_CELLS, MIN_COVER * cells.sum()))
+
+    if is_covered(counted):
+        used = has_value & counted
+        speeds, error = v[used].astype(np.float64), np.median(v_error[used])
+        if places is not None and is_covered(is_ice):
+            filled, errors = fill_gaps(v[is_ice], v_error[is_ice], places[is_ice])
+            # A few cells are only a sample of their glacier.
+            whole_error = np.hypot(errors.mean(), filled.std(ddof=1) / np.sqrt(filled.size))
+            row |= {"v_whole": float(filled.mean()), "v_whole_error": float(whole_error)}
+            if is_narrow:
+                speeds, error = filled, whole_error
+        row["margin_m"] = 0.0 if is_narrow else MARGIN_M
+        statistics = speeds.mean(), np.median(speeds), np.percentile(speeds, 90), error
         # The months that most cells have seen.
         seen = sum(1 << k for k in range(12) if np.mean(months[used] >> k & 1) >= 0.5)
         row |= dict(zip(_STATISTICS, map(float, statistics), strict=True))
         seasonal = float(np.mean(quality[used] & Quality.SEASONAL != 0))
         return row | {"seasonal": seasonal, "months": describe_months(seen), "reason": ""}
-    gaps = (is_inner if is_inner.sum() >= MIN_CELLS else flag != flags.NOT_COMPUTED) & ~has_value
+    gaps = (counted if counted.sum() >= MIN_CELLS else flag != flags.NOT_COMPUTED) & ~has_value
     causes = {FAILED: has_failed, NO_SCENE: flag == flags.OUTSIDE, NO_PAIR: flag == flags.GAP}
     reason = next((text for text, cause in causes.items() if 2 * (cause & gaps).sum() > gaps.sum()), TOO_FEW)
-    if is_inner.sum() < MIN_CELLS and (reason != NO_SCENE or has_value.any()):
-        reason = TOO_NARROW
+    if counted.sum() < MIN_CELLS and (reason != NO_SCENE or has_value.any()):
+        reason = UNRESOLVED if is_narrow else TOO_NARROW
+    elif is_narrow and reason == TOO_FEW:
+        reason = UNRESOLVED if 2 * (gaps & (flag == flags.TOO_NARROW)).sum() >= gaps.sum() else TOO_FEW_OF_ALL
     return row | dict.fromkeys([*_STATISTICS, "seasonal"], np.nan) | {"months": "", "reason": reason}

@@ -1,5 +1,6 @@
 """The vectors of one unit at cells of the mosaic: registered, filtered, interpolated, and turned to its axes."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -25,6 +26,7 @@ from ...kernels import _neighbours
 from ._margins import judge_margins, measure_radius
 from ._matches import open_matches
 from ._registration.table import COMPONENTS, REGISTRATION, apply_table, read_table
+from ._sides import list_neighbours, sample_own_side
 from .ownership import UnitArea
 
 Float = NDArray[np.float64]
@@ -98,8 +100,11 @@ class Points(NamedTuple):
     """The unit's chips hold both ice and rock there."""
 
 
-def read_vectors(output: str, unit: UnitState, points: Points) -> Vectors:
-    """Read the vectors of all pairs of a unit at some points, along the axes of their map."""
+def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[[Any, Any], Any]) -> Vectors:
+    """Read the vectors of all pairs of a unit at some points, along the axes of their map.
+
+    `is_ice` tests x and y on that map.
+    """
     matches, table = open_matches(output, unit.area.name, unit.matches), list_pairs(output, unit)
     x, y = points.x, points.y
     if points.crs != unit.area.crs:
@@ -113,18 +118,27 @@ def read_vectors(output: str, unit: UnitState, points: Points) -> Vectors:
     )
     values = {f"{c}{field}": np.empty((len(table), x.size), np.float32) for c in COMPONENTS for field in FIELDS}
     flag = np.empty((len(table), x.size), np.uint16)
+    edge = np.flatnonzero(points.is_near_edge)
+    row, column = list_neighbours(positions[0][edge], positions[1][edge])
+    centres = affine.c + affine.a * (column + 0.5), affine.f + affine.e * (row + 0.5)
+    is_own = is_ice(*get_transformer(unit.area.crs, points.crs).transform(*centres)) == points.is_ice[edge]
     for number, pairs in matches.batches():
         velocity = clean_matches(matches.read_window(number, rows, columns), table.iloc[pairs])
         in_window = positions[0] - rows.start, positions[1] - columns.start
-        sampled, flag[pairs] = _interpolate(velocity, *in_window)
-        edge = np.flatnonzero(points.is_near_edge)
-        follows_rock, errors = judge_margins(velocity, (_round(in_window[0][edge]), _round(in_window[1][edge])))
-        follows_rock &= points.is_ice[edge]
-        flag[pairs, edge] |= follows_rock * np.uint16(flags.AMBIGUOUS)
-        for name, error in errors.items():
-            sampled[name][:, edge] = np.where(follows_rock, np.nan, sampled[name][:, edge])
-            for total in (sampled[f"{name}_error"], sampled[f"{name}_smoothing_error"]):
-                total[:, edge] = np.hypot(total[:, edge], error)
+        maps = _collect_maps(velocity)
+        sampled, at_edge = _interpolate(maps, *in_window), (in_window[0][edge], in_window[1][edge])
+        if matches.has_strips:
+            for name, array in sample_own_side(maps, *at_edge, is_own).items():
+                sampled[name][:, edge] = array
+        else:
+            follows_rock, errors = judge_margins(velocity, (_round(at_edge[0]), _round(at_edge[1])))
+            follows_rock &= points.is_ice[edge]
+            sampled["flag"][:, edge] |= follows_rock * np.uint16(flags.AMBIGUOUS)
+            for name, error in errors.items():
+                sampled[name][:, edge] = np.where(follows_rock, np.nan, sampled[name][:, edge])
+                for total in (sampled[f"{name}_error"], sampled[f"{name}_smoothing_error"]):
+                    total[:, edge] = np.hypot(total[:, edge], error)
+        flag[pairs] = sampled["flag"]
         for field in FIELDS:
             u, v = (sampled[f"{name}{field}"] for name in COMPONENTS)
             for name, (a, b) in zip(COMPONENTS, points.turn, strict=True):
@@ -143,13 +157,18 @@ def _measure_halo(velocity: xr.Dataset) -> int:
     )
 
 
-def _interpolate(velocity: xr.Dataset, rows: Float, columns: Float) -> tuple[dict[str, Real], NDArray[np.uint16]]:
-    """Interpolate linearly where all four cells around a point have a vector, and else take the nearest."""
+def _collect_maps(velocity: xr.Dataset) -> dict[str, NDArray[Any]]:
+    """Return the variables of `Vectors`, each (pairs, y, x)."""
     maps = {f"{name}_error": total_error(velocity, name).transpose("mid_date", "y", "x").values for name in COMPONENTS}
     for name in (f"{c}{field}" for c in COMPONENTS for field in FIELDS if field != "_error"):
         maps[name] = velocity[name].values if name in velocity else np.zeros(velocity["vx"].shape, np.float32)
+    return maps | {"flag": velocity["flag"].values}
+
+
+def _interpolate(maps: dict[str, NDArray[Any]], rows: Float, columns: Float) -> dict[str, NDArray[Any]]:
+    """Interpolate linearly where all four cells around a point have a vector, and else take the nearest."""
     (top, down), (left, right) = (np.divmod(k, 1) for k in (rows, columns))
-    last_row, last_column = (n - 1 for n in velocity["vx"].shape[1:])
+    last_row, last_column = (n - 1 for n in maps["vx"].shape[1:])
     corners = [
         (np.minimum(top + k, last_row).astype(int), np.minimum(left + m, last_column).astype(int), along * across)
         for k, along in enumerate((1 - down, down))
@@ -157,11 +176,12 @@ def _interpolate(velocity: xr.Dataset, rows: Float, columns: Float) -> tuple[dic
     ]
     nearest = _round(rows), _round(columns)
     is_whole = np.all([np.isfinite(maps["vx"][:, row, column]) for row, column, _ in corners], 0)
-    sampled = {}
-    for name, values in maps.items():
+    sampled = {"flag": maps["flag"][:, *nearest]}
+    for name in maps.keys() - {"flag"}:
+        values = maps[name]
         linear = sum(weight.astype(np.float32) * values[:, row, column] for row, column, weight in corners)
         sampled[name] = np.where(is_whole & np.isfinite(linear), linear, values[:, *nearest])
-    return sampled, velocity["flag"].values[:, *nearest]
+    return sampled
 
 
 def _round(positions: Float) -> NDArray[np.intp]:

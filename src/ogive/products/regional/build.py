@@ -168,8 +168,10 @@ def build_mosaic(
     outlines: Outlines,
     units: Sequence[UnitState],
     executor: Executor,
+    *,
+    strips: bool = False,
 ) -> tuple[MosaicStore, gpd.GeoDataFrame]:
-    """Renew the mosaic, its pyramid and the table of glaciers.
+    """Renew the mosaic, its pyramid and the table of glaciers; margins count in that if they were matched in `strips`.
 
     Raises
     ------
@@ -210,7 +212,7 @@ def build_mosaic(
     renew_pyramid(output, store, executor)
     store.finish()
     begin_step(f"tabulating {len(outlines)} glaciers")
-    return store, renew_table(output, store, outlines, tiles, executor)
+    return store, renew_table(output, store, outlines, tiles, executor, strips=strips)
 
 
 def _project_area(area: UnitArea, crs: str) -> Any:

@@ -38,7 +38,7 @@ BLOCK_CELLS = 128
 RIM_M = 200.0
 """Width of the rim around the outlines that is mapped too, for ice that has advanced [m]."""
 MARGIN_M = 200.0
-"""Cells nearer to the edge of the ice see rock in their chips, and count in no statistic [m]."""
+"""Cells nearer to the edge of the ice are its margin, where a square chip sees rock [m]."""
 
 Tile = tuple[int, int]
 """Row and column of a block."""
