@@ -46,7 +46,7 @@ def choose_cells(unit: Unit, shapes: NDArray[Any], others: Sequence[UnitArea], c
     config : RunConfig
     """
     grid = unit.cells
-    size, touched = ground.pixel_size(grid), _rasterize(shapes, grid, all_touched=True)
+    size, touched = ground.pixel_size(grid), rasterize_shapes(shapes, grid, all_touched=True)
     if not touched.any():
         return None
     near_ice = _dilate(touched, RIM_M / size + 1)
@@ -56,16 +56,21 @@ def choose_cells(unit: Unit, shapes: NDArray[Any], others: Sequence[UnitArea], c
         return None
     chip = masks.REFERENCE_CHIP * size / unit.step / masks.REFERENCE_PIXEL
     buffer = max(chip / 2, min(chip, masks.REFERENCE_CHIP)) if config.stable.buffer is None else config.stable.buffer
-    candidates = ~near_ice & ~_dilate(touched, buffer / size) & _rasterize([unit.area.polygon], grid)
-    rock = _sample_rock(candidates & _allow_ground(grid, config.stable, buffer), ice, size)
-    return unit.with_masks(rock, ice, round(float((_rasterize(shapes, grid) & owned).sum()) * size**2 / 1e6, 2))
+    candidates = ~near_ice & ~_dilate(touched, buffer / size) & rasterize_shapes([unit.area.polygon], grid)
+    candidates &= _allow_ground(grid, config.stable, buffer)
+    # Cells that were halved for narrow glaciers sample as much ground as whole ones.
+    stride = config.make_kernel().step // unit.step
+    rock = _sample_rock(candidates[::stride, ::stride], ice[::stride, ::stride], stride * size)
+    rock = candidates & rock.repeat(stride, 0).repeat(stride, 1)[: ice.shape[0], : ice.shape[1]]
+    return unit.with_masks(rock, ice, round(float((rasterize_shapes(shapes, grid) & owned).sum()) * size**2 / 1e6, 2))
 
 
-def _rasterize(shapes: Any, grid: GeoBox, all_touched: bool = False) -> Mask:
+def rasterize_shapes(shapes: Any, grid: GeoBox, all_touched: bool = False) -> Mask:
+    """Return the cells inside shapes on the map of a grid."""
     out = np.zeros(tuple(grid.shape), np.uint8)
     if shapes := [shape for shape in shapes if not shape.is_empty]:
         rasterio.features.rasterize(shapes, out=out, transform=grid.affine, all_touched=all_touched)
-    return out.astype(np.bool_)
+    return out.view(np.bool_)
 
 
 def _dilate(mask: Mask, radius: float) -> Mask:

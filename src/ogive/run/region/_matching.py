@@ -26,9 +26,9 @@ from ...scenes._acquisitions import find_replacements
 from ...store._append import append, pair_names, pending_pairs, roll_back_append
 from ...track import track
 from ...track.blocks import BATCH
-from .._defaults.choices import Choices
 from .._steps.stored_pairs import exclude_matched_cells, stored_dates
 from ..config import RunConfig
+from ._ice import select_shapes
 from ._logs import only_new_warnings
 from ._pairs import PairIds, choose_pairs, select_scenes_on_ice, tabulate_pairs
 from ._scenes import UnitScenes
@@ -76,7 +76,10 @@ def match_units(
     begin_step(f"previewing the scenes of {len(with_scenes)} units, and measuring the speed of their ice")
     if executor.client is not None:  # a worker with another disk would take scenes for unreadable
         executor = replace(executor, files=[*executor.files, *sample_local_scenes(list(with_scenes.values()))])
-    tasks = ((name, (plan.members[name], scenes, config)) for name, scenes in with_scenes.items())
+    tasks = (
+        (name, (plan.members[name], scenes, config, select_shapes(plan.members[name], plan.outlines)))
+        for name, scenes in with_scenes.items()
+    )
     for name, result in count_parts(executor.map(survey_unit, tasks), len(with_scenes)):
         if isinstance(result, Failure):
             outcomes[name] = replace(outcomes[name], problem=result.message)
@@ -149,7 +152,7 @@ def match_unit(
         if overwrite:
             store.remove(storage_of(path))
         return
-    cube, kernel = unit.open_cube(items, config), (unit.choices or Choices()).kernel(config)
+    cube, kernel = unit.open_cube(items, config), unit.make_kernel(config)
     known = set(cube["scene_id"].values)
 
     def track_pairs(ids: PairIds, earlier: PairIds) -> xr.Dataset:
@@ -164,6 +167,7 @@ def match_unit(
             batch=batch,
             offset=len(earlier) % batch,
             where=wanted,
+            ice=unit.unpack_ice_pixels(),
         )
 
     # 1. Pairs that were begun are finished as they were, unless the source has lost a scene of theirs.

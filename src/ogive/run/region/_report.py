@@ -211,7 +211,7 @@ def _tabulate_glaciers(rows: pd.DataFrame, year: int) -> list[str | Exhibit]:
         }
         return _to_table(columns | ({"Remarks": remarks} if any(remarks) else {}))
 
-    inside = f"Speeds are those of the cells at least {MARGIN_M:g} m inside the outline."
+    inside = f"Speeds are those of the cells at least {MARGIN_M:g} m inside the outline, or of all on a narrow glacier."
     tables = {
         f"The fastest glaciers in {year}": (tabulate("v_median"), f"By their median. {inside}"),
         f"The largest glaciers in {year}": (tabulate("area_km2"), ""),

@@ -101,7 +101,9 @@ def run_region(
             _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
             _assert_any_matches(output, registered)
             states, years = [outcome.state for outcome in registered.values()], config.region.list_years()
-            mosaic, glaciers = build_mosaic(output, plan.grid, years, plan.outlines, states, executor)
+            mosaic, glaciers = build_mosaic(
+                output, plan.grid, years, plan.outlines, states, executor, strips=plan.strips
+            )
             begin_step("writing COGs, catalog and report")
             units = _tabulate_units(plan, output, registered)
             notes = _list_notes(plan, outcomes, registered, glaciers)

@@ -18,6 +18,7 @@ from ...errors import PairError, ReadError
 from .._defaults.choices import choose
 from .._defaults.survey import Survey, survey_speed
 from ..config import RunConfig
+from ._ice import add_ice_pixels
 from ._logs import only_new_warnings
 from ._pairs import select_scenes_on_ice
 from ._scenes import UnitScenes
@@ -37,8 +38,10 @@ def sample_local_scenes(units: Sequence[UnitScenes]) -> list[str]:
     return files[:: max(1, math.ceil(len(files) / _MAX_FILES_CHECKED))]
 
 
-def survey_unit(unit: Unit, scenes: UnitScenes, config: RunConfig) -> tuple[Unit, dict[str, str]]:
+def survey_unit(unit: Unit, scenes: UnitScenes, config: RunConfig, shapes: Any = None) -> tuple[Unit, dict[str, str]]:
     """Preview the new scenes of a unit, and choose its baselines and search range if it has none yet.
+
+    `shapes` is from `select_shapes`.
 
     Returns
     -------
@@ -52,6 +55,7 @@ def survey_unit(unit: Unit, scenes: UnitScenes, config: RunConfig) -> tuple[Unit
         A scene cannot be read for the moment, or most cannot be read at all.
     """
     with only_new_warnings():
+        unit = add_ice_pixels(unit, shapes, config)
         items = select_scenes_on_ice(unit, scenes.unpack())
         shares, errors = _preview(unit, [item for item in items if item.id not in unit.usable], config)
         if 2 * len(errors) > len(items):
@@ -67,7 +71,7 @@ def survey_unit(unit: Unit, scenes: UnitScenes, config: RunConfig) -> tuple[Unit
                 )
 
             try:
-                unit = replace(unit, choices=choose(config, cube, None, survey))
+                unit = replace(unit, choices=replace(choose(config, cube, None, survey), strips=unit.strips))
             except PairError:  # clouds have left no pair; later scenes may bring some
                 return unit, {scene: str(error) for scene, error in errors.items()}
     return unit, {scene: str(error) for scene, error in errors.items()}

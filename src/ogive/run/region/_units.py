@@ -26,6 +26,7 @@ from ...core._storage._ledger import seal, unseal
 from ...core._storage.objects import Storage
 from ...cube import open_cube
 from ...errors import GridError, StoreError
+from ...kernels import Kernel
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._tasks import put_if_changed
 from ...products.regional.ownership import UnitArea
@@ -63,6 +64,10 @@ class Unit:
         Baselines and search range, once it is surveyed.
     usable : dict of str to float
         The share of its ice that each previewed scene shows.
+    strips : bool
+        Margins are matched in strips. False for other kernels than `Multipass`, and in regions begun without strips.
+    ice_pixels : str
+        With strips, once it is surveyed: the mask of all ice on its images, from `pack_mask`.
     """
 
     area: UnitArea
@@ -76,6 +81,8 @@ class Unit:
     ice_km2: float = 0.0
     choices: Choices | None = None
     usable: dict[str, float] = field(default_factory=dict, repr=False)
+    strips: bool = False
+    ice_pixels: str = field(default="", repr=False)
 
     @property
     def name(self) -> str:
@@ -94,17 +101,20 @@ class Unit:
 
     def unpack_masks(self) -> tuple[NDArray[np.bool_], NDArray[np.bool_]]:
         """Return the masks (y, x) of its stable ground and of its ice."""
-        height, width = (n // self.step for n in self.shape)
-        rock, ice = (
-            np.unpackbits(np.frombuffer(zlib.decompress(base64.b64decode(text)), np.uint8), count=height * width)
-            for text in (self.rock, self.ice)
-        )
-        return rock.reshape(height, width).astype(np.bool_), ice.reshape(height, width).astype(np.bool_)
+        shape = self.shape[0] // self.step, self.shape[1] // self.step
+        return _unpack_mask(self.rock, shape), _unpack_mask(self.ice, shape)
+
+    def unpack_ice_pixels(self) -> NDArray[np.bool_] | None:
+        """Return the argument `ice` of `track`."""
+        return _unpack_mask(self.ice_pixels, self.shape) if self.strips else None
+
+    def make_kernel(self, config: RunConfig) -> Kernel:
+        """Build its kernel."""
+        return replace(self.choices or Choices(), step=self.step).kernel(config)
 
     def with_masks(self, rock: NDArray[np.bool_], ice: NDArray[np.bool_], ice_km2: float) -> "Unit":
         """Return the unit with these cells."""
-        rock_text, ice_text = (base64.b64encode(zlib.compress(np.packbits(m).tobytes())).decode() for m in (rock, ice))
-        return replace(self, rock=rock_text, ice=ice_text, ice_km2=ice_km2)
+        return replace(self, rock=pack_mask(rock), ice=pack_mask(ice), ice_km2=ice_km2)
 
     def store_in(self, output: Storage) -> str:
         """Return the path or URL of its matches."""
@@ -116,6 +126,16 @@ class Unit:
 
 
 _ADAPTER = TypeAdapter(Unit)
+
+
+def pack_mask(mask: NDArray[np.bool_]) -> str:
+    """Compress a mask into text."""
+    return base64.b64encode(zlib.compress(np.packbits(mask).tobytes())).decode()
+
+
+def _unpack_mask(text: str, shape: tuple[int, int]) -> NDArray[np.bool_]:
+    packed = np.frombuffer(zlib.decompress(base64.b64decode(text)), np.uint8)
+    return np.unpackbits(packed, count=math.prod(shape)).reshape(shape).view(np.bool_)
 
 
 def save_unit(output: Storage, unit: Unit) -> None:

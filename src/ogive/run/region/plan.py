@@ -18,6 +18,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...core._storage.objects import Storage
 from ...errors import GridError, OgiveError, PairError, listed
+from ...kernels import Multipass
 from ...products.regional._tasks import describe_error, read_state
 from ...products.regional.outlines import Outlines, enclose
 from ...products.regional.ownership import UnitArea
@@ -25,10 +26,10 @@ from ...store.explain import BASE, duration, explain
 from ...track import track
 from ...track.blocks import BATCH
 from .._advice import RUN_FILE
-from .._defaults.choices import Choices
 from ..config import RunConfig
 from ._cells import choose_cells
 from ._grid import check_resolution, choose_crs, choose_grid
+from ._ice import add_ice_pixels, fit_cells, select_shapes
 from ._logs import only_new_warnings
 from ._pairs import choose_pairs, select_scenes_on_ice
 from ._scenes import ADRIFT, UNPAID, Found, UnitScenes, find_scenes
@@ -80,6 +81,11 @@ class RegionPlan:
     calibration: float | None = None
     """The time that one block took here, per its estimate."""
 
+    @property
+    def strips(self) -> bool:
+        """Whether margins and narrow glaciers are matched in strips."""
+        return all(unit.strips for unit in self.members.values())
+
     def totals(self) -> dict[str, float]:
         """Return the sums of the columns of `units`; of `memory_gb`, the largest."""
         totals = {name: self.units[name].to_numpy().sum().item() for name in _COUNTS}
@@ -115,6 +121,9 @@ class RegionPlan:
             height, width = self.grid.shape
             size = abs(self.grid.resolution.x) * ground.map_unit(str(self.grid.crs))
             lines.append(f"mosaic: {height:,} x {width:,} cells of {size:g} m in {self.grid.crs}")
+        if self.strips:
+            steps = " or ".join(map(str, sorted({unit.step for unit in self.members.values()})))
+            lines.append(f"Margins are matched in strips along the outlines; cells are {steps} px wide.")
         if any(unit.choices is None for unit in self.members.values()):
             lines.append(
                 "These are the pairs for ice of unknown speed. A run previews each unit first, and adapts them."
@@ -200,8 +209,11 @@ def calibrate_plan(plan: RegionPlan) -> RegionPlan:
     begin_step(f"matching one block of {unit.name}")
     with only_new_warnings():
         cube = unit.open_cube(select_scenes_on_ice(unit, plan.scenes[unit.scenes].unpack()), config)
-        kernel, wanted = (unit.choices or Choices()).kernel(config), np.logical_or(*unit.unpack_masks())
-        matches = track(cube, choose_pairs(unit, cube, config), kernel, stack="none", batch=BATCH, where=wanted)
+        kernel, wanted = unit.make_kernel(config), np.logical_or(*unit.unpack_masks())
+        ice = add_ice_pixels(unit, select_shapes(unit, plan.outlines), config).unpack_ice_pixels()
+        matches = track(
+            cube, choose_pairs(unit, cube, config), kernel, stack="none", batch=BATCH, where=wanted, ice=ice
+        )
         hours = (explain(matches, workers=1, calibrate=True).minutes or 0.0) / 60 / MATCHING_FRACTION
     factor, units = hours / row["core_hours"], plan.units.copy()
     units["price_eur"] += (factor - 1) * units["core_hours"] * RATES.core_hour_eur
@@ -216,7 +228,13 @@ def _lay_grid(outlines: Outlines, units: list[Unit], config: RunConfig) -> tuple
         crs = config.region.crs or choose_crs(outlines)
     except GridError as error:
         return None, error
-    finest = min(ground.pixel_size(unit.cells) for unit in units)
+    # The cells that most ice has in the sharpest images: one tile of cirques must not quadruple the mosaic.
+    sharpest = min(units, key=lambda unit: ground.pixel_size(unit.grid))
+    peers = [unit for unit in units if unit.sensor == sharpest.sensor]
+    step = max(
+        sorted({unit.step for unit in peers}), key=lambda n: sum(unit.ice_km2 for unit in peers if unit.step == n)
+    )
+    finest = min(ground.pixel_size(unit.cells) for unit in peers if unit.step == step)
     return choose_grid(outlines, crs, resolution or float(f"{finest:.2g}")), None
 
 
@@ -262,6 +280,7 @@ def _share_out_ice(
     spheres = [enclose(area.polygon, area.crs) for area in areas]
     centres, radii = np.array([centre for centre, _ in spheres]).reshape(-1, 3), np.array([r for _, r in spheres])
     members, cover, vertices_inside = {}, np.zeros(len(outlines)), dict[int, Any]()
+    strips = isinstance(config.make_kernel(), Multipass) and all(unit.strips for unit in old)
     for k, unit in enumerate(count_parts((*old, *new), len(areas))):
         polygon = unit.area.polygon
         near = outlines.find_near(polygon, unit.area.crs, _CONTEXT_M)
@@ -275,7 +294,9 @@ def _share_out_ice(
             )
             vertices_inside[position], cover[position] = is_inside, 1 if is_inside.all() else 0.5
         others = [areas[m] for m in np.flatnonzero(np.linalg.norm(centres - centres[k], axis=1) <= radii + radii[k])]
-        if (member := unit if k < len(old) else choose_cells(unit, shapes, others, config)) is not None:
+        if k < len(old):
+            members[unit.name] = unit
+        elif member := choose_cells(fit_cells(unit, shapes, config) if strips else unit, shapes, others, config):
             members[unit.name] = member
     return dict(sorted(members.items())), cover
 
@@ -291,7 +312,7 @@ def describe_unit(unit: Unit, scenes: UnitScenes | None, config: RunConfig) -> d
         pairs = choose_pairs(unit, cube, config)
     except PairError:
         return row | {"scenes": len(items), "problem": "no pair of its scenes on the ice follows the rules"}
-    work = estimate_work(unit, cube, pairs, (unit.choices or Choices()).kernel(config))
+    work = estimate_work(unit, cube, pairs, unit.make_kernel(config))
     return row | {
         "scenes": len({*pairs["id1"], *pairs["id2"]}),
         "pairs": len(pairs),
