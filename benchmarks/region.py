@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import region_scale
+import region_widths
 import report
 import shapely
 from report import Limit, Row, Table
@@ -39,6 +40,7 @@ def tables(quick: bool) -> Iterator[Table]:
         folder = Path(os.environ.get("REGION_DIR", temporary))
         for name, spec in (ranges | ({} if quick else {"sheet": RangeSpec.ice_sheet()})).items():
             yield from score_range(name, spec, folder)
+    yield from region_widths.tables(quick)
     yield from region_scale.tables(quick)
 
 

@@ -24,6 +24,7 @@ from ..textures import Floats
 from .flow import MARGIN_M, Flow, make_flows
 from .ground import Ground
 from .images import write_overpass
+from .outlined import OutlinedFlow, fill_outlines
 from .overpasses import Overpass, plan_overpasses
 from .spec import RangeSpec
 
@@ -49,7 +50,7 @@ class SyntheticRange:
     years : tuple of int
         The years in which the summers end. A southern summer begins in December of the year before.
     spec : RangeSpec
-    flows : list of Flow
+    flows : list of Flow or OutlinedFlow
         The glaciers in the map `spec.local_crs`, in the same order, with their depths below the elevation model.
     overpasses : list of Overpass
         Times, view angles and misregistration.
@@ -62,7 +63,7 @@ class SyntheticRange:
     glaciers: gpd.GeoDataFrame = field(repr=False)
     years: tuple[int, ...]
     spec: RangeSpec
-    flows: list[Flow] = field(repr=False)
+    flows: list[Flow] | list[OutlinedFlow] = field(repr=False)
     overpasses: list[Overpass] = field(repr=False)
 
     def velocity(self, x: ArrayLike, y: ArrayLike, crs: Any) -> tuple[Floats, Floats]:
@@ -123,7 +124,9 @@ class SyntheticRange:
         return pd.DataFrame(rows, ids, ["v_mean", "v_median", "v_p90"]).reset_index()
 
 
-def make_range(folder: str | Path, spec: RangeSpec | None = None) -> SyntheticRange:
+def make_range(
+    folder: str | Path, spec: RangeSpec | None = None, *, inventory: gpd.GeoDataFrame | None = None
+) -> SyntheticRange:
     """Write a synthetic range into a folder, unless it is there already.
 
     Parameters
@@ -132,6 +135,8 @@ def make_range(folder: str | Path, spec: RangeSpec | None = None) -> SyntheticRa
         Created if missing; files of another range are overwritten.
     spec : RangeSpec, optional
         What it contains; default: `RangeSpec()`, which takes about a minute of CPU.
+    inventory : geopandas.GeoDataFrame, optional
+        Outlines of the RGI 7, with `termlon` and `termlat`. Those under the tiles replace the glaciers of `spec`.
 
     Returns
     -------
@@ -151,12 +156,14 @@ def make_range(folder: str | Path, spec: RangeSpec | None = None) -> SyntheticRa
     [['SYN-00001', 8.0]]
     """
     spec, folder = spec or RangeSpec(), Path(folder).resolve()
-    flows, overpasses = make_flows(spec), plan_overpasses(spec)
+    flows: list[Flow] | list[OutlinedFlow] = make_flows(spec) if inventory is None else fill_outlines(spec, inventory)
+    overpasses = plan_overpasses(spec)
     shapes = project_to_lonlat(gpd.GeoSeries([flow.outline for flow in flows], crs=spec.local_crs))
     glaciers = gpd.GeoDataFrame({"rgi_id": [f"SYN-{k + 1:05}" for k in range(len(flows))]}, geometry=shapes)
     source, outlines, record = folder / "items.json", folder / "outlines.gpkg", folder / "range.json"
     # The record is written last. It names the folder because the hrefs do.
-    wanted = json.dumps({"revision": _REVISION, "folder": str(folder), **asdict(spec)}, default=float)
+    areas = {} if inventory is None else {"areas": [round(flow.outline.area) for flow in flows]}
+    wanted = json.dumps({"revision": _REVISION, "folder": str(folder), **asdict(spec), **areas}, default=float)
     if not (record.exists() and record.read_text(encoding="utf-8") == wanted and _is_complete(source, outlines)):
         folder.mkdir(parents=True, exist_ok=True)
         record.unlink(missing_ok=True)

@@ -6,9 +6,11 @@ A glacier has coordinates of its own: `along` its axis, and `across`, counted fr
 
 from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Any, ClassVar
 
 import numpy as np
 import shapely
+from numpy.typing import NDArray
 from shapely.geometry.base import BaseGeometry
 
 from ...errors import ParameterError
@@ -59,6 +61,8 @@ class Flow:
     profile: Floats
     renewal_speeds: tuple[float, ...]
     depth: float
+    edge: ClassVar[float] = 40.0
+    """Rock gives way to ice over this distance inside the outline."""
 
     def locate(self, x: Floats, y: Floats) -> tuple[Floats, Floats]:
         """Return `along` and `across` of points."""
@@ -80,6 +84,10 @@ class Flow:
     def advect(self, along: Floats, lane_speed: Floats, years: float) -> Floats:
         """Return `along` of the same ice some years later."""
         return np.asarray(along + (along + 1 / self.strain) * np.expm1(self.strain * lane_speed * years))
+
+    def carry(self, along: Floats, across: Floats, years: float) -> NDArray[Any]:
+        """Return `along` + i `across` of the same ice some years later."""
+        return self.advect(along, self.lane_speed(across), years) + 1j * across
 
     def velocity(self, x: Floats, y: Floats) -> tuple[Floats, Floats]:
         """Return vx and vy at points; 0 off the ice."""

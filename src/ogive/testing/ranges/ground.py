@@ -16,6 +16,7 @@ from scipy.ndimage import gaussian_filter
 
 from ..textures import Floats, Texture, fractal, power_law, spectrum
 from .flow import Flow
+from .outlined import OutlinedFlow
 from .spec import RangeSpec
 
 RENEWAL_M = 100.0
@@ -23,7 +24,6 @@ _THINNING_M_PER_YEAR = 1.0
 _PSF_M = {"sentinel-2": 6.0, "landsat": 9.0}  # 0.6 px
 _STEP_M = 6.0
 _ICE_POINTS = 768
-_EDGE_M = 40.0  # rock gives way to ice over this distance inside the outline
 _ICE, _ICE_CONTRAST, _ROCK, _ROCK_CONTRAST = 0.47, 0.055, 0.24, 0.035  # reflectance
 
 
@@ -33,10 +33,10 @@ class Ground:
     Parameters
     ----------
     spec : RangeSpec
-    flows : sequence of Flow
+    flows : sequence of Flow or OutlinedFlow
     """
 
-    def __init__(self, spec: RangeSpec, flows: Sequence[Flow]) -> None:
+    def __init__(self, spec: RangeSpec, flows: Sequence[Flow | OutlinedFlow]) -> None:
         self.spec, self.flows = spec, flows
         rng = np.random.default_rng([spec.seed, 3])
         # The rock reaches beyond the tiles, which are turned against the local map; farther out it is mirrored.
@@ -76,7 +76,7 @@ class Ground:
             east, north = parallax * self.spec.parallax * (flow.depth + _THINNING_M_PER_YEAR * years)
             along, across = flow.locate(x[window][on] - east, y[window][on] - north)
             ice[window][on] = _ICE + _ICE_CONTRAST * self._carry_texture(number, along, across, sensor, years)
-            share[window][on] = np.sin(np.pi / 2 * np.minimum(inside[on] / _EDGE_M, 1)) ** 2
+            share[window][on] = np.sin(np.pi / 2 * np.minimum(inside[on] / flow.edge, 1)) ** 2
         reflectance, bare = share * ice, share < 1
         reflectance[bare] += (1 - share[bare]) * (_ROCK + _ROCK_CONTRAST * self._rock[sensor](y[bare], x[bare]))
         return reflectance, share > 0.5
@@ -92,7 +92,7 @@ class Ground:
             latest = math.floor(years / period)
             for generation in (latest, latest + 1):
                 age = years - generation * period
-                origin = flow.advect(along[near], speed[near], -age) + 1j * across[near]
+                origin = flow.carry(along[near], across[near], -age)
                 # Each pattern is another part of one raster, turned another way.
                 turn, *offset = np.random.default_rng([self.spec.seed, 4, number, level, generation % 2**32]).random(3)
                 at = origin * np.exp(2j * np.pi * turn) + complex(*offset) * _ICE_POINTS * _STEP_M

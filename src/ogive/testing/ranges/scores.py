@@ -10,11 +10,14 @@ from numpy.typing import NDArray
 
 from ...core import grid as grids
 from .archive import SyntheticRange
+from .flow import Flow
 
 MARGIN_M = 200.0
 """Only cells so far inside the outlines are scored."""
 SPEED_CLASSES = (0.0, 20.0, 50.0, 100.0, 200.0, 500.0, np.inf)
 """Edges of the classes of speed [meter/year]."""
+WIDTH_CLASSES = (0.0, 100.0, 150.0, 250.0, 400.0, 800.0, np.inf)
+"""Edges of the classes of a glacier's largest width [m]."""
 WRONG_FRACTION, WRONG_M_YR = 0.2, 3.0
 """A vector is wrong if it is off by more than both."""
 RIGHT_FRACTION, RIGHT_M_YR = 0.05, 1.0
@@ -75,6 +78,34 @@ def score_glaciers(truth: SyntheticRange, glaciers: pd.DataFrame) -> pd.DataFram
     table = pd.DataFrame(glaciers[["id", "year", "v_median", "v_error"]]).assign(true=glaciers["id"].map(medians))
     miss = (table["v_median"] - table["true"]).abs()
     return table.assign(is_right=miss <= np.maximum(RIGHT_FRACTION * table["true"], RIGHT_M_YR))
+
+
+def score_widths(truth: SyntheticRange, glaciers: pd.DataFrame) -> pd.DataFrame:
+    """Score the means of whole glaciers in a region's table, for each class of width that has glaciers.
+
+    Returns
+    -------
+    pd.DataFrame
+        The number of `glaciers`, and the share of their rows that is `valid`; `mean miss`, `rms miss` and the median
+        `stated` 1 sigma, as parts of the true mean; and the `coverage` by the 95 % intervals.
+    """
+    widths = [2 * flow.half_width if isinstance(flow, Flow) else flow.width for flow in truth.flows]
+    table = truth.truth(0.0).assign(width=widths).merge(glaciers[["id", "v_whole", "v_whole_error"]])
+
+    def score(rows: pd.DataFrame) -> dict[str, float]:
+        valid = rows.dropna()
+        miss, stated = valid["v_whole"] / valid["v_mean"] - 1, valid["v_whole_error"] / valid["v_mean"]
+        return {
+            "glaciers": rows["id"].nunique(),
+            "valid": len(valid) / len(rows),
+            "mean miss": miss.mean(),
+            "rms miss": (miss**2).mean() ** 0.5,
+            "stated": stated.median(),
+            "coverage": (miss.abs() <= 1.96 * stated).mean(),
+        }
+
+    classes = table.groupby(pd.cut(table["width"], list(WIDTH_CLASSES)), observed=True)
+    return pd.DataFrame({str(name): score(rows) for name, rows in classes}).T
 
 
 def score_borders(cells: pd.DataFrame, owner: NDArray[Any]) -> pd.DataFrame:

@@ -1,4 +1,4 @@
-"""What a synthetic range contains, and three presets."""
+"""What a synthetic range contains, and its presets."""
 
 from dataclasses import dataclass, replace
 from typing import Any
@@ -145,6 +145,21 @@ class RangeSpec:
             overlap=600.0,
             clouds=0.0,
             sheet=True,
+        )
+        return replace(preset, **changes)
+
+    @classmethod
+    def mont_blanc(cls, **changes: Any) -> "RangeSpec":
+        """Return six clear scenes of two summers over the massif of Mont Blanc, for `make_range(inventory=)`."""
+        preset = cls(
+            centre=(6.915, 45.892),
+            years=(2021, 2022),
+            sensors=("sentinel-2",),
+            overpasses=3,
+            orbits=1,
+            tiles=(1, 1),
+            tile_size=30_000.0,
+            clouds=0.0,
         )
         return replace(preset, **changes)
 
