@@ -1,11 +1,15 @@
-"""Vectors near the edge of the ice in units without strips: their chips hold rock too, and may follow either.
+"""Vectors near the edge of the ice, whose chips hold rock too, and may follow either.
 
 Such a chip finds the rock whenever the ice has moved far or changed, so long pairs would call the margin of a fast
 glacier stagnant, with tiny errors. Those vectors are dropped. The errors of the others grow by the range of the
 velocity across the chip: that part is alike in all pairs, like the chip's smoothing, and is counted with it.
+
+A strip holds no rock, but the edge of the ice stands still in the images too, and no outline is exact. So the same
+holds for strips on the outline, and fades away from it.
 """
 
 import math
+from collections.abc import Callable
 from itertools import product
 from typing import Any
 
@@ -25,8 +29,13 @@ _STILL_PX, _APART_PX = 1.0, 2.0
 """A vector shorter than the first is that of the rock; from the second on, ice and rock make separate peaks."""
 _MIN_NEIGHBOURS = 2
 """So many cells of a chip must show that the ice there has gone or moved."""
+_MIN_FRACTION_WITH_STRIPS = 0.25
+"""Single strips also fail on ice that lasts, so it takes this part of the cells: half of the ice, on the outline."""
 _NOISE_SIGMAS = 3.0
 """The largest of a chip's differences that noise alone gives, in sigmas of one vector."""
+_SQUARE = (np.indices((8, 8)) - 3.5) / 8
+_DISC = _SQUARE[:, np.hypot(*_SQUARE) < 0.5]
+"""Points (2, n) in a disc of diameter 1."""
 
 
 def measure_radius(velocity: xr.Dataset) -> int:
@@ -34,7 +43,16 @@ def measure_radius(velocity: xr.Dataset) -> int:
     return math.ceil(scales_of(velocity).min_chip / 2)
 
 
-def judge_margins(velocity: xr.Dataset, cells: Cells) -> tuple[NDArray[np.bool_], dict[str, Real]]:
+def measure_exposure(velocity: xr.Dataset, rows: Any, columns: Any, is_own: Callable[[Any, Any], Any]) -> Real:
+    """Return the part of a chip's error that strips have at points: 1 on a straight outline, 0 half a chip from it.
+
+    `is_own` tests whether rows and columns (any, points) lie on the side of their point.
+    """
+    down, right = scales_of(velocity).min_chip * _DISC[..., None]
+    return np.asarray(np.minimum(2 - 2 * is_own(rows + down, columns + right).mean(0), 1), np.float32)
+
+
+def judge_margins(velocity: xr.Dataset, cells: Cells, *, strips: bool) -> tuple[NDArray[np.bool_], dict[str, Real]]:
     """Examine the vectors at some cells of a filtered velocity.
 
     Returns
@@ -62,4 +80,5 @@ def judge_margins(velocity: xr.Dataset, cells: Cells) -> tuple[NDArray[np.bool_]
         # A uniform distribution over the range.
         errors[name] = np.sqrt(np.maximum(spread[name] ** 2 - _NOISE_SIGMAS**2 * noise_variance, 0) / 3)
     is_still = np.hypot(own["vx"], own["vy"]) < _STILL_PX * per_pixel
-    return is_still & (witnesses >= _MIN_NEIGHBOURS), errors
+    needed = _MIN_FRACTION_WITH_STRIPS * (2 * radius + 1) ** 2 if strips else _MIN_NEIGHBOURS
+    return is_still & (witnesses >= needed), errors

@@ -23,7 +23,7 @@ from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
 from ...kernels import _neighbours
-from ._margins import judge_margins, measure_radius
+from ._margins import judge_margins, measure_exposure, measure_radius
 from ._matches import open_matches
 from ._registration.table import COMPONENTS, REGISTRATION, apply_table, read_table
 from ._sides import list_neighbours, sample_own_side
@@ -119,9 +119,15 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
     values = {f"{c}{field}": np.empty((len(table), x.size), np.float32) for c in COMPONENTS for field in FIELDS}
     flag = np.empty((len(table), x.size), np.uint16)
     edge = np.flatnonzero(points.is_near_edge)
-    row, column = list_neighbours(positions[0][edge], positions[1][edge])
-    centres = affine.c + affine.a * (column + 0.5), affine.f + affine.e * (row + 0.5)
-    is_own = is_ice(*get_transformer(unit.area.crs, points.crs).transform(*centres)) == points.is_ice[edge]
+
+    def is_on_own_side(row: Any, column: Any) -> Any:
+        centres = affine.c + affine.a * (column + 0.5), affine.f + affine.e * (row + 0.5)
+        return is_ice(*get_transformer(unit.area.crs, points.crs).transform(*centres)) == points.is_ice[edge]
+
+    row, column, exposure = positions[0][edge], positions[1][edge], np.ones(edge.size, np.float32)
+    if matches.has_strips:
+        is_own = is_on_own_side(*list_neighbours(row, column))
+        exposure = measure_exposure(matches.pairs, row, column, is_on_own_side)
     for number, pairs in matches.batches():
         velocity = clean_matches(matches.read_window(number, rows, columns), table.iloc[pairs])
         in_window = positions[0] - rows.start, positions[1] - columns.start
@@ -130,14 +136,15 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
         if matches.has_strips:
             for name, array in sample_own_side(maps, *at_edge, is_own).items():
                 sampled[name][:, edge] = array
-        else:
-            follows_rock, errors = judge_margins(velocity, (_round(at_edge[0]), _round(at_edge[1])))
-            follows_rock &= points.is_ice[edge]
-            sampled["flag"][:, edge] |= follows_rock * np.uint16(flags.AMBIGUOUS)
-            for name, error in errors.items():
-                sampled[name][:, edge] = np.where(follows_rock, np.nan, sampled[name][:, edge])
-                for total in (sampled[f"{name}_error"], sampled[f"{name}_smoothing_error"]):
-                    total[:, edge] = np.hypot(total[:, edge], error)
+        follows_rock, errors = judge_margins(
+            velocity, (_round(at_edge[0]), _round(at_edge[1])), strips=matches.has_strips
+        )
+        follows_rock &= points.is_ice[edge]
+        sampled["flag"][:, edge] |= follows_rock * np.uint16(flags.AMBIGUOUS)
+        for name, error in errors.items():
+            sampled[name][:, edge] = np.where(follows_rock, np.nan, sampled[name][:, edge])
+            for total in (sampled[f"{name}_error"], sampled[f"{name}_smoothing_error"]):
+                total[:, edge] = np.hypot(total[:, edge], exposure * error)
         flag[pairs] = sampled["flag"]
         for field in FIELDS:
             u, v = (sampled[f"{name}{field}"] for name in COMPONENTS)
