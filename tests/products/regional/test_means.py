@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 
 from ogive import flags
-from ogive.products.regional import _table
+from ogive.products.regional import _sides, _table
 from ogive.products.regional._means import estimate_means
 from ogive.products.regional._vectors import FIELDS, Vectors
 from ogive.products.regional.layout import Quality, describe_months
@@ -88,3 +88,40 @@ def test_an_empty_row_says_why(values, flag, quality, reason):
     row = _table.summarise_cells(v, v / 10, np.where(has_value, 0, flag), np.full(10, quality), np.zeros(10, int))
     assert (row["reason"], row["covered"]) == (reason, values / 10)
     assert np.isnan([row[name] for name in ("v_mean", "v_median", "v_p90", "v_error")]).all()
+
+
+def summarise_valley(is_gap, flag=flags.TOO_FEW_PAIRS):
+    """The row of a glacier of 240 m with a mean speed of 20 m/yr; `is_gap` takes x and the depth."""
+    x, y = 40.0 * np.indices((20, 6)).reshape(2, -1) + 20
+    depth = np.minimum(y, 240 - y)
+    v = np.where(is_gap(x, depth), np.nan, 30 * (1 - (1 - depth / 120) ** 2))
+    quality, places = np.full(v.size, Quality.MARGIN), np.stack([x, y, depth], 1)
+    return _table.summarise_cells(v, v / 50, np.isnan(v) * flag, quality, 0 * quality, places)
+
+
+def test_gaps_at_the_margins_do_not_speed_up_a_narrow_glacier():
+    row = summarise_valley(lambda x, depth: (depth < 40) & (x % 200 > 40))
+    assert row["v_mean"] == row["v_whole"] == pytest.approx(20, rel=0.03)
+    assert (row["margin_m"], row["reason"]) == (0, "")
+    row = summarise_valley(lambda x, depth: depth < 40)
+    assert abs(row["v_whole"] - 20) < row["v_whole_error"] < 3
+
+
+@pytest.mark.parametrize(
+    ("flag", "reason"),
+    [(flags.TOO_NARROW, _table.UNRESOLVED), (flags.TOO_FEW_PAIRS, _table.TOO_FEW_OF_ALL), (flags.GAP, _table.NO_PAIR)],
+)
+def test_a_narrow_glacier_gets_a_reason_instead_of_a_low_number(flag, reason):
+    row = summarise_valley(lambda x, depth: depth > 40, flag)
+    assert row["reason"] == reason
+    assert np.isnan([row["v_mean"], row["v_whole"]]).all()
+
+
+def test_a_point_beside_the_edge_takes_nothing_from_the_other_side():
+    vx = np.broadcast_to(np.float32([0, 0, 0, 50, 60, 70, 80]), (1, 7, 7))
+    maps = {f"{name}{field}": 0 * vx for name in ("vx", "vy") for field in FIELDS}
+    rows, columns = np.full(3, 3.3), np.array([2.4, 2.4, 1.2])
+    is_own = (_sides.list_neighbours(rows, columns)[1] >= 3) == [True, False, True]
+    out = _sides.sample_own_side(maps | {"vx": vx, "flag": np.zeros(vx.shape, "u2")}, rows, columns, is_own)
+    np.testing.assert_allclose(out["vx"][0], [44, 0, np.nan], atol=0.2)
+    assert out["flag"][0].tolist() == [0, 0, flags.TOO_NARROW]

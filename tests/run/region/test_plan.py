@@ -23,9 +23,11 @@ from ogive.errors import GridError, OgiveError
 from ogive.products.regional.outlines import Outlines
 from ogive.products.regional.ownership import find_owners
 from ogive.run.region._grid import choose_crs
+from ogive.run.region._ice import add_ice_pixels, select_shapes
 from ogive.scenes._remote.signing import SIGNER_PROPERTY
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import lattice
+from ogive.track._ice import choose_step
 from support import DATA, long
 from support.servers import stac_server
 
@@ -305,3 +307,37 @@ def test_the_template_of_init_plans_a_region_once_that_is_filled_in(tmp_path):
     result = runner.invoke(cli.app, ["explain", str(path), "--json"], catch_exceptions=False)
     figures = json.loads(result.stdout)
     assert (figures["glaciers"], figures["pairs"], figures["units"][0]["unit"]) == (1, 3, "32TLR")
+
+
+def valley(width, west=340_000):
+    return shapely.Polygon(
+        [(west, 5.08e6), (west + width, 5.08e6), (west + width + 400, 5.084e6), (west + 400, 5.084e6)]
+    )
+
+
+@pytest.mark.parametrize(("width", "step"), [(150, 4), (250, 4), (340, 8), (800, 8)])
+def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
+    result = plan(outlines := frame(valley(width), crs=32632))
+    (unit,) = result.members.values()
+    pixels = GeoBox.from_bbox(valley(width).buffer(500).bounds, 32632, resolution=10)
+    assert unit.make_kernel(result.config).step == step == choose_step(og.masks.rasterize(outlines, pixels))
+    assert result.grid.resolution.x == 10 * step
+    assert unit.cells.affine.c % (10 * step) == unit.cells.affine.f % (10 * step) == 0
+    assert f"strips along the outlines; cells are {step} px" in repr(result)
+
+
+@pytest.mark.parametrize(("kernel", "strips"), [({"name": "multipass", "step": 8}, True), ({"name": "ncc"}, False)])
+def test_a_given_step_or_kernel_is_kept(plan, kernel, strips):
+    result = plan(frame(valley(150), crs=32632), kernel=kernel)
+    assert (result.members["32TLR"].step, result.strips) == (result.config.make_kernel().step, strips)
+
+
+@pytest.mark.slow
+def test_slivers_and_unmapped_ice_are_no_margin(plan, tmp_path):
+    frame(valley(300, 340_615), crs=32632).to_file(other := tmp_path / "other.gpkg")
+    result = plan(frame(valley(300), valley(300, 340_315), crs=32632), stable={"ice": str(other)})
+    (unit,) = result.members.values()
+    ice = add_ice_pixels(unit, select_shapes(unit, result.outlines), result.config).unpack_ice_pixels()
+    rows = ice[ice.any(1)]
+    assert (np.diff(rows).sum(1) == 2).all()
+    assert rows.sum(1).mean() == pytest.approx(91.5, abs=1)

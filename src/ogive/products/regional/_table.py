@@ -21,9 +21,9 @@ from ...core._storage._ledger import digest
 from ...core._storage.objects import Storage
 from ...core._tables.table import escape_formula
 from ...errors import StoreError
-from ._gaps import fill_gaps, locate_cells
 from ._store import MosaicStore
 from ._tasks import Executor, Failure, hash_values, put_if_changed, read_state, write_state
+from ._whole import estimate_mean_error, fill_gaps, locate_cells
 from .layout import MARGIN_M, Level, Quality, Tile, describe_months
 from .outlines import Outlines
 
@@ -193,12 +193,11 @@ def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, 
 
     if is_covered(counted):
         used = has_value & counted
-        speeds, error = v[used].astype(np.float64), np.median(v_error[used])
+        speeds, error = v[used].astype(np.float64), float(np.median(v_error[used]))
         if places is not None and is_covered(is_ice):
             filled, errors = fill_gaps(v[is_ice], v_error[is_ice], places[is_ice])
-            # A few cells are only a sample of their glacier.
-            whole_error = np.hypot(errors.mean(), filled.std(ddof=1) / np.sqrt(filled.size))
-            row |= {"v_whole": float(filled.mean()), "v_whole_error": float(whole_error)}
+            whole_error = estimate_mean_error(filled, errors, places[is_ice], ~has_value[is_ice])
+            row |= {"v_whole": float(filled.mean()), "v_whole_error": whole_error}
             if is_narrow:
                 speeds, error = filled, whole_error
         row["margin_m"] = 0.0 if is_narrow else MARGIN_M

@@ -9,7 +9,7 @@ import xarray as xr
 from scipy import ndimage
 
 from ...cube._io.tile_cache import CACHE_TILE_PX
-from ...kernels import Kernel
+from ...kernels import Kernel, Multipass
 from ...track import blocks as block_layer
 from ...track._wanted import WantedCells
 from ._units import Unit
@@ -25,6 +25,8 @@ class Rates:
     """For each pair, and each cell that is searched: those within `SEARCHED_CELLS` of a wanted one."""
     seconds_per_cell: float = 4.2e-5
     """For each pair and wanted cell: refining, writing, registering, filtering and inverting."""
+    seconds_per_strip_cell: float = 6e-5
+    """The same for finding margins and matching them in strips, on glaciers as ragged as those of the Alps."""
     fetched_bytes_per_pixel: float = 1.7
     """A compressed band, 200 MB for a Sentinel-2 tile, and its cloud mask."""
     stored_bytes_per_cell: float = 30.0
@@ -39,7 +41,7 @@ RATES = Rates()
 MATCHING_FRACTION = 0.8
 """The part of a run's time that goes to matching."""
 SEARCHED_CELLS = 44
-"""`Multipass` searches so far around a cell whose result is wanted."""
+"""`Multipass` searches so far around a cell whose result is wanted, in cells of its default size."""
 _WRITES_PER_BLOCK, _READS_PER_BLOCK = 16, 40
 """Objects of a block of matches that are written, and read back by the later steps."""
 _HEADER_READS = 3
@@ -68,13 +70,14 @@ def estimate_work(unit: Unit, cube: xr.Dataset, pairs: pd.DataFrame, kernel: Ker
     cells = WantedCells(wanted, blocks)
     crops = [cells.crop(blocks, *tile) for tile in cells]
     pixels, searched = sum(crop.pixels for crop in crops), 0
+    reach = SEARCHED_CELLS * max(1, Multipass.step // unit.step)
     for tile in cells:
-        padded = np.pad(cells.cells(*tile), SEARCHED_CELLS)
-        searched += min(int(ndimage.maximum_filter(padded, 2 * SEARCHED_CELLS + 1).sum()), wanted.size)
+        padded = np.pad(cells.cells(*tile), reach)
+        searched += min(int(ndimage.maximum_filter(padded, 2 * reach + 1).sum()), wanted.size)
     seconds = len(pairs) * (
         rates.seconds_per_pixel * pixels
         + rates.seconds_per_searched_cell * searched
-        + rates.seconds_per_cell * int(wanted.sum())
+        + (rates.seconds_per_cell + unit.strips * rates.seconds_per_strip_cell) * int(wanted.sum())
     )
     scenes, count = np.unique(pairs[["i1", "i2"]], return_inverse=True), len(cells) * len(blocks.chunks[0])
     # Image and mask: the header, and a request for each row of a window's tiles.

@@ -1,4 +1,4 @@
-"""Speeds for the gaps of a glacier. Gaps gather at its slow margins, so a mean without them would be too fast."""
+"""The mean of a whole glacier. Gaps gather at its slow margins, so a mean without them would be too fast."""
 
 from typing import Any
 
@@ -41,3 +41,16 @@ def fill_gaps(v: Float, v_error: Float, places: Float) -> tuple[Float, Float]:
         v[gaps] = v[donors] * np.sqrt(places[gaps, 2] / places[donors, 2])
         v_error[gaps] = np.hypot(v_error[donors], _GUESS_FRACTION * v[donors])
     return v, v_error
+
+
+def estimate_mean_error(v: Float, v_error: Float, places: Float, is_filled: NDArray[np.bool_]) -> float:
+    """Return 1 sigma of the mean of a glacier's cells, after `fill_gaps`.
+
+    The error of its better cells is taken as common to all, and so is that of the filling. The rest comes from the
+    margins, has either sign, and is shared only within `MARGIN_M`. A few cells are also just a sample of their glacier.
+    """
+    common = np.percentile(v_error, 25)
+    squares = np.unique(places[:, 0] // MARGIN_M + 1j * (places[:, 1] // MARGIN_M), return_inverse=True)[1]
+    local = np.bincount(squares, np.sqrt(np.maximum(v_error**2 - common**2, 0))) / v.size
+    filling = _GUESS_FRACTION * (v * is_filled).mean()
+    return float(np.sqrt(common**2 + (local**2).sum() + filling**2 + v.var(ddof=1) / v.size))

@@ -1,0 +1,27 @@
+"""Known flow in real outlines: a part of the range that `benchmarks/region_widths.py` scores."""
+
+import geopandas as gpd
+import pytest
+
+import ogive as og
+from ogive import flags
+from ogive.products.regional._table import UNRESOLVED
+from ogive.testing.ranges import RangeSpec, make_range, scores
+from support import DATA
+
+pytestmark = [pytest.mark.real, pytest.mark.slow]
+
+
+def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
+    inventory = gpd.read_file(DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
+    truth = make_range(tmp_path / "range", RangeSpec.mont_blanc(tile_size=4800.0), inventory=inventory)
+    result = og.measure_region(truth.outlines, 2022, source=truth.source, output=tmp_path / "out", progress=False)
+    classes = scores.score_widths(truth, result.glaciers)
+    print(classes, result.glaciers.reason, result.open_mosaic().x[:2])
+    narrow = classes.loc[["(150.0, 250.0]", "(250.0, 400.0]"]]
+    assert (narrow["valid"] == 1).all(), classes
+    assert (narrow["mean miss"].abs() < 0.2).all(), classes
+    assert (classes["coverage"].dropna() >= 0.9).all(), classes
+    assert (result.glaciers["v_mean"].isna() == (result.glaciers["reason"] != "")).all()
+    assert UNRESOLVED in (tmp_path / "out/report.html").read_text(encoding="utf-8")
+    assert (result.open_mosaic()["flag"] == flags.TOO_NARROW).any()
