@@ -1,6 +1,7 @@
 """Step 4, parameters: every field of the kernel, of the filters and of the series, and one tile to try them on."""
 
 import html
+from dataclasses import replace
 from typing import Any
 
 import ipywidgets
@@ -12,6 +13,7 @@ from ..core.grid import geobox_of
 from ..errors import OgiveError, PairError, ParameterError
 from ..kernels import KERNELS, Custom, Kernel
 from ..run._schema.sections import AreasSection, ChangeSection, CorrectSection
+from ..run._steps.ice import choose_ice
 from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
 from ..run.summary import FILTERS
 from ..store import open_velocity
@@ -191,6 +193,8 @@ class Parameters:
             kernel = self.kernel()
             self.session.kernel = kernel if name == OWN else None
             written = {"name": name, **self.form(name).changed()} if name in KERNELS else described(kernel)
+            if name == self.session.config.kernel_name() == "multipass" and "step" in self.session.config.kernel:
+                written["step"] = kernel.step  # also the default, which the run would otherwise adapt to the ice
             self.session.configure(
                 kernel=written,
                 cube=self.cube.values(),
@@ -301,9 +305,10 @@ class Trial:
             raise PairError("pairs", rule="there are none yet", fix="make them in the third step")
         self.notice.news("Matching one tile … The first time on a machine, compiling takes a minute or two.")
         cube, _ = prepared(self.session)
-        tile = try_tile(
-            cube, self.session.pairs, self.kernel(), x=lon, y=lat, pair=self.pair.value, cells=self.size.value, crs=4326
-        )
+        ice, step = choose_ice(self.session.config, cube, self.session.kernel)
+        kernel = self.kernel() if step is None else replace(self.kernel(), step=step)
+        pair, cells = self.pair.value, self.size.value
+        tile = try_tile(cube, self.session.pairs, kernel, x=lon, y=lat, pair=pair, cells=cells, crs=4326, ice=ice)
         self.picture.show(tile_map(tile))
         self._tried, self._place = self._settings(), (lon, lat)
         self._mark()

@@ -4,6 +4,7 @@ A run calls the public functions of the package in the order in which a notebook
 the steps from `_run.py`.
 """
 
+from ..track._ice import choose_step
 from ._analyse import analyse
 from ._dispatch import run
 from ._run import (
@@ -21,6 +22,7 @@ from ._run import (
     settled,
     without_empty,
 )
+from ._steps.ice import keep_ice
 from ._steps.parallax import correct_parallax
 from ._steps.stable import find_ground, ice_mask, stable_mask
 from ._steps.sunlight import correct_sunlight
@@ -53,6 +55,7 @@ __all__ = [
     "aligned",
     "analyse",
     "apply_filters",
+    "choose_step",
     "client_of",
     "correct_and_filter",
     "correct_parallax",
@@ -62,6 +65,7 @@ __all__ = [
     "find_ground",
     "ice_mask",
     "keep",
+    "keep_ice",
     "load",
     "open_results",
     "pair_rules",

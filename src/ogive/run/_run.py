@@ -3,11 +3,13 @@
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
@@ -28,6 +30,7 @@ from ..core._storage._ledger import is_store
 from ..cube import open_cube, usable_share
 from ..errors import PairError, ParameterError, SearchError, StoreError, command, listed
 from ..invert._end_windows import log_end_windows
+from ..kernels import Multipass
 from ..scenes import sensors
 from ..scenes.aoi import resolve_aoi
 from ..scenes.search import search
@@ -46,6 +49,7 @@ from ._steps.areas import check_areas, check_periods, choose_dataset
 from ._steps.changed_settings import changed_setting, refuse_change, saved_config
 from ._steps.checks import check_errors
 from ._steps.fronts import flag_velocity
+from ._steps.ice import Ice, choose_ice, rasterize_ice, read_history, read_step, restore_ice, save_ice
 from ._steps.overwrite import clear_results
 from ._steps.parallax import correct_parallax
 from ._steps.scenes import select_items
@@ -56,6 +60,7 @@ from ._steps.sunlight import correct_sunlight
 from ._steps.warmup import compile_in_background
 from .config import (
     CHOICES,
+    ICE,
     MATCHES,
     SERIES,
     STABLE,
@@ -115,12 +120,15 @@ def prepare(
     def survey(candidates: pd.DataFrame) -> Survey:
         return survey_speed(items, cube, candidates, usable_fraction, cube_section) if check else Survey()
 
-    choices = load_choices(config.output) or choose(config, cube, kernel, survey)
+    ice, step = (_resume_ice if read_history(config.output) else choose_ice)(config, cube, kernel)
+    choices = load_choices(config.output) or replace(choose(config, cube, kernel, survey), step=step)
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel
     lengths = read_lengths(Path(config.output) / MATCHES)
-    velocity = track(cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths)
+    velocity = track(
+        cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths, ice=ice
+    )
     # Try the later steps on the lazy velocity, so that a wrong filter or mask fails now and not hours later.
     check_masks(config, velocity)
     has_own_filters = config.filters != RunConfig.model_fields["filters"].default
@@ -130,6 +138,16 @@ def prepare(
     analyses = prepare_analyses(config, velocity, partial(select_items, items, cube), read_pixels=check)
     cube.encoding |= {"choices": choices, "alignment": alignment, "analyses": analyses}
     return cube, velocity
+
+
+def _resume_ice(config: RunConfig, cube: xr.Dataset, kernel: Any) -> tuple[Ice, int | None]:
+    """Return the ice and the cell size of the begun matches. `write` refuses another kernel or area, and says why."""
+    if not isinstance(config.make_kernel() if kernel is None else kernel, Multipass):
+        return None, None
+    ice = restore_ice(config.output, partial(rasterize_ice, config, cube))
+    if isinstance(ice, np.ndarray) and ice.shape != (cube.sizes["y"], cube.sizes["x"]):
+        ice = rasterize_ice(config, cube)
+    return ice, read_step(config.output)
 
 
 def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset:
@@ -237,6 +255,7 @@ def run(
                 clear_results(config)
             if not is_resumed:
                 save_choices(cube.encoding["choices"], output)
+                save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
                 save_alignment(cube.encoding["alignment"], output)
                 (output / STABLE).unlink(missing_ok=True)
             begin_step(f"reading and matching {matches.sizes['mid_date']} pairs")
@@ -247,7 +266,7 @@ def run(
             raise
         finally:
             if not (is_resumed or is_store(storage_of(output / MATCHES))):
-                for name in (CHOICES, ALIGNMENT):
+                for name in (CHOICES, ALIGNMENT, ICE):
                     (output / name).unlink(missing_ok=True)
             if not any(output.iterdir()):
                 output.rmdir()

@@ -41,6 +41,8 @@ MATCHES, VELOCITY, SERIES = "matches.zarr", "velocity.zarr", "series.zarr"
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
 """Files in a run's folder: the settings chosen before matching, and the stable ground that the run found."""
+ICE = "ice.npz"
+"""The file with the mask of the ice with which the matches were begun."""
 AREAS = "areas"
 """The subfolder with the tables and figures of the sections `areas` and `change`."""
 _STRING_PARAMETERS = ("name", "weights", "reference", "exclude_platforms")

@@ -36,7 +36,7 @@ def template() -> str:
             lines += ["", f"{name}:  # {info.description}", _DAYS]
             lines += [f"  {f.name}: {one_line(f.default)}" for f in fields(PairRules) if f.name != "days"]
         elif name == "kernel":
-            # As comments: radar has another kernel, and a max_shift that is written down is never raised.
+            # As comments: radar has another kernel, and a max_shift or step that is written down is never adapted.
             lines += ["", f"{name}:  # {info.description}", "  # name: multipass  # the default; for radar speckle"]
             lines += [f"  # {f.name}: {one_line(f.default)}" for f in fields(Multipass)]
         else:

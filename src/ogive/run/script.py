@@ -13,6 +13,7 @@ from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._schema.sections import AreasSection, ChangeSection
 from ._schema.structure import StructureSection
 from ._steps.areas import CHANGE_BANDS
+from ._steps.ice import chooses_step, find_outlines, read_history, read_step
 from .config import ANALYSES, MATCHES, SERIES, VELOCITY, RunConfig, as_begun, pair_rules
 
 
@@ -183,15 +184,22 @@ def _open_cube(config: RunConfig, imports: list[str]) -> list[str]:
 def _match(config: RunConfig, imports: list[str]) -> list[str]:
     """Lines that make `matching` of `cube`; what they need is added to the imports."""
     rules = {k: v for k, v in vars(pair_rules(config.pairs)).items() if k in config.pairs}
-    choices = load_choices(config.output) or Choices()
+    choices = load_choices(config.output) or Choices(step=read_step(config.output))
     kernel = type(config.make_kernel())
     parameters = {k: v for k, v in config.kernel.items() if k != "name"}
-    if choices.kernel(config) != config.make_kernel():
-        parameters["max_shift"] = choices.max_shift
+    ice, step, history = [], "", read_history(config.output)
+    if kernel is KERNELS["multipass"]:
+        parameters |= {name: getattr(choices, name) for name in ("step", "max_shift") if name not in parameters}
+        if not history or "ice" in history:
+            imports.append("from ogive.run import keep_ice")
+            ice = [f"ice = keep_ice({_rasterize_ice(config)}, folder)"]
+        if not history and chooses_step(config):
+            imports.append("from ogive.run import choose_step")
+            step = "step=choose_step(ice)"
     home = "ogive" if kernel in (KERNELS["ncc"], KERNELS["multipass"]) else kernel.__module__
     imports.append(f"from {home} import {kernel.__name__}")
     lengths = read_lengths(Path(config.output) / MATCHES)
-    begun = f", lengths={_text(lengths)}" if lengths != GROUND else ""
+    extra = ", ice=ice" * bool(ice) + f", lengths={_text(lengths)}" * (lengths != GROUND)
     pairing = _call("og.make_pairs", "cube", rules)
     if chooses_pairs(config):
         imports.append("from ogive.track.ladder import ladder_pairs")
@@ -204,9 +212,18 @@ def _match(config: RunConfig, imports: list[str]) -> list[str]:
     return [
         f"pairs = {pairing}",
         *melt,
-        f"kernel = {_call(kernel.__name__, '', parameters)}",
-        f"matching = og.track(cube, pairs, kernel, stack={config.stack!r}, unreadable={config.unreadable!r}{begun})",
+        *ice,
+        f"kernel = {_call(kernel.__name__, step, parameters)}",
+        f"matching = og.track(cube, pairs, kernel, stack={config.stack!r}, unreadable={config.unreadable!r}{extra})",
     ]
+
+
+def _rasterize_ice(config: RunConfig) -> str:
+    """The expression that does what `rasterize_ice` does."""
+    for function, source in (("og.masks.ice", find_outlines(config)), ("~og.masks.outlines", config.stable.rock)):
+        if source is not None:
+            return _call(function, f"{_text(source)}, cube", {"crs": config.stable.crs}) + ".values"
+    return '"auto"'
 
 
 def _clean(config: RunConfig, imports: list[str]) -> list[str]:
@@ -317,4 +334,4 @@ def _name(store: str) -> str:
 
 
 _TAKEN = {"og", "items", "cube", "pairs", "kernel", "stable", "area", "folder", "points", "line", "client", "main"}
-_TAKEN |= {"places", "table", "change", "fronts", "centreline"}
+_TAKEN |= {"places", "table", "change", "fronts", "centreline", "ice"}

@@ -64,6 +64,7 @@ from ._schema.region import is_region, read_saved_run
 from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
+from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice
 from ._steps.quiet import suppress_log
 from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
@@ -173,7 +174,7 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
     interrupted = pending_pairs(path)
     stored = store.open_velocity(path, partial=True)
     check_areas(config, stored)
-    kernel = (load_choices(config.output) or Choices()).kernel(config)
+    kernel = (load_choices(config.output) or Choices(step=read_step(config.output))).kernel(config)
     _assert_same_kernel(kernel, stored)
 
     # 1. List all pairs of the current scenes, and the row of each in the table.
@@ -190,6 +191,7 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
         pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
     }
     plan, lengths = opened(path)[1], read_lengths(path)
+    ice = _restore_ice(config, cube)
     tile, batch = max(chunks[0] for chunks in plan.chunks[1:]), plan.chunks[0][0]
 
     def track_pairs(pair_ids: Iterable[tuple[Any, ...]], first_pair_id: int, cube: xr.Dataset) -> xr.Dataset:
@@ -207,6 +209,7 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
             batch=batch,
             offset=first_pair_id % batch,
             stack="none",
+            ice=ice,
         )
 
     # 2. If blocks are missing, after an interruption or a repair, resume with all stored pairs in their order.
@@ -248,6 +251,10 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
         )
         stored_pairs = [*stored_pairs, *group]
     return analyses
+
+
+def _restore_ice(config: RunConfig, cube: xr.Dataset) -> Ice:
+    return restore_ice(config.output, partial(rasterize_ice, config, cube))
 
 
 def _assert_same_kernel(kernel: Kernel, stored: xr.Dataset) -> None:
@@ -294,7 +301,7 @@ def _open_updated_cube(
     items, saved = find(config), None
     with suppress(ParameterError):  # a damaged run.json is rewritten
         saved = changed_settings.saved_config(Path(config.output))
-    image_grid = make_image_grid(stored, kernel.step)
+    image_grid = make_image_grid(stored, kernel.step, load_mask(config.output))
     accepted_epsg = (None, image_grid.crs and image_grid.crs.epsg)
     in_zones = [item for item in items if (sensor := sensors.sensor_of(item)).well_placed and not sensor.radar]
     in_other_crs = [item.id for item in in_zones if sensors.epsg_of(item) not in accepted_epsg]
@@ -321,7 +328,7 @@ def _open_updated_cube(
     alignment = load_alignment(config.output)
     if alignment is None:
         outlines = config.stable if saved is None or (saved.stable.named and config.stable.named) else saved.stable
-        misfit = partial(_measure_misfit, on_grid=on_grid, kernel=kernel, stored=stored)
+        misfit = partial(_measure_misfit, config=config, on_grid=on_grid, kernel=kernel, stored=stored)
         alignment = recover_alignment(config, outlines, items, stored, misfit)
     items, alignment = align_update(config, items, alignment, stored_scenes)
     # 3. Warn of settings that cannot apply to the old pairs.
@@ -342,7 +349,7 @@ def _open_updated_cube(
 
 
 def _measure_misfit(
-    items: list[pystac.Item], on_grid: Callable[..., xr.Dataset], kernel: Kernel, stored: xr.Dataset
+    items: list[pystac.Item], config: RunConfig, on_grid: Callable[..., xr.Dataset], kernel: Kernel, stored: xr.Dataset
 ) -> float:
     """Match a part of a stored pair again, and return the mean difference of the correlations."""
     by_id = {item.id: item for item in items}
@@ -355,7 +362,9 @@ def _measure_misfit(
         with suppress_log():
             cube = on_grid([by_id[scene] for scene in pair])
             pairs = make_pairs(cube, days=(0, stored["date_dt"].values[row] + 2.0), same_orbit=False)
-            new_corr = track(cube, pairs, kernel, tile=2 * _SAMPLE_RADIUS_CELLS, stack="none")["corr"][0][window].values
+            ice = _restore_ice(config, cube)
+            matches = track(cube, pairs, kernel, tile=2 * _SAMPLE_RADIUS_CELLS, stack="none", ice=ice)
+            new_corr = matches["corr"][0][window].values
         return float(np.abs(np.nan_to_num(new_corr) - np.nan_to_num(stored["corr"][row][window].values)).mean())
     return 0.0
 

@@ -170,8 +170,8 @@ def _to_geometry(aoi: Any, outlines: Any) -> BaseGeometry:
         if len(str(aoi)) > _MAX_PATH_CHARS:
             fix = "write four numbers, or save an outline as GeoJSON and give the name of the file"
             raise SearchError(f"aoi {str(aoi)!r}", rule="is neither an RGI id nor the name of a file", fix=fix)
-        if str(aoi).upper().startswith("RGI") and not Path(aoi).exists():
-            return _find_rgi_outline(str(aoi).strip(), outlines)
+        if _is_rgi_id(str(aoi)):
+            return _union_in_lonlat(*_find_rgi_outline(str(aoi).strip(), outlines))
         if not Path(aoi).exists():
             raise SearchError(
                 f"aoi {str(aoi)!r}", rule="is neither an RGI id nor an existing file", fix="check the path or the id"
@@ -314,8 +314,23 @@ def _union_in_lonlat(frame: gpd.GeoDataFrame | gpd.GeoSeries, what: str) -> Base
     return united
 
 
-def _find_rgi_outline(rgi_id: str, outlines: Any) -> BaseGeometry:
-    """Look up the outline of a glacier by its RGI id."""
+def find_inventory(aoi: Any, outlines: str | None = None) -> str | None:
+    """Return the file in which `resolve_aoi` finds an RGI id; None if there is none, or it has other layers too."""
+    if not (isinstance(aoi, str) and _is_rgi_id(aoi)):
+        return None
+    try:
+        _, file = _find_rgi_outline(aoi.strip(), outlines)
+    except SearchError:  # `resolve_aoi` reports it where the area is needed
+        return None
+    return file if len(layers_of(Path(file))) == 1 else None
+
+
+def _is_rgi_id(text: str) -> bool:
+    return text.upper().startswith("RGI") and not Path(text).exists()
+
+
+def _find_rgi_outline(rgi_id: str, outlines: Any) -> tuple[gpd.GeoDataFrame, str]:
+    """Look up the outline of a glacier by its RGI id; return it with the name of its file."""
     products = yaml.safe_load((catalog_folder() / "products.yaml").read_text(encoding="utf-8"))
     versions = {key: data["metadata"] for key, data in products["data"].items() if "id_pattern" in data["metadata"]}
     key = next((key for key, version in versions.items() if re.fullmatch(version["id_pattern"], rgi_id)), None)
@@ -342,7 +357,7 @@ def _find_rgi_outline(rgi_id: str, outlines: Any) -> BaseGeometry:
             fix="check the id and its region, or pass another file with outlines=, "
             "or give a file with the one outline instead of its id",
         )
-    return _union_in_lonlat(glacier, origin)
+    return glacier, origin
 
 
 def _id_distance(rgi_id: str, other: str) -> tuple[bool, int]:

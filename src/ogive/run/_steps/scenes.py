@@ -16,16 +16,20 @@ from ...core._affine import compose_affine
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...cube import open_cube
+from ...track._ice import Mask
 from ..config import MATCHES, RunConfig
 
 FindItems = Callable[[], Iterable[pystac.Item]]
 """Returns the aligned scenes that a run uses; called only if an analysis needs them."""
 
 
-def make_image_grid(velocity: xr.Dataset, step: int) -> GeoBox:
-    """Return the grid of the pixels under the cells of a velocity, whose cells are `step` pixels apart."""
+def make_image_grid(velocity: xr.Dataset, step: int, ice: Mask | None = None) -> GeoBox:
+    """Return the grid of the pixels under the cells of a velocity, whose cells are `step` pixels apart.
+
+    With the saved mask of the `ice`, it includes the pixels beyond the last whole cell, as that mask does.
+    """
     cells = grid.geobox_of(velocity)
-    height, width = (int(n) * step for n in cells.shape)
+    height, width = (int(n) * step for n in cells.shape) if ice is None else ice.shape
     return GeoBox((height, width), compose_affine(cells.affine, Affine.scale(1 / step)), cells.crs)
 
 

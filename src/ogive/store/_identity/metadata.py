@@ -37,7 +37,7 @@ _VARIABLE_ATTRIBUTES = ("scale_factor", "add_offset", "positive", "calendar")
 """Attributes that change the meaning of a variable, in addition to unit, flags and coordinate system."""
 _FLAG_ATTRIBUTES = ("flag_masks", "flag_values")
 _MEANINGFUL_ATTRIBUTES = ("units", *_VARIABLE_ATTRIBUTES, *_FLAG_ATTRIBUTES, "flag_meanings")
-_OPTIONAL_ENTRIES = dict.fromkeys(("bands", "prior_crc", "stack"), "none")
+_OPTIONAL_ENTRIES = dict.fromkeys(("bands", "ice", "prior_crc", "stack"), "none")
 """Entries of the provenance that exist only if a run uses them. Any other missing entry is newer than the store."""
 _STEP_MODULES = ("correct", "filters")
 """The former names of the modules whose functions record themselves with their parameters."""

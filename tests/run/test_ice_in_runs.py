@@ -1,0 +1,143 @@
+"""Runs match with the outlines of the ice, keep those that they began with, and say what is too narrow."""
+
+import json
+from unittest import mock
+
+import geopandas as gpd
+import pytest
+import shapely
+
+import ogive as og
+from ogive import run
+from ogive.core import provenance
+from ogive.errors import StoreError
+from ogive.run import summary
+from ogive.run.config import CHOICES, ICE
+from ogive.run.script import script
+from ogive.testing.fakes.stores import contents
+from support.own_scenes import GRID, save, sentinel, texture
+from support.runs import plain_report
+
+pytestmark = pytest.mark.slow
+
+SHAPE = (131, 163)
+"""No whole number of cells."""
+NARROW, THREAD, WIDE = (30, 50), (70, 74), (30, 100)
+"""First and last column of a glacier."""
+
+
+@pytest.fixture
+def folder(tmp_path):
+    acquire(tmp_path, 0, 1)
+    with mock.patch.object(summary, "write", plain_report), mock.patch("ogive.view.layer_map"):
+        yield tmp_path
+
+
+def acquire(folder, *numbers):
+    for k in numbers:
+        image = texture(SHAPE)
+        image[:, slice(*NARROW)] = texture(SHAPE, (k, 0), 1)[:, slice(*NARROW)]
+        save(folder / "images" / sentinel(20 * k, "B08"), image)
+
+
+def outline(folder, *glaciers):
+    left, top = GRID.affine.c, GRID.affine.f
+    boxes = [shapely.box(left + 10 * first, top - 1100, left + 10 * last, top - 200) for first, last in glaciers]
+    ids = [f"RGI60-11.0000{k + 1}" for k in range(len(boxes))]
+    gpd.GeoDataFrame({"RGIId": ids}, geometry=boxes, crs=32632).to_file(folder / "ice.gpkg")
+    return str(folder / "ice.gpkg")
+
+
+def settings(folder, *glaciers, search=None, **sections):
+    usual = {
+        "output": str(folder / "result"),
+        "search": {"source": str(folder / "images"), **(search or {})},
+        "pairs": {"days": [5, 25]},
+        "kernel": {"max_shift": 32},
+        "stable": {"ice": outline(folder, *glaciers), "buffer": 100} if glaciers else {"find": False},
+        "invert": None,
+        "workers": 1,
+    }
+    return run.RunConfig(**usual | sections)
+
+
+def plan(config, **options):
+    history = provenance.read(run.prepare(config, check=False, **options)[1])
+    return history.get("ice"), history["kernel"]["step"]
+
+
+def execute(text):
+    exec(text, {"__name__": "__main__"})
+
+
+def test_ice_and_cell_size_of_a_new_run(folder):
+    ice, step = plan(settings(folder, NARROW))
+    assert (len(ice), step) == (16, 4)
+    assert plan(settings(folder, NARROW, kernel={"step": 8})) == (ice, 8)
+    assert plan(settings(folder, NARROW, kernel={"chip": 31, "step": 5})) == (ice, 5)
+    assert plan(settings(folder, NARROW), kernel=og.Multipass()) == (ice, 8)
+    assert plan(settings(folder, NARROW, kernel="ncc")) == (None, og.NCC().step)
+    assert plan(settings(folder, WIDE))[1] == 8
+    assert plan(settings(folder)) == ("auto", 8)
+    off_rock, step = plan(settings(folder, stable={"rock": outline(folder, (0, 30), (50, 163))}))
+    assert (len(off_rock), step) == (16, 8)
+
+
+def test_an_rgi_id_brings_the_outlines_of_its_neighbours(folder):
+    search = {"aoi": "RGI60-11.00001", "outlines": outline(folder, NARROW, THREAD)}
+    assert plan(settings(folder, search=search)) == plan(settings(folder, NARROW, THREAD, search=search))
+
+
+@pytest.mark.parametrize("begun_with", [(), (NARROW,)])
+def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
+    result = run.run(settings(folder, *begun_with), progress=False)
+    before = contents(result.matches)
+    result = run.run(config := settings(folder, WIDE), progress=False)
+    assert contents(result.matches) == before
+    acquire(folder, 2)
+    assert og.update(config, progress=False).open_velocity().sizes["mid_date"] == 2
+    begun = plan(config)
+    result = run.run(config, progress=False, overwrite=True)
+    assert begun != plan(config) == plan(settings(folder, WIDE, output=str(folder / "new")))
+    run.run(settings(folder), progress=False, overwrite=True)
+    assert not (folder / "result" / ICE).exists()
+
+
+def test_a_lost_mask_is_made_again_or_named(folder):
+    run.run(config := settings(folder, NARROW), progress=False)
+    begun = plan(config)
+    (folder / "result" / ICE).unlink()
+    assert plan(config) == begun
+    with pytest.raises(StoreError, match=r"ice\.npz.*overwrite=True"):
+        plan(settings(folder, WIDE))
+
+
+def test_a_failed_start_leaves_nothing(folder):
+    with mock.patch("ogive.store.write", side_effect=OSError("full")), pytest.raises(OSError, match="full"):
+        run.run(settings(folder, NARROW), progress=False)
+    assert not (folder / "result").exists()
+
+
+def test_the_script_matches_as_the_run_does_and_can_be_continued(folder):
+    result = run.run(settings(folder, NARROW), progress=False)
+    again = str(folder / "again")
+    execute(text := script(settings(folder, NARROW, output=again)))
+    edited = settings(folder, WIDE, output=again)
+    execute(text)
+    execute(script(edited))
+    assert contents(run.run(edited, progress=False).matches) == contents(result.matches)
+    acquire(folder, 2)
+    assert og.update(edited, progress=False).open_velocity().sizes["mid_date"] == 2
+
+
+@pytest.mark.parametrize("has_choices", [False, True])
+def test_matches_begun_with_square_chips_keep_them(folder, has_choices):
+    config = settings(folder, NARROW)
+    execute(script(config).replace(", ice=ice", "").replace("step=choose_step(ice), ", ""))
+    if has_choices:
+        (folder / "result" / CHOICES).write_text(json.dumps({"max_shift": None}))
+    assert plan(config) == (None, 8)
+    assert "keep_ice" not in script(config)
+    acquire(folder, 2)
+    result = og.update(config, progress=False)
+    assert "ice" not in provenance.read(result.open_velocity())
