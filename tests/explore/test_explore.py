@@ -236,6 +236,10 @@ def test_the_form_of_a_kernel_is_the_kernel(name: str) -> None:
 def test_parameters_reach_the_run_file(app: App) -> None:
     p, session = app.parameters, app.session
     assert session.config.make_kernel() == og.Multipass()
+    assert "step" not in session.config.kernel
+    for step in (16, og.Multipass.step):
+        p.form("multipass").controls["step"].value = step
+        assert session.config.kernel["step"] == step
     p.choice.value = "ncc"
     ncc = p.form("ncc").controls
     ncc["chip"].value = "[24, 48]"

@@ -92,12 +92,19 @@ def test_an_rgi_id_brings_the_outlines_of_its_neighbours(folder):
 def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
     result = run.run(settings(folder, *begun_with), progress=False)
     before = contents(result.matches)
+    expected = "100 % is narrower than a chip (320 m)" if begun_with else "too slow: name them in stable.ice"
+    assert expected in result.notes["Narrow ice"]
+    assert ("cells are 4 px wide" in result.notes["Matching"]) == bool(begun_with)
+    assert ("outlines separating" if begun_with else "from the motion") in og.methods(result).text
+    assert "Outlines" not in result.notes
     result = run.run(config := settings(folder, WIDE), progress=False)
     assert contents(result.matches) == before
+    assert "`ogive run --overwrite`, or overwrite=True" in result.notes["Outlines"]
     acquire(folder, 2)
     assert og.update(config, progress=False).open_velocity().sizes["mid_date"] == 2
     begun = plan(config)
     result = run.run(config, progress=False, overwrite=True)
+    assert "Outlines" not in result.notes
     assert begun != plan(config) == plan(settings(folder, WIDE, output=str(folder / "new")))
     run.run(settings(folder), progress=False, overwrite=True)
     assert not (folder / "result" / ICE).exists()
@@ -141,3 +148,4 @@ def test_matches_begun_with_square_chips_keep_them(folder, has_choices):
     acquire(folder, 2)
     result = og.update(config, progress=False)
     assert "ice" not in provenance.read(result.open_velocity())
+    assert "Only square chips" in result.notes["Narrow ice"]

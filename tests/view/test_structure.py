@@ -203,7 +203,8 @@ def test_exports_keep_warned_values_and_take_no_median_of_angles(series, tmp_pat
     assert cells["e1"].median(("y", "x")).values == pytest.approx([0.1, 0.2, 0.3], rel=0.01)
 
 
-def test_an_overview_keeps_the_reason_beyond_the_front():
+@pytest.mark.parametrize("reason", [flags.BEYOND_FRONT, flags.TOO_NARROW, flags.UNREADABLE])
+def test_an_overview_keeps_reasons_of_two_bits(reason):
     velocity = flow(0, 0, 0) * np.nan
-    velocity["flag"] = ("y", "x"), np.full(BOX.shape.yx, flags.BEYOND_FRONT, np.uint16)
-    assert np.unique(coarse(velocity, 3)["flag"]).tolist() == [flags.BEYOND_FRONT]
+    velocity["flag"] = ("y", "x"), np.full(BOX.shape.yx, reason, np.uint16)
+    assert np.unique(coarse(velocity, 3)["flag"]).tolist() == [reason]

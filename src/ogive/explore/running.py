@@ -14,7 +14,7 @@ from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._storage import status
 from ..errors import CancelledError, ParameterError
-from ..run.result import CHECK, FAILED_CHECK
+from ..run.result import CHANGED_OUTLINES, CHECK, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration, explain
 from ..view.jobs import block_map
@@ -187,7 +187,8 @@ class Running:
             }
             self.session.results, self._ran = config.output, settings
             self._mark()
-            remarks = [f"Warning: {result.notes[key]}" for key in ("Warning", FAILED_CHECK) if key in result.notes]
+            warnings = ("Warning", CHANGED_OUTLINES, FAILED_CHECK)
+            remarks = [f"Warning: {result.notes[key]}" for key in warnings if key in result.notes]
             remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []
             remarks += [f"Sunlight: {result.notes['Sunlight']}"] if "Sunlight" in result.notes else []
             remarks += [result.notes["Time series"]] if result.series is None and config.invert is not None else []

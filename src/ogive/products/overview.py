@@ -43,6 +43,7 @@ SMALL = 10**7
 _DEFAULT_SIDE_CELLS = 512
 _MAX_BLOCK_BYTES = 160 * 2**20
 """Larger maps are split into several chunks."""
+_TWO_BIT_REASONS = (flags.UNREADABLE, flags.BEYOND_FRONT, flags.TOO_NARROW)
 _pick = get_output
 """Its name in tasks that earlier releases have pickled."""
 
@@ -397,7 +398,7 @@ def _flag_cells(
     times, height, width = flag.shape
     shape = (times, -(-height // factor), -(-width // factor))
     bits, fraction = np.zeros(shape, np.uint16), np.zeros(shape, np.float32)
-    counts = np.empty((2, 18), np.int64)  # reasons of invalid pixels, and warnings of valid ones
+    counts = np.empty((2, 16 + len(_TWO_BIT_REASONS)), np.int64)  # reasons of invalid pixels, warnings of valid ones
     for t in range(times):
         for row in range(shape[1]):
             for column in range(shape[2]):
@@ -416,13 +417,11 @@ def _flag_cells(
 
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
 def _count_bits(counts: NDArray[np.int64], flag: int, warnings: bool) -> None:
-    """Count each warning of a flag, or its first reason; the last two counters are for reasons of two bits."""
-    if not warnings and flag & flags.UNREADABLE == flags.UNREADABLE:
-        counts[16] += 1
-        return
-    if not warnings and flag & flags.BEYOND_FRONT == flags.BEYOND_FRONT:
-        counts[17] += 1
-        return
+    """Count each warning of a flag, or its first reason; the last counters are for reasons of two bits."""
+    for k, reason in enumerate(_TWO_BIT_REASONS):
+        if not warnings and flag & reason == reason:
+            counts[16 + k] += 1
+            return
     for bit in range(16):
         warning = (flags.WARNINGS >> bit) & 1 == 1
         if (flag >> bit) & 1 and warning == warnings:
@@ -444,6 +443,4 @@ def _majority_flag(counts: NDArray[np.int64], n_valid: int, is_valid: bool) -> i
     if counts[commonest] == 0:
         # No pixel gives a reason.
         return flags.NO_DATA
-    if commonest == 17:
-        return flags.BEYOND_FRONT
-    return flags.UNREADABLE if commonest == 16 else 1 << int(commonest)
+    return _TWO_BIT_REASONS[commonest - 16] if commonest >= 16 else 1 << int(commonest)

@@ -68,7 +68,7 @@ from .config import (
     RunConfig,
     as_begun,
 )
-from .result import CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
+from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
 
 log = logging.getLogger("ogive")
 
@@ -384,6 +384,8 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     listed_reasons = reasons.list_reasons(config, raw, velocity, series)
     notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
+    if CHANGED_OUTLINES in notes:
+        log.warning("%s", notes[CHANGED_OUTLINES])
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     notes[FAILED_CHECK if check.failed else CHECK] = check.text
     if check.table is not None:

@@ -19,6 +19,8 @@ from .report import Chapter
 
 CHECK, FAILED_CHECK = "Errors", "Errors too small"
 """Keys of `RunResult.notes` for the check of a run's errors; a run has exactly one of them."""
+NARROW, CHANGED_OUTLINES = "Narrow ice", "Outlines"
+"""Keys of `RunResult.notes` for ice narrower than a chip, and for outlines that changed after matching began."""
 CHECK_TABLE = "Check of the errors"
 """Key of `RunResult.tables` for the statistics of that check."""
 
@@ -41,7 +43,8 @@ class RunResult:
         The chosen settings and their reasons, under the keys "Matching", "Pairs", "Stable ground", "Registration",
         "Sunlight" (if enabled) and "Time series". "Warning" is present if the ice left the search range. The check of
         the errors is under "Errors", or under "Errors too small" if they failed it. "Areas" summarises the means and
-        the change, "Elevation" and "Structure" the results of those sections.
+        the change, "Elevation" and "Structure" the results of those sections. "Narrow ice" says how ice narrower than
+        a chip was matched, and "Outlines" is present if they have changed since the matches were begun.
     files : tuple of Path
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
     """

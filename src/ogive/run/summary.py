@@ -24,7 +24,7 @@ from ._paper import FILES, describe_run
 from ._steps.alignment import load_alignment
 from ._steps.stable import ice_outlines
 from .report import Chapter, Exhibit, write_report
-from .result import CHECK, FAILED_CHECK
+from .result import CHANGED_OUTLINES, CHECK, FAILED_CHECK, NARROW
 
 if TYPE_CHECKING:
     from .config import RunConfig
@@ -44,7 +44,7 @@ FILTERS = (
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
-_ELSEWHERE = ("Warning", "Sunlight", *_ACCURACY)
+_ELSEWHERE = ("Warning", "Sunlight", NARROW, CHANGED_OUTLINES, *_ACCURACY)
 """Notes that have a place of their own in the report."""
 
 
@@ -234,9 +234,9 @@ def write(
     findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
     if series is None and config.invert is not None and "Time series" in notes:
         findings.append(notes["Time series"])
-    findings += [f"{topic}. {notes[topic]}" for topic in ("Sunlight", "Parallax") if topic in notes]
+    findings += [f"{topic}. {notes[topic]}" for topic in (NARROW, "Sunlight", "Parallax") if topic in notes]
     findings += [f"{chapter.topic}. {chapter.summary}" for chapter in chapters if chapter.summary]
-    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", FAILED_CHECK) if topic in notes]
+    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", CHANGED_OUTLINES, FAILED_CHECK) if topic in notes]
     warnings += [f"Warning: {text}" for chapter in chapters for text in chapter.warnings]
     return write_report(
         output / "report.html",

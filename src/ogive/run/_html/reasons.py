@@ -20,6 +20,7 @@ from .._steps.stable import load_ground
 from .._steps.sunlight import describe_sunlight
 from ..config import MATCHES, RunConfig
 from ..report import format_value
+from .narrow import describe_narrow_ice
 
 _SOURCES = {
     Source.STABLE_GROUND: "measured on stable ground",
@@ -37,6 +38,7 @@ def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, serie
     return {
         **({"Warning": warning} if warning else {}),
         "Matching": _matching(config, raw, choices),
+        **describe_narrow_ice(config, raw),
         "Pairs": _pairs(config, raw, choices),
         "Stable ground": stable_ground(config, velocity),
         "Registration": registration(velocity),
@@ -65,6 +67,8 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     text += f" {' to '.join(dict.fromkeys(map(str, ranges)))} px: up to {', and '.join(dict.fromkeys(speeds))}."
     if choices.max_shift == kernel.get("max_shift", 0) and "max_shift" not in config.kernel and choices.survey.fastest:
         text += f" The range was widened to {choices.max_shift} px for ice of {_rounded(choices.survey.fastest)} m/yr."
+    if choices.step not in (None, Multipass.step):
+        text += f" Most of the ice is narrow, so cells are {choices.step} px wide, not {Multipass.step} (kernel.step)."
     return text
 
 

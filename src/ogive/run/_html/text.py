@@ -122,6 +122,7 @@ _FLAGS = {
     flags.NOT_COMPUTED: "This part of the run is unfinished.",
     flags.UNREADABLE: "An image of the pair could not be read.",
     flags.BEYOND_FRONT: "The cell lies beyond the calving front of its dates.",
+    flags.TOO_NARROW: "The outlined ice is too narrow to measure with pixels of this size.",
 }
 
 

@@ -16,6 +16,7 @@ from ... import store
 from ...core import grid, provenance
 from ...core._files import expand_home
 from ...errors import ParameterError
+from ...track._ice import AUTO
 from .._steps.alignment import Alignment, load_alignment
 from .._steps.records import load_record
 from ..config import ANALYSES, MATCHES, SERIES, VELOCITY
@@ -186,6 +187,8 @@ def _describe_matching(history: History) -> str:
     sentences = [f"Images were {f'pre-filtered with {prefilter} and ' if prefilter else ''}matched by {matcher}."]
     if other := _describe_prefilter(kernel.get("search_enhance")):
         sentences.append(f"The search for whole pixels used {other} instead.")
+    if "ice" in history:
+        sentences.append(phrases.STRIPS_FROM_MOTION if history["ice"] == AUTO else phrases.STRIPS_FROM_OUTLINES)
     if "prior_crc" in history:
         sentences.append("The search was centred on a prior velocity field.")
     if "stack" in history:

@@ -31,6 +31,11 @@ KERNELS = {
     "flow_net": "variational optical flow [@horn1981 @brox2004], refined by the neural network “{weights}”, " + _DENSE,
     "raft": "the neural network “{weights}”, a small RAFT [@teed2020], " + _DENSE,
 }
+STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched in strips along the flow."
+STRIPS_FROM_OUTLINES = (
+    "Margins and narrow ice were matched in strips along the flow, with outlines separating ice from rock pixels; ice "
+    "too narrow for a strip was left out."
+)
 REFINEMENTS = {
     "translation": "least-squares matching [@baker2004]",
     "fixed": "least-squares matching [@baker2004] of chips deformed by the velocity gradient of their neighbours",
