@@ -4,14 +4,17 @@ import json
 from unittest import mock
 
 import geopandas as gpd
+import numpy as np
 import pytest
 import shapely
+from PIL import Image
 
 import ogive as og
 from ogive import run
 from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.run import summary
+from ogive.run._steps.checks import RunCheck
 from ogive.run.config import CHOICES, ICE
 from ogive.run.script import script
 from ogive.testing.fakes.stores import contents
@@ -29,7 +32,11 @@ NARROW, THREAD, WIDE = (30, 50), (70, 74), (30, 100)
 @pytest.fixture
 def folder(tmp_path):
     acquire(tmp_path, 0, 1)
-    with mock.patch.object(summary, "write", plain_report), mock.patch("ogive.view.layer_map"):
+    with (
+        mock.patch.object(summary, "write", plain_report),
+        mock.patch.object(run._run, "check_errors", return_value=RunCheck("", None, False)),
+        mock.patch("ogive.view.layer_map"),
+    ):
         yield tmp_path
 
 
@@ -111,12 +118,24 @@ def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
 
 
 def test_a_lost_mask_is_made_again_or_named(folder):
-    run.run(config := settings(folder, NARROW), progress=False)
-    begun = plan(config)
+    run.run(settings(folder, NARROW), progress=False)
     (folder / "result" / ICE).unlink()
-    assert plan(config) == begun
     with pytest.raises(StoreError, match=r"ice\.npz.*overwrite=True"):
         plan(settings(folder, WIDE))
+    assert "Outlines" not in run.run(settings(folder, NARROW), progress=False).notes
+    assert (folder / "result" / ICE).exists()
+
+
+def test_pictures_take_a_painted_mask_of_about_their_size(folder):
+    (folder / "pictures").mkdir()
+    for day in (1, 11):
+        Image.fromarray(texture(SHAPE).astype("u2")).save(folder / "pictures" / f"2020-06-{day:02}.png")
+    painted = np.zeros(np.add(SHAPE, 4), "u1")
+    painted[:, slice(*NARROW)] = 255
+    Image.fromarray(painted).save(folder / "ice.png")
+    config = settings(folder, stable={"ice": str(folder / "ice.png")})
+    notes = run.run(config, items=og.local_items(folder / "pictures", pixel_size=10), progress=False).notes
+    assert "100 % is narrower" in notes["Narrow ice"]
 
 
 def test_a_failed_start_leaves_nothing(folder):

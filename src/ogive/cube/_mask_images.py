@@ -29,6 +29,8 @@ _WHITE, _NEARLY_WHITE = 0.85, 0.7
 """Fractions of the brightest value. Paint stays above the first in a JPEG, and the picture may show around it."""
 _MAX_NEARLY_WHITE = 0.2
 """Pixels between these two, for each white one: soft edges stay below it, and the tones of a photograph exceed it."""
+_SIZE_TOLERANCE_PX = 16
+"""Two default cells: a run places one mask on its cells and on its pixels."""
 _SIZE_TOLERANCE_CELLS = 2
 """Cells by which a map may end before or after its pictures."""
 _PAINT_FIX = "paint the area white and all else black, on a copy of one picture"
@@ -123,6 +125,7 @@ def _place_on_pictures(name: str, size: tuple[int, ...], geobox: GeoBox, pixel_m
     slack = _SIZE_TOLERANCE_CELLS * abs(geobox.resolution.x) / pixel_m
     # A map that was cut out of the pictures may end anywhere in the mask.
     is_cut = max(left, -top) > slack
+    slack = max(slack, _SIZE_TOLERANCE_PX)
     spare = size[1] - right, size[0] + bottom
     if min(*spare, left, -top) < -slack or (not is_cut and min(spare) > slack):
         rule = f"must have the size of the pictures, about {right:.0f} x {-bottom:.0f} px"

@@ -49,7 +49,7 @@ from ._steps.areas import check_areas, check_periods, choose_dataset
 from ._steps.changed_settings import changed_setting, refuse_change, saved_config
 from ._steps.checks import check_errors
 from ._steps.fronts import flag_velocity
-from ._steps.ice import Ice, choose_ice, rasterize_ice, read_history, read_step, restore_ice, save_ice
+from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
 from ._steps.overwrite import clear_results
 from ._steps.parallax import correct_parallax
 from ._steps.scenes import select_items
@@ -255,9 +255,10 @@ def run(
                 clear_results(config)
             if not is_resumed:
                 save_choices(cube.encoding["choices"], output)
-                save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
                 save_alignment(cube.encoding["alignment"], output)
                 (output / STABLE).unlink(missing_ok=True)
+            if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
+                save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
             begin_step(f"reading and matching {matches.sizes['mid_date']} pairs")
             write_store(matches, MATCHES, overwrite=overwrite, resume=True)
         except StoreError as error:

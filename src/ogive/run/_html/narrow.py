@@ -29,8 +29,10 @@ def describe_narrow_ice(config: RunConfig, raw: xr.Dataset) -> dict[str, str]:
         advice = " A new run with the kernel multipass and outlines in stable.ice matches it in strips along the flow."
         return {NARROW: text + advice * (raw.attrs.get("source") != radar.SOURCE)}
 
-    pixels = make_image_grid(raw, step, load_mask(config.output))
-    ice = rasterize_ice(config, xr.Dataset(coords=grids.georeference(pixels), attrs=raw.attrs))
+    # Without a saved mask, the cells suffice to tell whether there are outlines now.
+    saved = load_mask(config.output)
+    pixels = xr.Dataset(coords=grids.georeference(make_image_grid(raw, step, saved)), attrs=raw.attrs)
+    ice = rasterize_ice(config, raw if saved is None else pixels)
     is_current = hash_ice(ice) == begun
     text = f"Margins were matched in strips along the flow, on cells of {format_value(cell_m, digits=2)} m."
     if begun == AUTO or find_outlines(config) is None:

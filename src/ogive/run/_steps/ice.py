@@ -82,6 +82,11 @@ def load_mask(output: str | Path) -> Mask | None:
     return mask if hash_ice(mask) == read_history(output).get("ice") else None
 
 
+def has_lost_mask(output: str | Path) -> bool:
+    """Return True if the matches in a folder were begun with a mask that it no longer holds."""
+    return read_history(output).get("ice", AUTO) != AUTO and load_mask(output) is None
+
+
 def hash_ice(ice: Ice) -> str | None:
     """Return what the provenance of matches records of their ice."""
     return IceMask(ice).checksum if isinstance(ice, np.ndarray) else ice
@@ -96,7 +101,7 @@ def restore_ice(output: str | Path, rasterize: Callable[[], Ice]) -> Ice:
         return saved
     if hash_ice(ice := rasterize()) == checksum:
         return ice
-    fix = "restore the file, or choose another output for a new run, or pass overwrite=True to replace this one"
+    fix = "restore the file, or run again with the outlines of that time, or pass overwrite=True to match anew"
     raise StoreError(str(Path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
 
 
