@@ -37,7 +37,7 @@ NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/lea
 pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
 
 .PHONY: test-science test-io test-apps test-release torch
-.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-narrow bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
@@ -174,6 +174,9 @@ bench-errors: $(VENV)/.installed  ## whether the 95 % intervals hold: vectors an
 
 bench-pairs: $(VENV)/.installed  ## the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_pairs.py $(if $(PICTURE),--picture $(PICTURE)) $(if $(SPEED),--speed)
+
+bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m on real textures: speed, flux and errors by width
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/narrow.py
 
 bench-large: $(VENV)/.installed  ## the default chain on a pair of 5000 px and on 20 dates: threads, workers, and a profile
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/large_scenes.py

@@ -39,7 +39,8 @@ MARGIN = 120.0
 def measure(world: World, kernel: og.kernels.Kernel) -> xr.Dataset:
     """Corrected and filtered pairs of 10 to 60 days."""
     cube = og.open_cube(og.search(world.outlines, source=world.catalog), aoi=world.outlines, buffer=1000)
-    matches = og.track(cube, og.make_pairs(cube, days=(10, 60)), kernel).compute()
+    ice = world.outlines if isinstance(kernel, og.Multipass) else None
+    matches = og.track(cube, og.make_pairs(cube, days=(10, 60)), kernel, ice=ice).compute()
     stable = og.masks.stable(matches, ice=world.outlines, rock=world.rock, buffer=100)
     return og.filters.local_median(og.correct.stable_ground(matches, stable))
 

@@ -44,6 +44,13 @@ def write_images(valley: Valley, folder: Path) -> None:
             file.write(pixels.astype(np.uint16), 1)
 
 
+def make_cube(valley: Valley) -> xr.Dataset:
+    """Return the images of a valley as a cube in memory."""
+    with tempfile.TemporaryDirectory() as folder:
+        write_images(valley, Path(folder))
+        return og.open_cube(og.local_items(Path(folder, "images"))).load()
+
+
 def measure(valley: Valley, cube: xr.Dataset, method: str) -> xr.Dataset:
     """Return the series of a valley. All methods get the same stable ground."""
     ice = dict(zip(METHODS, (None, valley.outline(), "auto"), strict=True))[method]
@@ -101,14 +108,24 @@ def tabulate(cases, methods=METHODS) -> pd.DataFrame:
     rows = []
     for condition, width, texture in cases:
         valley = make_valley(condition, width, texture)
-        with tempfile.TemporaryDirectory() as folder:
-            write_images(valley, Path(folder))
-            cube = og.open_cube(og.local_items(Path(folder, "images"))).load()
+        cube = make_cube(valley)
         for method in methods:
             if method == "with an outline" or not (valley.outline_off_m or valley.shrunk_m):
                 labels = {"method": method, "condition": condition, "width": width}
                 rows.append(labels | score(valley, measure(valley, cube, method)))
     return pd.DataFrame(rows)
+
+
+def compare_stacks(texture: str, noise: float) -> pd.DataFrame:
+    """Score the raw vectors of six pairs of 20 days on a very faint glacier of 250 m, one by one and as a stack."""
+    valley, rows = Valley(250, texture, 30, days=tuple(range(0, 121, 20)), noise=noise, rock_contrast=6), {}
+    cube, kernel = make_cube(valley), og.Multipass(max_shift=32)
+    for name, stack in (("single pairs", None), ("stack", [range(6)])):
+        raw = og.track(cube, og.make_pairs(cube, days=(5, 25)), kernel, ice=valley.outline(), stack=stack).compute()
+        vectors = {c: raw[c] - raw[c].median(("y", "x")) for c in ("vx", "vy")}
+        errors = {f"{c}_error": raw[f"{c}_error_px"] for c in vectors}
+        rows[name] = score(valley, xr.Dataset(vectors | errors).rename(mid_date="time"))
+    return pd.DataFrame(rows).T
 
 
 def list_cases(textures: list[str], conditions: int = len(CONDITIONS)) -> list[tuple[str, int, str]]:
@@ -133,4 +150,6 @@ if __name__ == "__main__":
     parser.add_argument("--conditions", type=int, default=len(CONDITIONS), help="only the first so many")
     arguments = parser.parse_args()
     logging.getLogger("ogive").setLevel(logging.ERROR)
-    print_tables(tabulate(list_cases(TUNING if arguments.tuning else SCORING, arguments.conditions)))
+    chosen = TUNING if arguments.tuning else SCORING
+    print_tables(tabulate(list_cases(chosen, arguments.conditions)))
+    print("Noise as strong as the texture", pd.concat({t: compare_stacks(t, 1.0) for t in chosen}).round(1), sep="\n")

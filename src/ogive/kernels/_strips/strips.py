@@ -16,12 +16,12 @@ from .margins import Index, Real, find_tangents, shift_cells
 
 Float = NDArray[np.float64]
 
-NARROW, WIDE = (6.0, 36.0), (11.0, 48.0)
+NARROW, WIDE = (6.0, 32.0), (11.0, 48.0)
 """Half the width and half the length of a strip [px], and of the one that is tried where it fails. Weights fall to zero
 there, so half the width is also what a strip resolves, and is stored as the size of its chip."""
 REFERENCE_CHIP_PX = 32
 """With larger chips, which users choose for a faint surface, strips grow in proportion."""
-DAMPING = np.array([1e-3, 0.3, 0.5, 2.0, 10.0, 1e-3, 2.0, 10.0, 2.0, 30.0])
+DAMPING = np.array([1e-3, 0.05, 0.15, 1.0, 3.0, 1e-3, 2.0, 10.0, 2.0, 30.0])
 """Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are
 nearly free; the others are held where the margin leaves few pixels."""
 MIN_RADIUS_PX = 40.0

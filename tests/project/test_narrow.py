@@ -1,0 +1,44 @@
+"""The main figures of `make bench-narrow`, on the textures that no constant was chosen on."""
+
+import importlib
+import sys
+
+import pytest
+
+from support import ROOT, long
+
+pytestmark = [pytest.mark.real, pytest.mark.slow]
+
+
+@pytest.fixture(scope="module")
+def bench(data):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(ROOT / "benchmarks")
+        patch.setenv("OGIVE_DATA", str(data))
+        module = importlib.import_module("narrow")
+    yield module
+    del sys.modules["narrow"], sys.modules["narrow_valleys"]
+
+
+@pytest.mark.parametrize(
+    ("width", "outlined", "not_outlined"), [(150, 15, 15), (250, 7, 12), *long((400, 5, 7), (800, 2, 2))]
+)
+def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
+    table = bench.tabulate([("parabolic flow", width, bench.SCORING[0])], bench.METHODS[1:])
+    for row, tolerance in zip(table.itertuples(), (outlined, not_outlined), strict=True):
+        assert [row.centre, row.flux] == pytest.approx([100, 100], abs=tolerance)
+        assert row.valid > 90
+        assert row.inside > 90
+        assert row.sigma < 10
+
+
+def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):
+    (row,) = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"]).itertuples()
+    assert row.mean == pytest.approx(100, abs=7)
+    assert row.valid > 85
+
+
+def test_a_stack_measures_ice_that_is_too_faint_for_one_pair(bench):
+    single, stack = bench.compare_stacks(bench.SCORING[0], 1.0).itertuples()
+    assert stack.valid > single.valid + 20
+    assert stack.centre == pytest.approx(100, abs=10)
