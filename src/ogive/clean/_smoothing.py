@@ -25,9 +25,9 @@ OFF_CENTRE_FRACTION = 0.15
 the bias times the difference across the chip. Without it, NCC's coverage in shear margins is 59-74 %, not 79-88 %."""
 HALF_CHIP_WIDTH_FACTOR = 0.7
 """Effective relative width of a half chip of `Multipass`: with its extrapolation it leaves half of the bias."""
-STRIP_OFFSET_FRACTION = 0.15
+STRIP_OFFSET_FRACTION = 0.12
 """A strip fits the profile, but not a kink in it, so its value may belong to a place this fraction of its effective
-width away: 0.6 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
+width away: 0.5 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0
@@ -147,14 +147,17 @@ def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int,
 def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
     """Return the steepest slope (2, n) from some cells to their neighbours, less its noise [per cell]."""
     at, both = np.nonzero(cells), np.concatenate([field, variance])
-    own, steepest = both[:, *at], np.zeros((2, len(at[0])), np.float32)
-    for distance in {max(1, spacing // 4), max(1, spacing // 2), spacing}:
+    own, steepest = both[:, *at], np.zeros((2, 2, len(at[0])), np.float32)
+    for k, distance in enumerate((max(1, spacing // 2), spacing)):
         for (down, right), values in _neighbours(both, distance).items():
             if down or right:
                 other = values[:, *at]
                 excess = (other[:2] - own[:2]) ** 2 - NOISE_VARIANCE_FACTOR * (other[2:] + own[2:])
-                steepest = np.fmax(steepest, excess / (distance**2 * (abs(down) + abs(right))))
-    return np.sqrt(steepest)
+                steepest[k] = np.fmax(steepest[k], excess / (distance**2 * (abs(down) + abs(right))))
+    # On wide ice both distances give one slope. On ice as narrow as the window the nearer gives twice that of the
+    # farther, and the margin between the cells is steeper again by as much.
+    near, far = np.sqrt(steepest)
+    return np.asarray(np.maximum(near, far) * np.divide(near, far, out=np.ones_like(far), where=far > 0).clip(1, 2))
 
 
 def _detect_jumps(line: list[Real], min_step: float) -> NDArray[np.bool_]:

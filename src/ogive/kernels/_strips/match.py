@@ -63,7 +63,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     strips.match((needed | edge_ice) & ~tried, NARROW)
     around = np.where(edge_ice, strips.results[:2], rigid)
     strips.match(needed & np.isnan(strips.results[0]), WIDE)
-    strips.results[:, edge_ice & _follows_rock(strips.results[:2], around, outlined.is_ice, rigid, stride)] = np.nan
+    strips.results[:, edge_ice & _follows_rock(job, strips.results[:2], around, outlined.is_ice, rigid)] = np.nan
     # A moving chip that its strip confirms is the more precise of the two.
     results = strips.results[:, *output]
     is_confirmed = (np.abs(results[:2] - [answers["dy"], answers["dx"]]) < CONFIRMED_SIGMAS * results[2:4]).all(0)
@@ -79,17 +79,19 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         answers[name][failed | too_narrow] = np.nan
 
 
-def _follows_rock(own: Field, around: Field, is_ice: Cells, rigid: Field, stride: int) -> Cells:
+def _follows_rock(job: Job, own: Field, around: Field, is_ice: Cells, rigid: Field) -> Cells:
     """Find vectors that equal that of the rock, while two cells of ice beside them have moved or are lost.
 
     The last pixels inside an outline hold moraine and the edge itself. In a long pair nothing else matches there, and
     its small error would make the margin of any glacier stagnant.
     """
-    rock = filled(np.where(widened(is_ice, stride), np.float32(np.nan), rigid), 4, stride)
-    is_gone = is_ice & ~(np.abs(around - np.nan_to_num(rock)).max(0) < APART_PX)
+    stride, middles = job.plan.stride, np.ix_(*(job.lattice.centres(axis).astype(int) for axis in (0, 1)))
+    is_masked = ~np.logical_and(*(window.texture.image.valid[middles] for window in job.pair))
+    rock = np.nan_to_num(filled(np.where(widened(is_ice, stride), np.float32(np.nan), rigid), 4, stride))
+    is_gone = is_ice & ~widened(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
     steps = product((-stride, 0, stride), repeat=2)
     witnesses = sum(np.roll(is_gone, step, (0, 1)) for step in steps)
-    return np.asarray((np.abs(own - np.nan_to_num(rock)).max(0) < ALIKE_PX) & (witnesses >= 2))
+    return np.asarray((np.abs(own - rock).max(0) < ALIKE_PX) & (witnesses >= 2))
 
 
 def average_chips(matches: Sequence[tuple[Displacements, Field]]) -> tuple[Displacements, Field]:
