@@ -85,7 +85,7 @@ def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined,
 
     whole, tile = track().compute(), 88 // kernel.step
     tiled, where = track(tile=tile).compute(), np.random.default_rng(0).random(whole["vx"].shape[1:]) < 0.03
-    assert (whole["chip_size_width"] == 60).sum() > 30
+    assert whole["chip_size_width"].isin(range(60, 111)).sum() > 30
     assert tiled.equals(whole)
     assert clean(tiled.chunk(y=tile, x=tile)).equals(clean(whole))
     np.testing.assert_array_equal(track(where=where)["vx"].values[0, where], whole["vx"].values[0, where])

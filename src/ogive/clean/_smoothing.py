@@ -25,9 +25,9 @@ OFF_CENTRE_FRACTION = 0.15
 the bias times the difference across the chip. Without it, NCC's coverage in shear margins is 59-74 %, not 79-88 %."""
 HALF_CHIP_WIDTH_FACTOR = 0.7
 """Effective relative width of a half chip of `Multipass`: with its extrapolation it leaves half of the bias."""
-STRIP_OFFSET_FRACTION = 0.12
+STRIP_OFFSET_FRACTION = 0.08
 """A strip fits the profile, but not a kink in it, so its value may belong to a place this fraction of its effective
-width away: 0.5 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
+width away: 0.3 to 0.6 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0

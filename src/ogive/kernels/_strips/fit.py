@@ -84,8 +84,8 @@ def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any,
     images : tuple
         The side of each pixel (1 rock, 2 ice, 0 masked), texture 1, its two gradients, texture 2, and its spline.
         The pairs of a stack lie below each other; the last entry is the number of pixels of each.
-    strips : (strips, 7) float64
-        Middle y, x [px]; tangent y, x; curvature behind and ahead [1/px]; side.
+    strips : (strips, 8) float64
+        Middle y, x [px]; tangent y, x; curvature behind and ahead [1/px]; side; share of the full length.
     trials : (strips, any, 4) float64
         Searches, in that order: centre dy, dx [px], NaN to skip it; shear [px/px]; range, 4 or 8 px.
     size : (float, float)
@@ -117,7 +117,7 @@ def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any,
 @njit(**LEAN)
 def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any:
     """Fill the table with the pixels of a strip, and return their number."""
-    (side, image, gy, gx), (half_width, half_length), count = images[:4], size, 0
+    (side, image, gy, gx), half_width, half_length, count = images[:4], size[0], size[1] * strip[7], 0
     ty, tx, line, own_side = np.float32(strip[2]), np.float32(strip[3]), image.shape[1], int(strip[6])
     # Walk along the image axis that is nearer to the strip, and cross the strip along the other one.
     major, minor, sign, forward, sideways = (ty, tx, 1, line, 1) if abs(ty) > abs(tx) else (tx, ty, -1, 1, line)

@@ -44,7 +44,7 @@ class Outlined(NamedTuple):
     """For each width of a chip, the cells where it holds both ice and other ground."""
     too_narrow: Cells
     direction: Real
-    """(2, ny, nx): real and imaginary part."""
+    """(3, ny, nx): real and imaginary part, and the mean magnitude."""
 
 
 class Motion(NamedTuple):
@@ -121,16 +121,22 @@ def shift_cells(at: Index, down: Any, right: Any) -> Index:
 
 
 def find_tangents(direction: Real) -> NDArray[np.float64]:
-    """Return the unit vectors (y, x) along the margins of these directions (2, n); down the image where there is none.
+    """Return the unit vectors (y, x) along the margins of these directions (3, n); down the image where there is none.
 
     Examples
     --------
     >>> np.abs(find_tangents(np.float32([[1, -1], [0, 0]]))).tolist()
     [[1.0, 0.0], [0.0, 1.0]]
     """
-    real, imaginary = direction.astype(np.float64) + np.array([[1e-30], [0]])
+    real, imaginary = direction[:2].astype(np.float64) + np.array([[1e-30], [0]])
     cosine = real / np.sqrt(real**2 + imaginary**2)
     return np.stack([np.sqrt((1 + cosine) / 2), np.where(imaginary > 0, -1, 1) * np.sqrt((1 - cosine) / 2)])
+
+
+def measure_coherence(direction: Real) -> NDArray[np.float64]:
+    """Return 1 where the margins around are straight and parallel, and 0 where they run in all directions."""
+    real, imaginary, magnitude = direction.astype(np.float64)
+    return np.asarray(np.minimum((real**2 + imaginary**2) / (magnitude**2 + 1e-60), 1))
 
 
 def _measure_direction(maps: Real, stride: int) -> Real:
@@ -141,7 +147,9 @@ def _measure_direction(maps: Real, stride: int) -> Real:
         gradients.append(step + np.float32(0.3) * (np.roll(step, stride, other) + np.roll(step, -stride, other)))
     size = np.sqrt(1 + (gradients[0] ** 2 + gradients[1] ** 2).sum(0) / np.float32(SATURATED**2))
     gy, gx = (_smooth(gradient / size, 0.7 * stride) for gradient in gradients)
-    return _smooth(np.stack([(gx * gx - gy * gy).sum(0), 2 * (gx * gy).sum(0)]), 1.6 * stride)
+    return _smooth(
+        np.stack([(gx * gx - gy * gy).sum(0), 2 * (gx * gy).sum(0), (gx * gx + gy * gy).sum(0)]), 1.6 * stride
+    )
 
 
 def _smooth(maps: Real, sigma: float) -> Real:

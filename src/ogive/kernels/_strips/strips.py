@@ -12,18 +12,20 @@ from .._multipass.lattice import Cells, Field, Image, cut
 from .._multipass.passes import Job
 from .._refinement import scene
 from . import fit
-from .margins import Index, Real, find_tangents, shift_cells
+from .margins import Index, Real, find_tangents, measure_coherence, shift_cells
 
 Float = NDArray[np.float64]
 
-NARROW, WIDE = (6.0, 32.0), (11.0, 48.0)
+NARROW, WIDE = (6.0, 34.0), (11.0, 48.0)
 """Half the width and half the length of a strip [px], and of the one that is tried where it fails. Weights fall to zero
 there, so half the width is also what a strip resolves, and is stored as the size of its chip."""
 REFERENCE_CHIP_PX = 32
 """With larger chips, which users choose for a faint surface, strips grow in proportion."""
-DAMPING = np.array([1e-3, 0.05, 0.15, 1.0, 3.0, 1e-3, 2.0, 10.0, 2.0, 30.0])
+DAMPING = np.array([1e-3, 0.05, 0.15, 0.5, 1.5, 1e-3, 0.5, 2.0, 1.0, 5.0])
 """Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are
 nearly free; the others are held where the margin leaves few pixels."""
+SHORTEST = 0.5
+"""Share of its length that a strip keeps at a ragged margin, where no direction holds for long."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
 SHEAR, FARTHER_PX = 0.5, 12
@@ -76,7 +78,9 @@ class Strips:
         independent = np.minimum(out[:, fit.FINENESS] / FINE, 1) ** 2
         out[:, fit.PIXELS] *= independent
         out[:, [fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] /= independent[:, None].clip(0.01)
-        errors, width = _estimate_errors(out.T, strips[:, 2:4].T), np.full(len(out), round(scaled[0]))
+        errors = _estimate_errors(out.T, strips[:, 2:4].T)
+        # A strip that cannot follow its margin resolves as little as a wider one.
+        width = np.rint(self._scale * np.minimum(size[0] / strips[:, 7], WIDE[0]))
         results = [out[:, fit.DY], out[:, fit.DX], *errors, *out.T[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width]
         self.results[:, *at] = np.where(_accept(out.T, self._guide[:, *at]), results, np.nan)
 
@@ -88,7 +92,8 @@ class Strips:
             turn, limit = (ty * x - tx * y) * (ty * y + tx * x), 1 / (MIN_RADIUS_PX * self._scale)
             bends.append(np.clip(turn / (k * lattice.step), -limit, limit))
         middles = (lattice.centres(axis)[at[axis]] - 0.5 - self._corner[axis] for axis in (0, 1))
-        return np.stack([*middles, ty, tx, *bends, 1 + self._is_ice[at]], 1)
+        length = SHORTEST + (1 - SHORTEST) * measure_coherence(self._direction[:, *at]) ** 2
+        return np.stack([*middles, ty, tx, *bends, 1 + self._is_ice[at], length], 1)
 
     def _propose_trials(self, at: Index, tangent: Float) -> Float:
         """Return searches around the cell's chip, the chips to both sides, and farther along the margin."""
