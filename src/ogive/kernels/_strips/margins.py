@@ -28,8 +28,9 @@ MISFIT_PER_RISE = np.float32(0.6)
 """Distance to the peak [px], per rise of the correlation over one pixel, for a texture as fine as that of strips."""
 TROUGH, CLIFF = 0.2, 0.5
 """A cell is also suspect if its correlation lies so far below that on both sides, or on one."""
-LOST = 0.5
-"""Below this share of the better side, its chip has matched other ground."""
+LOST, BAND = 0.5, 0.25
+"""Below this share of the better side, its chip has matched other ground, if the direction is so coherent: a glacier is
+a band, and a patch of snow or haze is not."""
 SATURATED = 0.8
 """Larger steps count alike for the direction, so that a few chips that have jumped do not decide it."""
 _ALONG = 3
@@ -111,7 +112,7 @@ def examine_motion(
     trough, lost = np.zeros((2, *lattice.shape), np.bool_)
     own, low, high = means[3][at], np.minimum(*sides), np.maximum(*sides)
     trough[at] = own < np.maximum(low - TROUGH, high - CLIFF)
-    lost[at] = trough[at] & (own < LOST * high)
+    lost[at] = trough[at] & (own < LOST * high) & (measure_coherence(direction[:, *at]) > BAND)
     return Motion(differs | trough, lost, direction)
 
 

@@ -74,10 +74,6 @@ class Strips:
         trials = self._propose_trials(at, strips[:, 2:4].T)[:, : 1 if size == WIDE else None].copy()
         out = np.full((len(strips), fit.RESULTS), np.nan)
         fit.match_strips(self._images, strips, trials, scaled, DAMPING, work, out)
-        # Neighbouring pixels of a smooth or striped texture tell the same, so fewer of them count.
-        independent = np.minimum(out[:, fit.FINENESS] / FINE, 1) ** 2
-        out[:, fit.PIXELS] *= independent
-        out[:, [fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] /= independent[:, None].clip(0.01)
         errors = _estimate_errors(out.T, strips[:, 2:4].T)
         # A strip that cannot follow its margin resolves as little as a wider one.
         width = np.rint(self._scale * np.minimum(size[0] / strips[:, 7], WIDE[0]))
@@ -112,7 +108,9 @@ class Strips:
 def _accept(out: Float, guide: Field) -> Any:
     """Test which results (RESULTS, n) are matches; one near its chip had fewer rivals, and needs less."""
     is_near = np.abs(out[[fit.DY, fit.DX]] - guide).max(0) < 2
-    good = out[fit.CORR_ALONG] * np.sqrt(out[fit.PIXELS]) > np.where(is_near, NEAR_EVIDENCE, EVIDENCE)
+    # Neighbouring pixels of a smooth or striped texture tell the same, so fewer of them count.
+    independent = out[fit.PIXELS] * np.minimum(out[fit.FINENESS] / FINE, 1) ** 2
+    good = out[fit.CORR_ALONG] * np.sqrt(independent) > np.where(is_near, NEAR_EVIDENCE, EVIDENCE)
     good &= (out[fit.CORR_CORE] > MIN_CORE * out[fit.CORR_ALONG]) & (out[fit.LAST_STEP] < MAX_LAST_STEP_PX)
     return good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO))
 
@@ -121,5 +119,7 @@ def _estimate_errors(out: Float, tangent: Float) -> Float:
     """Return the errors of dy and dx [px]: those of least squares, with noise in the gradients as in the images."""
     shared, noise = out[[fit.CORR_ALONG, fit.CORR]].clip(0.01), (1 - out[fit.CORR]).clip(0.01)
     variances = out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] * noise * (1 + shared) / shared**2
-    along, across = variances + out[fit.LAST_STEP] ** 2
+    # Smooth noise averages out more slowly. It is finer than the texture by as much as it spoils the derivatives more.
+    fineness = out[fit.FINENESS] * np.maximum((1 - shared[0]) / noise, 1)
+    along, across = variances / (fineness / FINE).clip(0.1, 1) ** 2 + out[fit.LAST_STEP] ** 2
     return np.asarray(np.sqrt(tangent**2 * along + tangent[::-1] ** 2 * across))
