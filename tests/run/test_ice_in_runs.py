@@ -10,7 +10,7 @@ import shapely
 from PIL import Image
 
 import ogive as og
-from ogive import run
+from ogive import flags, run
 from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.run import summary
@@ -18,6 +18,7 @@ from ogive.run._steps.checks import RunCheck
 from ogive.run.config import CHOICES, ICE
 from ogive.run.script import script
 from ogive.testing.fakes.stores import contents
+from ogive.validate._why import coverage
 from support.own_scenes import GRID, save, sentinel, texture
 from support.runs import plain_report
 
@@ -25,7 +26,7 @@ pytestmark = pytest.mark.slow
 
 SHAPE = (131, 163)
 """No whole number of cells."""
-NARROW, THREAD, WIDE = (30, 50), (70, 74), (30, 100)
+NARROW, THREAD, WIDE = (30, 50), (82, 85), (30, 100)
 """First and last column of a glacier."""
 
 
@@ -136,6 +137,24 @@ def test_pictures_take_a_painted_mask_of_about_their_size(folder):
     config = settings(folder, stable={"ice": str(folder / "ice.png")})
     notes = run.run(config, items=og.local_items(folder / "pictures", pixel_size=10), progress=False).notes
     assert "100 % is narrower" in notes["Narrow ice"]
+
+
+def test_a_glacier_that_is_too_narrow_gets_a_reason_and_no_number(folder):
+    acquire(folder, 2, 3)
+    result = run.run(config := settings(folder, NARROW, THREAD, kernel={"max_shift": 32, "step": 8}), progress=False)
+    assert "km² of ice is too narrow to measure" in result.notes["Narrow ice"]
+    velocity, x, y = result.open_velocity().compute(), GRID.affine.c + 840, GRID.affine.f - 600
+    for screening in (None, "default"):
+        series = og.invert(velocity, every="20D", screening=screening)
+        assert (series["flag"].sel(x=x, y=y) == flags.TOO_NARROW).all()
+    assert "too narrow" in " ".join(coverage(series))
+    for data in (velocity, series):
+        assert "too narrow" in str(og.why(data, x, y))
+        assert "too narrow" in str(og.why(data, x, y, time="2020-07-01"))
+        rows = og.areas.table(data, config.stable.ice, min_cover=0).set_index("name")
+        assert rows["v"]["RGI60-11.00001"].mean() == pytest.approx(182.5, rel=0.25)
+        assert rows["v"]["RGI60-11.00002"].isna().all()
+        assert rows["note"]["RGI60-11.00002"].str.endswith("ice too narrow to measure").all()
 
 
 def test_a_failed_start_leaves_nothing(folder):

@@ -10,7 +10,9 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
+from .. import flags
 from ..core import ground, provenance
+from ..core._affine import apply_affine
 from ..core._attrs import TIME
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import time_dimension
@@ -257,22 +259,39 @@ def over_places(
     lines = shapely.get_dimensions(shapes) == 1
     names = [name for name in (*variables, "cover") if lines.any() or "normal" not in name]
     columns = {name: np.full((len(frame), count), 0 if name == "cover" else np.nan, np.float32) for name in names}
+    reasons = np.full(len(frame), "too little cover", object)
     for k, block in gather(source.arrays, footprints):
+        if (cells := footprints[k]) and _is_too_narrow(source, shapes[k], cells, block):
+            reasons[k] = "ice too narrow to measure"
+            continue
         step = max(1, AT_ONCE // block.shape[1])
         for start in range(0, block.shape[2] if screened else 0, step):
             source.times.drop_outlasted(block[:, :, start : start + step])
-        cells = footprints[k]
         for name, values in ((cells and average(cells, block)) or {}).items():
             columns[name][k] = values
     columns["cover"] = np.minimum(columns["cover"].round(5), 1)
     low = (columns["cover"] < np.float32(min_cover)) | (columns["cover"] == 0)
     for name in names[:-1]:
         columns[name][low | (name.endswith("_error") and not source.has_errors)] = np.nan
-    _describe(frame, footprints, source, low.all(axis=1))
+    _describe(frame, footprints, source, np.where(low.all(axis=1), reasons, ""))
     return columns
 
 
-def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], source: Source, empty: Any) -> None:
+def _is_too_narrow(source: Source, shape: Any, cells: Footprint, block: NDArray[Any]) -> bool:
+    """Test whether most of a place is too narrow to measure. Cells centred beside it hold the speed of the rock."""
+    if "flag" not in source.times.layers:
+        return False
+    flag, step = block[source.times.layers.index("flag")], max(1, AT_ONCE // block.shape[2])
+    narrow = np.zeros(block.shape[2], bool)
+    for start in range(0, len(flag), step):
+        narrow |= flags.has(flag[start : start + step].astype(np.uint16), flags.TOO_NARROW).any(axis=0)
+    if not narrow.any():
+        return False
+    inside = shapely.contains_xy(shape, *apply_affine(source.geobox.affine, cells.columns + 0.5, cells.rows + 0.5))
+    return bool(np.average(narrow, weights=inside if shape.area and inside.any() else cells.weights) >= 0.5)
+
+
+def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], source: Source, reasons: Any) -> None:
     """Give places their sizes on the ground, and notes on what limits their means."""
     shapes = frame.geometry.to_numpy()
     bounds, kind = shapely.bounds(shapes), shapely.get_dimensions(shapes)
@@ -282,13 +301,13 @@ def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], sourc
     frame["area"] = np.where(kind == 2, shapely.area(shapes) * scale, np.nan)
     frame["length"] = np.where(kind == 1, shapely.length(shapes) * np.sqrt(scale), np.nan)
     notes = []
-    for note, shape, cells, area, low in zip(frame["note"], shapes, footprints, frame["area"], empty, strict=True):
+    for note, shape, cells, area, why in zip(frame["note"], shapes, footprints, frame["area"], reasons, strict=True):
         remarks = [note, OUTSIDE * (shape is not None and cells is None)]
         if cells is not None:
             remarks.append(f"partly {OUTSIDE}" * bool(cells.weights.sum() < 0.999))
             small = "cell" if area < source.cell[0] * source.cell[1] else "chip"
             remarks.append(f"smaller than a {small}" * bool(area < 0.999 * source.correlation.chip**2))
-            remarks.append("too little cover" * bool(low))
+            remarks.append(why)
         notes.append("; ".join(filter(None, remarks)))
     frame["note"] = notes
 

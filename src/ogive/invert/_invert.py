@@ -20,7 +20,7 @@ from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.ground import LENGTHS
-from ..core.provenance import correction_attributes
+from ..core.provenance import correction_attributes, without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
@@ -88,7 +88,7 @@ def invert(
         The series, dims (time, y, x); lazy if the input is. The attributes `windows_partial` and `windows_left_out`
         name the windows that the images do not cover whole, and so does a warning in the log. A window that the pairs
         of a pixel do not support is NaN with flag GAP; a pixel with too few pairs is NaN with flag TOO_FEW_PAIRS, or
-        SCREENED where it had enough before screening. For ogive's own matches, `vx_smoothing_error` and
+        SCREENED where it had enough before screening, or TOO_NARROW. For ogive's own matches, `vx_smoothing_error` and
         `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow, alike in all pairs.
 
     Raises
@@ -131,8 +131,9 @@ def invert(
     ]
     arrays = [a.transpose("mid_date", ...) for a in arrays]
     lazy = any(a.chunks is not None for a in arrays[:2])
+    history = without_versions(velocity.attrs).get("provenance", {})
     baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
-    if baselines is not None:
+    if baselines is not None or ("ice" in history and baselines_of(velocity) is not None):
         arrays.append(velocity["flag"].transpose(*arrays[0].dims))
     if guide is not None:
         arrays += read_guide(guide, velocity)
@@ -218,8 +219,8 @@ class InversionJob(BlockJob):
         """Count the velocities that the cells of the result read, and the memory of its largest block."""
         chunks = dict(zip(context.dims, context.array.chunks, strict=True))
         rows, columns = (chunks.get(dim, (1,)) for dim in ("y", "x"))
-        # Velocities and the errors of single vectors have four bytes; flags, read only with baselines, have two.
-        vector_bytes = 4 * sum(array.ndim == 3 for array in context.inputs) - 2 * (self.baselines is not None)
+        # Velocities and the errors of single vectors have four bytes; flags, the only unpaired input, have two.
+        vector_bytes = 4 * sum(array.ndim == 3 for array in context.inputs) - 2 * (len(context.inputs) % 2)
         pixel_bytes = self.setup.n_pairs * vector_bytes
         cells = max(rows) * max(columns) if {"y", "x"} <= chunks.keys() else self.block_cells
         return BlockCost(
@@ -247,13 +248,14 @@ def _block(
 ) -> dict[str, NDArray[Any]]:
     """Compute all variables of one block from (N, y, x) velocities and their errors.
 
-    `optional` holds their flags if there are `baselines`, then (y, x) kappa and season if there is a guide, then the
-    four arrays of `read_smoothing` if the pairs have them. Pickled tasks of earlier releases call this function, with a
-    plain tuple for the `InversionSetup`.
+    `optional` holds their flags if there are `baselines` or strips, then (y, x) kappa and season if there is a guide,
+    then the four arrays of `read_smoothing` if the pairs have them. Pickled tasks of earlier releases call this
+    function, with a plain tuple for the `InversionSetup`.
     """
     method, pairs, edges, options, screening = InversionSetup(*fixed)
     height, width = vx.shape[1:]
-    maps = optional if baselines is None else optional[1:]
+    has_flags = len(optional) % 2 == 1
+    maps = optional[1:] if has_flags else optional
     maps, smoothing = (maps[:-4], [flatten_pixels(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
@@ -268,6 +270,9 @@ def _block(
         out = _smoothing.with_smoothing(out, observations, smoothing, edges)
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
+    if has_flags:
+        too_narrow = flags.has(optional[0], flags.TOO_NARROW).any(0).ravel() & (out["n_pairs"] == 0)
+        out["flag"] = np.where(too_narrow, flags.TOO_NARROW, out["flag"])
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()

@@ -119,12 +119,13 @@ def coverage(series: xr.Dataset) -> list[str]:
     has_value = (~flags.invalid(series["flag"])).any("time")
     has_water = flags.has(series["flag"], flags.RANDOM_MATCHES).any("time")
     is_beyond = flags.has(series["flag"], flags.BEYOND_FRONT).any("time")
-    maps = (has_value, has_water, is_beyond, series["n_pairs"], series["n_screened"])
-    has_series, water, beyond, pairs, screened = (
+    is_narrow = flags.has(series["flag"], flags.TOO_NARROW).any("time")
+    maps = (has_value, has_water, is_beyond, is_narrow, series["n_pairs"], series["n_screened"])
+    has_series, water, beyond, narrow, pairs, screened = (
         np.asarray(a).ravel() for a in dask.base.compute(*(layer.data for layer in maps))
     )
     least = _needed(series)
-    entered, silent = pairs.astype(np.int64) - screened, ~has_series & ~water & ~beyond
+    entered, silent = pairs.astype(np.int64) - screened, ~has_series & ~water & ~beyond & ~narrow
     text = f"{has_series.sum()} of {has_series.size} cells have a series"
     if has_series.any():
         middle = int(np.median(pairs[has_series]))
@@ -137,6 +138,7 @@ def coverage(series: xr.Dataset) -> list[str]:
         (few, f"at most {_number(most, 'valid pair')}, and {least} are needed: {_LOWER}"),
         (~has_series & water, f"random matches only, {_WATER}"),
         (~has_series & ~water & beyond, "no ice, beyond the calving front"),
+        (narrow & ~beyond, "ice too narrow to measure: use images with finer pixels"),
         (screened_out, f"too few pairs after screening, {least} are needed: {_SCREEN}"),
         (silent & (entered >= least), f"pairs that agree on no velocity, or cover no window: {_window_limits(series)}"),
     )
@@ -280,6 +282,8 @@ def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
         return "the block was never computed, finish the write"
     if flags.has(np.uint16(bits), flags.BEYOND_FRONT):
         return "the cell lies beyond the calving front of that time"
+    if flags.has(np.uint16(bits), flags.TOO_NARROW):
+        return "the outlined ice is too narrow to measure, use images with finer pixels"
     if flags.has(np.uint16(bits), flags.RANDOM_MATCHES):
         return f"the matches of this time are random, {_WATER} or featureless snow; screening=None lets them enter"
     least = _needed(cell)

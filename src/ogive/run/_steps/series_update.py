@@ -23,7 +23,7 @@ log = logging.getLogger("ogive")
 
 SERIES_NEXT = "series.next.zarr"
 """The store of the new series until it is complete."""
-_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED)
+_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED | flags.TOO_NARROW)
 """Flags of a pixel that has no series at all, in any window."""
 
 
