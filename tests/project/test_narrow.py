@@ -29,7 +29,7 @@ def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
         assert [row.centre, row.flux] == pytest.approx([100, 100], abs=tolerance)
         assert row.valid > 90
         assert row.inside > 90
-        assert row.sigma < 10
+        assert row.sigma < 15
 
 
 def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):

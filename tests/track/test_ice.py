@@ -91,6 +91,14 @@ def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined,
     np.testing.assert_array_equal(track(where=where)["vx"].values[0, where], whole["vx"].values[0, where])
 
 
+def test_ice_that_is_too_narrow_is_not_filled_from_the_rock(valley):
+    cube, ice = valley
+    matches = og.track(cube, og.make_pairs(cube).iloc[:1], KERNEL, ice=paint(3, ice.shape)[1]).compute()
+    flagged = flags.has(matches["flag"].values, flags.TOO_NARROW)
+    assert flagged.sum() > 10
+    assert np.isnan(og.filters.fill(matches, max_distance=400)["vx"].values[flagged]).all()
+
+
 def test_a_store_is_not_continued_with_other_ice(valley, tmp_path):
     cube, ice = valley
     pairs = og.make_pairs(cube).iloc[:1]

@@ -235,7 +235,7 @@ def on_small_glacier(dy: Field, dx: Field, stride: int, rejected: Mask, *, shear
     """Those of the rejected vectors that form a smooth line with two neighbours, one or two strides to each side.
 
     Strips resolve glaciers that are smaller than the window of any test, whose fastest part would be its outlier.
-    Smooth means that slope and bend are within a third of the largest difference around, and within `shear` a cell.
+    The line may bend by a third of the largest difference around, at most by `shear` a cell, and rise by half more.
 
     Examples
     --------
@@ -250,7 +250,7 @@ def on_small_glacier(dy: Field, dx: Field, stride: int, rejected: Mask, *, shear
     steps = np.array([field[rows + reach + k * down, columns + reach + k * right] - own for k in (-1, 1, -2, 2)])
     limit = np.minimum(np.nan_to_num(abs(steps)).max((0, 1)) / 3, shear * stride)
     spared = np.zeros(rejected.shape, np.bool_)
-    spared[rows, columns] = ((abs(steps[0] + steps[1]) <= limit) & (abs(steps[0] - steps[1]) <= 2 * limit)).any(0)
+    spared[rows, columns] = ((abs(steps[0] + steps[1]) <= limit) & (abs(steps[0] - steps[1]) <= 3 * limit)).any(0)
     return spared
 
 

@@ -396,7 +396,8 @@ def fill(
         The input with `vx`, `vy`, `v` where they were missing, `interp_mask` 1 and INTERPOLATED added to `flag` there;
         the bits that explain the gap stay. The error of a filled cell is that of the cells around, plus their scatter:
         `vx_error` of a series, `vx_fill_error` of a mosaic, `vx_error_px` of pairs (NaN without `max_distance`), and
-        the same for vy. Cells that were never computed are not filled. Lazy if the input is.
+        the same for vy. Cells that were never computed, and ice that is too narrow, are not filled. Lazy if the
+        input is.
 
     Raises
     ------
@@ -417,7 +418,7 @@ def fill(
     radius = _holes.NEIGHBOUR_RADIUS_CELLS if max_distance is None else _holes.radius_in_cells(velocity, max_distance)
     settings: dict[str, Any] = {} if max_distance is None else {"max_distance": float(max_distance)}
     is_hole = (velocity["flag"] & np.uint16(flags.NOT_COMPUTED) == 0) & ~np.isfinite(velocity["vx"] + velocity["vy"])
-    source = velocity
+    is_hole, source = is_hole & ~flags.has(velocity["flag"], flags.TOO_NARROW), velocity
     if where is not None:
         mask = read_mask(where, velocity, "where")
         grid.assert_mask(mask, velocity, "where", true_on="the cells to fill", made_by="ogive.masks.ice")

@@ -41,6 +41,8 @@ class Outlined(NamedTuple):
     """An outline, seen from the cells of a lattice."""
 
     is_ice: Cells
+    is_inner: Cells
+    """Ice 3 px or more inside the outline, where a strip does not fail for lack of pixels."""
     crossed: dict[int, Cells]
     """For each width of a chip, the cells where it holds both ice and other ground."""
     too_narrow: Cells
@@ -71,9 +73,11 @@ def read_outline(outline: Outline, lattice: Lattice, plan: Plan) -> Outlined:
             return np.asarray(ice / width**2, np.float32)
 
         is_ice, crossed = share(2) >= 0.5, {chip: share(chip) % 1 > 0 for chip in plan.chips}
-        too_narrow = is_ice & (share(4 * MIN_WIDTH_PX) < 1 / 4)
+        # Such ice may pass between the middles of the cells. The corner of wider ice has more of it nearby.
+        most_nearby = ndimage.maximum_filter(share(4 * MIN_WIDTH_PX), 2 * plan.stride + 1)
+        too_narrow = (share(plan.cell) > 0) & (most_nearby < 1 / 4)
         direction = _measure_direction(share(plan.cell * plan.stride)[None], plan.stride)
-        outline.cache[lattice] = Outlined(is_ice, crossed, too_narrow, direction)
+        outline.cache[lattice] = Outlined(is_ice, share(6) == 1, crossed, too_narrow, direction)
     return Outlined(*outline.cache[lattice])
 
 

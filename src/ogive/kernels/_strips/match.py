@@ -13,7 +13,7 @@ from .._contract import Displacements
 from .._multipass.deform import filled, widened
 from .._multipass.lattice import Cells, Field
 from .._multipass.passes import Job
-from .margins import examine_motion, read_outline
+from .margins import Outlined, examine_motion, read_outline
 from .strips import NARROW, OUTPUTS, WIDE, Strips
 
 OUTLINE_WEIGHT = np.float32(1000)
@@ -23,6 +23,7 @@ WRONG_PX, WRONG_SIGMAS = 0.15, 3.0
 GROWTH = 2
 """Neighbours by which the strips spread from wrong chips: half a chip."""
 CONFIRMED_SIGMAS = 2.0
+"""A strip confirms a chip that lies within so many of its errors."""
 ALIKE_PX, APART_PX = 0.6, 2.0
 """A vector within the first distance of the rock's is that of the rock; from the second on they make separate peaks."""
 STILL_PX = 3.0
@@ -63,7 +64,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     strips.match((needed | edge_ice) & ~tried, NARROW)
     around = np.where(edge_ice, strips.results[:2], rigid)
     strips.match(needed & np.isnan(strips.results[0]), WIDE)
-    strips.results[:, edge_ice & _follows_rock(job, strips.results[:2], around, outlined.is_ice, rigid)] = np.nan
+    strips.results[:, edge_ice & _follows_rock(job, strips.results[:2], around, outlined, rigid)] = np.nan
     # A moving chip that its strip confirms is the more precise of the two.
     results = strips.results[:, *output]
     is_confirmed = (np.abs(results[:2] - [answers["dy"], answers["dx"]]) < CONFIRMED_SIGMAS * results[2:4]).all(0)
@@ -79,7 +80,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         answers[name][failed | too_narrow] = np.nan
 
 
-def _follows_rock(job: Job, own: Field, around: Field, is_ice: Cells, rigid: Field) -> Cells:
+def _follows_rock(job: Job, own: Field, around: Field, outlined: Outlined, rigid: Field) -> Cells:
     """Find vectors that equal that of the rock, while two cells of ice beside them have moved or are lost.
 
     The last pixels inside an outline hold moraine and the edge itself. In a long pair nothing else matches there, and
@@ -87,8 +88,8 @@ def _follows_rock(job: Job, own: Field, around: Field, is_ice: Cells, rigid: Fie
     """
     stride, middles = job.plan.stride, np.ix_(*(job.lattice.centres(axis).astype(int) for axis in (0, 1)))
     is_masked = ~np.logical_and(*(window.texture.image.valid[middles] for window in job.pair))
-    rock = np.nan_to_num(filled(np.where(widened(is_ice, stride), np.float32(np.nan), rigid), 4, stride))
-    is_gone = is_ice & ~widened(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
+    rock = np.nan_to_num(filled(np.where(widened(outlined.is_ice, stride), np.float32(np.nan), rigid), 4, stride))
+    is_gone = outlined.is_inner & ~widened(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
     steps = product((-stride, 0, stride), repeat=2)
     witnesses = sum(np.roll(is_gone, step, (0, 1)) for step in steps)
     return np.asarray((np.abs(own - rock).max(0) < ALIKE_PX) & (witnesses >= 2))
