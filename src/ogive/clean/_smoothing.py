@@ -146,12 +146,12 @@ def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int,
 
 def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
     """Return the steepest slope (2, n) from some cells to their neighbours, less its noise [per cell]."""
-    at, both = np.nonzero(cells), np.concatenate([field, variance])
-    own, steepest = both[:, *at], np.zeros((2, 2, len(at[0])), np.float32)
+    both = np.concatenate([field, variance])
+    own, steepest = both[:, cells], np.zeros((2, 2, int(cells.sum())), np.float32)
     for k, distance in enumerate((max(1, spacing // 2), spacing)):
         for (down, right), values in _neighbours(both, distance).items():
             if down or right:
-                other = values[:, *at]
+                other = values[:, cells]
                 excess = (other[:2] - own[:2]) ** 2 - NOISE_VARIANCE_FACTOR * (other[2:] + own[2:])
                 steepest[k] = np.fmax(steepest[k], excess / (distance**2 * (abs(down) + abs(right))))
     # On wide ice both distances give one slope. On ice as narrow as the window the nearer gives twice that of the

@@ -47,7 +47,7 @@ class IceMask:
         first, last = y[0] // _TILE_PX, y[-1] // _TILE_PX
         packed = np.frombuffer(b"".join(map(zlib.decompress, self._bands[first : last + 1])), np.uint8)
         bits = np.unpackbits(packed.reshape(-1, -(-self._shape[1] // 8)), axis=1)
-        return bits.take(x, 1).take(y - first * _TILE_PX, 0).view(np.bool_)
+        return np.asarray(bits.take(x, 1).take(y - first * _TILE_PX, 0), np.bool_)
 
 
 def read_ice(ice: Any, cube: xr.Dataset, kernel: Kernel) -> Mask | None:

@@ -18,7 +18,8 @@ from .._multipass.plan import Plan
 from .texture import Outline
 
 Real = NDArray[np.float32]
-Index = tuple[NDArray[np.intp], ...]
+Index = tuple[Any, ...]
+"""Rows and columns of some cells."""
 
 MIN_WIDTH_PX = 7
 """Narrower ice is not matched: an outline is seldom right to a pixel, and the pixels on both margins are mixed."""
@@ -99,7 +100,7 @@ def examine_motion(
     misfit = MISFIT_PER_RISE * np.stack([correlate(field + nudge) - correlate(field - nudge) for nudge in nudges])
     direction = _measure_direction(np.concatenate([field + misfit, corr[None]]), stride)
     # 2. Their means along the direction, in which noise cancels and a margin does not.
-    at = np.nonzero(cells & np.isfinite(corr))
+    at: Index = np.nonzero(cells & np.isfinite(corr))
     ty, tx = find_tangents(direction[:, *at])
     maps = np.nan_to_num(np.concatenate([misfit, (misfit**2).sum(0)[None], corr[None], np.isfinite(corr)[None]]))
     means = np.zeros_like(maps)

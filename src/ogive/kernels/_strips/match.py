@@ -60,7 +60,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         tried |= todo
         if left:
             wrong = np.abs(strips.results[:2] - guide) > WRONG_PX + WRONG_SIGMAS * strips.results[2:4]
-            near_wrong = widened(wrong.any(0), stride)
+            near_wrong = widened(wrong[0] | wrong[1], stride)
     strips.match((needed | edge_ice) & ~tried, NARROW)
     around = np.where(edge_ice, strips.results[:2], rigid)
     strips.match(needed & np.isnan(strips.results[0]), WIDE)
@@ -100,7 +100,8 @@ def average_chips(matches: Sequence[tuple[Displacements, Field]]) -> tuple[Displ
     stacked = {name: np.array([answers[name] for answers, _ in matches]) for name in matches[0][0]}
     # Pairs share their images, so the errors are not reduced.
     means = {name: sum(values) / np.float32(len(values)) for name, values in stacked.items()}
-    rigid = np.ma.median(np.ma.masked_invalid([field for _, field in matches]), 0).filled(np.nan).astype(np.float32)
+    fields = np.sort([field for _, field in matches], 0)  # gaps come last
+    rigid = np.take_along_axis(fields, np.isfinite(fields).sum(0, keepdims=True) // 2, 0)[0]
     flag = stacked["flag"]
     worst = np.take_along_axis(flag, flags.invalid(flag).argmax(0)[None], 0)[0]
     return means | {"flag": worst, "chip": stacked["chip"].max(0)}, rigid

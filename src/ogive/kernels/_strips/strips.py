@@ -69,7 +69,8 @@ class Strips:
         """Match strips of one size at these cells, and keep those that pass."""
         if not cells.any():
             return
-        at, scaled = np.nonzero(cells), (self._scale * size[0], self._scale * size[1])
+        at: Index = np.nonzero(cells)
+        scaled = self._scale * size[0], self._scale * size[1]
         strips, work = self._lay(at), fit.allocate_work(*scaled, self._pairs)
         trials = self._propose_trials(at, strips[:, 2:4].T)[:, : 1 if size == WIDE else None].copy()
         out = np.full((len(strips), fit.RESULTS), np.nan)
@@ -96,7 +97,7 @@ class Strips:
         ty, tx = self._job.plan.stride * tangent
         own, *beside = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
         own = np.nan_to_num(own)
-        centres = np.rint([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent])
+        centres = np.rint(np.array([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
         for k in range(1, len(centres)):
             centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= fit.RANGE // 2).any(0)] = np.nan
         shear = SHEAR / self._scale
