@@ -43,7 +43,13 @@ CHANGES = {
     "like seasons": [og.season(2021, 2022, *months) for months in (("04-01", "07-01"), ("07-01", "10-01"))],
     "next months": [np.array([[f"{y}-0{m}", f"{y}-0{m + 2}"] for m in (5, 7)], "M8[ns]") for y in (2021, 2022)],
 }
-CUBES = {"fast": Bend(), "slow": Bend(speed=8.0), "sparse": Bend(every=45.0, longest=140.0)}
+CUBES = {
+    "fast": Bend(),
+    "slow": Bend(speed=8.0),
+    "sparse": Bend(every=45.0, longest=140.0),
+    "moderate": Bend(speed=40.0, speedup=0.3),
+    "slow, doubling": Bend(speed=8.0, speedup=1.0),
+}
 
 
 class Scores:

@@ -74,15 +74,20 @@ def dense_fit(
     def scale_of(rho: Any) -> Any:
         return max(np.median(rho) / 1.1774, 1e-6)
 
+    def anchored(rho: Any) -> Any:
+        return max(
+            scale_of(rho), np.sqrt(np.average([scale_of(rho) ** 2, 1], weights=[len(rho), 2 * (len(rho) < 2.5 * n)]))
+        )
+
     # The robust loop.
     y, a = (velocity - middle) * years[:, None], both[:, :n]
     rho = np.hypot(*y.T) / sigma
-    omega = 1 / np.maximum(1, rho / (1.5 * scale_of(rho)))
+    omega = 1 / np.maximum(1, rho / (1.5 * anchored(rho)))
     kappa, ell = options.start_kappa, strength(options.start_kappa, 1.0)
     for turn in range(10):
         _, _, rho = solve(omega / sigma**2, ell, a, y)
-        s = scale_of(rho)
-        z = rho / s
+        s = anchored(rho)
+        z = rho / (max(s, 0.6) if turn > 3 else s)
         new = 1 / np.maximum(1, z / 1.5) if turn < 2 else np.where(z < 5, (1 - (z / 5) ** 2) ** 2, 0)
         change, omega = np.abs(new - omega).mean(), new
         if turn == 3:

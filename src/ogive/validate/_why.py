@@ -297,7 +297,10 @@ def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
     count = float(now["count"])
     if bits & flags.GAP and np.isfinite(count) and count > 0:
         if count < _options(cell).get("min_count", 0):
-            return f"only {count:.1f} effective pairs overlap it: {_window_limits(cell)}"
+            return (
+                f"its valid pairs count as only {count:.1f} effective pairs (one that disagrees with the series "
+                f"counts less, one that is rejected or screened out not at all): {_window_limits(cell)}"
+            )
         return f"accepted pairs cover too few of its days: {_window_limits(cell)}"
     if bits & flags.GAP:
         valid = cell["time_bnds"].values[np.isfinite(cell["vx"].values)]
