@@ -74,7 +74,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     clear(cell.band, (cell.n + 1 + PIVOTS) * cell.stride)
     # 1. weights from the median velocity
     _lengths(cell)
-    scale = _anchored_scale(cell)
+    scale = anchor_scale(cell, _scale(rho, cell.scratch))
     _reweigh(cell, scale, tuning.huber, 0.0)
     # 2. solve and weight in turn; the smoothness is chosen once
     strength, factors = 1.0 / kappa**2, filled(sources, 1.0)  # of the prior, in units
@@ -87,7 +87,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         residuals(cell)
         if sources > 1 and turn in (huber_passes - 1, huber_passes + 1):
             _balance(cell, sources, factors)
-        scale = _anchored_scale(cell)
+        scale = anchor_scale(cell, _scale(rho, cell.scratch))
         # The pairs that agree best choose kappa, or the walk would follow the others.
         outlier_scale = max(scale, MIN_OUTLIER_SCALE) if turn > huber_passes + 1 else scale
         settled = turn >= huber_passes + 3 and _settled(cell, outlier_scale, tuning)
@@ -239,13 +239,13 @@ def _scale(rho: Any, scratch: Any) -> Any:
 
 
 @njit(**JIT)
-def _anchored_scale(cell: Cell) -> Any:
-    """Scale of the residuals; if below 1 and the pairs are not `REDUNDANT`, pooled with the stated errors.
+def anchor_scale(cell: Cell, scale: Any) -> Any:
+    """Pool a scale of the residuals with the stated errors, if it is below 1 and the pairs are not `REDUNDANT`.
 
     A walk can pass through most of a few pairs. Their median residual alone would shrink with every pass, and loosen
     the prior for the next.
     """
-    scale, dof = _scale(cell.rho, cell.scratch), 2.0 * cell.rho.size
+    dof = 2.0 * cell.rho.size
     if cell.rho.size >= REDUNDANT * cell.n:
         return scale
     return max(scale, np.sqrt((STATED_ERROR_DOF + dof * scale * scale) / (STATED_ERROR_DOF + dof)))
