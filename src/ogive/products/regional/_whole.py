@@ -14,6 +14,8 @@ Float = NDArray[np.float64]
 _VERTEX_M = 10.0
 _DEPTH_WEIGHT = 5.0
 """The speed changes so many times as fast across a margin as along it."""
+_SHARED_M = 120.0
+"""Side of the squares whose cells share their local errors: the width of a strip in Sentinel-2."""
 _GUESS_FRACTION = 0.5
 """Error of a filled speed, per that of the cell from which it comes."""
 
@@ -46,11 +48,11 @@ def fill_gaps(v: Float, v_error: Float, places: Float) -> tuple[Float, Float]:
 def estimate_mean_error(v: Float, v_error: Float, places: Float, is_filled: NDArray[np.bool_]) -> float:
     """Return 1 sigma of the mean of a glacier's cells, after `fill_gaps`.
 
-    The error of its better cells is taken as common to all, and so is that of the filling. The rest comes from the
-    margins, has either sign, and is shared only within `MARGIN_M`. A few cells are also just a sample of their glacier.
+    What all cells have in common is at most the error of the best ones; that of the filling is common too. The rest
+    comes from the margins, has either sign, and is shared only nearby. A few cells are just a sample of their glacier.
     """
-    common = np.percentile(v_error, 25)
-    squares = np.unique(places[:, 0] // MARGIN_M + 1j * (places[:, 1] // MARGIN_M), return_inverse=True)[1]
+    common = np.percentile(v_error, 5)
+    squares = np.unique(places[:, 0] // _SHARED_M + 1j * (places[:, 1] // _SHARED_M), return_inverse=True)[1]
     local = np.bincount(squares, np.sqrt(np.maximum(v_error**2 - common**2, 0))) / v.size
     filling = _GUESS_FRACTION * (v * is_filled).mean()
     return float(np.sqrt(common**2 + (local**2).sum() + filling**2 + v.var(ddof=1) / v.size))
