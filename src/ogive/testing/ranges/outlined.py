@@ -90,7 +90,8 @@ class OutlinedFlow:
 def _solve_poisson(conductance: Floats, free: NDArray[np.bool_]) -> Floats:
     """Solve div(conductance grad u) = -1 on the free nodes, none of which is on the border; u is 0 on the others."""
     flat, offsets = conductance.ravel(), [1, free.shape[1]]
-    links = sparse.diags([np.minimum(flat[k:], flat[:-k]) for k in offsets], offsets)
+    diagonals: Any = [np.minimum(flat[k:], flat[:-k]) for k in offsets]
+    links: Any = sparse.diags(diagonals, offsets)
     links, nodes, out = links + links.T, np.flatnonzero(free), np.zeros(free.shape)
     # A tiny leak drains the parts that have no way out.
     matrix = (sparse.diags(links @ np.ones(flat.size) + 1e-10) - links).tocsr()
