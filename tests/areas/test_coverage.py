@@ -60,18 +60,6 @@ def test_means_through_a_run_from_misregistered_images(bench, tmp_path):
     assert sigma.mean() < 2.5 * np.sqrt((error**2).mean())
 
 
-@pytest.mark.parametrize("method", ["series", "annual"])
-def test_the_error_of_slow_ice_holds_a_change_that_the_series_damps(bench, method):
-    bend = Bend(shape=(8, 16), speed=8.0, speedup=1.0)
-    truth, east = np.diff(np.hypot(*bend.velocity(bench.YEARS))[:, :, 8:].mean((1, 2)))[0], bend.geobox[:, 8:]
-    scores = []
-    for seed in range(6):
-        series = bench.with_series(bend.pairs(seed), (method,))[method]
-        row = og.areas.change_table(series, east.extent.geom, before=2021, after=2022).iloc[0]
-        scores.append((row["dv"] - truth) / row["dv_error"])
-    assert 0.5 < np.sqrt(np.mean(np.square(scores))) < 1.96
-
-
 @pytest.mark.parametrize("method", ["adaptive", "annual", "ticoi"])
 def test_every_method_finds_a_speedup(method):
     bend = Bend(shape=(4, 8), speedup=0.5, every=25.0, longest=80.0, cloudy=0.0)

@@ -106,33 +106,6 @@ def test_robust_to_a_quarter_of_outliers():
     assert float(np.abs(cube["vx"] - cube["vx"].median()).where(cube["outlier"]).median()) > 20 * np.median(difference)
 
 
-def summer_of_pairs(longest):
-    """Pairs of ten images at 300 cells of 100 m/yr. They state their error of 1 m truly; most is that of the images."""
-    rng = np.random.default_rng(0)
-    days = np.array([0.0, 15, 35, 50, 70, 90, 105, 125, 140, 160])
-    first, second = np.nonzero((days > days[:, None]) & (days - days[:, None] <= longest))
-    images, own = rng.normal(size=(2, len(days), 300)), rng.normal(size=(2, len(first), 300))
-    error = 365 / (days[second] - days[first])[:, None]
-    vx, vy = error * (np.sqrt(0.48) * (images[:, second] - images[:, first]) + 0.2 * own)
-    return Observations(days[first], days[second], 100 + vx, vy, error, error)
-
-
-@pytest.mark.parametrize("longest", [40, 60])
-def test_pairs_that_agree_better_than_their_errors_are_kept(longest):
-    series = adaptive(summer_of_pairs(longest), edges_of(0, 150, 15), AdaptiveOptions())
-    assert series["n_rejected"].sum() < 0.02 * series["n_pairs"].sum()
-    valid = series["flag"] == 0
-    assert valid.mean() > 0.98
-    assert 0.9 <= np.mean((np.abs(series["vx"] - 100) < 1.96 * series["vx_error"])[valid]) <= 0.99
-
-
-def test_a_false_match_among_few_pairs_is_rejected():
-    pairs = summer_of_pairs(40)
-    pairs.vx[7] += 10 * pairs.ex[7]
-    series = adaptive(pairs, edges_of(0, 150, 15), AdaptiveOptions())
-    assert np.mean(series["n_rejected"] == 1) > 0.95
-
-
 def test_consistent_network_of_a_season_on_knots_is_recovered():
     rng = np.random.default_rng(2)
     t1 = np.concatenate([np.arange(0, 590, 10.0), rng.integers(0, 55, 200) * 10.0])

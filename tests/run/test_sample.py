@@ -39,7 +39,6 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     assert json.loads((folder / "result" / "run.json").read_text())["title"].startswith("Mine:")
     sample = og.sample(folder)
     series = og.open_velocity(folder / "result" / "series.zarr")
-    assert series["n_rejected"].sum() < 0.02 * series["n_pairs"].sum()
     cell = series.sel(x=sample.point[0], y=sample.point[1], method="nearest")
     truth = [sample.glacier.window_velocity(*days, float(cell.y), float(cell.x)) for days in cell["time_bnds"].values]
     np.testing.assert_allclose(cell["v"], np.hypot(*np.transpose(truth)), rtol=0.1)

@@ -74,18 +74,15 @@ def dense_fit(
     def scale_of(rho: Any) -> Any:
         return max(np.median(rho) / 1.1774, 1e-6)
 
-    def anchored(s: Any) -> Any:
-        return max(s, np.sqrt(np.average([s**2, 1], weights=[len(t1), 2 * (len(t1) < 2.5 * n)])))
-
     # The robust loop.
     y, a = (velocity - middle) * years[:, None], both[:, :n]
     rho = np.hypot(*y.T) / sigma
-    omega = 1 / np.maximum(1, rho / (1.5 * anchored(scale_of(rho))))
+    omega = 1 / np.maximum(1, rho / (1.5 * scale_of(rho)))
     kappa, ell = options.start_kappa, strength(options.start_kappa, 1.0)
     for turn in range(10):
         _, _, rho = solve(omega / sigma**2, ell, a, y)
-        s = anchored(scale_of(rho))
-        z = rho / (max(s, 0.6) if turn > 3 else s)
+        s = scale_of(rho)
+        z = rho / s
         new = 1 / np.maximum(1, z / 1.5) if turn < 2 else np.where(z < 5, (1 - (z / 5) ** 2) ** 2, 0)
         change, omega = np.abs(new - omega).mean(), new
         if turn == 3:
@@ -121,7 +118,7 @@ def dense_fit(
     bias = (excess(noise - hat @ noise) - excess(noise)).sum()
     part = (excess(y - a @ p).sum() - s**2 * bias) / excess(image - hat @ image).sum()
     part = min(max(part, 0), 0.48 * s**2)
-    s = anchored(s * np.sqrt(kept.sum() / max(kept.sum() - freedom, 0.5 * kept.sum())))
+    s *= np.sqrt(kept.sum() / max(kept.sum() - freedom, 0.5 * kept.sum()))
     spread = role @ np.diag(part * typical) @ role.T
     limit = np.minimum(np.diag(spread), 0.96 * s**2 / np.where(kept, w, np.inf))
     spread[np.diag_indices(len(t1))] -= limit

@@ -66,7 +66,7 @@ def add_drift_error(estimate: Estimate) -> Estimate:
     >>> pairs = Observations(start, start + 30, east, north, np.full((36, 1), 5.0), np.full((36, 1), 5.0))
     >>> edges = np.array([[150.0, 180.0]])
     >>> [e(pairs, edges, AdaptiveOptions())["vx_error"].round().tolist() for e in (adaptive.__wrapped__, adaptive)]
-    [[[3.0]], [[15.0]]]
+    [[[5.0]], [[15.0]]]
     """
 
     @wraps(estimate)

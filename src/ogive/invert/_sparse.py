@@ -25,7 +25,6 @@ from ..core.grid import YEAR_DAYS
 from ._guide import sum_in_order
 from ._observations import Observations, Screening
 from ._robust_fit.gap_errors import MEMORY_DAYS
-from ._robust_fit.irls import STATED_ERROR_DOF
 from ._robust_fit.pixel import ENOUGH
 from ._screen import find_reasons
 
@@ -33,6 +32,9 @@ Float = NDArray[np.float64]
 Outputs = dict[str, NDArray[Any]]
 
 SLOTS = ENOUGH - 1
+STATED_ERROR_DOF = 4.0
+"""Degrees of freedom that the stated errors are worth, the same as two more pairs: on stable ground they are right to
+within a factor of two."""
 IMAGE_VARIANCE_FRACTION = 0.5
 """Fraction of a pair's variance that comes from its two images, and is thus shared with their other pairs."""
 OUTLIER_P_VALUE = 0.01

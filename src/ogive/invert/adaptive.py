@@ -6,8 +6,7 @@ bandwidth = the longest pair in knots) and a pixel costs a few band factorisatio
 
 1. start from the component-wise median velocity;
 2. re-weight (two Huber passes, then Tukey) with *one* weight per pair for both components: one factorisation; errors
-   of several data sources are rescaled to the scatter of each source; in the end a pair within three stated errors
-   keeps some weight, however well the others agree;
+   of several data sources are rescaled to the scatter of each source;
 3. once, choose the strength kappa of the random walk of the velocity by the marginal likelihood (evidence);
 4. solve with the final weights; window means, displacements and the effective number of pairs come from that solution;
 5. estimate from the residuals how much of the error is shared by all pairs of one image, and give the sigma of the

@@ -29,12 +29,6 @@ from .._numerics.median import (
 from .._numerics.structs import FUSED, JIT, Cell, Tuning
 from .gap_errors import between_knots
 
-STATED_ERROR_DOF = 4.0
-"""Degrees of freedom that the stated errors are worth, the same as two more pairs: on stable ground they are right to
-within a factor of two."""
-MIN_OUTLIER_SCALE = 0.6
-"""Least scale of the final weights, in stated errors. Tukey's limit is then 3 sigma, which 1 % of good vectors exceed.
-Residuals alone can be far smaller than the errors, because those of images cancel around a loop of pairs."""
 ASTRAY = 12.0
 """Months whose residuals are so many times those of quiet months: the fit has lost them. Real months differ by ten."""
 CONFIRMED = 0.3
@@ -74,7 +68,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     clear(cell.band, (cell.n + 1 + PIVOTS) * cell.stride)
     # 1. weights from the median velocity
     _lengths(cell)
-    scale = anchor_scale(cell, _scale(rho, cell.scratch))
+    scale = _scale(rho, cell.scratch)
     _reweigh(cell, scale, tuning.huber, 0.0)
     # 2. solve and weight in turn; the smoothness is chosen once
     strength, factors = 1.0 / kappa**2, filled(sources, 1.0)  # of the prior, in units
@@ -87,11 +81,9 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         residuals(cell)
         if sources > 1 and turn in (huber_passes - 1, huber_passes + 1):
             _balance(cell, sources, factors)
-        scale = anchor_scale(cell, _scale(rho, cell.scratch))
-        # The pairs that agree best choose kappa, or the walk would follow the others.
-        outlier_scale = max(scale, MIN_OUTLIER_SCALE) if turn > huber_passes + 1 else scale
-        settled = turn >= huber_passes + 3 and _settled(cell, outlier_scale, tuning)
-        _reweigh(cell, outlier_scale, tuning.huber, 0.0 if turn < huber_passes else tuning.tukey)
+        scale = _scale(rho, cell.scratch)
+        settled = turn >= huber_passes + 3 and _settled(cell, scale, tuning)
+        _reweigh(cell, scale, tuning.huber, 0.0 if turn < huber_passes else tuning.tukey)
         # Inflated errors must not over-smooth the early passes: the redescending weights would reject the signal
         # and never recover. Hence min(1, s)^2 until kappa is chosen.
         strength = ((min(1.0, scale) if turn <= huber_passes else scale) / kappa) ** 2
@@ -168,9 +160,8 @@ def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, sc
     count, uniform, given, kept = image1.size, unit[0], filled(precision.size, 0.0), filled(precision.size, 0.0)
     copy(precision, given)
     for turn in range(tuning.max_passes):
-        outlier_scale = max(scale, MIN_OUTLIER_SCALE) if turn > 3 else scale
-        settled = turn > 3 and _settled(cell, outlier_scale, tuning)
-        _reweigh(cell, outlier_scale, tuning.huber, tuning.tukey)
+        settled = turn > 3 and _settled(cell, scale, tuning)
+        _reweigh(cell, scale, tuning.huber, tuning.tukey)
         if turn > 0:
             _isolate(cell, useless)
         for j in range(count):
@@ -236,19 +227,6 @@ def _isolate(cell: Cell, useless: Any) -> Any:
 def _scale(rho: Any, scratch: Any) -> Any:
     copy(rho, scratch)
     return max(median(scratch, rho.size) / RAYLEIGH_MEDIAN, SCALE_FLOOR)
-
-
-@njit(**JIT)
-def anchor_scale(cell: Cell, scale: Any) -> Any:
-    """Pool a scale of the residuals with the stated errors, if it is below 1 and the pairs are not `REDUNDANT`.
-
-    A walk can pass through most of a few pairs. Their median residual alone would shrink with every pass, and loosen
-    the prior for the next.
-    """
-    dof = 2.0 * cell.rho.size
-    if cell.rho.size >= REDUNDANT * cell.n:
-        return scale
-    return max(scale, np.sqrt((STATED_ERROR_DOF + dof * scale * scale) / (STATED_ERROR_DOF + dof)))
 
 
 @njit(**JIT)

@@ -19,7 +19,7 @@ from .._observations import Arrays, Observations
 from ..screening import Screened, displacement_sigma
 from .gap_errors import MEMORY_DAYS
 from .image_errors import share, signs, unseen
-from .irls import anchor_scale, fit, kept_scale, residuals
+from .irls import fit, kept_scale, residuals
 
 Float = NDArray[np.float64]
 
@@ -188,7 +188,7 @@ def fit_cell(cell: Cell, middle: Any, network: Network, tuning: Tuning, kappas: 
         scale, kept = kept_scale(cell, cell.weight)
         part, freedom = share(cell, network, scale)
         # The fit has taken its degrees of freedom out of the residuals.
-        scale = anchor_scale(cell, scale * np.sqrt(kept / max(kept - freedom, 0.5 * kept)))
+        scale *= np.sqrt(kept / max(kept - freedom, 0.5 * kept))
         part += unseen(scale)
     return Fitted(scale, part, kappa, unit, middle)
 
