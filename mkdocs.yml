@@ -34,6 +34,7 @@ nav:
       - Worked examples: examples.md
   - Methods:
       - Feature tracking: tracking.md
+      - Narrow glaciers: narrow.md
       - Optical flow: flow.md
       - Time series: inversion.md
       - Errors: errors.md
