@@ -36,10 +36,9 @@ MARGIN = 120.0
 """Width of a shear margin [m]."""
 
 
-def measure(world: World, kernel: og.kernels.Kernel) -> xr.Dataset:
+def measure(world: World, kernel: og.kernels.Kernel, ice: Path | None = None) -> xr.Dataset:
     """Corrected and filtered pairs of 10 to 60 days."""
     cube = og.open_cube(og.search(world.outlines, source=world.catalog), aoi=world.outlines, buffer=1000)
-    ice = world.outlines if isinstance(kernel, og.Multipass) else None
     matches = og.track(cube, og.make_pairs(cube, days=(10, 60)), kernel, ice=ice).compute()
     stable = og.masks.stable(matches, ice=world.outlines, rock=world.rock, buffer=100)
     return og.filters.local_median(og.correct.stable_ground(matches, stable))
@@ -91,8 +90,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         for name, spec, every in (("sample", SPEC, "30D"), ("spring", SPRING, ["2022-04-01", "2022-05-01"])):
             world = make_world(Path(folder, name), spec)
-            for label, kernel in KERNELS.items():
-                velocity = measure(world, kernel)
+            for label, kernel in (KERNELS | {"strips": KERNELS["Multipass"]}).items():
+                velocity = measure(world, kernel, world.outlines if label == "strips" else None)
                 pairs[name, label] = score_pairs(world.glacier, velocity)
                 series[name, label] = score_series(world.glacier, og.invert(velocity, every=every))
     print("Vectors [%, px]", pd.concat(pairs).round(3).to_string(), sep="\n")
