@@ -152,4 +152,5 @@ if __name__ == "__main__":
     logging.getLogger("ogive").setLevel(logging.ERROR)
     chosen = TUNING if arguments.tuning else SCORING
     print_tables(tabulate(list_cases(chosen, arguments.conditions)))
-    print("Noise as strong as the texture", pd.concat({t: compare_stacks(t, 1.0) for t in chosen}).round(1), sep="\n")
+    stacks = pd.concat({texture: compare_stacks(texture, 1.0) for texture in chosen})
+    print("Noise as strong as the texture", stacks.round(1).to_string(), sep="\n")
