@@ -25,8 +25,6 @@ class Rates:
     """For each pair, and each cell that is searched: those within `SEARCHED_CELLS` of a wanted one."""
     seconds_per_cell: float = 4.2e-5
     """For each pair and wanted cell: refining, writing, registering, filtering and inverting."""
-    seconds_per_strip_cell: float = 6e-5
-    """The same for finding margins and matching them in strips, on glaciers as ragged as those of the Alps."""
     fetched_bytes_per_pixel: float = 1.7
     """A compressed band, 200 MB for a Sentinel-2 tile, and its cloud mask."""
     stored_bytes_per_cell: float = 30.0
@@ -35,6 +33,8 @@ class Rates:
     million_reads_eur: float = 0.4
     million_writes_eur: float = 5.0
     terabyte_month_eur: float = 22.0
+    seconds_per_strip_cell: float = 6e-5
+    """For each pair and wanted cell: finding and matching margins, on glaciers as ragged as those of the Alps."""
 
 
 RATES = Rates()
