@@ -36,7 +36,7 @@ NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/lea
 	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune judge losses progress raft raft_files train)
 pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
 
-.PHONY: test-science test-io test-apps test-release torch
+.PHONY: test-science test-io test-apps test-release torch wheel bench-first-run
 .PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-narrow bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
@@ -137,6 +137,9 @@ test-release: $(VENV)/.installed  ## documentation, notebooks, wheel, clusters a
 compiled: $(STAMP)  ## what tests and first runs would wait for
 	$(BIN)/python -m ogive.precompile
 
+wheel: $(VENV)/.installed  ## a wheel with compiled code, in dist/; PYTHONS names other interpreters to compile for
+	$(BIN)/python deploy/build_wheel.py $(BIN)/python $(PYTHONS)
+
 quick: $(VENV)/.quick  ## the tests that need seconds, without hub, browser, moto and PyTorch
 	@echo "Left to make test: the tests marked slow, and $(NOT_QUICK)"
 	$(BIN)/python -m pytest -n 2 -m "not slow" $(addprefix --ignore=,$(NOT_QUICK))
@@ -160,6 +163,9 @@ bench: EXTRAS := bench
 bench: $(VENV)/.installed  ## speed and accuracy beside other software; fails when a speed ratio has fallen by 20 %
 	$(install)
 	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/tracking.py --check benchmarks/baseline.json
+
+bench-first-run: wheel  ## first and second runs in fresh environments: from that wheel, and from the sources
+	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/first_run.py dist/*.whl .
 
 bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % of a ratio; a whole ITS_LIVE cube
 	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/inversion.py --check benchmarks/series.json

@@ -251,9 +251,9 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
 from ogive import cli, write
-from ogive.core._jit import disk_cache
+from ogive.invert._numerics.median import median
 from ogive.testing.fakes.stores import lazy_velocity
-disk_cache._CacheImpl(lazy_velocity, "stamp")
+assert median(numpy.ones(3), 3) == 1
 write(lazy_velocity(), "v.zarr", progress=False)
 sys.argv[1:] = ["init", "\\u0141\\xf3d\\u017a.yaml"]
 cli.main()

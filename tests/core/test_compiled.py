@@ -5,21 +5,24 @@ import dataclasses
 import math
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from types import SimpleNamespace
 
+import numpy as np
 import pytest
-from numba.core.errors import NumbaWarning
 
 from ogive.core._jit import cache, disk_cache
 from ogive.core._jit.cache import PACKAGE, _scan_imports, hash_dependencies, source_stamp
+from ogive.core._jit.target import _FEATURES, PORTABLE_CPU
 from ogive.invert import METHODS, invert
 from ogive.invert._robust_fit import irls
 from ogive.run.precompile import signatures
 from ogive.testing.velocity_cubes import velocity_cube
+from support import ROOT
 
 CALLER = """
 from .core._jit.cache import njit
@@ -62,9 +65,9 @@ def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Pa
     called = copied / "invert" / "_numerics" / "median.py"
     called.write_text(called.read_text().replace("return pivot", "return pivot + 100"))
     assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "0"]
-    # Under a name of its own, so that no index ever leads to the old code; which does not pile up.
-    after = set((tmp_path / "kept").rglob("*twice*.nbc"))
-    assert (len(before), len(after), before & after) == (1, 1, set())
+    assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "1"]
+    assert len(before) == 1
+    assert set((tmp_path / "kept").rglob("*twice*.nbc")) == before  # old code does not pile up
 
 
 MATCHES = """
@@ -91,39 +94,38 @@ def test_fresh_and_cached_code_give_the_same_bits(copied: Path) -> None:
     """Where the compiler may fuse products and sums, it can do so differently in each copy of a function."""
     fresh, cached = (printed(copied, MATCHES, timeout=900) for _ in range(2))
     assert fresh.stdout.count("'dx'") == 2, fresh.stderr
-    assert list(copied.rglob("icgn.*.nbc"))
+    assert list(copied.rglob("refine.*.nbc"))
     assert cached.stdout == fresh.stdout
 
 
 OTHER_NUMBA = """
 import logging, numba
 from numba.core import caching
+from numba.core.compiler import CompileResult
 logging.basicConfig()
 {change}
 from ogive._caller import twice
-print(twice(), sum(twice._cache_hits.values()))
+print(twice(), sum(twice.stats.cache_hits.values()))
 """
+GONE = "del CompileResult._reduce"
 CHANGES = {
-    "classes vanish": ("del caching.CompileResultCacheImpl, caching._CacheLocator", True),
-    "other parameters": ("caching.FunctionCache._index_key = lambda self, a, b, c=0: (a, b.magic_tuple())", True),
-    "fails when used": ("caching.FunctionCache.__init__ = lambda self, function: self.renamed", False),
-    "no cache at all": ("del caching.IndexDataCacheFile", False),
+    "other name": ("caching.CompileResultCacheImpl.reduce = staticmethod(CompileResult._reduce); " + GONE, True),
+    "other parameters": ("CompileResult._reduce = lambda self, old=CompileResult._reduce: old(self)", True),
+    "fails when used": ("CompileResult._reduce = lambda self: self.renamed", False),
+    "no cache at all": ("del caching.IndexDataCacheFile; " + GONE, False),
 }
 """What a later numba may do, and whether compiled code can still be cached."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
-def test_with_other_private_classes_in_numba_no_code_is_stale(tmp_path: Path, change: str, is_cached: bool) -> None:
-    package = tmp_path / "site" / "ogive"
-    shutil.copytree(PACKAGE / "core/_jit", package / "core/_jit", ignore=shutil.ignore_patterns("__pycache__"))
-    (package / "__init__.py").write_text("")
+def test_with_other_private_methods_in_numba_no_code_is_stale(copied, tmp_path, change: str, is_cached: bool) -> None:
     caller = "from .core._jit.cache import njit\nfrom ._factor import FACTOR\n@njit(cache=True)\ndef twice():\n"
-    (package / "_caller.py").write_text(caller + "    return 2 * FACTOR\n")
+    (copied / "_caller.py").write_text(caller + "    return 2 * FACTOR\n")
     answers = []
     for factor in (2, 2, 3) if is_cached else (2,):
-        (package / "_factor.py").write_text(f"FACTOR = {factor}\n")  # numba alone would not see this change
-        done = printed(package, OTHER_NUMBA.format(change=change), NUMBA_CACHE_DIR=str(tmp_path / "kept"))
+        (copied / "_factor.py").write_text(f"FACTOR = {factor}\n")  # numba alone would not see this change
+        done = printed(copied, OTHER_NUMBA.format(change=change), NUMBA_CACHE_DIR=str(tmp_path / "kept"))
         assert done.stderr.count("compiled code cannot be kept") == (not is_cached), done.stderr
         answers.append(done.stdout)
     assert answers == (["4 0\n", "4 1\n", "6 0\n"] if is_cached else ["4 0\n"]), done.stderr
@@ -131,7 +133,7 @@ def test_with_other_private_classes_in_numba_no_code_is_stale(tmp_path: Path, ch
 
 
 def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
-    assert isinstance(irls.fit._cache, disk_cache.CodeCache)
+    assert isinstance(irls.fit.entry._cache, disk_cache.CodeCache)
     direct = re.compile(rb"from numba import [^\n]*jit\b|@numba\.")
     assert not [path for path in PACKAGE.rglob("*.py") if direct.search(path.read_bytes())]
 
@@ -155,18 +157,25 @@ def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
         assert changed(cache, "_checksum", lambda path, other=other: texts(path) + "x" * (path == other)) == counts
 
 
-def test_code_that_cannot_be_kept_is_named() -> None:
-    """As numba does with functions that hold addresses."""
-    compiled = SimpleNamespace(lifted=[SimpleNamespace(can_cache=False)], fndesc=SimpleNamespace(qualname="fit"))
-    with pytest.warns(NumbaWarning, match='Cannot cache compiled function "fit"'):
-        assert not disk_cache._CacheImpl(irls.fit.py_func, "stamp").check_cachable(compiled)
+def test_code_that_cannot_be_kept_is_named(monkeypatch, caplog) -> None:
+    """Code that reads a large array holds its address, which means nothing to another process."""
+    monkeypatch.setattr(disk_cache.CodeCache, "_warned", False)
+    large = np.ones(10**6)
+
+    @cache.njit(cache=True)
+    def read_large(k):
+        return large[k]
+
+    assert read_large(3) == 1
+    assert "read_large, which holds an address" in caplog.text
+    assert not list(read_large.stats.cache_path.glob("*read_large*.nbc"))
 
 
 @pytest.mark.slow
 def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path: Path) -> None:
     nowhere = tmp_path / "full"  # a file where a folder would be: not even root writes below it
     nowhere.write_text("")
-    (copied / "__pycache__").write_text("")
+    (copied / "core/_jit/__pycache__").write_text("")
     done = printed(copied, PROGRAM, HOME=str(nowhere), XDG_CACHE_HOME=str(nowhere), TMPDIR=str(nowhere))
     assert done.stdout == "4.0 0\n", done.stderr
     assert done.stderr.count("Fix: set NUMBA_CACHE_DIR") == 1
@@ -181,17 +190,15 @@ def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
     )
     done = printed(copied, full + PROGRAM, NUMBA_CACHE_DIR=str(tmp_path / "kept"))
     assert done.stdout == "4.0 0\n", done.stderr
-    assert done.stderr.count(f"cannot be kept in {tmp_path / 'kept'}") == 1  # of two functions
+    assert done.stderr.count(f"cannot be kept in {tmp_path / 'kept'}") == 1
 
 
 @pytest.mark.slow
 def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
     kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}
     assert printed(copied, PROGRAM, **kept).stdout == "4.0 0\n"
-    torn = [*(tmp_path / "kept").rglob("*twice*.nbc"), *(tmp_path / "kept").rglob("*.median*.nbi")]
-    assert len(torn) == 2
-    for file in torn:
-        file.write_bytes(file.read_bytes()[:20])
+    (torn,) = (tmp_path / "kept").rglob("*.nbc")
+    torn.write_bytes(torn.read_bytes()[:-20])
     assert [printed(copied, PROGRAM, **kept).stdout for _ in range(2)] == ["4.0 0\n", "4.0 1\n"]
 
 
@@ -205,6 +212,38 @@ def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path
     other = PROGRAM.replace("4.0]", "4.0], np.float32")  # a signature that the image lacks
     assert printed(copied, other, **home).stdout == "4.0 0\n"
     assert list((tmp_path / "home").rglob("*twice*.nbc"))
+
+
+@pytest.mark.slow
+def test_processes_that_start_together_compile_once(copied: Path) -> None:
+    with ThreadPoolExecutor() as pool:
+        answers = pool.map(lambda _: printed(copied, PROGRAM).stdout, range(3))
+    assert sorted(answers) == ["4.0 0\n", "4.0 1\n", "4.0 1\n"]
+
+
+@pytest.mark.slow
+def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> None:
+    (copied / "_caller.py").write_text(CALLER + "    return 2 * values.x\n")
+    program = "from collections import namedtuple; from ogive._caller import twice\n"
+    program += "Point = namedtuple('Point', '{}'); print(twice(Point(x=1, y=5), 0))"
+    assert [printed(copied, program.format(fields)).stdout for fields in ("x y", "y x")] == ["2\n", "2\n"]
+
+
+@pytest.mark.slow
+def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
+    """With one function; `make bench-first-run` does it with all."""
+    program = "import numpy as np; from ogive.invert._numerics.median import median; from ogive.core._jit import simd\n"
+    program += "print(median(np.arange(5.0), 5), sum(median.stats.cache_hits.values()), simd.WIDTH)"
+    runpy.run_path(str(ROOT / "deploy/build_wheel.py"))["build_wheel"]([[sys.executable, "-c", program]], tmp_path)
+    shutil.unpack_archive(next(tmp_path.glob("*.whl")), tmp_path / "site", "zip")
+    package = tmp_path / "site" / "ogive"
+    assert printed(package, program).stdout == "2.0 1 8\n"
+    assert printed(package, "import numba; numba.__version__ += '1'\n" + program).stdout.startswith("2.0 0")
+    if PORTABLE_CPU != "generic":
+        without_avx2 = _FEATURES.replace("+avx", "-avx").replace("+fma", "-fma")
+        assert printed(package, program, NUMBA_CPU_FEATURES=without_avx2).stdout == "2.0 0 8\n"
+        width, wide = "from ogive.core._jit.simd import WIDTH; print(WIDTH)", _FEATURES + ",+avx512f"
+        assert [printed(one, width, NUMBA_CPU_FEATURES=wide).stdout for one in (package, PACKAGE)] == ["8\n", "16\n"]
 
 
 @pytest.mark.slow
@@ -263,8 +302,9 @@ def test_whole_numbers_for_others_compile_nothing_anew(method: str) -> None:
 
 RUN = """
 from pathlib import Path
-from ogive import run
+from ogive import measure, run, sample
 from ogive.run.precompile import precompile, signatures
+from support import DATA
 from support.runs import counted_run, run_file
 precompile()
 known = signatures()
@@ -272,6 +312,9 @@ scenes = [f"2021-07-{day:02}" for day in (1, 6, 11, 16)]
 with counted_run():
     file = run_file(Path("job"), scenes, kernel={"name": "ncc"}, filters={"local_median": {}})
     run.run(run.load(file), progress=False)
+sample(progress=False).run(progress=False)
+if DATA.is_dir():
+    measure(source=DATA / "imagery/yahtse_landsat8_2016", progress=False)
 print(len(known), sorted(signatures() - known))
 """
 

@@ -57,6 +57,7 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import catalog
 from ogive.cli import app
+from ogive.invert._water import Observations, Screening, find_water
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 
@@ -81,6 +82,9 @@ xr.testing.assert_equal(plain, ours)
 valid = float(np.isfinite(velocity["vx"]).mean())
 assert valid > 0.3, valid
 print("valid", valid)
+# The smallest function of the inversion that extends numba, with `borrow`.
+days, speed = np.arange(0.0, 200.0, 10.0), np.full((20, 1), 500.0)
+assert not find_water(Observations(days, days + 10, speed, speed, speed / 10, speed / 10), Screening()).periods
 for command, words in {"init run.yaml": "run.yaml", "status velocity.zarr": "blocks done"}.items():
     said = CliRunner().invoke(app, command.split())
     assert said.exit_code == 0 and words in said.output, said.output

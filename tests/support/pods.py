@@ -34,7 +34,7 @@ def pods(folder: Path, *, count: int = 1, compiled: bool = True) -> Iterator[Any
     count : int
         Workers, each a process with one thread.
     compiled : bool
-        The functions of this package are compiled already, as in an image; else each worker compiles what it needs.
+        The functions of this package are compiled already, as in an image; else each worker has an empty cache.
 
     Yields
     ------
@@ -53,7 +53,8 @@ def pods(folder: Path, *, count: int = 1, compiled: bool = True) -> Iterator[Any
         for number in range(count):
             stack.enter_context(worker(_machine(folder / f"pod {number}"), cluster.scheduler_address, compiled))
         client = stack.enter_context(Client(cluster))  # type: ignore[no-untyped-call]
-        client.wait_for_workers(count, timeout=120)
+        if count:
+            client.wait_for_workers(count, timeout=120)
         yield client
 
 
@@ -68,7 +69,8 @@ def _machine(folder: Path) -> Path:
 def worker(machine: Path, scheduler: str, compiled: bool = True) -> Iterator[None]:
     """A worker that was started in a folder, and so sees what lies there as its own disk."""
     command = ["worker", scheduler, "--nthreads", "1", "--no-nanny", "--no-dashboard", "--host", "127.0.0.1"]
-    environment = {**os.environ} | ({} if compiled else {"NUMBA_CACHE_DIR": str(HOME / "compiled")})
+    # At another level of optimisation the code beside the sources does not fit.
+    environment = os.environ | ({} if compiled else {"NUMBA_CACHE_DIR": str(HOME / "compiled"), "NUMBA_OPT": "2"})
     with (machine / "log").open("wb") as log:
         process = subprocess.Popen(
             [sys.executable, "-m", "dask", *command, "--local-directory", str(_TEMPORARY)],

@@ -2,7 +2,7 @@
 
     python -m ogive.precompile
 
-is a step of an image; `matching`, `series` or `maps` behind it compile one part.
+is a step of an image and of `make wheel`; `matching`, `series` or `maps` behind it compile one part.
 Run as the owner of the installed package it leaves the code beside the sources, where every user finds it; what is
 missing there is compiled on first use and kept in the user's own folder.
 """
@@ -17,18 +17,22 @@ from typing import Any
 
 import numpy as np
 import xarray as xr
-from numba.core.dispatcher import Dispatcher
+from scipy import ndimage
 
 from .. import elevation, structure
 from ..clean import filters
 from ..core._jit.cache import PACKAGE
+from ..core._jit.function import Compiled
 from ..errors import OgiveError
 from ..invert import METHODS, AnnualOptions, Screening, invert
 from ..kernels import KERNELS, NCC, Multipass
+from ..products.flowline import flowline
+from ..products.overview import coarse
 from ..testing.correlated import Bend
 from ..testing.fractures import crevasse_field
 from ..testing.velocity_cubes import velocity_cube
 from ..track.blocks import compile_kernel
+from ..validate.glaft import spread
 
 log = logging.getLogger("ogive")
 
@@ -51,9 +55,10 @@ def precompile(parts: Collection[str] = ("matching", "series", "maps")) -> int:
 
 
 def signatures() -> set[tuple[str, str]]:
-    """Every compiled function of this package that this process has, and the types of its arguments."""
+    """Every compiled function of this package that Python has called here, and the types of its arguments."""
     modules = [module for name, module in list(sys.modules.items()) if name.split(".")[0] == PACKAGE.name]
-    functions = {f for module in modules for f in vars(module).values() if isinstance(f, Dispatcher)}
+    functions = {f for module in modules for f in vars(module).values() if isinstance(f, Compiled)}
+    functions = {function for function in functions if "entry" in vars(function)}
     return {
         (f"{f.py_func.__module__}.{f.py_func.__qualname__}", str(types)) for f in functions for types in f.signatures
     }
@@ -68,12 +73,23 @@ def _matching() -> Steps:
     yield "ncc, stacked pairs", lambda: compile_kernel(NCC(), stacked=True)
     yield "ncc, several chips", lambda: compile_kernel(NCC(chip=(16, 32)))
     yield "ncc, coarse first", lambda: compile_kernel(NCC(coarse=2))
+    yield "ncc, by FFT", lambda: compile_kernel(NCC(chip=128, search=64, step=128))
     for refine in ("quadric", "affine"):
         yield f"ncc, {refine}", lambda refine=refine: compile_kernel(NCC(refine=refine))  # type: ignore[misc]
     yield "multipass, strips", lambda: compile_kernel(Multipass(), strips=True)
+    yield "multipass, sheared ice", _match_sheared
     for name, kernel in KERNELS.items():
         if name != "ncc":
             yield name, lambda kernel=kernel: compile_kernel(kernel())  # type: ignore[misc]
+
+
+def _match_sheared() -> None:
+    """Match noise that is sheared enough for a second pass on a deformed image."""
+    kernel = Multipass(max_shift=32)
+    side = 16 * kernel.step + 2 * kernel.halo()
+    first = ndimage.gaussian_filter(np.random.default_rng(0).standard_normal((side, side), np.float32), 1)
+    second = ndimage.affine_transform(first, [[1, 0.08], [0, 1]], (-0.04 * side, 0), mode="wrap")
+    kernel.match(*(kernel.prepare(image, np.ones(image.shape, np.bool_)) for image in (first, second)))
 
 
 def _series() -> Steps:
@@ -96,6 +112,9 @@ def _maps() -> Steps:
     yield "strain rates", lambda: structure.strain_rates(pairs).compute()
     yield "crevassing", lambda: structure.crevassing(pairs, temperature=0).compute()
     yield "fractures", lambda: structure.fractures(image).compute()
+    yield "flow lines", lambda: flowline(pairs, float(pairs["x"][8]), float(pairs["y"][4]))
+    yield "overviews", lambda: coarse(pairs, 2).compute()
+    yield "spread on rock", lambda: spread(*np.random.default_rng(0).standard_normal((2, 100)))
     heights = image.expand_dims(time=np.array(["2016", "2018", "2020"], "M8[ns]")).assign_attrs(units="m")
     dems = xr.Dataset({"elevation": heights}, {"shift_z": ("time", np.zeros(3))})
     yield "elevation trend", lambda: elevation.trend(dems, errors=1.0).compute()

@@ -4,7 +4,7 @@ numba reuses cached code as long as the function's own file is unchanged. Our fu
 read their constants. So here the cache is valid only while the files of all called functions, their options and the
 constants that they use are unchanged (`hash_dependencies`, `disk_cache`).
 
-If numba's private classes do not fit `disk_cache`, numba's own cache is used, in a folder named by the checksum of the
+If numba's private methods do not fit `disk_cache`, numba's own cache is used, in a folder named by the checksum of the
 whole package. If that fails too, every process compiles.
 """
 
@@ -22,6 +22,8 @@ from typing import Any, TypeVar, cast
 import numba
 import numpy as np
 
+from .function import Compiled
+
 log = logging.getLogger("ogive")
 F = TypeVar("F", bound=Callable[..., Any])
 PACKAGE = Path(__file__).resolve().parents[2]
@@ -31,19 +33,26 @@ _CACHE_DIR_LOCK = threading.Lock()
 
 
 def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
-    """`numba.njit`, with a cache that never holds stale code."""
+    """`numba.njit` that compiles sooner (`function`), with a cache that never holds stale code."""
 
     def decorate(function: F) -> F:
-        plain: Any = numba.njit(**options)(function)
-        if not cache or plain is function:  # NUMBA_DISABLE_JIT
-            return cast(F, plain)
-        if (code_cache := _code_cache_class()) and hasattr(plain, "_cache"):
+        if numba.config.DISABLE_JIT:  # type: ignore[attr-defined]
+            return function
+        if cache:
             _checksum(_file_of(function.__code__.co_filename))  # now: the file may change before the first call
-            plain._cache = code_cache(function, partial(hash_dependencies, function))
-            return cast(F, plain)
-        return cast(F, _cache_by_checksum(function, options) or plain)
+        return cast(F, Compiled(function, options, partial(_make_entry, cache=cache)))
 
     return decorate
+
+
+def _make_entry(function: Compiled, cache: bool) -> Any:
+    entry: Any = numba.njit(**function.targetoptions)(function.py_func)
+    if not cache:
+        return entry
+    if (code_cache := _code_cache_class()) and hasattr(entry, "_cache"):
+        entry._cache = code_cache(function, hash_dependencies(function))
+        return entry
+    return _cache_by_checksum(function.py_func, function.targetoptions) or entry
 
 
 @cache
@@ -89,7 +98,7 @@ def _checksum_folder(chosen: str) -> Path:
 @cache
 def _warn_of_no_cache() -> None:
     log.warning(
-        "compiled code cannot be kept with numba %s: every process compiles it anew, which takes minutes. "
+        "compiled code cannot be kept with numba %s: every process compiles it anew, which takes a minute. "
         "Fix: set NUMBA_CACHE_DIR to a folder that can be written, update ogive, or install an earlier numba",
         numba.__version__,
     )
@@ -109,7 +118,7 @@ def hash_dependencies(function: Any) -> str:
     >>> hash_dependencies(half) == hash_dependencies(third)
     False
     """
-    pending, functions, parts = [("", function)], set[int](), set[str]()
+    pending, functions, parts = [("", function)], set[int](), {_checksum(PACKAGE / "core/_jit/function.py")}
     while pending:
         name, value = pending.pop()
         # Unwrap numba's dispatchers and intrinsics.

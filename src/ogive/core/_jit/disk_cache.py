@@ -1,178 +1,125 @@
-"""The cache of a compiled function on disk, valid as long as a checksum that the caller gives is the same.
+"""The cache of compiled code: one file for each function and signature, which begins with the checksum of its sources.
 
-Code that a container image ships next to the sources is used even if that folder is read-only
-(`python -m ogive.precompile`).
+Code is taken from the wheel, from beside the sources even if these are read-only (`python -m ogive.precompile`), from
+the folder for new code, or from another process that is compiling it (`sharing`).
 
-numba has no public way to do either, so this file, and no other, builds on its private cache classes. Importing it
-fails if they have changed, and `cache` then does without it.
+numba has no public way to store code elsewhere, so this file, and no other, uses two of its private methods. Importing
+it fails if they have changed, and `cache` then does without it.
 """
 
 # mypy: disable-error-code="no-untyped-call"
 
-import glob
+import gc
+import hashlib
 import inspect
 import logging
-import sys
+import pickle
 import uuid
-from collections.abc import Callable
-from functools import cache, partial
+import zlib
+from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 
-from numba import config
-from numba.core import caching
+from numba import config, types
+from numba.core import event, serialize
+from numba.core.compiler import CompileResult
 from numba.misc.appdirs import AppDirs
 
+from .function import Compiled
+from .sharing import fetch_from_cluster, lock_on_machine, send_to_cluster
+from .target import SHIPPED, TARGET
+
 log = logging.getLogger("ogive")
-_METHODS = {
-    caching.FunctionCache: {
-        "__init__": 2,
-        "load_overload": 3,
-        "_load_overload": 3,
-        "save_overload": 3,
-        "_index_key": 3,
-    },
-    caching.IndexDataCacheFile: {
-        "__init__": 4,
-        "load": 2,
-        "save": 3,
-        "_load_index": 1,
-        "_save_index": 2,
-        "_save_data": 3,
-    },
-    caching.CompileResultCacheImpl: {"get_filename_base": 3, "rebuild": 3},
-    caching._CacheLocator: {"get_suitable_cache_subpath": 1, "get_cache_path": 1, "get_source_stamp": 1},
-}
-"""The methods of numba that are called or overridden here, and how many parameters each has."""
+_BESIDE_SOURCES = Path(__file__).resolve().with_name("__pycache__") / TARGET
+_GC_THRESHOLD = 100_000
+"""New objects between garbage collections while compiling. At Python's default they take 6 % of the time."""
+
+if [len(inspect.signature(method).parameters) for method in (CompileResult._reduce, CompileResult._rebuild)] != [1, 10]:
+    raise ImportError("CompileResult is stored in another way")
 
 
-def _check_numba() -> None:
-    for owner, methods in _METHODS.items():
-        for name, count in methods.items():
-            if len(inspect.signature(getattr(owner, name)).parameters) != count:
-                raise ImportError(f"{owner.__name__}.{name} has other parameters")
-
-
-_check_numba()
-
-
-class _CacheImpl(caching.CompileResultCacheImpl):
-    """File names and folder of one function's cache."""
-
-    def __init__(self, function: Any, stamp: str) -> None:
-        path = Path(function.__code__.co_filename).resolve()
-        self._lineno = function.__code__.co_firstlineno
-        self._locator = _Locator(path, self._lineno, stamp)
-        flags = getattr(sys, "abiflags", "")  # Windows has none
-        self._filename_base = self.get_filename_base(f"{path.stem}.{function.__qualname__}", flags)
-
-
-class _Locator(caching._CacheLocator):
-    """The first folder that can be written: that of NUMBA_CACHE_DIR, the one beside the source, the user's."""
-
-    def __init__(self, path: Path, line: int, stamp: str) -> None:
-        self._line, self._stamp, self.shipped = line, stamp, path.parent / "__pycache__"
-        self._py_file = str(path)  # numba names it where it says that code cannot be kept
-        below = self.get_suitable_cache_subpath(str(path))
-        users = Path(AppDirs(appname="numba", appauthor=False).user_cache_dir, below)
-        chosen = [Path(config.CACHE_DIR, below)] if config.CACHE_DIR else []  # type: ignore[attr-defined]
-        candidates = [*chosen, self.shipped, users]
-        self._folder = next((folder for folder in candidates if _writable(folder)), candidates[0])
-
-    def get_cache_path(self) -> str:
-        """Return the folder for new code."""
-        return str(self._folder)
-
-    def get_source_stamp(self) -> str:
-        """Return the checksum that cached code must match."""
-        return self._stamp
-
-    def get_disambiguator(self) -> str:
-        """Return the line number, which distinguishes functions of one name."""
-        return str(self._line)
-
-
-class _Files(caching.IndexDataCacheFile):
-    """An index, and a file for each signature; an index of other sources counts as empty."""
-
-    def load(self, key: Any) -> Any:
-        """Return the code for a signature, or None."""
-        try:
-            return super().load(key)
-        except Exception:  # truncated by a full disk or a crash; pickle raises many kinds of error
-            return None
-
-    def save(self, key: Any, data: Any) -> None:
-        """Write the code under a new name, then the index, so that the index never points to stale code."""
-        try:
-            names = self._load_index()
-        except Exception:
-            names = {}
-        base = self._index_name.removesuffix(".nbi")
-        name = names.get(key) or f"{base}.{uuid.uuid4().hex[:16]}.nbc"
-        self._save_data(name, data)
-        self._save_index({**names, key: name})
-        if not names:  # all others are of other sources
-            for file in Path(self._cache_path).glob(f"{glob.escape(base)}.*.nbc"):
-                if file.name != name:
-                    file.unlink(missing_ok=True)
-
-
-class CodeCache(caching.FunctionCache):
-    """The compiled code of one function, on disk. Whatever goes wrong here, the function is compiled and works.
-
-    Parameters
-    ----------
-    function : function
-    stamp : callable
-        Returns the checksum of the function's dependencies; called at the first lookup.
-    """
+class CodeCache:
+    """The cache of one function, as numba calls it. Whatever goes wrong here, the function is compiled and works."""
 
     _warned = False
 
-    def __init__(self, function: Any, stamp: Callable[[], str]) -> None:
-        self._function, self._stamp, self._is_open = function, stamp, False
+    def __init__(self, function: Compiled, stamp: str) -> None:
+        self._name = f"{function.py_func.__module__.rpartition('.')[2]}.{function.py_func.__name__}"
+        self._function, self._stamp, self._held = function.py_func, stamp, function.compiling
+        self.cache_path = _choose_folder()
 
-    def __getattr__(self, name: str) -> Any:
-        """Open the cache at its first use: a process defines 250 functions and calls a few."""
-        if name.startswith("__") or vars(self).get("_is_open", True):
-            raise AttributeError(name)
-        self._is_open, stamp = True, self._stamp()
-        self._impl_class = partial(_CacheImpl, stamp=stamp)  # type: ignore[assignment]
-        super().__init__(self._function)
-        del self._cache_file  # numba's own, which must not serve if the next lines fail
-        locator = self._impl.locator
-        self._cache_file, self._shipped = (
-            _Files(folder, self._impl.filename_base, stamp)
-            for folder in (locator.get_cache_path(), str(locator.shipped))
-        )
-        return getattr(self, name)
+    def load_overload(self, signature: Any, context: Any) -> Any:
+        """Return compiled code; or None, and other processes wait for `save_overload`."""
+        context.refresh()
+        name = self._name_file(signature)
+        if not (data := self._read(name)):
+            with event.trigger_event("ogive:cache miss"):
+                data = self._wait_for_others(name)
+        if data:
+            self._held.close()
+            try:
+                return CompileResult._rebuild(context, *pickle.loads(data))
+            except Exception as error:
+                self._warn_of_numba(error)
+        self._held.callback(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(_GC_THRESHOLD)
+        return None
 
-    def _load_overload(self, signature: Any, target: Any) -> Any:
-        """Load code, preferring that shipped next to the sources, as in a read-only container image."""
+    def save_overload(self, signature: Any, compiled: Any) -> None:
+        """Store code for other processes; on failure, warn and continue."""
+        with self._held:
+            try:
+                if compiled.library.has_dynamic_globals:
+                    self._warn(f"for {self._name}, which holds an address", "pass large arrays as arguments")
+                    return
+                code = zlib.compress(self._stamp.encode() + serialize.dumps(compiled._reduce()), 1)
+            except Exception as error:
+                self._warn_of_numba(error)
+                return
+            self._write(name := self._name_file(signature), code)
+            send_to_cluster(self._name_on_cluster(name), code)
+
+    def _wait_for_others(self, name: str) -> bytes | None:
+        lock_on_machine(self.cache_path / name, self._held)
+        if data := self._read(name):
+            return data
+        if code := fetch_from_cluster(self._name_on_cluster(name), self._held):
+            self._write(name, code)
+            return self._unpack(code)
+        return None
+
+    def _name_file(self, signature: Any) -> str:
+        text = f"{self._function.__module__} {self._function.__qualname__} {_describe(signature)}"
+        return f"{self._name}-{hashlib.sha256(text.encode()).hexdigest()[:16]}.nbc"
+
+    def _name_on_cluster(self, name: str) -> str:
+        return f"ogive/{TARGET}/{self._stamp}/{name}"
+
+    def _read(self, name: str) -> bytes | None:
+        for folder in (*SHIPPED, _BESIDE_SOURCES, self.cache_path):
+            with suppress(OSError):
+                if data := self._unpack((folder / name).read_bytes()):
+                    return data
+        return None
+
+    def _unpack(self, code: bytes) -> bytes | None:
+        """Return the pickled code, or None if it is damaged or of other sources."""
+        with suppress(zlib.error):
+            if (data := zlib.decompress(code)).startswith(self._stamp.encode()):
+                return data[len(self._stamp) :]
+        return None
+
+    def _write(self, name: str, code: bytes) -> None:
+        draft = self.cache_path / f"{uuid.uuid4().hex}.part"
         try:
-            if not self._enabled:
-                return None
-            key = self._index_key(signature, target.codegen())
-            data = self._shipped.load(key) or self._cache_file.load(key)
-            return None if data is None else self._impl.rebuild(target, data)
-        except Exception as error:
-            self._warn_of_numba(error)
-            return None
-
-    def save_overload(self, signature: Any, data: Any) -> None:
-        """Cache code for other processes; on failure, warn and continue."""
-        try:
-            super().save_overload(signature, data)
+            draft.write_bytes(code)
+            draft.replace(self.cache_path / name)
         except OSError as error:
-            self._warn(
-                f"in {self._cache_path} ({error.strerror or error})",
-                "set NUMBA_CACHE_DIR to a folder that can be written, or make room",
-            )
-        except Warning:  # numba's, where warnings are errors
-            raise
-        except Exception as error:
-            self._warn_of_numba(error)
+            with suppress(OSError):
+                draft.unlink()
+            fix = "set NUMBA_CACHE_DIR to a folder that can be written, or make room"
+            self._warn(f"in {self.cache_path} ({error.strerror or error})", fix)
 
     def _warn_of_numba(self, error: Exception) -> None:
         self._warn(f"with this release of numba ({error!r})", "update ogive, or install an earlier numba")
@@ -181,12 +128,28 @@ class CodeCache(caching.FunctionCache):
     def _warn(reason: str, fix: str) -> None:
         if not CodeCache._warned:
             CodeCache._warned = True
-            message = "compiled code cannot be kept %s: every process compiles it anew, which takes minutes. Fix: %s"
+            message = "compiled code cannot be kept %s: every process compiles it anew, which takes a minute. Fix: %s"
             log.warning(message, reason, fix)
 
 
+def _describe(kind: Any) -> str:
+    """Return a text for a signature. numba's own lacks the names of a tuple's fields, on whose order code depends."""
+    if isinstance(kind, tuple | types.BaseTuple):
+        return f"{getattr(kind, 'instance_class', '')}{getattr(kind, 'fields', '')}({','.join(map(_describe, kind))})"
+    return str(kind)
+
+
 @cache
-def _writable(folder: Path) -> bool:
+def _choose_folder() -> Path:
+    """Return the first folder that can be written: below NUMBA_CACHE_DIR, beside the sources, in the user's cache."""
+    # Two installations of different versions would overwrite each other's files.
+    below = Path(f"ogive-{hashlib.sha256(bytes(_BESIDE_SOURCES.parent)).hexdigest()[:8]}", TARGET)
+    chosen = [config.CACHE_DIR / below] if config.CACHE_DIR else []  # type: ignore[attr-defined]
+    folders: list[Path] = [*chosen, _BESIDE_SOURCES, AppDirs(appname="numba", appauthor=False).user_cache_dir / below]
+    return next(filter(_is_writable, folders), folders[0])
+
+
+def _is_writable(folder: Path) -> bool:
     # On Windows, tempfile answers a refusal by trying other names, two billion of them.
     probe = folder / f"{uuid.uuid4().hex}.probe"
     try:

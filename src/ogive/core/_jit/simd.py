@@ -17,20 +17,18 @@ from weakref import WeakValueDictionary
 
 import numpy as np
 from llvmlite import ir
-from numba import config, types
-from numba.core import cgutils, codegen
+from numba import types
+from numba.core import cgutils
 from numba.extending import lower_builtin, models, register_model, type_callable
 from numpy.typing import DTypeLike, NDArray
 
-_FEATURES = codegen.get_host_cpu_features() if config.CPU_FEATURES is None else config.CPU_FEATURES  # type: ignore[attr-defined]
-WIDTH = 16 if "+avx512f" in _FEATURES else 8
-"""Lanes of a vector: one register of AVX-512 or AVX2, two of NEON."""
+from .target import WIDTH as WIDTH
+
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
 LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
-"""Options of functions that make no array. They count no references, which costs more than a short loop, and their
-arithmetic is strict whoever calls them first: numba would hand on the caller's."""
+"""Options of functions that make no array. They count no references, which costs more than a short loop."""
 _CACHE_LINE_BYTES = 64
 _PADDED: WeakValueDictionary[int, NDArray[Any]] = WeakValueDictionary()
 

@@ -122,7 +122,7 @@ def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
 
 @contextmanager
 def on_compiling(callback: Callable[[], object]) -> Iterator[None]:
-    """Run `callback` whenever numba begins or ends compiling a function; loading from its cache does not count."""
+    """Run `callback` before and after a function is compiled, here or by another process for this one."""
     from numba.core import event
 
     class Listener(event.Listener):
@@ -131,5 +131,5 @@ def on_compiling(callback: Callable[[], object]) -> Iterator[None]:
 
         on_end = on_start
 
-    with event.install_listener("numba:compile", Listener()):
+    with event.install_listener("numba:compile", Listener()), event.install_listener("ogive:cache miss", Listener()):
         yield
