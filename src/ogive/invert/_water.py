@@ -25,8 +25,9 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._jit.cache import njit
+from ..core._jit.references import borrow
 from ..core.grid import YEAR_DAYS
-from ._numerics.median import filled, median
+from ._numerics.median import copy, filled, median
 from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
 from ._robust_fit.pixel import ENOUGH
@@ -189,6 +190,7 @@ def _windows_on_water(water: Water, edges: Float) -> NDArray[np.bool_]:
 @njit(**JIT)
 def _classify_pixels(data: Arrays, candidates: Any, test_pairs: _TestPairs, min_error: Any, states: Any) -> None:
     """Fill `states` (P, N) at the test pairs: 1 on ice, -1 on water."""
+    data, test_pairs = borrow(data), borrow(test_pairs)
     size = test_pairs.pair.size
     scores, random, switched = filled(size, 0.0), filled(size, 0), filled(2 * size, 0)
     for pixel in range(states.shape[0]):
@@ -203,7 +205,7 @@ def _classify_pixels(data: Arrays, candidates: Any, test_pairs: _TestPairs, min_
             states[pixel, test_pairs.pair[k]] = -1 if random[k] else 1
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def _retest_water(test_pairs: _TestPairs, test: Any, random: Any, scores: Any, switched: Any) -> Any:
     """Test each run of water in `random` again, and turn it into ice where this test shows ice."""
     first = 0
@@ -309,7 +311,9 @@ def _score_consensus(values: Any, size: Any, first: Any, stop: Any, scores: Any)
         east, north = _median_velocity(values, max(k - N_CONSENSUS, 0), min(k + N_CONSENSUS + 1, size), k, scratch)
         scores[k] = _misfit(values[0, k], values[1, k], east, north, RETEST_ERROR_FACTOR**2 * values[2, k])
     # The wider the matches scatter, the more it means if some agree. Squares have an upper quartile of 2 ln 4.
-    ratio = max(np.sort(scores[first:stop])[3 * (stop - first) // 4] / (2.0 * np.log(4.0)), 9.0)
+    padded = filled(2 * (3 * (stop - first) // 4) + 1, np.inf)  # so that the quartile is the median
+    copy(scores[first:stop], padded)
+    ratio = max(median(padded, padded.size) / (2.0 * np.log(4.0)), 9.0)
     for k in range(first, stop):
         scores[k] = np.log(0.5 + 0.5 * ratio * np.exp(-0.5 * scores[k] * (1.0 - 1.0 / ratio)))
 

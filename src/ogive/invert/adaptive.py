@@ -25,6 +25,7 @@ from numpy.typing import NDArray
 
 from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
+from ..core._jit.references import borrow
 from ..core._jit.simd import VECTOR
 from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
@@ -354,12 +355,14 @@ def _plan_reads(positions: Float, intervals: int) -> Reads:
 def _fit_pixels(
     data: Arrays, network: Network, screened: Screened, space: Cell, tuning: Tuning, reads: Reads, task: _Task
 ) -> None:
+    data, network, screened, space = borrow(data), borrow(network), borrow(screened), borrow(space)
+    reads, task = borrow(reads), borrow(task)
     for pixel in range(task.guide_kappa.size):
         count, width, median_velocity = collect(data, pixel, network, tuning, screened, space)
-        _fit_pixel(part_of(space, count, width), median_velocity, pixel, network, tuning, reads, task)
+        _fit_pixel(borrow(part_of(space, count, width)), median_velocity, pixel, network, tuning, reads, task)
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def _fit_pixel(
     cell: Cell, median_velocity: Any, pixel: Any, network: Network, tuning: Tuning, reads: Reads, task: _Task
 ) -> None:

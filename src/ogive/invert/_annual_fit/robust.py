@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.references import borrow
 from ...core._jit.simd import FOUR
 from ...core.grid import YEAR_DAYS
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
@@ -76,9 +77,10 @@ def robust_pixels(
     means, covariance = np.empty((count_of_years + 2, 2)), np.empty((count_of_years + 2, count_of_years + 2))
     covered, weights = np.empty(count_of_years * KNOTS + 1, np.int64), np.empty(count_of_years)
     good, model = np.empty(count_of_years, np.bool_), np.empty((4, 2))
+    data, network, screened, space = borrow(data), borrow(network), borrow(screened), borrow(space)
     for pixel in range(flag.shape[1]):
         count, width, middle = collect(data, pixel, network, tuning, screened, space)
-        cell = part_of(space, count, width)
+        cell = borrow(part_of(space, count, width))
         fitted = fit_cell(cell, middle, network, tuning, kappas)
         valid, entered, longest[pixel] = screened.valid[pixel], screened.entered[pixel], screened.longest[pixel]
         counts[0, pixel], counts[2, pixel] = valid, valid - entered

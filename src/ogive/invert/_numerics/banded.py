@@ -146,7 +146,7 @@ def factorise(matrix: Any, n: Any, width: Any, stride: Any, band: Any) -> Any:
     return log_det
 
 
-@njit(**FUSED)
+@njit(**FUSED, inline="always")
 def solve(band: Any, n: Any, width: Any, stride: Any, b: Any, lanes: Any) -> Any:
     """H^-1 b in place, from the factorised band.
 

@@ -113,7 +113,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     return _follow(cell, tuning, kappas, unit, sources, (months, scales, buffer))
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, local: Any) -> Any:
     """Fit once more where the pairs of some months are far off: as `fit`.
 
@@ -153,7 +153,7 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
     return _settle(cell, tuning, kappas, unit, useless, quiet, min(kappa, loosest))
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, scale: Any, kappa: Any) -> Any:
     """The robust loop after `_follow`, with a prior that allows jumps: as `fit`."""
     image1, image2, precision, weight = cell.image1, cell.image2, cell.precision, cell.weight

@@ -118,7 +118,7 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     )
 
 
-@njit(**JIT, inline="always")  # a tuple that is returned has the references of all its arrays counted
+@njit(**JIT, inline="always")
 def part_of(space: Cell, count: Any, width: Any) -> Cell:
     """The same arrays for the first of the pairs, and a narrower band."""
     s = space
@@ -173,7 +173,7 @@ def collect(data: Arrays, pixel: Any, network: Network, tuning: Tuning, screened
     return count if count >= least else 0, min(width, space.n - 1) + 1, middle
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def fit_cell(cell: Cell, middle: Any, network: Network, tuning: Tuning, kappas: Any) -> Fitted:
     """Fit what `collect` has left, with `kappas` (K,) as candidates of the smoothness, and measure its errors."""
     pace = max(np.hypot(middle[0], middle[1]) / YEAR_DAYS, tuning.slowest)

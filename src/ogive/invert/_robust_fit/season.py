@@ -53,7 +53,7 @@ def harmonic(knots: Float, begin: float = -np.inf, end: float = np.inf) -> Float
     return functional
 
 
-@njit(**JIT)
+@njit(**JIT, inline="always")
 def season(cell: Cell, fitted: Fitted, kappas: Any, wave: Any, out: Any) -> Any:
     """Fill the first seven of `out`, if there is a solution: cosine and sine of x and y [m/day]; their covariances.
 
