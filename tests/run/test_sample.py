@@ -21,6 +21,7 @@ from ogive import cli
 from ogive import run as runs
 from ogive.core._runtime import progress
 from ogive.errors import CancelledError, ParameterError
+from ogive.run import _run
 from ogive.run._steps import warmup
 from support.sample import shared_sample
 
@@ -79,7 +80,7 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 
     monkeypatch.setattr(warmup, "CPU_COUNT", 2)
     monkeypatch.setattr(subprocess, "Popen", start)
-    with pytest.raises(KeyboardInterrupt), warmup.compile_in_background():
+    with pytest.raises(KeyboardInterrupt), warmup.compile_in_background(has_series=True):
         assert started == []
         compile_something()
         raise KeyboardInterrupt
@@ -88,7 +89,7 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_series", [True, False])
-def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypatch, has_series):
+def test_any_run_has_later_steps_compiled_from_its_start(tmp_path, monkeypatch, has_series):
     config = runs.load(shared_sample().folder / "run.yaml")
     config = config.model_copy(update={"output": str(tmp_path / "result"), **({} if has_series else {"invert": None})})
     monkeypatch.setattr(warmup, "CPU_COUNT", 2)
@@ -96,20 +97,24 @@ def test_any_run_has_its_inversion_compiled_while_it_matches(tmp_path, monkeypat
 
     def helpers():
         commands = psutil.process_iter(["ppid", "cmdline"])
-        return [one for one in commands if one.info == {"ppid": os.getpid(), "cmdline": warmup._COMMAND}]
+        own = [one.info["cmdline"] for one in commands if one.info["ppid"] == os.getpid()]
+        return [command[-1] for command in own if command and command[:-1] == warmup._COMMAND]
 
-    def before_the_first_block(*_):
+    def before_any_matching(*_):
         compile_something()
-        raise CancelledError(f"{len(helpers())} helpers")
+        raise CancelledError(f"helpers for {' and '.join(helpers())}")
 
-    with pytest.raises(CancelledError, match=f"{has_series:d} helpers"):
-        runs.run(config, progress=False, watch=before_the_first_block)
+    monkeypatch.setattr(_run, "_prepare_to_resume", before_any_matching)
+    with pytest.raises(CancelledError, match=f"helpers for {'series' if has_series else 'refinement'}"):
+        runs.run(config, progress=False)
     assert helpers() == []
 
 
 @pytest.mark.slow
-def test_the_second_process_has_a_program_that_runs():
+@pytest.mark.parametrize("part", warmup.PARTS)
+def test_the_second_process_has_a_program_that_runs(monkeypatch, part):
     """Its failure would show only as a slower first run."""
     names = {}
+    monkeypatch.setattr(sys, "argv", ["-c", part])
     exec(warmup._COMMAND[-1], names)
     assert names["module"] is warmup

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -239,9 +239,11 @@ def run(
     output = Path(config.output)
     _check_output(config)
     is_resumed = not overwrite and is_store(storage_of(output / MATCHES))
-    config, cube, matches = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
-    output.mkdir(exist_ok=True)
-    with client_of(config, client) as client, nullcontext() if config.invert is None else compile_in_background():
+    # Preparing already matches a few pairs, to learn the speed of the ice.
+    with compile_in_background(has_series=config.invert is not None), ExitStack() as stack:
+        config, cube, matches = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
+        output.mkdir(exist_ok=True)
+        client = stack.enter_context(client_of(config, client))
         log.info("%s", cost := explain(matches, client, workers=config.workers))
         write_options = {"client": client, "progress": progress, "workers": config.workers}
 

@@ -1,6 +1,6 @@
-"""Shorten a first run: while this process compiles the matcher, another one compiles filter and inversion.
+"""Shorten a first run: while this process compiles the search, others compile what comes later.
 
-numba compiles one function at a time in a process, and caches the code on disk, where the run then finds it.
+numba compiles one function at a time in a process. The run finds the others' code in the cache, or waits for it.
 """
 
 import subprocess
@@ -8,26 +8,30 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+import numpy as np
 from dask.system import CPU_COUNT
 
 from ...clean import filters
 from ...core._runtime.progress import on_compiling
 from ...invert import invert
+from ...kernels._refinement import refine, scene
 from ...testing.velocity_cubes import velocity_cube
 
 # -P: files in the user's folder must not shadow modules.
-_COMMAND = [sys.executable, "-P", "-c", f"import {__name__} as module; module.compile_series()"]
+_COMMAND = [sys.executable, "-P", "-c", f"import sys, {__name__} as module; module.PARTS[sys.argv[1]]()"]
 
 
 @contextmanager
-def compile_in_background() -> Iterator[None]:
-    """Start a second process once this one has to compile. If that fails, this one compiles everything itself."""
+def compile_in_background(*, has_series: bool) -> Iterator[None]:
+    """Use the spare cores once this process has to compile. If that fails, it compiles everything itself."""
+    waiting = [name for name in PARTS if has_series or name != "series"][: CPU_COUNT - 1]
     processes: list[subprocess.Popen[bytes]] = []
 
     def start() -> None:
-        if not processes and CPU_COUNT > 1:
+        while waiting:
             with suppress(OSError):
-                processes.append(subprocess.Popen(_COMMAND, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+                command = [*_COMMAND, waiting.pop()]
+                processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
 
     try:
         with on_compiling(start):
@@ -45,3 +49,14 @@ def compile_series() -> None:
     velocity = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"]))
     for n_pairs in (30, 6):  # few pairs take another code path
         invert(velocity.isel(mid_date=slice(n_pairs)), every="10D", partial=False)
+
+
+def compile_refinement() -> None:
+    """Refine the match of noise with itself, and filter a few cells."""
+    image, still = scene.prepare(np.random.default_rng(0).standard_normal((128, 128), np.float32)), np.zeros((5, 5))
+    refine.refine(image, image, still, still, still == 0, 32, centre=47.5, step=8)
+    filters.local_median(velocity_cube("100")[0]).compute()
+
+
+PARTS = {"series": compile_series, "refinement": compile_refinement}
+"""What other processes can compile, the longest first."""
