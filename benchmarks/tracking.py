@@ -44,7 +44,7 @@ def tables(quick: bool) -> Iterator[report.Table]:
     yield accuracy.ensemble(256 if quick else 512, (4,) if quick else (4, 8, 16))
     yield accuracy.small_areas()
     if not quick:
-        yield compiling.compiling()
+        yield next(compiling.make_tables())
 
 
 def notes(quick: bool) -> Iterator[str]:
