@@ -35,6 +35,7 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     assert result.exit_code == 0, result.output
     assert re.search("loading.*searching.*matching 13 pairs.*filtering.*series.*report", result.stderr, re.S)
     assert "rendering" not in result.stderr
+    assert len(re.findall(r"finished in \d+\.\d s", result.stderr)) == 1
     for name in ("map.png", "series.png", "report.html"):
         assert str(folder / "result" / name) in result.stdout
     assert json.loads((folder / "result" / "run.json").read_text())["title"].startswith("Mine:")
@@ -43,6 +44,14 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     cell = series.sel(x=sample.point[0], y=sample.point[1], method="nearest")
     truth = [sample.glacier.window_velocity(*days, float(cell.y), float(cell.x)) for days in cell["time_bnds"].values]
     np.testing.assert_allclose(cell["v"], np.hypot(*np.transpose(truth)), rtol=0.1)
+
+
+def test_the_time_is_printed_once_and_only_after_success(capsys):
+    with pytest.raises(KeyboardInterrupt), progress.show_steps("interrupted"):
+        raise KeyboardInterrupt
+    with progress.show_steps("outer"), progress.show_steps("inner"):
+        pass
+    assert re.findall("inner|finished", capsys.readouterr().err) == ["inner", "finished"]
 
 
 @pytest.mark.parametrize("name", [".", "run.yaml"])

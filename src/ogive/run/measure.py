@@ -59,7 +59,7 @@ def measure(
         Folder for the stores, the map and the report. Each area and period needs its own.
     client : distributed.Client, optional
     progress : bool
-        Print each step to standard error.
+        Print each step to standard error, and at the end the time taken.
     overwrite : bool
         Replace an earlier run in the output, as if the output were empty. Matches that are still right are kept, and
         so are files that no run wrote. Nothing is deleted before the settings are checked and the scenes are found.

@@ -1,7 +1,7 @@
 """Progress as lines of text, at a limited rate.
 
 A long loop anywhere logs its counts through `Progress`. A command also shows its steps on standard error: each one when
-it begins, and again while it lasts.
+it begins, and again while it lasts. The last line gives the time that all have taken.
 """
 
 import logging
@@ -73,6 +73,10 @@ class _StepProgress(Progress):
         while not self.finished.wait(INTERVAL_S / 10):
             self.update(self._step, self.count, " (compiling, first run only)" if self.compiling else "")
 
+    def print_duration(self) -> None:
+        self._last_line_time = time.monotonic()
+        self._write("finished in %.1f s", self._last_line_time - self._start_time)
+
     def _interval_s(self) -> float:
         return max(INTERVAL_S, _MIN_FRACTION_OF_STEP * (time.monotonic() - self._step_start_time))
 
@@ -86,7 +90,7 @@ _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progre
 
 @contextmanager
 def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
-    """Show the steps of this context, beginning with `first_step`. Nested contexts use the outermost clock."""
+    """Show the steps of this context, from `first_step` on, then its duration. Nested ones use the outermost clock."""
     if not show or _step_progress.get() is not None:
         begin_step(first_step)
         yield
@@ -103,6 +107,7 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
         progress.finished.set()
         repeater.join()
         _step_progress.reset(token)
+    progress.print_duration()
 
 
 def begin_step(description: str) -> None:
