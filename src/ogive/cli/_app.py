@@ -1,5 +1,7 @@
 """The commands, and the entry point that turns errors into exit codes."""
 
+import atexit
+import gc
 import io
 import json
 import logging
@@ -29,6 +31,8 @@ from ._training import finetune, train
 
 _CONTEXTS = "ogive.contexts"
 """The key of what ends with a command, in the context of click."""
+_COLLECTIONS_PER_FULL_PASS = 200
+"""Of the middle generation; Python's default is 10, and loading the libraries of a run takes about 100."""
 
 
 class _Commands(TyperGroup):
@@ -383,8 +387,18 @@ def _print_any_letter() -> None:
             stream.reconfigure(encoding=encoding, errors="surrogateescape" if as_bytes else "backslashreplace")
 
 
+def _collect_less() -> None:
+    """Spare the garbage collector its passes over all objects while libraries load, and at the exit.
+
+    Those objects live as long as the process. Young ones, such as the arrays of a block, are collected as usual.
+    """
+    gc.set_threshold(*gc.get_threshold()[:2], _COLLECTIONS_PER_FULL_PASS)
+    atexit.register(gc.freeze)
+
+
 def main() -> None:
     """Entry point: errors become one line and an exit code."""
+    _collect_less()
     _print_any_letter()
     logging.basicConfig(
         level=logging.WARNING,
