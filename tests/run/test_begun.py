@@ -23,8 +23,8 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module", autouse=True)
 def _without_report():
     with pytest.MonkeyPatch.context() as patch:
-        for module in (run._run, import_module("ogive.run.update")):
-            patch.setattr(module, "report", lambda output: None)
+        patch.setattr(run._run, "_report_stores", lambda *_: None)
+        patch.setattr(import_module("ogive.run.update"), "report", lambda output: None)
         yield
 
 

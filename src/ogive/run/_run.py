@@ -292,7 +292,8 @@ def run(
             log_end_windows(series)
             write_store(series, SERIES, overwrite=True, resume=True)
         write_analyses(config, cube.encoding["analyses"], write_store, has_series=series is not None)
-        return report(output)
+        stored_series = None if series is None else store.open_velocity(output / SERIES)
+        return _report_stores(_read_config(output), raw, velocity, stored_series)
 
 
 def _check_output(config: RunConfig) -> None:
@@ -380,9 +381,20 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
         The folder holds no run.
     """
     config, velocity, series = open_results(output)
-    output = Path(output)
+    return _report_stores(config, store.open_velocity(Path(output) / MATCHES), velocity, series, extra=extra)
+
+
+def _report_stores(
+    config: RunConfig,
+    raw: xr.Dataset,
+    velocity: xr.Dataset,
+    series: xr.Dataset | None,
+    *,
+    extra: dict[str, pd.DataFrame] | None = None,
+) -> RunResult:
+    """Write the report of a run whose stores are open."""
+    output = Path(config.output)
     begin_step("drawing figures and report")
-    raw = store.open_velocity(output / MATCHES)
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     listed_reasons = reasons.list_reasons(config, raw, velocity, series)
@@ -409,16 +421,20 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
 def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset | None]:
     """Open a run's folder: return its settings, corrected pairs, and series or None. See `report` for the errors."""
     output = Path(output)
+    config, velocity = _read_config(output), store.open_velocity(output / VELOCITY)
+    # Ignore a series left by an earlier run if the current settings produce none.
+    has_series = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
+    return config, velocity, store.open_velocity(output / SERIES) if has_series else None
+
+
+def _read_config(output: Path) -> RunConfig:
+    """Read the settings that a run has saved, which hold no secrets."""
     if is_region(output):
         fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
     if (config := saved_config(output)) is None:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    config = as_begun(config.model_copy(update={"output": str(output)}))
-    velocity = store.open_velocity(output / VELOCITY)
-    # Ignore a series left by an earlier run if the current settings produce none.
-    has_series = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
-    return config, velocity, store.open_velocity(output / SERIES) if has_series else None
+    return as_begun(config.model_copy(update={"output": str(output)}))
 
 
 def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

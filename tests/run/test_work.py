@@ -1,0 +1,23 @@
+"""A run does its work once, and says how long it took."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import ogive as og
+from ogive import run as runs
+from ogive import store
+from support.sample import shared_sample
+
+
+@pytest.mark.slow
+def test_a_run_opens_each_store_once_and_writes_the_report_of_its_folder(tmp_path, monkeypatch, capsys):
+    sample, opened, open_velocity = shared_sample(), [], store.open_velocity
+    monkeypatch.setattr(store, "open_velocity", lambda path: opened.append(Path(path).name) or open_velocity(path))
+    capsys.readouterr()
+    result = og.measure(source=sample.catalog, output=tmp_path, pairs={"days": (10, 40)})
+    assert opened == [runs.MATCHES, runs.VELOCITY, runs.SERIES]
+    assert len(re.findall(r"finished in \d+\.\d s", capsys.readouterr().err)) == 1
+    page = result.report.read_bytes()
+    assert runs.report(tmp_path).report.read_bytes() == page
