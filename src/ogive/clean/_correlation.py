@@ -28,6 +28,8 @@ _MIN_PAIRS_PER_BIN = 200
 """Minimum number of pairs of values for a lag bin to count."""
 _MAX_CELL_PAIRS = 300_000
 """Maximum number of pairs of cells that are drawn: 20,000 in a lag bin fix its correlation to 0.01."""
+_CELL_PAIRS_AT_ONCE = 1024
+"""So few that their scores stay in the CPU cache."""
 _LARGE_AREA_LAG_CHIPS = 4.0
 """Mean distance between the cells of an area 8 chips wide [chips]."""
 _CLIP_SIGMAS = 4.0
@@ -171,17 +173,26 @@ def _semivariogram(scores: Float, positions: Float, chip: float, extent: float) 
     usable = np.flatnonzero((distance >= chip) & (distance <= extent / 2))
     first, second = first[usable], second[usable]
     bin_index = np.floor(np.log(distance[usable] / chip) / np.log(1.6)).astype(np.int64)
-    differences, squares, counts = np.zeros((3, bin_index.max(initial=0) + 1))
-    for row in scores:
-        a, b = row[first], row[second]
-        valid = np.isfinite(a + b)
-        for total, values in ((differences, (a - b) ** 2), (squares, a * a + b * b), (counts, valid)):
-            total += np.bincount(bin_index, np.where(valid, values, 0.0), len(total))
+    differences, squares, counts = (np.bincount(bin_index, sums) for sums in _sum_over_rows(scores, first, second))
     # Relative to the variance of the paired values: ground that is noisier at one end shows no range.
     usable_bins = np.flatnonzero((counts >= _MIN_PAIRS_PER_BIN) & (squares > 0))
     return [
         (offsets[usable[np.flatnonzero(bin_index == k)[:256]]], float(differences[k] / squares[k])) for k in usable_bins
     ]
+
+
+def _sum_over_rows(scores: Float, first: NDArray[np.intp], second: NDArray[np.intp]) -> Float:
+    """Sum (a - b)^2, a^2 + b^2 and 1 over the rows in which both cells of a pair have a score; (3, pairs of cells)."""
+    sums, by_cell = np.empty((3, len(first))), np.ascontiguousarray(scores.T)
+    for start in range(0, len(first), _CELL_PAIRS_AT_ONCE):
+        part = slice(start, start + _CELL_PAIRS_AT_ONCE)
+        a, b = by_cell.take(first[part], axis=0), by_cell.take(second[part], axis=0)
+        difference = a - b
+        missing = np.isnan(difference)
+        a[missing] = b[missing] = difference[missing] = 0.0
+        differences, a_squares, b_squares = (np.einsum("ij,ij->i", values, values) for values in (difference, a, b))
+        sums[:, part] = differences, a_squares + b_squares, len(scores) - missing.sum(1)
+    return sums
 
 
 def _fit_semivariogram(

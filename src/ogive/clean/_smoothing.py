@@ -38,6 +38,7 @@ DENSE_KERNELS = ("hs_robust", "hs_reference", "flow_net", "raft")
 """Kernels that follow every pixel, and take no mean over a chip."""
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
+_WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
 _OUTPUT_NAMES = tuple(f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in ("vx", "vy"))
 _OUTPUT_DTYPE = np.dtype([(name, np.float32) for name in _OUTPUT_NAMES])
 _INPUT_DTYPE = np.dtype([(name, np.float32) for name in ("vx", "vy", "variance_x", "variance_y", "chip", "pixel")])
@@ -146,12 +147,13 @@ def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int,
 
 def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
     """Return the steepest slope (2, n) from some cells to their neighbours, less its noise [per cell]."""
-    both = np.concatenate([field, variance])
-    own, steepest = both[:, cells], np.zeros((2, 2, int(cells.sum())), np.float32)
+    both = _pad(np.concatenate([field, variance]), spacing).reshape(4, -1)
+    index, width = np.flatnonzero(np.pad(cells, spacing)), cells.shape[1] + 2 * spacing
+    own, steepest = both.take(index, axis=1), np.zeros((2, 2, index.size), np.float32)
     for k, distance in enumerate((max(1, spacing // 2), spacing)):
-        for (down, right), values in _neighbours(both, distance).items():
+        for down, right in _WINDOW:
             if down or right:
-                other = values[:, cells]
+                other = both.take(index + distance * (down * width + right), axis=1)
                 excess = (other[:2] - own[:2]) ** 2 - NOISE_VARIANCE_FACTOR * (other[2:] + own[2:])
                 steepest[k] = np.fmax(steepest[k], excess / (distance**2 * (abs(down) + abs(right))))
     # On wide ice both distances give one slope. On ice as narrow as the window the nearer gives twice that of the
@@ -202,21 +204,29 @@ def _round_mantissa(values: Real) -> Real:
     return np.asarray(np.ldexp(np.rint(32 * fraction) / 32, exponent))
 
 
-def _neighbours(values: Real, spacing: int) -> dict[tuple[int, int], Real]:
-    """Return the values (2, y, x) shifted to each of the 3 x 3 neighbours; NaN beyond the edge."""
-    padded = np.pad(values, ((0, 0), (spacing, spacing), (spacing, spacing)), constant_values=np.nan)
+def _pad(values: Real, cells: int, fill: float = np.nan) -> Real:
+    """Surround maps (n, y, x) with some cells."""
+    n, ny, nx = values.shape
+    padded = np.full((n, ny + 2 * cells, nx + 2 * cells), fill, values.dtype)
+    padded[:, cells : cells + ny, cells : cells + nx] = values
+    return padded
+
+
+def _neighbours(values: Real, spacing: int, fill: float = np.nan) -> dict[tuple[int, int], Real]:
+    """Return the values (2, y, x) shifted to each of the 3 x 3 neighbours; `fill` beyond the edge."""
+    padded = _pad(values, spacing, fill)
     _, ny, nx = values.shape
-    directions = [(down, right) for down in (-1, 0, 1) for right in (-1, 0, 1)]
-    return {(k, m): padded[:, (k + 1) * spacing :, (m + 1) * spacing :][:, :ny, :nx] for k, m in directions}
+    return {(k, m): padded[:, (k + 1) * spacing :, (m + 1) * spacing :][:, :ny, :nx] for k, m in _WINDOW}
 
 
 def _local_mean(values: Real, spacing: int) -> Real:
     """Return the binomial mean of the finite values among the 3 x 3 neighbours; 0 where there are none."""
-    total, weights = np.zeros_like(values), np.zeros_like(values)
-    for (down, right), neighbour in _neighbours(values, spacing).items():
-        weight = np.isfinite(neighbour) * np.float32((2 - abs(down)) * (2 - abs(right)))
-        total += np.where(weight > 0, weight * neighbour, 0)
-        weights += weight
+    valid = np.isfinite(values)
+    terms = np.concatenate([np.where(valid, values, 0), valid])
+    sums = np.zeros_like(terms)
+    for (down, right), neighbour in _neighbours(terms, spacing, 0.0).items():
+        sums += (2 - abs(down)) * (2 - abs(right)) * neighbour
+    total, weights = np.split(sums, 2)
     return np.asarray(total / np.maximum(weights, 1), np.float32)
 
 

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
+from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import registration_error
 from ..errors import ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
@@ -159,13 +160,13 @@ def _find_outliers(vectors: _Vectors, usable: NDArray[np.bool_], days: Float) ->
     if not cells.any():
         return outliers
     baselines = np.where(usable, days[:, None], np.nan)
-    longer = baselines >= np.nanmedian(baselines, 0)
-    x, y = np.nanmedian(np.where(longer[:, None], values, np.nan), 0)
+    longer = baselines >= median_valid(baselines.T)
+    x, y = median_valid(np.where(longer[:, None], values, np.nan).T).T
     angle = np.arctan2(y, x)
     normal = np.stack([-np.sin(angle), np.cos(angle)])
     error = np.where(usable, np.sqrt(((normal * sigma) ** 2).sum(1)), np.nan)
     z = np.abs((normal * values).sum(1)) / error
-    outliers[:, cells] = z > OUTLIER_SIGMAS * np.maximum(MAD_TO_SIGMA * np.nanmedian(z, 0), 1.0)
+    outliers[:, cells] = z > OUTLIER_SIGMAS * np.maximum(MAD_TO_SIGMA * median_valid(z.T), 1.0)
     return outliers
 
 

@@ -10,6 +10,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._statistics import quick_median
+
 Float = NDArray[np.float64]
 
 MIN_VALUES = 50
@@ -50,7 +52,7 @@ def calibrate(values: Float, errors: Float, y: Float, x: Float) -> Calibration:
     for order in (np.lexsort((y, x)), np.lexsort((x, y))):
         in_first_half = np.zeros(values.size, bool)
         in_first_half[order[: values.size // 2]] = True
-        first_median, second_median = np.median(values[in_first_half]), np.median(values[~in_first_half])
+        first_median, second_median = quick_median(values[in_first_half]), quick_median(values[~in_first_half])
         residuals.append(values - np.where(in_first_half, second_median, first_median))
         differences.append(first_median - second_median)
     residual, error = np.concatenate(residuals), np.tile(errors, 2)
@@ -65,8 +67,9 @@ def fit_errors(residual: Float, error: Float) -> tuple[float, float]:
         return 1.0, _coverage_sigma(residual)
     residual, error = residual[valid], error[valid]
     step = -(-residual.size // _MAX_RESIDUALS)
-    floors = float(np.median(error)) * np.array(FLOOR_RATIOS)
-    floor = min(floors, key=lambda floor: _misfit(residual[::step], np.hypot(error[::step], floor)))
+    floors = float(quick_median(error)) * np.array(FLOOR_RATIOS)
+    sizes, variances = np.abs(residual[::step]), error[::step] ** 2
+    floor = min(floors, key=lambda floor: _misfit(sizes, np.sqrt(variances + floor**2)))
     sigma = _coverage_sigma(residual / np.hypot(error, floor))
     if sigma >= 1:
         return sigma, sigma * floor
@@ -95,10 +98,10 @@ def _coverage_sigma(z: Float) -> float:
     return float(inner + outer / 1.96) / 2
 
 
-def _misfit(residuals: Float, errors: Float) -> float:
-    """Return the negative log-likelihood of the residuals, after a robust rescaling of the errors."""
-    errors = errors * max(float(np.median(np.abs(residuals) / errors)) / 0.741, 1e-9)  # the median of |t|
-    return float(np.sum(np.log(errors) + (_STUDENT_DOF + 1) / 2 * np.log1p((residuals / errors) ** 2 / _STUDENT_DOF)))
+def _misfit(sizes: Float, errors: Float) -> float:
+    """Return the negative log-likelihood of absolute residuals, after a robust rescaling of the errors."""
+    errors = errors * max(float(quick_median(sizes / errors)) / 0.741, 1e-9)  # the median of |t|
+    return float(np.sum(np.log(errors) + (_STUDENT_DOF + 1) / 2 * np.log(1 + (sizes / errors) ** 2 / _STUDENT_DOF)))
 
 
 def _find_min_floor(residuals: Float, errors: Float, upper_bound: float) -> float:

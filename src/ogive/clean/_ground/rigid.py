@@ -52,7 +52,8 @@ def count_neighbours(vectors: Complex, radii: NDArray[np.float64]) -> tuple[Comp
     # Not every k-th: in raster order these can all lie in one column.
     sample = vectors[np.random.default_rng(0).permutation(vectors.size)[:_MAX_VECTORS]].astype(np.complex64)
     distance = np.abs(sample[:_MAX_PROBES, None] - sample)
-    return sample[:_MAX_PROBES], np.stack([np.count_nonzero(distance <= r, axis=1) for r in radii], 1) / sample.size
+    counts = [(distance <= r).sum(1, dtype=np.uint16) for r in radii.astype(np.float32)]
+    return sample[:_MAX_PROBES], np.stack(counts, 1) / sample.size
 
 
 def find_populations(vectors: Complex, min_fraction: float) -> list[Population]:

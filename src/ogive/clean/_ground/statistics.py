@@ -9,7 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
-from ...core._statistics import MAD_TO_SIGMA, nmad
+from ...core._statistics import MAD_TO_SIGMA, quick_median
 from .calibration import calibrate, scale
 from .doubt import MOTION_THRESHOLD_PX, check_ground
 
@@ -72,11 +72,9 @@ def stable_statistics(
         for _ in range(ROUNDS):
             if vectors.shape[1] == 0:
                 break
-            deviation = np.abs(vectors - np.median(vectors, 1, keepdims=True))
+            deviation = np.abs(vectors - _row_medians(vectors)[:, None])
             # A sharp peak of equal values has MAD 0: the floor keeps its neighbours.
-            limit = CLIP * np.maximum(
-                MAD_TO_SIGMA * np.median(deviation, 1, keepdims=True), floor * grid.YEAR_DAYS / dt
-            )
+            limit = CLIP * np.maximum(MAD_TO_SIGMA * _row_medians(deviation)[:, None], floor * grid.YEAR_DAYS / dt)
             inliers = (deviation <= limit).all(0)
             if inliers.all():
                 break
@@ -84,8 +82,8 @@ def stable_statistics(
         count = vectors.shape[1]
         out[row, 6] = count
         if count:
-            median = np.median(vectors, 1)
-            scatter = nmad(vectors, axis=1)
+            median = _row_medians(vectors)
+            scatter = MAD_TO_SIGMA * _row_medians(np.abs(vectors - median[:, None]))
             valid_chips = chips[chips > 0]
             footprint = float(np.median(valid_chips)) ** 2 if valid_chips.size else area
             n_effective = max(count * min(1.0, area / footprint), 1.0)
@@ -95,6 +93,10 @@ def stable_statistics(
             out[row, 7] = scale(x - median[0], error_x[row])
             out[row, 8] = scale(y - median[1], error_y[row])
     return out
+
+
+def _row_medians(rows: Float) -> Float:
+    return np.array([quick_median(row) for row in rows])
 
 
 def tabulate(vectors: xr.Dataset, days: Float, limits: Float, *, area: float, floor: float, pixel: float) -> Any:
@@ -144,7 +146,7 @@ def _tabulate_block(*arrays: Float, positions: tuple[Float, Float], area: float,
         # 1. Select the vectors that are ground.
         shift = complex(*row[[0, 3]]) * to_pixels
         # The error is the scatter, unless the floor has raised it.
-        scatter = min(row[[2, 5]].max() * to_pixels, MAD_TO_SIGMA * np.median(np.abs(vectors[cells] - shift)))
+        scatter = min(row[[2, 5]].max() * to_pixels, MAD_TO_SIGMA * quick_median(np.abs(vectors[cells] - shift)))
         row[9], population = check_ground(vectors[cells], shift, scatter, limits[k])
         if population is None:
             cells &= np.abs(vectors - shift) <= max(MOTION_THRESHOLD_PX, MISMATCH_SIGMAS * scatter)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._statistics import quick_median
 from ...core._velocity.median_map import median_valid
 
 Complex = NDArray[np.complex128]
@@ -86,13 +87,13 @@ def _fit_pair(vectors: Complex, steady: Complex) -> tuple[float, complex, float]
         return np.nan, complex(np.nan, np.nan), np.nan
     steady = steady[valid]
     excess = vectors[valid] - steady
-    gain, offset = 0.0, complex(np.median(excess.real), np.median(excess.imag))
+    gain, offset = 0.0, complex(quick_median(excess.real), quick_median(excess.imag))
     for _ in range(_REWEIGHTINGS):
         misfit = np.abs(excess - gain * steady - offset)
-        weights = 1 / (1 + (misfit / max(2 * float(np.median(misfit)), 1e-9)) ** 2)
+        weights = 1 / (1 + (misfit / max(2 * float(quick_median(misfit)), 1e-9)) ** 2)
         weights /= weights.sum()
         mean = weights @ steady
         spread = max(weights @ np.abs(steady - mean) ** 2, abs(_UNIFORM_FLOW_FRACTION * mean) ** 2, 1e-18)
         gain = float(np.real(weights @ (np.conj(steady - mean) * excess)) / spread)
         offset = complex(weights @ excess - gain * mean)
-    return 1 + gain, offset, float(np.median(np.abs(excess - gain * steady - offset)))
+    return 1 + gain, offset, float(quick_median(np.abs(excess - gain * steady - offset)))
