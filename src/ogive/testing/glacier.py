@@ -19,7 +19,6 @@ import shapely
 from affine import Affine
 from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
-from scipy.interpolate import CubicHermiteSpline
 from scipy.special import erf
 
 from ..core.grid import YEAR_DAYS, coordinates
@@ -228,7 +227,7 @@ class Glacier:
         dy, dx : float64 arrays [m], positive north and east; 0 off the ice.
         """
         tau, y, x = np.broadcast_arrays(*(np.asarray(a, np.float64) for a in (tau, y, x)))
-        n, ice = self.across(y, x), self.margin(y, x) > 0
+        n, ice = self._find_streamlines(y, x)
         steps = self._steps(tau) * refine
         h, end, rate = tau / steps, x, self._rate_along(n)
         for _ in range(steps):
@@ -257,8 +256,10 @@ class Glacier:
         >>> bool(np.abs(np.subtract(once, often)).max() < 1e-4)
         True
         """
+        from scipy.interpolate import CubicHermiteSpline  # slow to import, and no run needs it
+
         y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
-        n, ice = self.across(y, x), self.margin(y, x) > 0
+        n, ice = self._find_streamlines(y, x)
         times = np.linspace(0, float(tau.max()), self._steps(tau) + 1)
         ends, rate = [x], self._rate_along(n)
         for _ in times[1:]:
@@ -268,6 +269,11 @@ class Glacier:
         path = CubicHermiteSpline(times, [self._northing(end, n) - y, end - x], [vx * self._slope(end, n), vx], axis=1)
         dy, dx = np.where(ice, path(tau), 0.0)
         return dy, dx
+
+    def _find_streamlines(self, y: Floats, x: Floats) -> tuple[Floats, NDArray[np.bool_]]:
+        """`across`, and where `margin` is positive, which takes no distance."""
+        n = self.across(y, x)
+        return n, (np.abs(n) < 1) & (x < self.front(n)) & (x > self.head)
 
     def _steps(self, tau: Floats) -> int:
         """Steps of the integration, each at most a hundredth of the scene long."""

@@ -6,7 +6,7 @@ crevasses, medial moraines, and ogives: one dark and bright band for each year o
 still; its shading follows the sun. The snow line goes up and down with the season and mutes what it covers.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
@@ -92,7 +92,8 @@ class Surface:
         rock, snowy = self._rock(time, sun)
         reflectance, snow = np.zeros(y.shape), np.zeros(y.shape, bool)
         reflectance[off] = (1 - share[off]) * rock(y[off], x[off])
-        snow[off] = snowy(y[off], x[off]) > 0.5
+        if self.snow:
+            snow[off] = snowy(y[off], x[off]) > 0.5
         reflectance[near] += share[near] * self.ice(time, y[near], x[near])
         snow[share > 0.5] = reflectance[share > 0.5] > 0.3  # debris is not taken for snow
         water = self.glacier.water(y, x)
@@ -109,8 +110,9 @@ class Surface:
         texture = bare(y + dy, x + dx)
         if changing:
             angle = np.pi / 4 * float(days(time) - days(self.reference)) / YEAR_DAYS
-            mixed = np.cos(angle) * changing[0](y + dy, x + dx) + np.sin(angle) * changing[1](y + dy, x + dx)
-            texture = texture + contrast(y + dy, x + dx) * mixed
+            # A spline is linear in its coefficients, so one serves for both.
+            mixed = np.cos(angle) * changing[0].coefficients + np.sin(angle) * changing[1].coefficients
+            texture = texture + contrast(y + dy, x + dx) * replace(changing[0], coefficients=mixed)(y + dy, x + dx)
         cover = self._snow_share(time, self._ice_height(x), 80.0)
         # A quarter of the contrast is left in snow: sastrugi and sagged crevasses.
         return np.asarray(texture + cover * (_SNOW + 0.25 * (texture - _ICE) - texture))
@@ -170,7 +172,9 @@ class Surface:
             np.clip(n, -0.9, 0.9), x
         )
         # Old bands fade; near the margins, where shear packs them closer than a pixel, they fade at once.
-        strength = np.clip(1 - (n / 0.8) ** 2, 0, None) * np.exp(-np.clip(travel, 0, None) * (0.05 + 0.6 * n**4))
+        strength = np.clip(1 - (n / 0.8) ** 2, 0, None) * np.exp(
+            -np.clip(travel, 0, None) * (0.05 + 0.6 * (n * n) ** 2)
+        )
         return np.asarray(0.11 * strength * np.cos(2 * np.pi * travel))
 
     def _ice_height(self, x: ArrayLike) -> Floats:
