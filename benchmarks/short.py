@@ -1,24 +1,25 @@
-"""The ratios of speed that `make test` watches, in half a minute: fails if one is 20 % below that of `short.json`.
+"""The check of speed that ends `make test`, in half a minute: fails if tracking is markedly slower than it should be.
 
-Ratios differ between kinds of processors, so the file has them for each kind; `--record` adds or renews this one's.
-A busy machine spoils single timings: what has fallen is measured again, and the best counts.
+The yardstick is a loop of OpenCV in the same run, so one set of limits serves every processor. Times are CPU time.
+A busy machine spoils single timings: while a ratio is too low, all are measured again, and the best counts.
 """
 
-import argparse
-import json
 import sys
 from dataclasses import replace
-from pathlib import Path
 
 import cases
+import cv2
 import from_files
 import numpy as np
-import report
 import speed
-from report import DROP, RATIO
+from report import RATIO
 from speed import PLAIN, Entry
 
-KEPT = Path(__file__).with_suffix(".json")
+from ogive.kernels import Multipass
+from ogive.kernels._strips.texture import Outline, add_texture
+
+LEAST = {"quadric": 11.0, "15 % masked": 6.0, "refined": 3.0, "default kernel": 0.75, "files to a store": 0.8}
+"""About two thirds of the usual ratios, which differ by a fifth to either side between generations of processors."""
 TRIES = 5
 ENTRIES = [
     Entry("quadric", PLAIN),
@@ -27,40 +28,42 @@ ENTRIES = [
 ]
 
 
-def ratios() -> dict[str, float]:
+def measure_default_kernel(setting: speed.Setting) -> float:
+    """Speed of `Multipass` with its filters and with strips along an outline, as a multiple of OpenCV's loop."""
+    kernel, pair = Multipass(backend="numba"), setting.pair
+    images = [np.pad(image.astype(np.float32), kernel.halo()) for image in (pair.image1, pair.image2)]
+    valid = np.pad(np.ones(pair.image1.shape, bool), kernel.halo())
+    ice = np.tri(*valid.shape, dtype=bool)
+
+    def match() -> np.ndarray:
+        outline = Outline(ice)
+        return kernel.match(*(add_texture(kernel.prepare(image, valid), image, valid, outline) for image in images))[
+            "dy"
+        ]
+
+    seconds, results = speed.least({"kernel": match, "loop": setting.yardstick(PLAIN)}, replace(setting, repeats=4))
+    return results["kernel"].size / seconds["kernel"] * seconds["loop"] / results["loop"][0].size
+
+
+def measure_ratios() -> dict[str, float]:
     """Speeds as multiples of OpenCV's loop."""
     setting = speed.Setting(cases.cut(cases.pair_of("P1"), 512), repeats=2, most=32, turn=0.15)
-    measured = {row.name: row.figures[RATIO] for row in speed.measured(setting, ENTRIES) if RATIO in row.figures}
-    return measured | {"files to a store": from_files.one_pair(setting, 1536).rows[0].figures[RATIO]}
-
-
-def fallen(kept: dict[str, float]) -> list[str]:
-    """Those of the kept ratios that no try comes near."""
-    missed = list(kept)
-    for _ in range(TRIES):
-        measured = ratios()
-        print(", ".join(f"{name} {ratio:.1f} {RATIO}" for name, ratio in measured.items()), flush=True)
-        if not (missed := [name for name in missed if measured[name] < (1 - DROP) * kept[name]]):
-            break
-    return missed
+    ratios = {row.name: row.figures[RATIO] for row in speed.measured(setting, ENTRIES) if RATIO in row.figures}
+    ratios["default kernel"] = measure_default_kernel(setting)
+    ratios["files to a store"] = from_files.one_pair(setting, 1536).rows[0].figures[RATIO]
+    return ratios
 
 
 def main() -> str | None:
-    """Measure, and compare or record; returns what is wrong."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument(
-        "--record", action="store_true", help="keep the medians of some runs for this kind of processor"
-    )
-    kept, kind = json.loads(KEPT.read_text()), "{processor}, {code for}".format(**report.machine())
-    if parser.parse_args().record:
-        runs = [ratios() for _ in range(TRIES)]
-        kept[kind] = {name: round(float(np.median([run[name] for run in runs])), 2) for name in runs[0]}
-        KEPT.write_text(json.dumps(kept, indent=1) + "\n")
-    elif missed := fallen(kept.get(kind, {})):
-        return f"Slower than on record for {kind}: " + ", ".join(f"{name} ({kept[kind][name]})" for name in missed)
-    elif kind not in kept:
-        print(f"Not compared: no ratios of {kind} are on record. `python benchmarks/short.py --record` keeps them.")
-    return None
+    """Measure and compare; returns what is wrong."""
+    cv2.ipp.setUseIPP(False)  # Intel's library would make the yardstick depend on the maker of the processor
+    missed = list(LEAST)
+    for _ in range(TRIES):
+        ratios = measure_ratios()
+        print(", ".join(f"{name} {ratio:.2f}" for name, ratio in ratios.items()), f"[{RATIO}]", flush=True)
+        if not (missed := [name for name in missed if not ratios[name] >= LEAST[name]]):
+            return None
+    return f"Too slow in {TRIES} tries: " + ", ".join(f"{name} (below {LEAST[name]} {RATIO})" for name in missed)
 
 
 if __name__ == "__main__":

@@ -66,18 +66,20 @@ def test_a_quick_run_fills_every_table(tmp_path) -> None:
 
 
 @pytest.mark.slow
-def test_the_short_check_fails_where_a_ratio_stays_a_fifth_too_low() -> None:
+def test_the_short_check_fails_only_where_a_ratio_stays_too_low() -> None:
+    pytest.importorskip("cv2")
     text = """
 import sys
 sys.path.insert(0, sys.argv[1])
 import short
-tries = iter([{"slow": 7.9, "disturbed": 5.0}] + 4 * [{"slow": 7.9, "disturbed": 8.1}])
-short.ratios = lambda: next(tries)
-print(short.fallen({"slow": 10.0, "disturbed": 10.0}))
+short.LEAST = {"slow": 8.0, "disturbed": 8.0}
+for slow in (8.1, 7.9):
+    tries = iter([{"slow": slow, "disturbed": disturbed} for disturbed in (5.0, 8.1, 5.0, 5.0, 5.0)])
+    short.measure_ratios = lambda: next(tries)
+    print("verdict:", short.main())
 """
-    program = programs.Program(text, FOLDER)
-    assert program.wait() == 0
-    assert program.stdout.splitlines()[-1] == "['slow']"
+    verdicts = [line for line in programs.run(text, FOLDER).splitlines() if line.startswith("verdict")]
+    assert verdicts == ["verdict: None", "verdict: Too slow in 5 tries: slow (below 8.0 x OpenCV)"]
 
 
 def test_the_baseline_is_of_a_full_run() -> None:
