@@ -21,18 +21,12 @@ def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArra
     >>> [part.tolist() for part in zeroed(np.array([[1, np.nan, 3, -np.inf]], "f4"), np.arange(4)[None] != 2)]
     [[[1.0, 0.0, 0.0, 0.0]], [[True, False, False, False]]]
     """
-    out, usable = allocate_padded(image.shape, blank=False), np.empty(image.shape, np.bool_)
-    usable[:] = valid
-    _zero(np.require(image, np.float32, ["C", "W"]).ravel(), usable.ravel(), out.ravel())
+    out = allocate_padded(image.shape, blank=False)
+    out[:] = image
+    usable = np.isfinite(out)
+    np.logical_and(usable, valid, out=usable)
+    np.copyto(out, 0, where=~usable)
     return out, usable
-
-
-@njit(**LEAN)
-def _zero(image: Any, usable: Any, out: Any) -> Any:
-    for k in range(image.size):
-        value = image[k]
-        is_usable = usable[k] & (abs(value) < np.float32(np.inf))
-        usable[k], out[k] = is_usable, value if is_usable else np.float32(0)
 
 
 @njit(**LEAN)
