@@ -12,6 +12,8 @@ from scipy import ndimage
 from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC, Multipass
+from ogive.kernels._multipass.plan import Plan
+from ogive.kernels._strips.texture import Outline, add_texture
 from ogive.testing.pairs import truth_pair
 from support import DATA, long
 from support.cuda import Cpu
@@ -237,6 +239,26 @@ def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
     error = (answers["dx"] - 8 * (rows[:, None] - 200) / 200)[abs(rows - 200) < 160]
     assert np.isfinite(error).mean() > 0.8
     assert abs(np.nanmedian(error)) < 0.008  # half a pixel off would be 0.02
+
+
+@pytest.mark.parametrize("settings", [{}, {"step": 4}, {"step": 32}, {"chip": 16}, {"chip": 64}])
+@pytest.mark.parametrize("shift", [-38, 38])
+def test_the_cells_and_the_texture_that_are_left_out_change_no_bit(settings, shift, monkeypatch) -> None:
+    kernel = Multipass(max_shift=40, backend="numba", **settings)
+    halo = kernel.halo()
+    y, x = np.indices((2 * halo + 128,) * 2)
+    ice, valid = np.sin(y / 15 + np.sin(x / 40)) > 0, (y >= halo) & (y < halo + 128)
+    one = texture(1, size=len(y))
+    images = np.float32(noisy(one, np.where(ice, np.roll(one, shift + 2, 1), np.roll(one, shift, 1))))
+
+    def match_with_strips(**changes):
+        windows = [kernel.prepare(image, valid)._replace(**changes) for image in images]
+        return kernel.match(*(add_texture(*both, valid, Outline(ice)) for both in zip(windows, images)))
+
+    answers = match_with_strips()
+    assert (np.isfinite(answers["dx"]) & (answers["chip"] < 16)).any()
+    monkeypatch.setattr(Plan, "beyond_image", Plan.searched)
+    np.testing.assert_equal(match_with_strips(rim=0), answers)
 
 
 def rough_pair(size):

@@ -4,6 +4,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,7 +22,7 @@ from ._gpu.device import Device
 from ._multipass import guide, passes
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
-from ._strips.match import average_chips, match_margins
+from ._strips.match import average_chips, match_margins, reach_of_strips
 from .ncc import NCC
 
 COARSE_CELL = guide.FACTORS[-1] * guide.STEP
@@ -149,7 +150,8 @@ class Multipass(KernelBase):
         check_window(image, self.halo(), self.step, f"chip {self.chip} and max_shift {self.max_shift}")
         highpassed = _apply_filter("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
-        return passes.Window(filtered, highpassed, guide.reduce_window(highpassed, origin))
+        rim = max(0, self.halo() - reach_of_strips(self._plan, self.max_shift))
+        return passes.Window(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
 
     def match(
         self,
@@ -172,18 +174,8 @@ class Multipass(KernelBase):
         wanted: NDArray[np.bool_] | None = None,
     ) -> Displacements:
         """Return the displacements common to pairs of similar baselines: strips match all at once, chips one by one."""
-        first = pairs[0][0]
-        plan, (ny, nx) = self._plan, self.cells(first.image.pixels)
-        # One of the working cells within an output cell has the same centre.
-        # The lattice ends one cell beyond those that are searched.
-        stride, start = self.step // plan.cell, plan.searched + 1
-        corner = self.halo() + (self.step - plan.cell) // 2 - start * plan.cell
-        rows, columns = ((n - 1) * stride + 1 + 2 * start for n in (ny, nx))
-        output = (
-            slice(start, start + (ny - 1) * stride + 1, stride),
-            slice(start, start + (nx - 1) * stride + 1, stride),
-        )
-        lattice = Lattice((corner, corner), plan.cell, (rows, columns))
+        first, plan = pairs[0][0], self._plan
+        lattice, output = self._lay_cells([pair[0].image.valid for pair in pairs])
         jobs = [passes.Job(self._engine(), pair, lattice, plan, output, wanted) for pair in pairs]
         chips = [passes.match(job, self.max_shift if search is None else min(search, self.max_shift)) for job in jobs]
         answers, rigid = average_chips(chips) if len(chips) > 1 else chips[0]
@@ -215,6 +207,22 @@ class Multipass(KernelBase):
     @property
     def _plan(self) -> Plan:
         return Plan(self.chips, self.step)
+
+    def _lay_cells(self, masks: Sequence[Any]) -> tuple[Lattice, tuple[slice, slice]]:
+        """Return the working cells for the masks of some first images, and the cells of the output among them."""
+        plan, halo, axes = self._plan, self.halo(), []
+        stride = self.step // plan.cell
+        for axis, count in enumerate(self.cells(masks[0])):
+            has_pixels = np.any([valid.any(1 - axis) for valid in masks], axis=0)
+            sides = has_pixels[:halo], has_pixels[halo + count * self.step :]
+            # The lattice ends one cell beyond those that are searched.
+            before, after = (1 + (plan.searched if side.any() else plan.beyond_image) for side in sides)
+            # One of the working cells within an output cell has the same centre.
+            first = halo + (self.step - plan.cell) // 2 - before * plan.cell
+            stop = before + (count - 1) * stride + 1
+            axes.append((first, stop + after, slice(before, stop, stride)))
+        (top, ny, rows), (left, nx, columns) = axes
+        return Lattice((top, left), plan.cell, (ny, nx)), (rows, columns)
 
     def _engine(self) -> Engine:
         suits = all(ncc.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)

@@ -103,7 +103,7 @@ def measure_guide(
         peaks = peaks.without(peaks.quality[2] > MAX_PEAK_RATIO, flags.AMBIGUOUS)
         kept = in_patches(peaks.field, np.full(coarse.shape, 1.001 / LEAST, np.float32), jump=JUMP, reach=REACH)
         field = _spread(np.where(kept, peaks.field * factor, np.float32(np.nan)), peaks.quality[0])
-        guides.append(field[:, rows][:, :, columns])
+        guides.append(field.take(rows, 1).take(columns, 2))  # indexing would interleave dy and dx in memory
     return tuple(guides)
 
 

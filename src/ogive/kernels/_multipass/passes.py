@@ -82,6 +82,8 @@ class Window(NamedTuple):
     image: Image
     highpassed: Image
     levels: tuple[_guide.Level, ...]
+    rim: int
+    """Pixels along its edge on which no strip depends."""
     texture: Any = None
     """A `_strips.texture.Texture`, if margins are matched in strips."""
 
@@ -114,7 +116,7 @@ class Job(NamedTuple):
         if self.wanted is not None:
             cells[self.output] = self.wanted
             return np.asarray(ndimage.maximum_filter(cells, 2 * margin + 1, mode="constant"))
-        cells[tuple(slice(span.start - margin, span.stop + margin) for span in self.output)] = True
+        cells[tuple(slice(max(span.start - margin, 0), span.stop + margin) for span in self.output)] = True
         return cells
 
 

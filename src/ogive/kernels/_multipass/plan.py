@@ -31,6 +31,8 @@ ACROSS = 3
 """Neighbours within which the other side of a sharp margin must show."""
 SIDE = 2
 """Distance of the neighbour whose chip lies wholly beside a cell: half a chip."""
+AROUND_STRIPS = 16
+"""Neighbours that bear on a strip, through the direction of its margin."""
 
 
 @dataclass(frozen=True)
@@ -103,6 +105,12 @@ class Plan:
         )
         patches = [(LARGE_PATCH + 1) * self.large_stride(chip) for chip in self.chips[1:]]
         return known + FRINGE * self.stride + max([PATCH * self.stride, *patches])
+
+    @property
+    def beyond_image(self) -> int:
+        """Margin on a side where the image ends: nothing is matched there, but fields are filled and smoothed."""
+        neighbours = max(FILL + 1 + sum(SMOOTHING), AROUND_STRIPS)
+        return min(self.searched, neighbours * self.stride + self.step // self.cell // 2)
 
     @property
     def pixels(self) -> int:

@@ -11,10 +11,13 @@ import numpy as np
 from ... import flags
 from .._contract import Displacements
 from .._multipass.deform import filled, widened
+from .._multipass.guide import FACTORS
 from .._multipass.lattice import Cells, Field
-from .._multipass.passes import Job
+from .._multipass.passes import GUIDED, Job
+from .._multipass.plan import AROUND_STRIPS, Plan
 from .margins import Outlined, examine_motion, read_outline
-from .strips import NARROW, OUTPUTS, WIDE, Strips
+from .strips import NARROW, OUTPUTS, WIDE, Strips, border_of
+from .texture import FILTER_PX
 
 OUTLINE_WEIGHT = np.float32(1000)
 """The direction of an outline counts so much more than that of the motion: alone, within a chip of it."""
@@ -30,12 +33,20 @@ STILL_PX = 3.0
 """A chip that moves less may have followed the rock, which moves by the offset between the images."""
 
 
+def reach_of_strips(plan: Plan, search: int) -> int:
+    """Return the pixels around the output on which its strips depend, after a first pass of that range [px]."""
+    apart, chip = plan.stride * plan.cell, plan.chips[0]
+    at_rest = max(AROUND_STRIPS * apart + max(chip, 8), GROWTH * apart + border_of(chip))
+    # A chip may have moved a little farther than the first pass has searched.
+    return at_rest + search + 2 * FACTORS[-1] + GUIDED + FILTER_PX
+
+
 def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> None:
     """Change the `answers` of the chips of a pair, or of a stack, in place; `rigid` covers the whole lattice."""
     job, plan, stride, output = jobs[0], jobs[0].plan, jobs[0].plan.stride, jobs[0].output
     # 1. Where chips do not do, and the direction of the margin there.
     guide, pairs = filled(rigid, 2, stride), [[window.texture.image for window in one.pair] for one in jobs]
-    guide[:, ~job.within(16 * stride)] = np.nan
+    guide[:, ~job.within(AROUND_STRIPS * stride)] = np.nan
     outline = job.pair[0].texture.outline
     outlined = read_outline(outline, job.lattice, plan)
     motion = examine_motion(pairs, job.lattice, plan, guide, job.within((GROWTH + 3) * stride))

@@ -40,6 +40,11 @@ FINE = 1.75
 OUTPUTS = ("dy", "dx", "dy_error", "dx_error", "corr", "peak_ratio", "chip")
 
 
+def border_of(chip: int) -> int:
+    """Return the pixels of texture around its cell that a strip may read where nothing moves."""
+    return math.ceil(2 * max(1.0, chip / REFERENCE_CHIP_PX) * WIDE[1]) + FARTHER_PX + fit.REACH + scene.TAPS
+
+
 class Strips:
     """The pixels of one or more pairs around some cells, cut out once, and the `OUTPUTS` of the strips so far."""
 
@@ -51,8 +56,7 @@ class Strips:
         self.results = np.full((len(OUTPUTS), *cells.shape), np.nan, np.float32)
         if not cells.any():
             return
-        reach = 2 * self._scale * WIDE[1] + np.nanmax(np.abs(guide), initial=0) + FARTHER_PX + fit.REACH
-        border = math.ceil(reach) + scene.TAPS
+        border = border_of(job.plan.chips[0]) + math.ceil(np.nanmax(np.abs(guide), initial=0))
         centres = [job.lattice.centres(axis)[span] for axis, span in enumerate(bounding_box(cells))]
         self._corner = [int(line[0]) - border for line in centres]
         shape = tuple(int(np.ptp(line)) + 2 * border for line in centres)

@@ -21,6 +21,8 @@ from ..enhance import _NO_SMOOTHING, _gaussian
 
 SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
 """Widths of the high-pass, and of the mean that gives the local contrast."""
+FILTER_PX = sum(_gaussian(sigma).size - 1 for sigma in (SIGMA_PX / 2, 2 * CONTRAST_SIGMA_PX, CONTRAST_SIGMA_PX))
+"""Pixels around one that its texture depends on."""
 EDGE = 7.0
 """A difference between pixels of so many times the typical one counts half. That halves the errors at margins."""
 WIDE_ICE_PX = 24
@@ -55,6 +57,8 @@ class Texture(NamedTuple):
 def add_texture(window: Window, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Outline) -> Window:
     """Add the high-passed image, divided by its local contrast, so that no pixel of rock outweighs one of ice."""
     texture = allocate_padded(image.shape)
+    inner = tuple(slice(window.rim, n - window.rim) for n in image.shape)
+    image, valid = image[inner], valid[inner]
     if valid.any():
         box = bounding_box(valid)
         pixels, valid = zeroed(image[box], valid[box])
@@ -64,7 +68,7 @@ def add_texture(window: Window, image: NDArray[np.float32], valid: NDArray[np.bo
         shape = tuple(n + 4 for n in pixels.shape)
         _subtract_neighbours(cut(pixels, (-2, -2), shape), cut(valid, (-2, -2), shape), typical, _WEIGHTS, fine)
         contrast = _average(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
-        np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[box], where=contrast > 0)
+        np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[inner][box], where=contrast > 0)
     return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline))
 
 
