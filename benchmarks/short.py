@@ -37,9 +37,8 @@ def measure_default_kernel(setting: speed.Setting) -> float:
 
     def match() -> np.ndarray:
         outline = Outline(ice)
-        return kernel.match(*(add_texture(kernel.prepare(image, valid), image, valid, outline) for image in images))[
-            "dy"
-        ]
+        windows = [add_texture(kernel.prepare(image, valid), image, valid, outline) for image in images]
+        return kernel.match(*windows)["dy"]
 
     seconds, results = speed.least({"kernel": match, "loop": setting.yardstick(PLAIN)}, replace(setting, repeats=4))
     return results["kernel"].size / seconds["kernel"] * seconds["loop"] / results["loop"][0].size

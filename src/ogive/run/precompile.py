@@ -88,8 +88,9 @@ def _match_sheared() -> None:
     kernel = Multipass(max_shift=32)
     side = 16 * kernel.step + 2 * kernel.halo()
     first = ndimage.gaussian_filter(np.random.default_rng(0).standard_normal((side, side), np.float32), 1)
-    second = ndimage.affine_transform(first, [[1, 0.08], [0, 1]], (-0.04 * side, 0), mode="wrap")
-    kernel.match(*(kernel.prepare(image, np.ones(image.shape, np.bool_)) for image in (first, second)))
+    second = ndimage.affine_transform(first, [[1.0, 0.08], [0.0, 1.0]], (-0.04 * side, 0), mode="wrap")
+    valid = np.ones(first.shape, np.bool_)
+    kernel.match(kernel.prepare(first, valid), kernel.prepare(second, valid))
 
 
 def _series() -> Steps:

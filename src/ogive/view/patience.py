@@ -6,7 +6,7 @@ from typing import Any
 
 FIRST, STEP = 5.0, 1.0
 """When a running cell first says so, and how often again [s]."""
-HINT = "The first run on a machine compiles, which takes a few minutes; the next one does not."
+HINT = "The first run on a machine compiles, which takes a minute or two; the next one does not."
 
 
 class Patience:

@@ -134,9 +134,10 @@ class CodeCache:
 
 def _describe(kind: Any) -> str:
     """Return a text for a signature. numba's own lacks the names of a tuple's fields, on whose order code depends."""
-    if isinstance(kind, tuple | types.BaseTuple):
-        return f"{getattr(kind, 'instance_class', '')}{getattr(kind, 'fields', '')}({','.join(map(_describe, kind))})"
-    return str(kind)
+    items: Any = kind if isinstance(kind, tuple | types.BaseTuple) else None
+    if items is None:
+        return str(kind)
+    return f"{getattr(kind, 'instance_class', '')}{getattr(kind, 'fields', '')}({','.join(map(_describe, items))})"
 
 
 @cache

@@ -41,7 +41,8 @@ class Compiled:
     @cached_property
     def callee(self) -> Any:
         """The dispatcher that compiled code calls. A call from Python would crash."""
-        return numba.njit(**self.targetoptions, no_cpython_wrapper=True)(self.py_func)
+        options: dict[str, Any] = {**self.targetoptions, "no_cpython_wrapper": True}
+        return numba.njit(**options)(self.py_func)
 
     def __call__(self, *arguments: Any, **keywords: Any) -> Any:
         try:

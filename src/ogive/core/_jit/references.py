@@ -4,7 +4,7 @@ numba passes every word of every array as an argument of its own, 220 for a cell
 references of all. Compiling that takes longer than compiling the arithmetic.
 """
 
-# mypy: disable-error-code="no-untyped-call"
+# mypy: disable-error-code="no-untyped-call, untyped-decorator, override"
 
 from typing import Any, TypeVar
 
@@ -21,7 +21,7 @@ def borrow(fields: T) -> T:
     """In compiled code, return a pointer to a named tuple, whose fields are read by name as before.
 
     The pointer keeps nothing alive. So borrow only arrays that Python has passed in, or views of them, and return
-    neither the pointer nor its arrays.
+    neither the pointer nor its arrays. In a loop, each turn overwrites the tuple of the turn before.
     """
     return fields
 
@@ -77,6 +77,7 @@ def _disown(context: Any, builder: Any, kind: Any, value: Any) -> Any:
     if isinstance(kind, types.Array):
         index = context.data_model_manager[kind].get_field_position("meminfo")
         return builder.insert_value(value, value.type.elements[index](None), index)
-    for index, item in enumerate(kind if isinstance(kind, types.BaseTuple) else ()):
+    items: Any = kind if isinstance(kind, types.BaseTuple) else ()
+    for index, item in enumerate(items):
         value = builder.insert_value(value, _disown(context, builder, item, builder.extract_value(value, index)), index)
     return value
