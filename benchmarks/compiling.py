@@ -23,6 +23,7 @@ from report import Row, Table
 import ogive as og
 from ogive.core._jit.cache import PACKAGE
 from ogive.run._steps import warmup
+from ogive.scenes._remote.endpoints import catalog_folder
 
 SECONDS, SIGNATURES = "CPU-s", "signatures"
 report.FORMATS |= {SECONDS: ".1f", SIGNATURES: ".0f"}
@@ -70,6 +71,7 @@ def make_tables(_quick: bool = False) -> Iterator[Table]:
     with tempfile.TemporaryDirectory() as folder:
         ignored = shutil.ignore_patterns("__pycache__", "*.nbc")
         shutil.copytree(PACKAGE, Path(folder, PACKAGE.name), ignore=ignored)
+        shutil.copytree(catalog_folder(), Path(folder, PACKAGE.name, "catalogs"), dirs_exist_ok=True)
         printed = subprocess.check_output(
             [sys.executable, "-c", "import compiling, sys; compiling.print_compilations(sys.argv[1])", f"{folder}/run"],
             cwd=Path(__file__).parent,

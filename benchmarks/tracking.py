@@ -12,7 +12,6 @@ from dataclasses import replace
 
 import accuracy
 import cases
-import compiling
 import fetching
 import from_files
 import peers
@@ -43,8 +42,6 @@ def tables(quick: bool) -> Iterator[report.Table]:
     yield accuracy.margin()
     yield accuracy.ensemble(256 if quick else 512, (4,) if quick else (4, 8, 16))
     yield accuracy.small_areas()
-    if not quick:
-        yield next(compiling.make_tables())
 
 
 def notes(quick: bool) -> Iterator[str]:

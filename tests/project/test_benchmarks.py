@@ -84,7 +84,7 @@ for slow in (8.1, 7.9):
 
 def test_the_baseline_is_of_a_full_run() -> None:
     figures = json.loads(BASELINE.read_text())
-    assert [table["title"] for table in figures["tables"]] == [*TABLES, "Compiling on first use"]
+    assert [table["title"] for table in figures["tables"]] == list(TABLES)
     assert not figures["quick"]
     assert sum(RATIO in row["figures"] for row in figures["tables"][0]["rows"]) >= 10
 
