@@ -7,6 +7,7 @@ import shapely
 import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
+from scipy import ndimage
 
 import ogive as og
 from ogive import flags, grid
@@ -59,6 +60,60 @@ def test_a_line_ends_where_nothing_valid_or_only_slow_ice_is() -> None:
     # Between the last fast and the first slow centre the speed falls from 100 to 0.5.
     assert left[0] <= line["x"].min() < left[0] + 50
     assert line["v"].min() >= 1.0
+
+
+def measure_drawn_length(line: pd.DataFrame) -> float:
+    return np.hypot(line["x"].diff(), line["y"].diff()).sum()
+
+
+def test_a_line_ends_where_two_flows_meet() -> None:
+    _, x = places()
+    line = og.flowline(field(np.where(x < 1000, 100.0, -70.0), np.full(BOX.shape, 2.0)), *CENTRE, upstream=0)
+    assert line["distance"].max() == pytest.approx(975, abs=30)
+    assert measure_drawn_length(line) == pytest.approx(line["distance"].max(), rel=0.001)
+
+
+def test_a_line_goes_round_a_whirl_once() -> None:
+    y, x = places()
+    line = og.flowline(field(-0.1 * y, 0.1 * x), CENTRE[0] + 300, CENTRE[1], upstream=0)
+    assert line["distance"].max() == pytest.approx(2 * np.pi * 300, abs=75)
+
+
+@pytest.mark.parametrize("sigma", [0.5, 5.0, 50.0])
+def test_lines_reach_the_terminus_and_do_not_follow_the_noise_beyond_it(sigma: float) -> None:
+    y, x = places()
+    noise = 4 * sigma * ndimage.uniform_filter(np.random.default_rng(3).standard_normal((2, *BOX.shape)), (1, 4, 4))
+    glacier = field(20 * sigma * ((abs(y) < 600) & (x < 1000)) + noise[0], noise[1])
+    for offset in range(-400, 401, 50):
+        line = og.flowline(glacier, CENTRE[0], CENTRE[1] + offset, upstream=0)
+        assert line["distance"].max() == pytest.approx(1000, abs=100)
+
+
+def test_slow_ice_beside_fast_ice_keeps_its_lines() -> None:
+    y, _ = places()
+    line = og.flowline(field(3 + 2000 * np.sin(y / 300) ** 4, 0 * y), *CENTRE)
+    assert np.ptp(line["distance"]) == pytest.approx(5000, abs=50)
+
+
+@pytest.mark.real
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("file", "units"),
+    [
+        ("columbia_itslive_v1/crop_ALA_G0120_0000_vx.tif", "m/yr"),
+        ("kaskawulsh_glaft/20180304-20180405_velo-raw_vx.tif", "m/d"),
+    ],
+)
+def test_real_lines_are_as_long_as_they_state(data, file: str, units: str) -> None:
+    velocity = og.open_velocity(data / "velocity" / file, units=units, dates=("2018-03-04", "2018-04-05"))
+    maps = og.export.map_at(velocity, ["vx", "vy", "v"])
+    fast, lengths = np.argwhere(ndimage.binary_erosion(maps["v"] > 80, iterations=2)), []
+    for row, column in np.random.default_rng(1).choice(fast, 40):
+        line = og.flowline(maps, float(maps["x"][column]), float(maps["y"][row]))
+        lengths.append(np.ptp(line["distance"]))
+        assert measure_drawn_length(line) == pytest.approx(lengths[-1], rel=0.05)  # the map's scale is up to 1.04
+        assert (line[["x", "y"]] // grid.geobox_of(maps).affine.a).value_counts().max() <= 6
+    assert np.median(lengths) > 15_000
 
 
 def test_places_without_a_direction_are_refused() -> None:

@@ -13,11 +13,19 @@ from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._datasets import When, standard_input
 from ..core._jit.cache import njit
+from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..cube.places import read_line, read_point
 from ..errors import ParameterError
 
 Float = NDArray[np.float64]
+
+NOISE_SIGMAS = 3.0
+"""Noise alone exceeds so many of its standard deviations in 1 % of the cells."""
+NOISE_LAG_CELLS = 8
+"""Distance at which the largest default chips no longer overlap, so that their noise differs."""
+MIN_PROGRESS = 0.9
+"""Least share of a step that a line advances. It falls short where the flow turns by a right angle within the step."""
 
 
 @standard_input()
@@ -30,13 +38,13 @@ def flowline(
     upstream: float | None = None,
     downstream: float | None = None,
     step: float | None = None,
-    slowest: float = 1.0,
+    slowest: float | None = None,
 ) -> pd.DataFrame:
     """The flow line through a place, traced up and down through one map or the median over time.
 
     Fourth-order Runge-Kutta along the direction of the velocity, with components interpolated bilinearly between the
-    centres of valid cells. A line ends at the rim of what is valid, where the ice is slower than `slowest`, or after
-    the given way.
+    centres of valid cells. A line ends at the rim of what is valid, where the ice is slower than `slowest`, where it
+    meets flow from the opposite side, where it returns to its own track, or after the given way.
 
     Parameters
     ----------
@@ -50,8 +58,9 @@ def flowline(
         Longest way in each direction [m on the ground]; default twice the diagonal of the grid.
     step : float, optional
         Distance between points [m on the ground]; default half a cell.
-    slowest : float
-        Speed below which there is no direction to follow [meter/year].
+    slowest : float, optional
+        Speed below which there is no direction to follow [meter/year]. Default: three times the noise of the map's
+        slow cells, and at least 1.
 
     Returns
     -------
@@ -90,17 +99,18 @@ def flowline(
     # A click on a centre is one, whatever the rounding: its neighbours, which may be missing, have no part in it.
     column, row = (round(float(place) - 0.5, 6) for place in apply_affine(~a, x, y))
     vx, vy = (maps[c].values.astype(np.float64) for c in ("vx", "vy"))
+    slowest = max(NOISE_SIGMAS * _estimate_noise(vx + 1j * vy), 1.0) if slowest is None else slowest
     right, up = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), vx, vy)
     # Rows grow southwards: the components in cells for each metre on the ground.
     field = np.stack([up / a.e, right / a.a, vx, vy])
     sides = [
-        _trace(field, row, column, sign * step, slowest, int(way / step + 1e-9) + 1)
+        _cut_at_return(_trace(field, row, column, sign * step, slowest, int(way / step + 1e-9) + 1))
         for sign, way in zip((-1.0, 1.0), ways)
     ]
     if not len(sides[1]):
         fix = "choose a point on moving ice, or lower slowest="
         raise ParameterError(
-            "x, y", rule=f"must lie where ice flows faster than {slowest:g} m/yr", value=(x, y), fix=fix
+            "x, y", rule=f"must lie where ice flows faster than {slowest:.3g} m/yr", value=(x, y), fix=fix
         )
     points = np.concatenate([sides[0][:0:-1], sides[1]])
     distance = step * np.arange(1 - len(sides[0]), len(sides[1]))
@@ -109,13 +119,38 @@ def flowline(
     return pd.DataFrame({"distance": distance, "x": x_line, "y": y_line, "vx": vx, "vy": vy, "v": np.hypot(vx, vy)})
 
 
+def _estimate_noise(vectors: NDArray[Any]) -> float:
+    """Return the standard deviation of a component in the slower half of a map of vx + i vy; 0 for a tiny map.
+
+    Most maps state no error of their own. A cell is compared with the mean of two opposite neighbours, and only across
+    their flow: a glacier's speed changes within a few cells, its direction hardly.
+    """
+    lag, speeds, residuals = NOISE_LAG_CELLS, [], []
+    for rows in (vectors, vectors.T):
+        around, own = (rows[: -2 * lag] + rows[2 * lag :]) / 2, rows[lag:-lag]
+        # Some products hold 0 beside the ice.
+        valid = (np.abs(around) > 0) & (np.abs(own) > 0)
+        speeds.append(np.abs(around[valid]))
+        residuals.append((own[valid] / around[valid]).imag * speeds[-1])
+    speed, residual = np.concatenate(speeds), np.concatenate(residuals)
+    return float(MAD_TO_SIGMA * np.median(np.abs(residual[speed <= np.median(speed)]))) if speed.size else 0.0
+
+
+def _cut_at_return(points: Float) -> Float:
+    """End a line (n, 2) before it enters a cell for the second time after a full turn: noise has whirls."""
+    heading = np.unwrap(np.arctan2(*np.diff(points, axis=0).T))
+    _, first, cell = np.unique(np.rint(points[1:]), axis=0, return_index=True, return_inverse=True)
+    again = np.flatnonzero(np.abs(heading - heading[first[cell.ravel()]]) > 1.5 * np.pi)
+    return points[: again[0] + 1] if again.size else points
+
+
 @njit(error_model="numpy", boundscheck=False, nogil=True, cache=True)
 def _trace(field: Float, row: float, column: float, step: float, slowest: float, count: int) -> Float:
     """Points (n, 2) of a line in rows and columns, the first one included; a negative step goes upstream."""
     out = np.empty((count, 2))
     for n in range(count):
         out[n, 0], out[n, 1] = row, column
-        down = right = sum_down = sum_right = 0.0
+        down = right = sum_down = sum_right = length = 0.0
         # Runge and Kutta's four slopes.
         for reach, weight in ((0.0, 1.0), (0.5, 2.0), (0.5, 2.0), (1.0, 1.0)):
             down, right = _direction(field, row + reach * step * down, column + reach * step * right, slowest)
@@ -123,6 +158,9 @@ def _trace(field: Float, row: float, column: float, step: float, slowest: float,
                 # Beyond the first slope the place itself is valid, and the way on is not.
                 return out[: n + (reach > 0)]
             sum_down, sum_right = sum_down + weight * down, sum_right + weight * right
+            length += weight * np.hypot(down, right)
+        if np.hypot(sum_down, sum_right) < MIN_PROGRESS * length:
+            return out[: n + 1]
         row, column = row + step * sum_down / 6, column + step * sum_right / 6
     return out
 
