@@ -95,6 +95,13 @@ def test_slow_ice_beside_fast_ice_keeps_its_lines() -> None:
     assert np.ptp(line["distance"]) == pytest.approx(5000, abs=50)
 
 
+def test_bends_are_not_taken_for_noise_on_a_map_of_ice_alone() -> None:
+    y, x = places()
+    angle = 0.7 * np.sin(x / 130) + 0.5 * np.sin(y / 130)
+    line = og.flowline(field(100 * np.cos(angle), 100 * np.sin(angle)), *CENTRE)
+    assert np.ptp(line["x"]) == pytest.approx(5000, abs=50)
+
+
 @pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.parametrize(

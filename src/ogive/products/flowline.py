@@ -120,7 +120,7 @@ def flowline(
 
 
 def _estimate_noise(vectors: NDArray[Any]) -> float:
-    """Return the standard deviation of a component in the slower half of a map of vx + i vy; 0 for a tiny map.
+    """Return the standard deviation of a component in the slowest fifth of a map of vx + i vy; 0 if all of it moves.
 
     Most maps state no error of their own. A cell is compared with the mean of two opposite neighbours, and only across
     their flow: a glacier's speed changes within a few cells, its direction hardly.
@@ -133,7 +133,11 @@ def _estimate_noise(vectors: NDArray[Any]) -> float:
         speeds.append(np.abs(around[valid]))
         residuals.append((own[valid] / around[valid]).imag * speeds[-1])
     speed, residual = np.concatenate(speeds), np.concatenate(residuals)
-    return float(MAD_TO_SIGMA * np.median(np.abs(residual[speed <= np.median(speed)]))) if speed.size else 0.0
+    if not speed.size:
+        return 0.0
+    sigma = float(MAD_TO_SIGMA * np.median(np.abs(residual[speed <= np.quantile(speed, 0.2)])))
+    # An eighth of still ground is slower than half its noise. Without such cells, the residuals are bends of the flow.
+    return sigma if np.quantile(np.abs(vectors)[np.abs(vectors) > 0], 0.002) < sigma / 2 else 0.0
 
 
 def _cut_at_return(points: Float) -> Float:
