@@ -47,13 +47,33 @@ def test_only_cells_of_both_periods_count():
     assert not change["significant"].any()
 
 
-def test_missing_months_fake_no_change_and_cancel_where_they_are_the_same():
+def test_missing_months_fake_no_change():
     season = 100 - 30 * np.cos(2 * np.pi * (TIMES + 0.5) / 12)
     winter = np.isin(TIMES % 12, (0, 1, 11))
     unlike, like = (series(np.where(gap, np.nan, season)) for gap in (winter & (TIMES >= 12), winter))
-    assert (both(unlike, 2021, 2022, "dv") > 8).all()
+    assert both(unlike, 2021, 2022, "dv") == pytest.approx(0, abs=1e-4)
     assert not both(unlike, 2021, 2022, "significant").any()
-    assert (both(like, 2021, 2022) < 0.5 * both(unlike, 2021, 2022)).all()
+    assert both(like, 2021, 2022) == pytest.approx(both(unlike, 2021, 2022))
+    assert both(unlike, 2021, 2022, "cover") == pytest.approx(275 / 365, abs=1e-4)
+    assert og.areas.change_table(unlike, box(), before=2021, after=2022)["note"][0] == "compared without Jan, Feb, Dec"
+
+
+def test_months_are_matched_across_years_and_for_pairs_but_unlike_seasons_stay():
+    months = np.arange(36)[:, None, None]
+    summer = np.isin(months % 12, (5, 6, 7))
+    speed = np.where(summer & (months < 12), np.nan, 100.0 + 100 * summer + 20 * (months >= 24))
+    monthly = series(speed, windows=36)
+    days = (monthly["time_bnds"].values - np.datetime64("2021-01-01")) // np.timedelta64(1, "D")
+    for data in (monthly, pairs(speed, days, noise=1.0).dropna("mid_date")):
+        for before in (2021, "2021/2022", "2021-07/2022-06"):
+            assert both(data, before, 2023, "dv") == pytest.approx(20, abs=1e-3)
+        assert both(data, "2022-01/2022-03", "2022-06/2022-08", "dv") == pytest.approx(100, abs=1e-3)
+
+
+def test_years_without_a_common_month_have_no_change():
+    data = series(np.where((TIMES < 6) | (TIMES >= 18), 100.0, np.nan))
+    assert og.areas.change(data, 2021, 2022, min_cover=0)["dv"].isnull().all()
+    assert og.areas.change_table(data, box(), before=2021, after=2022, min_cover=0)["dv"].isnull().all()
 
 
 def test_the_smoothing_of_the_chip_cancels():

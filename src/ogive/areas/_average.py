@@ -1,5 +1,6 @@
 """The mean of one place: at each time, over a period, and its change between two periods."""
 
+import calendar
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -9,7 +10,7 @@ from numpy.typing import NDArray
 from ..invert._drift import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
-from ._periods import Average, Errors, Period, change_errors, mean_errors
+from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
 from ._source import Source, Vectors
 from ._speed import Squares, widening, without_noise
 from ._variance import coupling_of, split_series
@@ -170,6 +171,12 @@ class Place:
         """The means over periods."""
         means = [self._period(period) for period in periods]
         errors = Errors(*(np.hstack(parts) for parts in zip(*(mean_errors(m.average) for m in means), strict=True)))
+        # Other years may show a stronger season in the missing months than the errors assume.
+        members = [(period, *self._members(period)) for period in periods]
+        days = np.hstack([period.sum_months(valid) for period, _, valid in members])
+        sums = np.dstack([period.sum_months(valid, self._sizes[:, at]) for period, at, valid in members])
+        least = estimate_season_bias(periods, days, sums) ** 2 + np.hstack([m.average.smoothing for m in means]) ** 2
+        errors = errors._replace(flow=np.maximum(errors.flow, least))
         field, filling = np.hstack([m.field for m in means]), np.hstack([m.filling for m in means])
         columns = self._columns(field, np.vstack([m.noise for m in means]), errors, filling)
         return columns | {"cover": np.array([m.cover for m in means])}
@@ -180,8 +187,9 @@ class Place:
         return np.asarray(np.hypot(*(np.hstack(parts) if periods else self._series.smoothing[..., 0])))
 
     def change_to(self, later: "Place", before: Period, after: Period) -> Columns:
-        """The change from this place to the same cells at later times."""
-        first, second = self._period(before), later._period(after)
+        """The change from this place to the same cells at later times, in the months that both hold."""
+        months = match_months([before, after], [self._members(before)[1], later._members(after)[1]])
+        first, second = self._period(before, months[0]), later._period(after, months[1])
         errors, weights = change_errors(first.average, second.average), self._cells.weights
         (speed_before, bends), (speed_after, later_bends) = (
             place._speed(m.field, m.noise, mean_errors(m.average)) for place, m in ((self, first), (later, second))
@@ -195,7 +203,9 @@ class Place:
         share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
         variances = [mean_errors(m.average).noise.sum(axis=0) for m in (first, second)]
         along = errors.along(share_x) * widening([speed_before, speed_after], variances)
-        columns = {
+        dropped = ", ".join(calendar.month_abbr[k + 1] for k in range(12) if not months[:, k].all())
+        columns: Columns = {
+            "note": dropped and f"compared without {dropped}",
             "v_before": speed_before,
             "v_after": speed_after,
             "cover": np.array([min(first.cover, second.cover)]),
@@ -208,10 +218,15 @@ class Place:
             columns |= {"dv_normal": means[3], "dv_normal_error": error}
         return columns
 
-    def _period(self, period: Period) -> _PeriodMean:
+    def _members(self, period: Period) -> tuple[Index, NDArray[np.bool_]]:
+        """Positions (W,) of the times of a period, and which of them (W, 1) have enough cells to count."""
         at = np.searchsorted(self._times, period.members)
-        series = Vectors(self._cover[at] >= LEAST_VALID, *(layer[..., at, :] for layer in self._series[1:]))
-        average = period.average(series, self._sizes[:, at])
+        return at, self._cover[at] >= LEAST_VALID
+
+    def _period(self, period: Period, months: Float | None = None) -> _PeriodMean:
+        at, valid = self._members(period)
+        series = Vectors(valid, *(layer[..., at, :] for layer in self._series[1:]))
+        average = period.average(series, self._sizes[:, at], months)
         shares, field, noise = average.weights[:, 0], np.zeros((2, 1, len(self._seen))), np.zeros((1, len(self._seen)))
         for part in _slabs(len(at), len(self._seen)):
             values, local = self._filled(self._vectors(at[part]), at[part])

@@ -19,7 +19,7 @@ from ..errors import ParameterError, enough_memory
 from ._average import AT_ONCE, Columns, Place, seen_cells
 from ._footprint import Footprint
 from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of, within
-from ._periods import Period, change_errors, mean_errors, period, period_text
+from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
 from ._source import Source, Times, source_of, with_time
 from ._speed import widening, without_noise
 
@@ -37,7 +37,7 @@ VARIABLES = {
 }
 """Names and long names of the velocities of a change [meter/year]."""
 _SHARES = {
-    "cover": "share of the days with values, in the period that has fewer",
+    "cover": "share of the days that are compared, in the period that has fewer",
     "p_value": "chance of a dv at least as large without any change",
 }
 
@@ -47,8 +47,9 @@ _SHARES = {
 def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = MIN_COVER) -> xr.Dataset:
     """Map of the change of velocity between two periods, with its error and significance; lazy if the dataset is.
 
-    Errors that both periods share cancel: the smoothing by the chip, and between like seasons the seasonal drift. Days
-    without values widen the error, the less the more they are the same days of the year in both periods.
+    Errors that both periods share cancel: the smoothing by the chip, and between like seasons the seasonal drift. A
+    calendar month that is part of both periods counts only as far as both have values in it, so a missing summer is no
+    change. Days that are left out widen the error.
 
     Parameters
     ----------
@@ -57,7 +58,7 @@ def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = M
     before, after
         Periods as in `period`; `before` ends first, and they do not overlap.
     min_cover : float
-        Cells with values on a smaller share of the days of either period are NaN.
+        Cells that are compared on a smaller share of the days of either period are NaN.
 
     Returns
     -------
@@ -113,7 +114,7 @@ def change_table(
     crs: Any = None,
     min_cover: float = MIN_COVER,
 ) -> gpd.GeoDataFrame:
-    """The change of the mean velocity of each polygon or line, over the cells that both periods cover.
+    """The change of the mean velocity of each polygon or line, over the cells and months that both periods cover.
 
     Parameters
     ----------
@@ -189,7 +190,9 @@ def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], mi
         rows, columns = np.divmod(np.arange(start, min(start + step, height * width)), width)
         block = np.array([np.broadcast_to(a, (count, height, width))[:, rows, columns] for a in layers], np.float32)
         times.drop_outlasted(block)
-        before, after = (part.average(times.vectors(block[:, part.members], part.members)) for part in periods)
+        vectors = [times.vectors(block[:, part.members], part.members) for part in periods]
+        months = match_months(periods, [part.valid for part in vectors])
+        before, after = (periods[k].average(vectors[k], months=months[k]) for k in (0, 1))
         errors, cover = change_errors(before, after), np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
         variances = np.array([mean_errors(m).noise.sum(axis=0) for m in (before, after)])
         speeds = without_noise(np.array([np.hypot(*m.values) for m in (before, after)]), variances)

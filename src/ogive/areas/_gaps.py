@@ -137,7 +137,7 @@ class Unseen(NamedTuple):
     Attributes
     ----------
     shift : (n,) float
-        Change of the weights if each such cell took the values of its nearest neighbours.
+        Change of the weights if each such cell continued the values of its nearest neighbours, with their slope.
     far : float
         Share of the place that lies too far from any value for that.
     """
@@ -159,10 +159,20 @@ def unseen_of(cells: Footprint, seen: NDArray[np.bool_], chip: float) -> Unseen:
     if seen.all():
         return Unseen(np.zeros(len(seen)), outside)
     places, weights = np.stack([cells.rows, cells.columns], 1), cells.weights[~seen]
-    distance, nearest = KDTree(places[seen]).query(places[~seen], list(range(1, min(4, seen.sum()) + 1)))
-    shares = distance**-2.0 / (distance**-2.0).sum(axis=1, keepdims=True)
-    moved = cells.weights[seen] + np.bincount(nearest.ravel(), (shares * weights[:, None]).ravel(), seen.sum())
-    # A cell amid its neighbours is interpolated. One that lies two chips beyond them is not known at all.
-    beyond = np.hypot(*(np.einsum("gk,gkc->gc", shares, places[seen][nearest]) - places[~seen]).T)
-    far = float(weights @ np.minimum(beyond / (2 * chip), 1.0))
+    tree = KDTree(places[seen])
+
+    def interpolate(points: NDArray[Any]) -> tuple[Float, Float]:
+        """The weight that the points pass to each cell with a value, and the centre of each point's neighbours."""
+        distance, nearest = tree.query(points, list(range(1, min(4, seen.sum()) + 1)))
+        shares = np.maximum(distance, 0.5) ** -2.0
+        shares /= shares.sum(axis=1, keepdims=True)
+        passed = np.bincount(nearest.ravel(), (shares * weights[:, None]).ravel(), seen.sum())
+        return np.asarray(passed, np.float64), np.einsum("gk,gkc->gc", shares, places[seen][nearest])
+
+    # Ice that gets faster towards a gap is faster still within it: by as much as it is slower at the mirrored point.
+    at_edge, centres = interpolate(places[~seen])
+    moved = cells.weights[seen] + 2 * at_edge - interpolate(2 * centres - places[~seen])[0]
+    # A cell amid its neighbours is interpolated. One that lies a chip beyond them is not known at all.
+    beyond = np.hypot(*(centres - places[~seen]).T)
+    far = float(weights @ np.minimum(beyond / chip, 1.0))
     return Unseen(moved / total - cells.weights[seen] / cells.weights[seen].sum(), far + outside)

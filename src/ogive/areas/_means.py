@@ -1,5 +1,6 @@
 """Means over places through time: `mean` as a dataset, `table` as rows."""
 
+import logging
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -25,6 +26,8 @@ from ._footprint import Footprint, footprint
 from ._gather import gather
 from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
 from ._source import Source, bounds_of, source_of, with_time
+
+log = logging.getLogger("ogive")
 
 MIN_COVER = 0.5
 """Below a half, a mean says more about the gaps than about the place."""
@@ -58,6 +61,7 @@ def mean(
 
     Cells count by the area or length of the place in them. Gaps are filled from the other times of the place, so that
     a cloud over its fast part does not slow it down. The error holds the correlation between cells, and the gaps.
+    Cells that `filters.fill` or the maker of a product has filled count as gaps.
 
     Parameters
     ----------
@@ -67,7 +71,7 @@ def mean(
         Polygons and lines, in any form of `read_places`. Every line is a gate as well.
     every : str, sequence of dates, or (K, 2) array of dates, optional
         Periods to average over: "year", "month", a pandas offset, their edges, or `ogive.season(...)`. Default: each
-        pair or window by itself.
+        pair or window by itself. Years or months that the data are too short for are cut to the data, with a note.
     names, crs
         As in `read_places`.
     min_cover : float
@@ -154,9 +158,9 @@ def _mean(
     """The means, and the places."""
     check_cover(min_cover)
     dataset = with_time(dataset)
-    time, edges = time_dimension(dataset), None
+    time, edges, remark = time_dimension(dataset), None, ""
     if every is not None:
-        edges = periods_of(every, require_bounds(dataset, "every"))
+        edges, remark = _choose_periods(every, require_bounds(dataset, "every"), min_cover)
         dataset = within(dataset, edges, "every")
     source = source_of(dataset)
     frame = read_places(as_shapes(places, dataset), source.geobox, names=names, crs=crs)
@@ -167,7 +171,7 @@ def _mean(
         if not (seen := seen_cells(source, block, times)).any():
             return None
         place = Place(source, cells, block, times, seen)
-        return place.over(periods) if periods else place.at_times()
+        return place.over(periods) | {"note": remark} if periods else place.at_times()
 
     columns = over_places(source, frame, average, VARIABLES, len(periods or times), min_cover, screened=bool(periods))
     coords: dict[str, Any] = {"name": ("name", frame["name"].to_numpy(object), {"long_name": "name of the place"})}
@@ -184,6 +188,17 @@ def _mean(
     }
     means = xr.Dataset(variables, coords, attributes_of(dataset, source, "area_mean"))
     return provenance.record(means, "areas.mean", min_cover=min_cover), frame
+
+
+def _choose_periods(every: Any, bounds: NDArray[np.datetime64], min_cover: float) -> tuple[NDArray[Any], str]:
+    """The periods, and a note if they are cut to data that are too short for any of them, such as one summer."""
+    edges = periods_of(every, bounds)
+    cut = np.clip(edges, bounds.min(), bounds.max())
+    if not isinstance(every, str) or (np.diff(cut) / np.diff(edges)).max() >= min(min_cover, MIN_COVER):
+        return edges, ""
+    span = period_text((bounds.min(), bounds.max()))
+    log.warning("areas: the data span only %s, so the means are of that season, not of whole periods (%s)", span, every)
+    return cut[cut[:, 1] > cut[:, 0]], "period cut to the data"
 
 
 def time_coordinates(dataset: xr.Dataset, edges: Any) -> tuple[str | None, dict[str, Any]]:
@@ -248,7 +263,7 @@ def over_places(
 ) -> dict[str, NDArray[np.float32]]:
     """What `average` gives for each place, (places, count); `frame` gets their sizes and notes.
 
-    With `screened`, vectors whose baseline the surface does not outlast are left out first.
+    Its entry "note" joins the notes. With `screened`, vectors whose baseline the surface does not outlast are left out.
     """
     shapes = frame.geometry.to_numpy()
     footprints = [footprint(shape, source.geobox) for shape in shapes]
@@ -260,20 +275,29 @@ def over_places(
     names = [name for name in (*variables, "cover") if lines.any() or "normal" not in name]
     columns = {name: np.full((len(frame), count), 0 if name == "cover" else np.nan, np.float32) for name in names}
     reasons = np.full(len(frame), "too little cover", object)
+    remarks = np.full(len(frame), "", object)
     for k, block in gather(source.arrays, footprints):
         if (cells := footprints[k]) and _is_too_narrow(source, shapes[k], cells, block):
             reasons[k] = "ice too narrow to measure"
             continue
         step = max(1, AT_ONCE // block.shape[1])
-        for start in range(0, block.shape[2] if screened else 0, step):
-            source.times.drop_outlasted(block[:, :, start : start + step])
-        for name, values in ((cells and average(cells, block)) or {}).items():
+        parts = [block[:, :, start : start + step] for start in range(0, block.shape[2], step)]
+        if any(source.times.filled(part).any() for part in parts):
+            reasons[k] += "; filled cells do not count"
+        for part in parts if screened else ():
+            source.times.drop_outlasted(part)
+        means = (cells and average(cells, block)) or {}
+        remarks[k] = means.pop("note", "")
+        for name, values in means.items():
             columns[name][k] = values
     columns["cover"] = np.minimum(columns["cover"].round(5), 1)
     low = (columns["cover"] < np.float32(min_cover)) | (columns["cover"] == 0)
     for name in names[:-1]:
         columns[name][low | (name.endswith("_error") and not source.has_errors)] = np.nan
-    _describe(frame, footprints, source, np.where(low.all(axis=1), reasons, ""))
+    if low.all() and (best := columns["cover"].max()) > 0:
+        fix = "choose the season that has data, or lower min_cover" if screened else "lower min_cover"
+        log.warning("areas: no place has a value: the best cover is %.2g, below %g; %s", best, min_cover, fix)
+    _describe(frame, footprints, source, np.where(low.all(axis=1), reasons, remarks))
     return columns
 
 

@@ -1,7 +1,7 @@
 """Means over periods, from the pairs or windows within them, and the error of such a mean or of a change.
 
 Every day of a period counts alike, shared among the pairs or windows that span it. The arrays end in n series: the
-cells of a map, or one place.
+cells of a map, or one place. In a change, each calendar month counts only as far as both periods hold it.
 """
 
 from collections.abc import Sequence
@@ -184,8 +184,14 @@ class Period:
         start, end = to_epoch_days(np.asarray(bounds))
         self._span, self._length, self._days = (start, end), end - start, np.diff(own)
         inside = np.clip(own, start, end)
-        edges = np.unique(inside)
+        # The period is cut into pieces, each within one month and spanned by the same members.
+        first, last = np.asarray(bounds).astype("M8[M]").astype(np.int64)
+        month_starts = to_epoch_days(np.arange(first, last + 2).astype("M8[M]").astype("M8[ns]")).clip(start, end)
+        edges = np.union1d(inside, month_starts)
         self._pieces = np.diff(edges)[:, None]
+        self._month = (first + np.searchsorted(month_starts, edges[:-1], "right") - 1) % 12
+        self._by_month = (np.arange(12)[:, None] == self._month) * self._pieces.T
+        self.month_days: Float = self._by_month.sum(axis=1, keepdims=True)
         self._covers = ((inside[:, :1] <= edges[:-1]) & (inside[:, 1:] >= edges[1:])).astype(np.float64)
         self._outside = 1 - np.diff(inside) / self._days
         self._waves, self._wave = _wave(own)[:, None], _wave(np.array([[start, end]]))
@@ -201,7 +207,12 @@ class Period:
             shared = np.minimum.outer(middle + half, middle + half) - np.maximum.outer(middle - half, middle - half)
             self._correlation = np.maximum(shared, 0.0) / (2 * np.sqrt(np.outer(half, half)))
 
-    def average(self, vectors: Vectors, sizes: Float | None = None) -> Average:
+    def sum_months(self, valid: NDArray[np.bool_], values: Any = 1.0) -> Float:
+        """Sum values (..., W, n) over the days with data of each calendar month, (..., 12, n), or count these days."""
+        sums: Float = self._by_month @ (self._covers.T @ (valid * values) / np.maximum(self._covers.T @ valid, 1.0))
+        return sums
+
+    def average(self, vectors: Vectors, sizes: Float | None = None, months: Float | None = None) -> Average:
         """The mean of the vectors of the members.
 
         Parameters
@@ -210,9 +221,11 @@ class Period:
             Of W times and n series.
         sizes : (2, W, n) float, optional
             Typical size of the components, where they cancel in `vectors`.
+        months : (12, n) float, optional
+            Weight of a day in each calendar month, from `match_months`. Default: 1.
         """
-        count = self._covers.T @ vectors.valid
-        weights = vectors.valid * (self._covers @ (self._pieces / np.maximum(count, 1.0)))
+        days = self._pieces / np.maximum(self._covers.T @ vectors.valid, 1.0)
+        weights = vectors.valid * (self._covers @ (days if months is None else days * months[self._month]))
         seen = weights.sum(axis=0) / self._length
         weights /= np.maximum(weights.sum(axis=0), 1e-300)
         values = (weights * vectors.values).sum(axis=1)
@@ -276,6 +289,29 @@ def _wave(spans: Float) -> NDArray[np.complex128]:
     """Mean of a yearly wave over each span."""
     waves: NDArray[np.complex128] = np.exp(1j * _OMEGA * spans.mean(axis=1))
     return waves * np.sinc(_OMEGA * (spans[:, 1] - spans[:, 0]) / (2 * np.pi))
+
+
+def match_months(periods: Sequence[Period], valid: Sequence[NDArray[np.bool_]]) -> Float:
+    """Weights (2, 12, n) for the days of each calendar month that give two periods the same gaps in their seasons.
+
+    A month that is part of only one period keeps its weight: then unlike seasons are compared on purpose.
+    """
+    days = np.array([part.month_days for part in periods])
+    cover = np.array([part.sum_months(mask) for part, mask in zip(periods, valid, strict=True)]) / days.clip(1e-9)
+    is_shared = (days > 0).all(axis=0) & (cover > 0)
+    return np.where(is_shared, (cover.min(axis=0) / cover.clip(1e-300)).round(9), 1.0)
+
+
+def estimate_season_bias(periods: Sequence[Period], days: Float, sums: Float) -> Float:
+    """How far the missing days would move the mean of each period (2, K), going by the same months of all periods.
+
+    `days` (12, K) and `sums` (2, 12, K) are those of `Period.sum_months` for one series.
+    """
+    total, whole = days.sum(axis=1, keepdims=True), np.hstack([part.month_days for part in periods])
+    usual = sums.sum(axis=2, keepdims=True) / total.clip(1e-300)
+    measured = (usual * days).sum(axis=1, keepdims=True) / days.sum(axis=0).clip(1e-300)
+    bias: Float = ((usual - measured) * (whole - days) * (total > 0)).sum(axis=1) / whole.sum(axis=0)
+    return bias
 
 
 def mean_errors(mean: Average) -> Errors:

@@ -11,6 +11,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..clean._correlation import Correlation, read_correlation
+from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
@@ -94,11 +95,17 @@ class Times:
     current: bool
 
     def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
-        """Which vectors in `block` (layers, T, n) have values, errors if any has, and no flag against them."""
+        """Which vectors in `block` (layers, T, n) are measured, have errors if any has, and no flag against them."""
         valid: NDArray[np.bool_] = np.isfinite(block[: 4 if "vx_error" in self.layers else 2]).all(axis=0)
         if "flag" in self.layers:
-            valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16))
+            valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16)) & ~self.filled(block)
         return valid
+
+    def filled(self, block: NDArray[Any]) -> NDArray[np.bool_]:
+        """Which vectors in `block` (layers, T, n) are filled in from their neighbours."""
+        if "flag" not in self.layers:
+            return np.zeros(block.shape[1:], bool)
+        return np.asarray(find_filled(block[self.layers.index("flag")].astype(np.uint16), self.kind == "series"))
 
     def vectors(self, block: NDArray[Any], times: Any = slice(None)) -> Vectors:
         """The vectors in `block` (layers, T, n), which holds these `times`."""
@@ -131,7 +138,9 @@ class Times:
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
         if self.baselines is not None:
-            flag = block[self.layers.index("flag")].T.astype(np.uint16)
+            # A filled vector confirms no other, and its match has still failed.
+            block[0][self.filled(block)] = np.nan
+            flag = block[self.layers.index("flag")].T.astype(np.uint16) & ~np.uint16(flags.INTERPOLATED)
             block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
 
 

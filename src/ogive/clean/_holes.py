@@ -70,9 +70,18 @@ def with_fill_errors(velocity: xr.Dataset, filled: xr.DataArray, values: dict[st
     return replace_values(velocity, filled, errors)
 
 
+def find_filled(flag: Any, is_series: bool) -> Any:
+    """Mark the vectors that are filled in from their neighbours, in an array of flags.
+
+    A series also flags windows that are interpolated in time from the cell's own pairs. These have no bit of a gap.
+    """
+    is_interpolated = flag & np.uint16(flags.INTERPOLATED) != 0
+    return is_interpolated & (flag & ~np.uint16(flags.WARNINGS) != 0) if is_series else is_interpolated
+
+
 def find_donors(velocity: xr.Dataset) -> xr.DataArray:
     """Mark the measured cells. Filled ones do not count, so that a second pass reaches no farther."""
-    was_filled = (velocity["flag"] & np.uint16(flags.INTERPOLATED) != 0) & flags.invalid(velocity["flag"])
+    was_filled = find_filled(velocity["flag"], "time" in velocity.coords)
     return xr.DataArray(velocity["vx"].notnull() & velocity["vy"].notnull() & ~was_filled)
 
 

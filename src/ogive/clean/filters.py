@@ -433,7 +433,9 @@ def fill(
     vectors = {name: values[name] for name in ("vx", "vy", "v")}
     out = replace_values(out, filled, vectors | {"interp_mask": 1, "vx_error_px": np.nan, "vy_error_px": np.nan})
     out = _holes.with_fill_errors(out, filled, values) if has_errors else out
-    return add_flags(out, filled.variable * np.uint16(flags.INTERPOLATED))
+    # In a series, only the bit of a gap distinguishes a filled cell from one that is interpolated in time.
+    is_unexplained = (velocity["flag"].variable & ~np.uint16(flags.WARNINGS) == 0) & ("time" in velocity.coords)
+    return add_flags(out, filled.variable * (is_unexplained * np.uint16(flags.GAP) | np.uint16(flags.INTERPOLATED)))
 
 
 def _medians(velocity: xr.Dataset, halo: int, **options: Any) -> dict[str, Any]:
