@@ -283,6 +283,28 @@ def test_a_doubtful_gate_has_a_number_and_a_warning(speed, depth, gate, warning,
     assert meanings(flux["flag"]) == {warning}
 
 
+@pytest.mark.parametrize("flanks", [0.0, 50.0 * ICE, SPEED / 3])
+@pytest.mark.parametrize("half_width", [0.1, 0.2, 0.3])
+def test_a_gap_that_hides_the_fast_core_gives_no_confident_low_number(flanks, half_width):
+    speed = flanks + 300 * np.exp(-((ACROSS / 0.15) ** 2))
+    flux = elevation.discharge(make_flow(blank(speed, abs(ACROSS) < half_width)), make_thickness(), GATE, **EXACT)
+    assert not abs(flux["discharge"] - 917e-10 * (speed * DEPTH)[:, 0].sum()) > 1.96 * flux["discharge_error"]
+
+
+def test_filled_cells_are_not_measured_in_discharge_or_balance():
+    holed = make_flow(blank(SPEED, np.s_[6:35:3]))
+    filled, thickness = og.filters.fill(holed, max_distance=300), make_thickness()
+    assert filled["vx"].notnull().all()
+    flux = elevation.discharge(filled, thickness, GATE)
+    xr.testing.assert_equal(flux, elevation.discharge(holed, thickness, GATE))
+    assert flux["cover"].item() == pytest.approx(2 / 3, abs=0.01)
+    balance = elevation.mass_balance(filled, thickness, make_rates()).compute()
+    assert elevation.mean_balance(balance, OUTLINE)["cover"].item() == pytest.approx(2 / 3)
+    (row,) = elevation.mean_balance(balance, OUTLINE, min_cover=0.8).itertuples()
+    assert np.isnan(row.mass_balance)
+    assert "min_cover=0.8" in row.note
+
+
 def test_uncorrected_pairs_are_flagged():
     raw = make_series().assign_attrs(provenance='{"kernel": {"name": "ncc"}}')
     assert meanings(elevation.discharge(raw, make_thickness(), GATE)["flag"]) == {"uncorrected"}
@@ -468,6 +490,22 @@ def test_the_divergence_of_a_closed_glacier_cancels_and_so_does_its_error():
     assert np.average(bands["balance"], weights=bands["area"]) == pytest.approx(-2, abs=1e-3)
     assert bands["balance"].is_monotonic_increasing
     assert (bands["balance_error"] > 1).all()
+
+
+@pytest.mark.parametrize(("gap", "least", "most"), [(EAST < 2500, 0.09, 0.11), (EAST > 3500, 0.9, 1.1)])
+def test_a_glacier_with_gaps_gets_its_thinning_and_allows_for_a_hidden_front(gap, least, most):
+    flow = make_flow(np.where(gap, np.nan, 50 * np.sin(np.pi * (EAST - 500) / 5000)))
+    depth = make_thickness(100.0 * ICE * (abs(EAST - 3000) < 2500))
+    balance = elevation.mass_balance(flow, depth, make_rates(), smoothing=2, **EXACT).compute()
+    outlines = {
+        "whole": (X0 + 500, Y0 - 3500, X0 + 5500, Y0 - 500),
+        "beyond": (X0 + 500, Y0 - 3500, X0 + 5500, Y0 + 900),
+    }
+    whole, beyond = elevation.mean_balance(balance, outlines, min_cover=0.2).itertuples()
+    assert whole.balance == pytest.approx(-2, abs=1e-3)
+    assert least < whole.balance_error < most
+    assert "dh/dt" in whole.note
+    assert "dh/dt" not in beyond.note
 
 
 def test_a_glacier_whose_fastest_thinning_was_rejected_gets_no_mean_balance():

@@ -41,6 +41,9 @@ _LEAST_COMMON = 0.5
 """Velocities that span less than this fraction of the period of the rates get a note."""
 _MAX_REJECTED = 0.01
 """Fraction of a glacier with a rejected dh/dt that leaves no mean: the rest of its band cannot stand for it."""
+_VOID_FACTOR = 2.0
+"""Times the scatter of the measured cells, by which a void may differ from them. Velocities fail in one piece, at the
+head or the tongue, and the two halves of a trend differ by 3.5 times their scatter."""
 _UNSEEN_YEARS = 0.1
 """Relative error of the flux for the years without velocities, if they are all of the period."""
 
@@ -168,19 +171,21 @@ def mean_balance(
     """Average the mass balance over each glacier, or over each of its elevation bands.
 
     Ice that leaves one cell enters the next, so only the flux through the border of a band counts for its error, and
-    none for a whole glacier that ends on land. Voids take the mean of their band, and add to the error.
+    none for a whole glacier that ends on land. Voids take the mean of their band, and add to the error. A whole
+    glacier with voids gets its mean dh/dt plus the flux through its outline instead, unless the voids may hide too
+    much of that flux.
 
     Parameters
     ----------
     balance : xr.Dataset or path
-        The result of `mass_balance`. Write a large one first: it is read twice.
+        The result of `mass_balance`. Write a large one first: it is read up to three times.
     outlines : path, GeoDataFrame, geometry, or a mapping of names to these
     band : float, optional
         Height of the elevation bands [m]. Default: one row for each glacier.
     names : str, optional
         The column with the glaciers' names.
     min_cover : float
-        A glacier with a smaller measured fraction gets no values, and a note.
+        A glacier with a smaller measured fraction gets no values, and a note. Filled cells are not measured.
 
     Returns
     -------
@@ -208,10 +213,21 @@ def mean_balance(
     if "dhdt_rejected" in balance:
         # The divergence is unknown in these gaps, so their dh/dt stands for the balance.
         values["balance_rejected"] = balance["dhdt_rejected"]
-    table = band_table(
-        values, outlines, "balance", band=band, names=names, min_cover=min_cover, max_rejected=_MAX_REJECTED
-    )
-    table["balance_error"] = np.hypot(table["balance_error"], sum_errors(balance, table, band))
+    average = partial(band_table, band=band, names=names, min_cover=min_cover, max_rejected=_MAX_REJECTED)
+    table = average(values, outlines, "balance")
+    sums = sum_errors(balance, table, band)
+    void_error = _VOID_FACTOR * table["balance_error"]
+    table["balance_error"] = np.hypot(void_error, sums["error"])
+    # The error of the budget holds the worst case of the voids, so it competes with their 2 sigma.
+    limit = np.hypot(2 * void_error, sums["error"])
+    if (sums["budget_error"] < limit).any():
+        budget = average(values.assign(balance=balance["balance"] - balance["flux_divergence"]), outlines, "balance")
+        budget["balance"] += sums["outflow"]
+        budget["balance_error"] = np.hypot(_VOID_FACTOR * budget["balance_error"], sums["budget_error"])
+        budget["note"] += "; the mean is dh/dt plus the flux through the outline"
+        is_better, columns = budget["balance_error"] < limit, ["balance", "balance_error", "note"]
+        table.loc[is_better, columns] = budget.loc[is_better, columns]
+    _discount_filled(table, sums["filled"], min_cover)
     for name, scale in (("specific_balance", ICE_DENSITY / 1e3), ("mass_balance", table["area"] * ICE_DENSITY / 1e6)):
         table[name], table[f"{name}_error"] = table["balance"] * scale, table["balance_error"] * scale
     table = table[[*table.columns.drop(["note", "geometry"]), "note", "geometry"]]
@@ -219,3 +235,12 @@ def mean_balance(
     table.attrs = {"units": {"area": "km2", **units, **{f"{name}_error": unit for name, unit in units.items()}}}
     table.attrs |= {k: v for k, v in balance.attrs.items() if k == "error_note" or k.startswith("time_coverage")}
     return table
+
+
+def _discount_filled(table: gpd.GeoDataFrame, filled: Any, min_cover: float) -> None:
+    """Take the fraction that the map has filled out of the cover, and blank glaciers left with too little."""
+    table["cover"] *= 1 - filled
+    surplus = ((table["cover"] - min_cover) * table["area"]).groupby(table["name"]).transform("sum")
+    is_low = (surplus < -1e-9) & table["balance"].notna()
+    table.loc[is_low, ["balance", "balance_error"]] = np.nan
+    table.loc[is_low, "note"] = f"no value: without the filled cells, less than min_cover={min_cover:g} is measured"

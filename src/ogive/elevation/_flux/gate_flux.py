@@ -60,7 +60,7 @@ _MIN_CROSSING = 1 / 3
 _FAST = 0.25
 """Ice is fast, at the end of a gate, from this fraction of the gate's largest speed."""
 _NOTICEABLE, _TOO_MUCH = 0.02, 0.1
-"""Fractions of a gate without thickness, or far from any velocity, that get a warning and that leave no value."""
+"""Fractions of a gate without thickness, or hidden in gaps of the velocity, that get a warning and leave no value."""
 _THIN_M, _THIN_SPEED = 20.0, 100.0
 """Thinner ice cannot move faster [m/yr]: such a thickness is a hole in the map."""
 _GAP_SPEED_ERROR = 0.5
@@ -118,6 +118,7 @@ def measure_gate(
     if not seen.any():
         return {"flag": NO_VELOCITY}
     # 1. Judge the gate by its mean flow.
+    support = stencil.interpolate(seen.astype(np.float64))
     stencil, gap = bridge_gaps(stencil, seen, points.distance)
     pattern, noise = _average_cells(job.source, block)
     velocity = stencil.interpolate(pattern)
@@ -131,7 +132,7 @@ def measure_gate(
     factor, factor_error = job.factor.at(speed, is_floating)
     flag |= _judge_geometry(thickness, flow, points, is_on_grid)
     flag |= ERROR_ASSUMED * bool((bits & thickness_maps.ERROR_ASSUMED).any())
-    speed_error, unmeasured, gap_flag = _judge_gaps(thickness, flow, points, job.source.correlation.chip)
+    speed_error, unmeasured, gap_flag = _judge_gaps(thickness, flow, points, support, job.source)
     flag |= gap_flag
     if flag & INVALID:
         return {"flag": flag, "cover": 1 - unmeasured}
@@ -224,16 +225,50 @@ def _judge_geometry(thickness: Float, flow: Flow, points: Points, is_on_grid: Ma
     return flag
 
 
-def _judge_gaps(thickness: Float, flow: Flow, points: Points, chip: float) -> tuple[Float, float, int]:
-    """Return the error of the speeds that are never measured [m/yr], their fraction of the section, and the flag."""
-    section = thickness * points.width / (thickness @ points.width)
-    # Speed varies little within a chip, or within one ice thickness.
-    remoteness = flow.gap / max(2 * chip, float(section @ thickness))
-    error = _GAP_SPEED_ERROR * flow.speed[thickness > 0].max() * np.minimum(remoteness, 1.0)
+def _judge_gaps(
+    thickness: Float, flow: Flow, points: Points, support: Float, source: Source
+) -> tuple[Float, float, int]:
+    """Return the error of the speeds that are never measured [m/yr], their fraction of the gate, and the flag.
+
+    `support` is the weight that measured cells have at each point.
+    """
+    section, chip = thickness * points.width / (thickness @ points.width), source.correlation.chip
+    # A point belongs to its nearest cell, but the outermost cells also stand for the margin next to them.
+    is_measured = support >= 0.499 * support.max()
+    is_enclosed = np.maximum.accumulate(is_measured) & np.maximum.accumulate(is_measured[::-1])[::-1]
+    is_gap = (flow.gap > 0) | (is_enclosed & ~is_measured)
+    # Speed varies little within a chip, or within one ice thickness. Amid the fastest ice, a gap that is wider than
+    # both may hide a whole core.
+    depth, fastest = float(section @ thickness), flow.speed[thickness > 0].max()
+    is_central = is_enclosed & (flow.speed > 0.5 * fastest)
+    remoteness = flow.gap / np.where(is_central, max(chip, depth) / 2, max(2 * chip, depth))
+    error = _GAP_SPEED_ERROR * fastest * np.minimum(remoteness, 1.0)
     # What lies between two measured edges is lost in its full width, not only where it is far from both.
     runs = np.cumsum(flow.gap == 0)
     is_wide = (flow.gap > 0) & np.isin(runs, runs[(remoteness > 1) & (thickness > 0)])
-    return error, float(section @ (flow.gap > 0)), NO_VELOCITY * bool(section @ is_wide > _TOO_MUCH)
+    hidden = _extrapolate_flanks(flow.speed * flow.is_moving, is_gap, points.distance, max(source.cell))
+    flux = max(section @ flow.speed, 1e-300)
+    unmeasured = max(section @ is_gap, section @ (flow.speed * is_gap) / flux)
+    is_lost = max(section @ is_wide, section @ hidden / flux) > _TOO_MUCH
+    return np.hypot(error, hidden), float(unmeasured), NO_VELOCITY * bool(is_lost)
+
+
+def _extrapolate_flanks(speed: Float, is_gap: Mask, distance: Float, cell: float) -> Float:
+    """Return how much faster than its edges each gap is, if the speed goes on rising as it does towards them.
+
+    Matching fails first in the fast core of a glacier, and then the flanks are all that shows of it.
+    """
+    hidden = np.zeros(len(speed))
+    for start, stop in np.flatnonzero(np.diff(np.r_[False, is_gap, False])).reshape(-1, 2):
+        rise, nearness = 0.0, np.zeros(stop - start)
+        for edge, outward in ((start - 1, -1), (stop, 1)):
+            if 0 <= edge < len(speed):
+                # The centres of the last two cells before the gap.
+                near, far = distance[edge] + outward * cell * np.array([0.5, 1.5])
+                rise += max(float(np.interp(near, distance, speed) - np.interp(far, distance, speed)), 0.0) / cell
+                nearness += 1 / np.abs(distance[start:stop] - near)
+        hidden[start:stop] = rise / nearness
+    return hidden
 
 
 def _measure_dates(
