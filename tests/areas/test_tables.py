@@ -94,8 +94,8 @@ def test_tables_come_back_from_their_files(tmp_path, suffix):
         assert back.crs == rows.crs
         assert back.geometry[0].equals(SQUARE)
     with pytest.raises(StoreError, match="must not exist"):
-        og.areas.write_table(rows, path)
-    og.areas.write_table(rows[:2], path, overwrite=True)
+        og.areas.write_table(rows, path, overwrite=False)
+    og.areas.write_table(rows[:2], path)
     assert list(tmp_path.iterdir()) == [path]
 
 

@@ -288,7 +288,7 @@ def test_table_of_all_valid_pixels(velocity: xr.Dataset, tmp_path: Path, suffix:
     dates = ["acquisition_date_img1", "acquisition_date_img2", "mid_date"]
     table = pd.read_csv(path, parse_dates=dates) if suffix == ".csv" else pd.read_parquet(path)
     order = ["pair_id", *dates, "x", "y", "lon", "lat", "vx", "vy", "v", "vx_error", "vy_error", "flag"]
-    assert list(table.columns) == order
+    assert list(table.columns) == [*order, "velocity_unit", "crs", "cell_width", "cell_height"]
     valid = ~flags.invalid(velocity["flag"].values)
     assert len(table) == valid.sum() > 2000
     # Put every row back into its cell: nothing is lost, doubled or moved.
@@ -318,7 +318,8 @@ def test_table_of_named_points_keeps_invalid_times(velocity: xr.Dataset, tmp_pat
 
 def test_table_of_a_series(series: xr.Dataset, tmp_path: Path) -> None:
     table = pd.read_csv(export.to_points(series, tmp_path / "s.csv", {"A": (701_000.0, 3_399_000.0)}))
-    assert list(table.columns) == ["name", "time", "x", "y", "lon", "lat", "vx", "vy", "v", "v_error", "flag"]
+    added = ["first_date", "last_date", "velocity_unit", "crs", "cell_width", "cell_height"]
+    assert list(table.columns) == ["name", "time", "x", "y", "lon", "lat", "vx", "vy", "v", "v_error", "flag", *added]
     assert table["time"].str[:10].tolist() == ["2020-01-16", "2020-02-15"]
 
 
@@ -456,13 +457,16 @@ WRITERS = [
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), WRITERS)
-def test_existing_target_needs_overwrite(velocity: xr.Dataset, tmp_path: Path, write: object, name: str) -> None:
+def test_an_earlier_export_is_replaced_unless_forbidden(
+    velocity: xr.Dataset, tmp_path: Path, write: object, name: str
+) -> None:
     assert callable(write)
     path = tmp_path / name
     before = velocity.copy(deep=True)
     assert write(velocity, path) == path
     with pytest.raises(StoreError, match="overwrite=True"):
-        write(velocity, path)
+        write(velocity, path, overwrite=False)
+    assert write(velocity, path) == path
     assert write(velocity, path, overwrite=True) == path
     assert [p.name for p in tmp_path.iterdir()] == [name]
     assert velocity.identical(before)

@@ -7,8 +7,8 @@ import geopandas as gpd
 import pandas as pd
 import pyogrio
 
-from ..core._files import replacing
 from ..core._inputs.arguments import accepts_text
+from ..core._storage.saving import saving
 from ..core._tables.table import escape_formula
 from ..errors import ParameterError, StoreError
 from ..formats._pictures import export_crs
@@ -18,7 +18,7 @@ TABLE_SUFFIXES = (".csv", ".gpkg", ".parquet")
 
 
 @accepts_text
-def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = False) -> Path:
+def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool | None = None) -> Path:
     """Write a table of `table` or `change_table`; the file appears whole or not at all.
 
     CSV is UTF-8 and has no geometry; a name that a spreadsheet would compute, as `=1+1`, has an apostrophe in front.
@@ -29,8 +29,8 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
     table : GeoDataFrame
     path : path
         Ends in `.csv`, `.gpkg` (GeoPackage) or `.parquet` (GeoParquet).
-    overwrite : bool
-        Replace an existing file.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Returns
     -------
@@ -41,7 +41,7 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
     ParameterError
         Another suffix, or no table.
     StoreError
-        The file exists or cannot be written, or its folder is missing.
+        The path must not be replaced or cannot be written, or its folder is missing.
 
     Examples
     --------
@@ -65,7 +65,7 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool = Fals
     if (note := table.attrs.get("error_note")) and len(rows):
         rows["error_note"] = [note] + [""] * (len(rows) - 1)
     try:
-        with replacing(target, overwrite=overwrite) as part:
+        with saving(target, overwrite) as part:
             if suffix == ".csv":
                 _write_csv(rows, part)
             elif suffix == ".gpkg":

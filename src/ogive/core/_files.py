@@ -1,7 +1,8 @@
 """Paths from users, and atomic writes.
 
 Every output file is written through `replacing`: into a hidden folder next to its target, then renamed when it is
-complete. Sidecar files that a library creates (journals, overviews) are removed with that folder.
+complete. Sidecar files that a library creates (journals, overviews) are removed with that folder, and so are those
+that describe the replaced file.
 """
 
 import errno
@@ -10,7 +11,7 @@ import re
 import shutil
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar, cast
 from uuid import uuid4
@@ -28,6 +29,8 @@ CLOSE_FILE_FIX = "close it in other programs"
 _DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _DISK_FULL_MESSAGE = re.compile(r"no space left|quota exceeded|file too large|disk is full", re.IGNORECASE)
 """C and Rust libraries report a full disk in their message only, without an errno."""
+_SIDECARS = (".ovr", ".aux.xml", ".ovr.aux.xml", ".msk", ".msk.ovr", "-wal", "-shm", "-journal")
+"""Endings of the overviews, statistics, masks and journals that a GIS would apply to a new file of the same name."""
 
 
 def expand_home(path: T) -> T:
@@ -90,7 +93,12 @@ def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
     try:
         folder.mkdir()
         yield folder / target.name
-        _move_into_place(folder / target.name, destination)
+        with ExitStack() as undo:
+            for k, sidecar in enumerate({*_list_sidecars(target), *_list_sidecars(destination)}):
+                removed = retry_while_open(sidecar.rename, folder / f".sidecar-{k}")
+                undo.callback(removed.rename, sidecar)
+            _move_into_place(folder / target.name, destination)
+            undo.pop_all()
     except OgiveError:
         raise
     except Exception as error:
@@ -106,6 +114,14 @@ def write_file(path: str | Path, content: str | bytes, *, overwrite: bool = True
     with replacing(path, overwrite=overwrite) as draft:
         draft.write_bytes(content.encode("utf-8") if isinstance(content, str) else content)
     return Path(expand_home(path))
+
+
+def _list_sidecars(path: Path) -> list[Path]:
+    """List the files that other programs have derived from a file. Styles are the user's work, and stay."""
+    path = path.parent.resolve() / path.name
+    with suppress(OSError):  # the name leaves no room for an ending
+        return [file for ending in _SIDECARS if (file := Path(f"{path}{ending}")).is_file()]
+    return []
 
 
 def _move_into_place(draft: Path, target: Path) -> None:

@@ -10,6 +10,7 @@ have a local coordinate system and no latitudes.
 import logging
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,8 @@ from ..core._crs import get_transformer
 from ..core._datasets import When, check_directions, standard_input
 from ..core._files import expand_home
 from ..core._files import replacing as replacing
+from ..core._runtime.words import format_count
+from ..core._storage.saving import saving
 from ..core._tables.table import escape_formula
 from ..core._velocity.median_map import locate as locate
 from ..core._velocity.median_map import map_at as map_at
@@ -32,6 +35,7 @@ from ..core._velocity.median_map import time_dimension as time_dimension
 from ..cube.places import name_points
 from ..errors import ParameterError
 from ..formats import _itslive, _ticoi_layout
+from ..formats._point_tables import UNIT, describe_table
 from ..formats._velocity_maps import PERIOD
 from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
@@ -41,6 +45,21 @@ from ._netcdf import COMPRESSED, spans, write_netcdf
 from ._vectors import vector_tables
 
 log = logging.getLogger("ogive")
+
+_MAX_ZEROED_SHARE = 0.01
+"""Rounding may stop this share of the vectors without a warning: noise on rock always comes near 0 somewhere."""
+
+
+def _saving(
+    dataset: xr.Dataset, path: str | Path, overwrite: bool | None, places: Any = None
+) -> AbstractContextManager[Path]:
+    return saving(path, overwrite, inputs=(dataset.encoding.get("source"), places))
+
+
+def _carry_attributes(dataset: xr.Dataset, when: int | None = None) -> dict[str, str]:
+    """What every copy must state of its values: metres of the map or of the ground, and the correction."""
+    lengths = {ground.LENGTHS: str(dataset.attrs[ground.LENGTHS])} if ground.LENGTHS in dataset.attrs else {}
+    return lengths | provenance.correction_attributes(dataset, when)
 
 
 def _log_uncorrected(dataset: xr.Dataset, path: str | Path, when: int | None = None) -> None:
@@ -58,7 +77,7 @@ def to_geotiff(
     all_dates: bool = False,
     clip: Any = None,
     cog: bool = True,
-    overwrite: bool = False,
+    overwrite: bool | None = None,
 ) -> Path:
     """Write maps as a (cloud-optimised) GeoTIFF, one float32 band for each variable, NaN = no data.
 
@@ -79,8 +98,8 @@ def to_geotiff(
         Cells outside it have no data.
     cog : bool
         Cloud-optimised, with overviews; False: tiled GeoTIFF.
-    overwrite : bool
-        Replace an existing file.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Returns
     -------
@@ -89,7 +108,7 @@ def to_geotiff(
     Raises
     ------
     StoreError
-        The file exists, or its folder does not.
+        The path must not be replaced, or its folder is missing.
     ParameterError
         See `map_at`.
     """
@@ -104,7 +123,7 @@ def to_geotiff(
         check_directions(dataset, "dataset")
     stated = {name: dataset[name].attrs.get("units") for name in names if name in dataset}
     units = {name: str(stated.get(name) or ("meter/year" if name.startswith("v") else "")) for name in names}
-    with replacing(path, overwrite=overwrite) as part:
+    with _saving(dataset, path, overwrite, clip) as part:
         if all_dates:
             write_bands(*dated_layers(dataset, names, when, clip), part, _tags(dataset, when), units)
         else:
@@ -124,7 +143,7 @@ def _tags(dataset: xr.Dataset, when: int | None) -> dict[str, str]:
     if not kinds.is_built_in(kinds.kind_of(dataset)):
         kept += ("vertical_datum", "reference_time", "time_coverage_start", "time_coverage_end")
     tags = {name: str(dataset.attrs[name]) for name in kept if name in dataset.attrs}
-    return tags | provenance.correction_attributes(dataset, when)
+    return tags | _carry_attributes(dataset, when)
 
 
 def _period(dataset: xr.Dataset, when: int | None) -> dict[str, str]:
@@ -142,13 +161,13 @@ def to_geopackage(
     all_dates: bool = False,
     spacing: float | None = None,
     clip: Any = None,
-    overwrite: bool = False,
+    overwrite: bool | None = None,
 ) -> Path:
     """Write valid vectors as points of a GeoPackage, for arrows in a GIS.
 
     Columns: `x`, `y`; `vx`, `vy`, `v` and their 1-sigma errors [meter/year], of a mosaic `vx_std` and `vy_std`;
-    `count`; `direction` [degree, clockwise from the y axis of the map]; `first_date`, `last_date`. Those that the
-    dataset lacks are left out. The errors of a median over time are those of a typical single date.
+    `count`; `direction` [degree, clockwise from the y axis of the map]; `first_date`, `last_date`; `velocity_unit`.
+    Those that the dataset lacks are left out. The errors of a median over time are those of a typical single date.
 
     Parameters
     ----------
@@ -168,11 +187,11 @@ def to_geopackage(
     ParameterError
         Another suffix, no vectors, or a spacing that is not positive.
     StoreError
-        The file exists, or its folder does not.
+        The path must not be replaced, or its folder is missing.
     """
     _suffix(path, ".gpkg")
-    with replacing(path, overwrite=overwrite) as part:
-        tables = vector_tables(dataset, when, all_dates, spacing, clip)
+    with _saving(dataset, path, overwrite, clip) as part:
+        tables = (rows.assign(velocity_unit=UNIT) for rows in vector_tables(dataset, when, all_dates, spacing, clip))
         write_points(tables, grid.geobox_of(dataset).crs, part, _tags(dataset, when))
     _log_uncorrected(dataset, path, when)
     return Path(expand_home(path))
@@ -185,7 +204,7 @@ def _assert_placed(dataset: xr.Dataset, layout: str) -> None:
 
 
 @standard_input(dataset="cells")
-def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool = False) -> Path:
+def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool | None = None) -> Path:
     """Write a velocity or a series as CF netCDF-4, block by block.
 
     float variables: `_FillValue` NaN; chip sizes: 0; flags: no fill, because every value is a statement. Dates are
@@ -199,13 +218,13 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool = False)
         velocity or series, lazy or in memory.
     path : path
         Target file.
-    overwrite : bool
-        Replace an existing file.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Raises
     ------
     StoreError
-        The file exists, its folder does not, or h5netcdf and h5py are not installed.
+        The path must not be replaced, its folder is missing, or h5netcdf and h5py are not installed.
     GridError
         The dataset has no coordinate system.
     """
@@ -213,18 +232,19 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool = False)
     out, encoding = _netcdf.layout(
         whole.assign_attrs(itslive_attributes(whole) | provenance.correction_attributes(dataset))
     )
-    with replacing(path, overwrite=overwrite) as part:
+    with _saving(dataset, path, overwrite) as part:
         write_netcdf(out, encoding, part)
     _log_uncorrected(dataset, path)
     return Path(expand_home(path))
 
 
 @standard_input(velocity=("cells", "pairs"))
-def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool = False) -> Path:
+def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool | None = None) -> Path:
     """Write a velocity as a Zarr version 2 store in the layout of the ITS_LIVE datacubes.
 
     int16 velocities in steps of 1 m/yr, chunks (pairs, 10, 10), consolidated metadata; speeds that int16 cannot hold
     (above 32 766 m/yr) become missing. Readers of ITS_LIVE cubes, GDAL's Zarr driver among them, open it as it is.
+    A warning says so if the rounding turns more than 1 % of the moving vectors into 0; `to_netcdf` does not round.
 
     Parameters
     ----------
@@ -235,27 +255,39 @@ def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive",
     author : str
         Global attribute. Some readers (TICOI) recognise an ITS_LIVE cube only by the author string of ITS_LIVE; set
         it for such a reader if you must, but do not pass the copy on under their name.
-    overwrite : bool
-        Replace an existing store.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Raises
     ------
     StoreError
-        The store exists, or its folder does not.
+        The path must not be replaced, or its folder is missing.
     ParameterError
         No pairs, a missing variable, or a sensor code that does not fit.
     """
     _assert_placed(velocity, "ITS_LIVE")
     out, encoding = _itslive.layout(velocity, author)
-    out.attrs |= provenance.correction_attributes(velocity)
-    with replacing(path, overwrite=overwrite) as part:
-        _write_zarr(out, encoding, part)
+    out.attrs |= _carry_attributes(velocity)
+    moving = zeroed = 0
+
+    def count_zeroed(block: xr.Dataset) -> None:
+        nonlocal moving, zeroed
+        larger = np.maximum(np.abs(block["vx"].values), np.abs(block["vy"].values))
+        moving += int((larger > 0).sum())
+        zeroed += int(((larger > 0) & (larger <= 0.5)).sum())
+
+    with _saving(velocity, path, overwrite) as part:
+        _write_zarr(out, encoding, part, count_zeroed)
+    if zeroed:
+        text = "%s: the layout of ITS_LIVE rounds to whole m/yr, which turns %d of %s into 0. Fix: write netCDF"
+        level = logging.WARNING if zeroed > _MAX_ZEROED_SHARE * moving else logging.INFO
+        log.log(level, text, Path(path).name, zeroed, format_count(moving, "vector"))
     _log_uncorrected(velocity, path)
     return Path(expand_home(path))
 
 
 @standard_input(dataset=("cells", "times"))
-def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool = False) -> Path:
+def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool | None = None) -> Path:
     """Write a velocity or a series so that the generic loader of TICOI opens it: netCDF (`.nc`) or Zarr (`.zarr`).
 
     Dimensions (mid_date, y, x): `vx`, `vy` float32 [meter/year], `date1`, `date2`, `errorx`, `errory`, `sensor` (`S2A`,
@@ -270,27 +302,28 @@ def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", ov
         Target; the suffix decides.
     author : str
         Global attribute. The names of some authors make TICOI choose another loader.
-    overwrite : bool
-        Replace an existing file or store.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Raises
     ------
     ParameterError
         Another suffix, no pairs, or a missing variable.
     StoreError
-        The target exists, its folder does not, or netCDF cannot be written.
+        The path must not be replaced, its folder is missing, or netCDF cannot be written.
     """
-    write = {".nc": write_netcdf, ".zarr": _write_zarr}[_suffix(path, ".nc", ".zarr")]
+    is_netcdf = _suffix(path, ".nc", ".zarr") == ".nc"
     _assert_placed(dataset, "TICOI")
     out, encoding = _ticoi_layout.layout(dataset, author)
     out.attrs["history"] = _netcdf.history(dataset.attrs, "export.to_ticoi")
-    out.attrs |= provenance.correction_attributes(dataset)
-    if write is write_netcdf:
+    out.attrs |= _carry_attributes(dataset)
+    if is_netcdf:
         for name, code in encoding.items():
             chunks = code.pop("chunks", None)
             if out[name].ndim == 3:
                 code |= {"chunksizes": chunks, **COMPRESSED}
-    with replacing(path, overwrite=overwrite) as part:
+    with _saving(dataset, path, overwrite) as part:
+        write: Callable[..., None] = write_netcdf if is_netcdf else _write_zarr
         write(out, encoding, part)
     _log_uncorrected(dataset, path)
     return Path(expand_home(path))
@@ -326,8 +359,13 @@ class _GuardedStore(LocalStore):
             self.error = error
 
 
-def _write_zarr(out: xr.Dataset, encoding: dict[str, dict[str, Any]], part: Path) -> None:
-    """A Zarr version 2 store, block after block of `vx`."""
+def _write_zarr(
+    out: xr.Dataset,
+    encoding: dict[str, dict[str, Any]],
+    part: Path,
+    inspect: Callable[[xr.Dataset], None] = lambda _: None,
+) -> None:
+    """A Zarr version 2 store, block after block of `vx`; `inspect` sees each block before it is encoded."""
     out = out.assign(out.drop_vars([n for n in out.data_vars if out[n].ndim == 3]).compute())  # written at once
     cubes = out[[n for n in out.data_vars if out[n].ndim == 3]].drop_vars(["mid_date", "y", "x"])
     store = _GuardedStore(part)
@@ -337,7 +375,8 @@ def _write_zarr(out: xr.Dataset, encoding: dict[str, dict[str, Any]], part: Path
         # before it is written, so that no thread still writes into a store that a failure removes.
         for block in spans(cubes["vx"]):
             if store.error is None:
-                cubes.isel(block).compute().to_zarr(store, region=block, zarr_format=2, consolidated=True)
+                inspect(values := cubes.isel(block).compute())
+                values.to_zarr(store, region=block, zarr_format=2, consolidated=True)
     finally:
         if store.error is not None:
             raise store.error
@@ -349,15 +388,17 @@ def to_points(
     path: str | Path,
     points: Any = None,
     *,
-    overwrite: bool = False,
+    overwrite: bool | None = None,
 ) -> Path:
     """Write velocities as a table: `.csv`, `.parquet` or `.gpkg`, by the suffix.
 
     Columns: `name` (named points only); `pair_id`, `acquisition_date_img1`, `acquisition_date_img2`, `mid_date` or
     `time`; `x`, `y` [m]; `lon`, `lat` [degree, WGS 84]; `vx`, `vy`, `v` and their errors [meter/year]; `count`;
-    `flag`. Those that the dataset lacks are left out. Where pairs are not corrected by stable ground, a last column
-    `correction` says so. In CSV, a name that a spreadsheet would compute, as `=1+1`, has an apostrophe in front; tables
-    that ogive reads may have it.
+    `flag`; `correction`, where pairs are not corrected by stable ground; `first_date`, `last_date` of a window;
+    `velocity_unit`; `crs` of `x`, `y`, `vx` and `vy`, such as "EPSG:32632"; `cell_width`, `cell_height`; `lengths`,
+    "ground" or "map". Those that the dataset lacks are left out. `open_velocity` reads the table back.
+    In CSV, a name that a spreadsheet would compute, as `=1+1`, has an apostrophe in front; tables that ogive reads may
+    have it.
 
     Parameters
     ----------
@@ -369,15 +410,15 @@ def to_points(
         Map coordinates, or longitude and latitude.
         Each point gives one row for every time, valid or not, from the cell that holds it.
         None: one row for every valid pixel and time, block by block.
-    overwrite : bool
-        Replace an existing file.
+    overwrite : bool, optional
+        True replaces whatever is at the path, False nothing. Default: only an earlier export that is unchanged.
 
     Raises
     ------
     ParameterError
         Another suffix, or a point outside the grid.
     StoreError
-        The file exists, or its folder does not.
+        The path must not be replaced, or its folder is missing.
     """
     suffix = _suffix(path, ".csv", ".parquet", ".gpkg")
     if not {"vx", "vy"} <= set(dataset.data_vars):
@@ -386,11 +427,11 @@ def to_points(
         # In the chunks of `vx`, so that each chunk is read once.
         tables = (_table(dataset.isel(span), dataset, everything=False) for span in spans(dataset["vx"]))
     else:
-        points = name_points(points, grid.geobox_of(dataset))
-        rows, columns = locate(dataset, points)
+        places = name_points(points, grid.geobox_of(dataset))
+        rows, columns = locate(dataset, places)
         cells = dataset.isel(y=xr.DataArray(rows, dims="name"), x=xr.DataArray(columns, dims="name"))
-        tables = (_table(named, dataset, everything=True) for named in [cells.assign_coords(name=list(points))])
-    with replacing(path, overwrite=overwrite) as part:
+        tables = (_table(named, dataset, everything=True) for named in [cells.assign_coords(name=list(places))])
+    with _saving(dataset, path, overwrite, points) as part:
         if suffix == ".csv":
             for i, table in enumerate(tables):
                 for column in table.select_dtypes(["object", "string"]):  # a spreadsheet would compute =1+1
@@ -408,7 +449,10 @@ def _table(block: xr.Dataset, whole: xr.Dataset, *, everything: bool) -> pd.Data
     """The rows of a block, or of named cells; only valid ones, unless everything is wanted."""
     dates = ("pair_id", "acquisition_date_img1", "acquisition_date_img2", "mid_date", "time")
     values = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "count", "flag")
-    used = [n for n in (*dates, *values, "stable_shift_flag") if n in block.variables]
+    if "time_bnds" in block.variables:
+        bounds = block["time_bnds"].transpose(..., "time", missing_dims="ignore")
+        block = block.assign({name: bounds[k].variable for k, name in enumerate(PERIOD)})
+    used = [n for n in (*dates, *values, *PERIOD, "stable_shift_flag") if n in block.variables]
     block = block[used].compute()
     dims = [d for d in ("name", "mid_date", "time", "y", "x") if d in block.dims]
     names = [*used, "y", "x", *(["name"] if "name" in dims else [])]
@@ -428,8 +472,8 @@ def _table(block: xr.Dataset, whole: xr.Dataset, *, everything: bool) -> pd.Data
         by_pair = table.get("stable_shift_flag")
         table["correction"] = label if by_pair is None else np.where(by_pair == 0, "uncorrected", "corrected")
         table["correction"] = table["correction"].astype("string")  # also in a block without rows
-    order = ["name", *dates, "x", "y", "lon", "lat", *values, "correction"]
-    return table[[n for n in order if n in table]]
+    order = ["name", *dates, "x", "y", "lon", "lat", *values, "correction", *PERIOD]
+    return describe_table(table[[n for n in order if n in table]], whole)
 
 
 def _write_parquet(path: Path, tables: Iterator[pd.DataFrame]) -> None:

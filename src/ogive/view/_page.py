@@ -14,7 +14,7 @@ from matplotlib.quiver import Quiver
 from matplotlib.text import Text
 from matplotlib.transforms import Bbox
 
-from ..core._files import write_file
+from ..core._storage.saving import saving
 from ..errors import ParameterError
 
 DPI, PRINT_DPI = 200, 400
@@ -82,7 +82,8 @@ def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | N
             )
         memory = BytesIO()  # Pillow does not notice that the end of a JPEG found no room
         figure.savefig(memory, format=suffix, **options)
-        write_file(path, memory.getvalue())
+        with saving(path, is_figure=True) as draft:
+            draft.write_bytes(memory.getbuffer())
     elif path is not None:
         if not hasattr(path, "write"):
             raise ParameterError("path", rule="must be a path or an open file", value=path, fix="write 'map.pdf'")

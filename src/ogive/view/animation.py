@@ -13,7 +13,7 @@ from matplotlib.image import AxesImage
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
-from ..core._files import replacing
+from ..core._storage.saving import saving
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError
 from . import maps, style
@@ -33,7 +33,7 @@ def speed_animation(
     outlines: Any = None,
     clip: Any = None,
     background: Any = None,
-    overwrite: bool = False,
+    overwrite: bool | None = None,
 ) -> Figure:
     """The speed map of every date, one after the other, in the same colours; saved as an animated GIF.
 
@@ -49,8 +49,8 @@ def speed_animation(
         As in `speed_map`; by default from the speeds of up to nine dates.
     outlines, clip, background
         As in `speed_map`.
-    overwrite : bool
-        Replace an existing file.
+    overwrite : bool, optional
+        False refuses an existing file. By default it is replaced, as by every figure.
 
     Returns
     -------
@@ -62,7 +62,7 @@ def speed_animation(
     ParameterError
         Another suffix, no time, dates per second that are not positive.
     StoreError
-        The file exists, or its folder does not.
+        The path must not be replaced, or its folder is missing.
     """
     time = time_dimension(velocity)
     is_rate = isinstance(per_second, int | float | np.number) and per_second > 0
@@ -82,7 +82,7 @@ def speed_animation(
     figure = maps.value_figure(speeds[0], setting.geobox, *look, remarks=remarks, setting=setting)
     ax = figure.axes[0]
     image = next(picture for picture in ax.images if picture.colorbar is not None)
-    with replacing(path, overwrite=overwrite) as part:
+    with saving(path, overwrite, is_figure=True) as part:
         writer = PillowWriter(fps=per_second)
         with writer.saving(figure, str(part), dpi=90):
             for k in order:

@@ -7,8 +7,9 @@ from functools import cache
 from importlib import resources
 from pathlib import Path
 
-from ...core._files import expand_home, write_file
-from ...errors import StoreError, WriteError
+from ...core._files import expand_home
+from ...core._storage.saving import assert_replaceable, saving
+from ...errors import WriteError
 
 FILES = {
     "methods.txt": "The methods paragraph.",
@@ -92,27 +93,27 @@ class Methods:
         """The content of each file that `write` makes, by its name."""
         return dict(zip(FILES, (f"{self.text}\n", f"{self.latex}\n", self.bibtex), strict=True))
 
-    def write(self, folder: str | Path = ".", *, overwrite: bool = False) -> list[Path]:
+    def write(self, folder: str | Path = ".", *, overwrite: bool | None = None) -> list[Path]:
         """Write `methods.txt`, `methods.tex` and `references.bib` into a folder, and return their paths.
 
         Raises
         ------
         StoreError
-            The folder cannot be made, or a file exists with another content and `overwrite` is false.
+            The folder cannot be made, or a file must not be replaced: one that you wrote or edited needs `overwrite`.
         """
         target = Path(expand_home(folder))
         files = {target / name: content.encode(errors="replace") for name, content in self.files.items()}
         changed = [path for path, content in files.items() if not path.is_file() or path.read_bytes() != content]
         for path in changed:
-            if path.exists() and not overwrite:
-                raise StoreError(str(path), rule="must not exist yet", fix="choose another path or pass overwrite=True")
+            assert_replaceable(path, overwrite)
         try:
             target.mkdir(exist_ok=True)
         except OSError as error:
             rule = "must be a folder, or a new name in one"
             raise WriteError(str(target), rule=rule, value=error.strerror, fix="choose another path") from None
         for path in changed:
-            write_file(path, files[path])
+            with saving(path, overwrite) as draft:
+                draft.write_bytes(files[path])
         return list(files)
 
     def __repr__(self) -> str:

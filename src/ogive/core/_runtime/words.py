@@ -1,0 +1,27 @@
+"""Counts and sizes in words, for every message, report and title."""
+
+
+def format_count(number: object, singular: str, plural: str = "") -> str:
+    """Return a number, or the text of one, with the words that agree with it; by default the plural adds an s.
+
+    Examples
+    --------
+    >>> format_count(1, "pair"), format_count("1,200", "pair"), format_count(2, "scene is", "scenes are")
+    ('1 pair', '1,200 pairs', '2 scenes are')
+    """
+    return f"{number} {singular if str(number) == '1' else plural or singular + 's'}"
+
+
+def format_size(gigabytes: float) -> str:
+    """Return a size to three digits, in the unit that suits it.
+
+    Examples
+    --------
+    >>> [format_size(size) for size in (0, 2e-5, 0.004, 0.9996, 52.34, 83_475)]
+    ['0 kB', '20 kB', '4 MB', '1 GB', '52.3 GB', '83.5 TB']
+    """
+    size = float(f"{gigabytes:.3g}")
+    for unit, factor in (("TB", 1e3), ("GB", 1.0), ("MB", 1e-3)):
+        if size >= factor:
+            return f"{size / factor:,g} {unit}"
+    return f"{size * 1e6:g} kB"
