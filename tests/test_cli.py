@@ -461,7 +461,7 @@ def test_export_to_another_suffix_names_the_choices(
 def test_exit_codes_of_the_installed_script(finished: Path, tmp_path: Path) -> None:
     done = script("status", finished / "matches.zarr")
     assert (done.returncode, done.stderr) == (0, "")
-    assert "blocks done" in done.stdout
+    assert re.search(r"(\d+) of \1 blocks? done", done.stdout)
     failed = script("status", tmp_path / "nothing.zarr")
     assert failed.returncode == 1
     assert "does not exist" in complaint(failed.stdout, failed.stderr)

@@ -306,7 +306,7 @@ def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
 
 @pytest.mark.slow
 def test_without_a_gpu_such_a_run_ends() -> None:
-    message = r"cluster: .*GPU=1 within 0.5 s .*1 workers.* Fix: .*--resources GPU=1"
+    message = r"cluster: .*GPU=1 within 0.5 s .*1 worker\b.* Fix: .*--resources GPU=1"
     with (
         workers_of_kinds({}) as client,
         options.using(patience=0.5),
@@ -365,7 +365,7 @@ def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
 @pytest.mark.slow
 def test_workers_that_are_all_paused_end_the_run() -> None:
     """They begin nothing as long as memory is short, which may be for ever."""
-    message = r"within 10 s .*1 workers, 1 .*paused .*memory.* Fix: .*more memory"
+    message = r"within 10 s .*1 worker, 1 .*paused .*memory.* Fix: .*more memory"
     with cluster.connect("local", workers=1, timeout=60, processes=False, memory_limit="8GB", **QUIET) as client:
         # Only now: `connect` would wait in vain for a worker that has paused already.
         client.run(lambda dask_worker: setattr(dask_worker.memory_manager, "memory_limit", 50_000_000))

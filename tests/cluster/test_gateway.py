@@ -214,7 +214,7 @@ def test_more_workers_than_allowed_are_refused_at_once(server, workers) -> None:
 @pytest.mark.slow
 def test_a_cluster_without_workers_in_time_is_refused_and_stopped(server) -> None:
     before = server.clusters()
-    with pytest.raises(ClusterError, match=r"cluster: .*1 workers within|have a cluster in time"):
+    with pytest.raises(ClusterError, match=r"cluster: .*1 worker within|have a cluster in time"):
         cluster.connect("gateway", workers=1, timeout=1, **server.options)
     assert server.clusters() == before
 

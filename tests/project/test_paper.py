@@ -117,7 +117,7 @@ def test_summer_knows_its_hemisphere(moving) -> None:
         make_item(k, d, SOUTH) for k, d in enumerate(("2020-12-30", "2021-01-05", "2022-01-10"))
     ]
     assert len(og.make_pairs(iter(items), CROSS_YEAR)) == 2
-    with pytest.raises(PairError, match=r"2021: 2 left.* 1 pairs 1 by days, 1 by years_apart"):
+    with pytest.raises(PairError, match=r"2021: 2 left.* 1 pair 1 by days, 1 by years_apart"):
         og.make_pairs(items[:2], CROSS_YEAR)
     with pytest.raises(ParameterError, match="hemisphere"):
         og.make_pairs(scenes(2, 2), CROSS_YEAR)

@@ -85,7 +85,7 @@ print("valid", valid)
 # The smallest function of the inversion that extends numba, with `borrow`.
 days, speed = np.arange(0.0, 200.0, 10.0), np.full((20, 1), 500.0)
 assert not find_water(Observations(days, days + 10, speed, speed, speed / 10, speed / 10), Screening()).periods
-for command, words in {"init run.yaml": "run.yaml", "status velocity.zarr": "blocks done"}.items():
+for command, words in {"init run.yaml": "run.yaml", "status velocity.zarr": "1 of 1 block done"}.items():
     said = CliRunner().invoke(app, command.split())
     assert said.exit_code == 0 and words in said.output, said.output
 """

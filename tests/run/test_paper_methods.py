@@ -55,11 +55,13 @@ def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
     for part in ("3 image pairs from 3 scenes", "1 July 2021 and 21 July 2021", "10 to 20 days", "threshold of 2.5"):
         assert part in result.text
     assert "offsets were not corrected" in result.text
-    assert not re.search("stable ground|inverted|TICOI", result.text)
+    assert "precision of an uncorrected pair is assumed" in result.text
+    assert not re.search("removed|stable ground|inverted|TICOI", result.text)
     assert "1 image pair from 2 scenes" in methods(velocity.isel(mid_date=0)).text
     cited = ",".join(re.findall(r"\\citep\{(.*?)\}", result.latex)).split(",")
     assert set(cited) == set(re.findall(r"^@\w+\{(\w+),", result.bibtex, re.MULTILINE)) >= {"ogive", "westerweel2005"}
     assert result.write(tmp_path / "paper")[2].read_text(encoding="utf-8") == result.bibtex
+    methods(velocity).write(tmp_path / "paper")[0].write_text("In my own words.")
     with pytest.raises(StoreError, match="must not exist"):
         methods(velocity).write(tmp_path / "paper")
 
@@ -73,6 +75,14 @@ def test_images_that_a_run_has_moved_are_counted(tmp_path, east, described_as_mo
     matches = og.open_velocity(tmp_path / "matches.zarr").assign_attrs(provenance=json.dumps(history))
     text = methods(matches).text
     assert ("1 image was aligned with the image “new”" in text) == ("aligned" in text) == described_as_moved
+
+
+def test_screening_is_described_by_its_result():
+    counts = xr.Dataset({"n_pairs": ("x", [30, 20]), "n_screened": ("x", [0, 3])})
+    series = counts.assign_attrs(method="annual", parameters=json.dumps({"screening": {"dt_max": "auto"}}))
+    assert "left out 3 of 50 vectors" in methods(series).text
+    assert re.findall(r"left out[^.]*", methods(series.isel(x=[0])).text) == ["left out no vector"]
+    assert "left out" not in methods(series.chunk()).text  # not computed yet
 
 
 def test_unknown_methods_are_named_and_idle_steps_are_not():

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -14,10 +15,12 @@ import rasterio
 import yaml
 
 from ogive import cluster, run, store
+from ogive.core._runtime.progress import show_steps
 from ogive.cube._io import read as _read
 from ogive.errors import ClusterError, MaskError, OgiveError, PairError, ParameterError, StoreError
 from ogive.kernels import FlowNet
 from ogive.run import runfile, summary
+from ogive.run.update import update
 from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
@@ -379,6 +382,24 @@ def blank(items: list[pystac.Item], folder: Path, count: int) -> pystac.ItemColl
     return pystac.ItemCollection(out, clone_items=False)
 
 
+@pytest.mark.slow
+def test_the_texts_of_one_pair_are_singular_and_explain_the_other_scenes(make, world, tmp_path, caplog, capsys) -> None:
+    some = blank([world.items[k].clone() for k in (0, 1, 2, 3, 6)], tmp_path, 1)
+    for item, orbit in zip(some, (5, 5, 5, 48, 5), strict=True):
+        item.properties["sat:relative_orbit"] = orbit
+    some.save_object(str(tmp_path / "some.json"))
+    search = {"source": "some.json", "files": str(tmp_path.parent), "leave_out": [some[2].id]}
+    with caplog.at_level(logging.INFO, "ogive"), show_steps("measuring", True):
+        result = run.run(make(search=search, pairs={"same_orbit": True}))
+    texts = " ".join([caplog.text, *capsys.readouterr(), str(result), result.report.read_text(encoding="utf-8")])
+    assert all(part in texts for part in ("matching 1 pair", "assumed precision", "with a baseline of"))
+    assert not re.findall(r"(?<![\w.-])1 (?:pair|scene|block|thread|day)s|\b0\.0+ [GM]B", texts)
+    for k, reason in ((0, "no usable pixel"), (2, "named in search.leave_out"), (3, "no other scene of that orbit")):
+        assert f"1 scene is in no pair ({some[k].id}): {reason}" in result.notes["Pairs"]
+    assert update(result.report.parent, progress=False).tables == {}
+    assert len(json.loads(result.report.with_name("left_out.json").read_text())) == 3
+
+
 def test_scenes_without_pixels_are_left_out_aloud(
     make: Callable[..., run.RunConfig], world: World, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -512,7 +533,7 @@ def test_workers_too_small_for_a_block_are_refused(make: Callable[..., run.RunCo
     config = make(output="small")
     with (
         cluster.connect("local", workers=1, processes=False, memory_limit="250MB", silence_logs=50) as client,
-        pytest.raises(ClusterError, match=r"room for a block, 0\.\d\d GB .*0\.25 GB.* Fix: .*workers"),
+        pytest.raises(ClusterError, match=r"room for a block, \d{3} MB .*250 MB.* Fix: .*workers"),
     ):
         run.run(config, client=client, progress=False)
     assert not Path(config.output).exists()

@@ -183,14 +183,14 @@ def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
 
     allow(MODULE.BASE + 2.5 * block)
     assert "TOO MUCH" not in str(og.explain(velocity, workers=2))
-    allowed = f"{MODULE.BASE + 2.5 * block:.2f} GB"
+    allowed = f"{1000 * (MODULE.BASE + 2.5 * block):.0f} MB"
     assert re.search(f"TOO MUCH .*{allowed} .*2 threads", str(og.explain(velocity, workers=3)))
     allow(MODULE.BASE + 0.5 * block)
     assert "use smaller blocks" in str(og.explain(velocity, workers=1))
     # On a cluster the limits of its workers count, not that of this machine.
     assert "TOO MUCH" not in str(og.explain(velocity, Workers({"tcp://a": 3})))
     small = Workers({"tcp://a": 1}, limit=300_000_000)
-    assert re.search(r"TOO MUCH .*0\.30 GB", str(og.explain(velocity, small)))
+    assert re.search(r"TOO MUCH .*300 MB", str(og.explain(velocity, small)))
 
 
 def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None:
@@ -269,7 +269,7 @@ def test_nothing_is_begun_on_workers_too_small_for_a_block(lazy, tmp_path) -> No
     velocity, reader = lazy()
     with og.cluster.connect("local", workers=1, processes=False, memory_limit="250MB", silence_logs=50) as client:
         for write in (og.write, og.append):
-            with pytest.raises(ClusterError, match=r"room for a block, 0\.\d\d GB .*0\.25 GB"):
+            with pytest.raises(ClusterError, match=r"room for a block, \d{3} MB .*250 MB"):
                 write(velocity, tmp_path / "v.zarr", client=client, progress=False)
     assert not reader.reads
     assert not any(tmp_path.iterdir())

@@ -46,7 +46,7 @@ def stakes(*places):
 def test_stakes_off_the_map_are_warned_of(compare, place, slip, caplog):
     assert compare(stakes(place)).isna().all()
     (message,) = caplog.messages
-    assert all(part in message for part in ("1 of 1 stakes lie outside", slip, "EPSG:32618", "600000.0, -5402000.0"))
+    assert all(part in message for part in ("1 of 1 stake lies outside", slip, "EPSG:32618", "600000.0, -5402000.0"))
 
 
 @pytest.mark.parametrize("compare", COMPARISONS)
@@ -61,7 +61,7 @@ def test_some_stakes_beyond_the_map_are_no_fault(compare, caplog):
 @pytest.mark.parametrize("compare", COMPARISONS)
 def test_one_slip_among_sound_stakes_is_named(compare, caplog):
     compare(stakes({"x": X, "y": Y}, {"x": Y, "y": X}))
-    assert "get no value: S1. Fix: x and y seem to be swapped" in caplog.text
+    assert "without a value: S1. Fix: x and y seem to be swapped" in caplog.text
 
 
 def test_a_neighbour_is_no_slip_where_swapping_moves_it_little():

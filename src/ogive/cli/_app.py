@@ -20,6 +20,7 @@ from typer.core import TyperGroup
 from ..core._advice import advise_in, translate
 from ..core._files import expand_home, write_file
 from ..core._runtime.progress import show_steps
+from ..core._runtime.words import format_count
 from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quoted
 from ._advice import make_vocabulary
 from ._areas import areas, change
@@ -205,8 +206,8 @@ def items(
 
         scenes = align(scenes, ice=ice, rock=rock, crs=crs)
     write_items(scenes, output)
-    show_table(console, f"{len(scenes)} scenes, saved as {output}", scene_table(scenes), as_json)
-    aside(f"{len(left_out)} files are left out:" if left_out else "no file is left out")
+    show_table(console, f"{format_count(len(scenes), 'scene')}, saved as {output}", scene_table(scenes), as_json)
+    aside(f"{format_count(len(left_out), 'file is', 'files are')} left out:" if left_out else "no file is left out")
     for reason in left_out.values():
         aside(f"  {translate(reason)}")
     if place := beyond(scenes, output):

@@ -9,6 +9,7 @@ import typer
 
 from ..core._advice import translate
 from ..core._runtime.progress import show_steps
+from ..core._runtime.words import format_count
 from ._shell import console, show_table
 
 if TYPE_CHECKING:
@@ -67,6 +68,6 @@ def show_region_status(output: str, as_json: bool) -> None:
     show_table(console, "Units", table if as_json else table.drop(columns="problem"), as_json)
     if not as_json:
         counts = table["status"][:-1].value_counts()
-        _say(f"{counts.get('done', 0)} of {counts.sum()} units done, {counts.get('failed', 0)} failed")
+        _say(f"{counts.get('done', 0)} of {format_count(counts.sum(), 'unit')} done, {counts.get('failed', 0)} failed")
         for row in table[table["problem"] != ""].itertuples():
             _say(f"  {row.unit}: {translate(str(row.problem))}")

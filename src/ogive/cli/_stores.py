@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from ..core._advice import translate
+from ..core._runtime.words import format_count
 from ._region import find_region, show_region_status
 from ._shell import Json, console, show_table
 
@@ -27,9 +28,11 @@ def status(
         return
     for name, state in states.items():
         label = f"{name}: " if name else ""
-        console.print(f"{label}{state['done']} of {state['blocks']} blocks done, {state['failed']} failed")
+        console.print(
+            f"{label}{state['done']} of {format_count(state['blocks'], 'block')} done, {state['failed']} failed"
+        )
         if "new" in state:
-            console.print(f"being extended by {state['new']} pairs, which appear when all are there")
+            console.print(f"being extended by {format_count(state['new'], 'pair')}, to appear when all blocks are done")
         for row in state["failures"]:
             console.print(f"  block {row['block']}: {translate(row['error'])}", markup=False)
         for scene, error in sorted(state["lost"].items()):
@@ -55,7 +58,7 @@ def verify(
     else:
         faults = store.verify(path, repair=repair)
     if as_json or len(faults):
-        show_table(console, f"{len(faults)} faults", faults, as_json)
+        show_table(console, format_count(len(faults), "fault"), faults, as_json)
     else:
         names = f"{', '.join(target.name for target in stores)}: " if stores else ""
         console.print(f"{names}every block is there and whole")

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 import dask
 
+from ..core._runtime.words import format_count, format_size
 from ..errors import ClusterError, ParameterError
 
 PACKAGES = ("ogive", "numpy", "dask", "distributed", "xarray", "zarr", "numba")
@@ -83,7 +84,7 @@ def connect(
         client.close()
         raise ClusterError(
             "cluster",
-            rule=f"must have {min_workers or 1} workers within {timeout:.0f} s",
+            rule=f"must have {format_count(min_workers or 1, 'worker')} within {timeout:.0f} s",
             fix="look at the scheduler's log",
         ) from None
     except BaseException:
@@ -217,8 +218,8 @@ def assert_room(client: Any, cost: "Cost", *, timeout: float = 60.0) -> None:
         return
     raise ClusterError(
         "cluster",
-        rule=f"must have workers with room for a block, {_IMPORTS_GB + cost.block_gigabytes:.2f} GB",
-        value=f"{worker_gb:.2f} GB",
+        rule=f"must have workers with room for a block, {format_size(_IMPORTS_GB + cost.block_gigabytes)}",
+        value=format_size(worker_gb),
         fix="start workers with more memory, or make smaller blocks: track(tile=...)",
     )
 

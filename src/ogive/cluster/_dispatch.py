@@ -24,6 +24,7 @@ from uuid import uuid4
 
 from ..core import options
 from ..core._runtime.unreadable import IN_LEDGER_ROW
+from ..core._runtime.words import format_count
 from ..errors import ClusterError
 from ._affinity import Rows, Task
 from ._connect import SCHEDULER, described, differences, mismatch, run_on_nodes, silent_of, some_of, workers_of
@@ -345,7 +346,7 @@ class Dispatch:
 
     def _no_worker_error(self) -> ClusterError:
         needs = ",".join(f"{name}={math.ceil(need)}" for name, need in self._resources.items())
-        workers = f"{len(self._checked) - 1} workers"
+        workers = format_count(len(self._checked) - 1, "worker")
         fix = f"start workers with --resources {needs}" if needs else "look at the logs of scheduler and workers"
         if self._paused:
             workers += f", {len(self._paused)} of them paused for lack of memory"

@@ -12,6 +12,7 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._runtime.words import format_count
 from ..cube import quality
 from ..errors import GridError, PairError
 from ..kernels._dense_flow.field import inner
@@ -93,7 +94,7 @@ class Split:
             raise PairError(
                 "pairs",
                 rule="must hold a triplet to judge by, A with B, B with C and A with C, and a pair of others",
-                value=f"{len(triplets)} triplets among {len(scenes)} scenes",
+                value=f"{format_count(len(triplets), 'triplet')} among {format_count(len(scenes), 'scene')}",
                 fix="at least five scenes, and wider rules of make_pairs",
             )
         judged = triplets[np.isin(triplets, best).all(1)]

@@ -25,6 +25,7 @@ from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
 from ..core._inputs.wrong_types import ArgumentError
 from ..core._runtime.progress import begin_step
+from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..cube import open_cube, usable_share
@@ -41,6 +42,7 @@ from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_analyses, write_masks
 from ._defaults.choices import Choices, choose, load_choices, save_choices
+from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, survey_speed
 from ._html import reasons
 from ._schema.region import is_region
@@ -106,7 +108,7 @@ def prepare(
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
     if check:
-        begin_step(f"reading previews of {len(items)} scenes")
+        begin_step(f"reading previews of {format_count(len(items), 'scene')}")
         usable_fraction = usable_share(items, cube, cube_section.band, sign=cube_section.sign)
         if (usable_fraction > 0).sum() < 2:
             raise PairError(
@@ -136,7 +138,8 @@ def prepare(
     check_areas(config, velocity)
     check_periods(config, velocity if series is None else series)
     analyses = prepare_analyses(config, velocity, partial(select_items, items, cube), read_pixels=check)
-    cube.encoding |= {"choices": choices, "alignment": alignment, "analyses": analyses}
+    left_out = list_left_out(config, items, cube, {*pairs["id1"], *pairs["id2"]})
+    cube.encoding |= {"choices": choices, "alignment": alignment, "analyses": analyses, "left_out": left_out}
     return cube, velocity
 
 
@@ -219,8 +222,8 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
     """
     empty = share.index[share == 0]
     if len(empty):
-        text = "%d of %d scenes have no usable pixel here and are left out: %s"
-        log.warning(text, len(empty), len(share), listed(empty))
+        text = "left out %d of %s, with no usable pixel here: %s"
+        log.warning(text, len(empty), format_count(len(share), "scene"), listed(empty))
     return cube.isel(time=[i for i, s in enumerate(cube["scene_id"].values) if s not in set(empty)])
 
 
@@ -261,7 +264,7 @@ def run(
                 (output / STABLE).unlink(missing_ok=True)
             if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
                 save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
-            begin_step(f"reading and matching {matches.sizes['mid_date']} pairs")
+            begin_step(f"reading and matching {format_count(matches.sizes['mid_date'], 'pair')}")
             write_store(matches, MATCHES, overwrite=overwrite, resume=True)
         except StoreError as error:
             # The path of a run's store follows from its output.
@@ -274,9 +277,10 @@ def run(
             if not any(output.iterdir()):
                 output.rmdir()
         if n_unreadable := store.status(output / MATCHES).get("unreadable"):
-            text = "%d scenes can never be read, their pairs are flagged: %s"
-            log.warning(text, n_unreadable, command("ogive", "status", output / MATCHES))
+            text = "%s can never be read; the pairs concerned are flagged: %s"
+            log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", output / MATCHES))
         keep(config, output)
+        save_left_out(cube.encoding["left_out"], output)
         write_masks(config, cube.encoding["analyses"])
         begin_step("correcting and filtering")
         # These steps are cheap compared with matching, and are recomputed whenever

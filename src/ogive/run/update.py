@@ -27,6 +27,7 @@ from ..core._advice import advise_in
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url
+from ..core._runtime.words import format_count
 from ..core._storage import opened, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
 from ..cube import open_cube, usable_share
@@ -47,6 +48,7 @@ from ._advice import RUN_FILE, UPDATE
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses, store_writer, write_analyses, write_masks
 from ._defaults.choices import Choices, chooses_pairs, load_choices
+from ._defaults.left_out import list_left_out, save_left_out
 from ._dispatch import run
 from ._run import (
     client_of,
@@ -229,7 +231,9 @@ def _update_matches(config: RunConfig, path: Path, write_options: dict[str, Any]
 
     # 3. Find the new pairs.
     new_pairs = _select_new_pairs(row_of, stored, cube)
-    log.info("%s: %d new pairs", path.name, len(new_pairs))
+    log.info("%s: %s", path.name, format_count(len(new_pairs), "new pair"))
+    paired = {scene for pair in (*stored_pairs, *new_pairs) for scene in pair}
+    save_left_out(list_left_out(config, items, cube, paired), path.parent)
 
     if new_pairs:
         save_alignment(alignment, path.parent)

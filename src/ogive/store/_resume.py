@@ -20,6 +20,7 @@ from ..core import provenance
 from ..core._attrs import ORBITS
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE
+from ..core._runtime.words import format_count
 from ..core._storage import opened
 from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, schema_of, seal, unseal
 from ..core._storage.icechunk import Snapshot
@@ -311,7 +312,10 @@ class WriteRequest:
         adapted = self.in_layout_of(plan)
         grid = adapted.grid
         if grid.tiles != plan.tiles:
-            return Comparison(f"where: {grid.count} blocks are wanted, in the store {plan.count}, or others")
+            return Comparison(
+                f"where: {format_count(grid.count, 'block is', 'blocks are')} wanted, "
+                f"in the store {plan.count}, or others"
+            )
 
         def open_templates() -> Templates:
             ledger.root()  # raises if the template is damaged

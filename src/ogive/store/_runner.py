@@ -17,6 +17,7 @@ from ..core import options
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.progress import on_compiling
 from ..core._runtime.unreadable import log_unreadable
+from ..core._runtime.words import format_count
 from ..core._storage._ledger import Ledger, Plan, accepted_checksums, key_of
 from ..core._storage.objects import Storage, UnwritableError
 from ..core.blocks import BlockIndex, ResultCheck, find_jobs
@@ -119,7 +120,13 @@ class Runner:
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
-            log.info("%s: %d of %d blocks are done, %d to go", name, len(done), plan.count, len(todo))
+            log.info(
+                "%s: %d of %s done, %d to go",
+                name,
+                len(done),
+                format_count(plan.count, "block is", "blocks are"),
+                len(todo),
+            )
         checks = (context.job.result_check(context) for context in find_jobs(grid.ds))
         self._check = next(filter(None, checks), None)
         earlier = done & keys.keys()
@@ -197,7 +204,7 @@ def make_failure_error(name: str, failures: list[dict[str, Any]], count: int, le
     first = failures[0]["error"]
     return StoreError(
         name,
-        rule=f"{len(failures)} of {count} blocks failed ({left})",
+        rule=f"{len(failures)} of {format_count(count, 'block')} failed ({left})",
         value=f"block {failures[0]['block']}: {first}",
         fix=MEMORY if first.startswith("MemoryError") else "",
     )
@@ -222,8 +229,8 @@ def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
     columns = (
         rich.TextColumn("{task.description}"),
         rich.BarColumn(),
-        rich.MofNCompleteColumn(),
         rich.TextColumn("blocks"),
+        rich.MofNCompleteColumn(),
         rich.TimeElapsedColumn(),
         rich.TextColumn("left"),
         rich.TimeRemainingColumn(),

@@ -14,6 +14,7 @@ from dask.system import CPU_COUNT
 
 from ..cluster import assert_room, least_memory
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count, format_size
 from ..core.blocks import BlockCost, JobContext, find_jobs
 from ..cube._window_reader import is_remote
 from ..errors import ParameterError
@@ -61,7 +62,7 @@ class Explanation:
     amplification : float or None
         Pixels read per pixel of output area.
     precision : tuple of float or None
-        Expected 1-sigma of one vector [meter/year], for the longest and the shortest pair.
+        Assumed 1-sigma of one vector [meter/year], for the longest and the shortest pair.
     days : tuple of float or None
         Time spans of these two pairs.
     allowed_gigabytes : float or None
@@ -112,8 +113,8 @@ class Explanation:
             return ""
         threads = int((self.allowed_gigabytes - BASE) / self.block_gigabytes)
         smaller = "use smaller blocks" + ", by tile and batch of track" * (self.pairs > 0)
-        advice = f"use {threads} threads" if threads > 0 else smaller
-        return f"; TOO MUCH for the {self.allowed_gigabytes:.2f} GB that are allowed: {advice}, or more memory"
+        advice = f"use {format_count(threads, 'thread')}" if threads > 0 else smaller
+        return f"; TOO MUCH for the {format_size(self.allowed_gigabytes)} that are allowed: {advice}, or more memory"
 
     def __str__(self) -> str:
         return ", ".join(self._list_parts())
@@ -122,24 +123,30 @@ class Explanation:
         return "\n".join(self._list_parts())
 
     def _list_parts(self) -> list[str]:
-        counts = f"{self.blocks} block{'s' * (self.blocks != 1)}"
-        counts += f", {self.pairs} pair{'s' * (self.pairs != 1)}" if self.pairs else ""
-        scenes = "" if self.scenes is None else f" of {self.scenes} scene{'s' * (self.scenes != 1)}"
+        counts = format_count(self.blocks, "block")
+        counts += f", {format_count(self.pairs, 'pair')}" if self.pairs else ""
+        scenes = "" if self.scenes is None else f" of {format_count(self.scenes, 'scene')}"
         halos = "" if self.amplification is None else f" ({self.amplification:.1f} times the area)"
-        memory = f"{self.block_gigabytes:.2f} GB for each block"
-        memory += f", {self.kept_gigabytes:.2f} GB of image cache" if self.kept_gigabytes else ""
+        memory = f"{format_size(self.block_gigabytes)} for each block"
+        memory += f", {format_size(self.kept_gigabytes)} of image cache" if self.kept_gigabytes else ""
         parts = [
-            f"{counts}{scenes}: {self.read_gigabytes:.2f} GB to read{halos}",
-            f"{self.write_gigabytes:.2f} GB to write before compression",
-            f"{self.worker_gigabytes:.2f} GB per worker ({memory}{self._memory_advice()})",
+            f"{counts}{scenes}: {format_size(self.read_gigabytes)} to read{halos}",
+            f"{format_size(self.write_gigabytes)} to write before compression",
+            f"{format_size(self.worker_gigabytes)} per worker ({memory}{self._memory_advice()})",
         ]
         if self.minutes is not None:
-            parts.append(f"{duration(self.minutes)} on {sum(self.threads)} threads")
+            parts.append(f"{duration(self.minutes)} on {format_count(sum(self.threads), 'thread')}")
         if self.precision is not None and self.days is not None:
-            ends = [f"{p:.1f} m/yr over {d:.0f} days" for p, d in zip(self.precision, self.days, strict=True)]
-            parts.append("precision of one vector " + " to ".join(dict.fromkeys(ends)))
+            ends = [
+                f"{p:.1f} m/yr over {format_count(format(d, '.0f'), 'day')}"
+                for p, d in zip(self.precision, self.days, strict=True)
+            ]
+            parts.append("assumed precision of one vector " + " to ".join(dict.fromkeys(ends)))
         if self.fastest is not None and self.days is not None:
-            ends = [f"{v:.0f} m/yr over {d:.0f} days" for v, d in zip(self.fastest, self.days, strict=True)]
+            ends = [
+                f"{v:.0f} m/yr over {format_count(format(d, '.0f'), 'day')}"
+                for v, d in zip(self.fastest, self.days, strict=True)
+            ]
             relative = " more or less than the prior" * self.has_prior
             parts.append("fastest measurable speed " + " to ".join(dict.fromkeys(ends)) + relative)
         return parts
@@ -149,7 +156,7 @@ class Explanation:
 def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, calibrate: bool = False) -> Explanation:
     """Count the blocks, bytes, memory and, on request, minutes of a lazy result.
 
-    For a velocity it also states the precision of a vector and the fastest speed that can be measured.
+    For a velocity it also states the assumed precision of a vector and the fastest speed that can be measured.
 
     Parameters
     ----------
@@ -239,7 +246,7 @@ def duration(minutes: float) -> str:
     """
     if minutes < 1.5:
         seconds = round(60 * minutes)
-        return f"{seconds} second{'s' * (seconds != 1)}"
+        return format_count(seconds, "second")
     return f"{minutes:.0f} minutes" if minutes < 90 else f"{minutes / 60:.1f} hours"
 
 

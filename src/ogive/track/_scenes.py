@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from ..core import grid as grids
 from ..core import ground
 from ..core._dates import parse_timestamps
+from ..core._runtime.words import format_count
 from ..errors import GridError, PairError, listed
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import DATE_ONLY_ERROR_H
@@ -129,11 +130,11 @@ def warn_of_mixtures(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
     )
     if (uncertain := relative_error > MAX_BASELINE_ERROR_FRACTION).any():
         log.warning(
-            "the time of day of %s is not known, so the speeds of %d of %d pairs may be off by up to %.0f %%. "
+            "the time of day of %s is not known, so the speeds of %d of %s may be off by up to %.0f %%. "
             "Fix: give the times (dates=, the MTL file of Landsat, or the item's datetime), or take longer pairs",
             listed(dict.fromkeys(names[np.where(errors[i] > errors[j], i, j)[uncertain]])),
             uncertain.sum(),
-            len(pairs),
+            format_count(len(pairs), "pair"),
             100 * relative_error[uncertain].max(),
         )
     rows = scenes[["id", "sensor", "processing_baseline"]].to_numpy()
@@ -141,10 +142,10 @@ def warn_of_mixtures(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
     if (mixed := (collections[i] != collections[j]) & (collections[i] >= 0) & (collections[j] >= 0)).any():
         used = np.union1d(i[mixed], j[mixed])
         log.warning(
-            "%d of %d pairs mix Landsat %s, whose images may lie a pixel or more apart, which looks like flow. "
+            "%d of %s Landsat %s, whose images may lie a pixel or more apart, which looks like flow. "
             "Fix: get %s from Collection 2, or correct the pairs on stable ground",
             mixed.sum(),
-            len(pairs),
+            format_count(len(pairs), "pair mixes", "pairs mix"),
             " and ".join(_acquisitions.COLLECTIONS[k] for k in np.unique(collections[used])),
             listed(names[used[collections[used] < 2]]),
         )

@@ -15,11 +15,12 @@ import pandas as pd
 import xarray as xr
 
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
 from ..errors import PairError
 from . import _orbits as orbits
 from ._scenes import Scenes, warn_of_mixtures
-from .pairs import ANY_BASELINE_DAYS, EVERY_TILE, TOLERANCE_DAYS, PairRules, pairing_table, select_pairs
+from .pairs import ANY_BASELINE_DAYS, EVERY_TILE, TOLERANCE_DAYS, PairRules, log_unpaired, pairing_table, select_pairs
 
 log = logging.getLogger("ogive")
 
@@ -112,12 +113,13 @@ def ladder_pairs(
         if rules.max_per_scene is not None:
             pairs = select_pairs(scenes, replace(rules, days=(pairs["date_dt"].min(), pairs["date_dt"].max())))
     n_scenes = len(set(pairs["id1"]) | set(pairs["id2"]))
-    report = f"{len(pairs)} pairs of {n_scenes} scenes, {describe_baselines(pairs['date_dt'])} apart"
+    report = f"{format_count(len(pairs), 'pair')} of {n_scenes} scenes, {describe_baselines(pairs['date_dt'])} apart"
     recorded_rules = asdict(replace(rules, season=candidates.attrs["rules"]["season"])) | {
         "rungs": [list(rung) for rung in ladder]
     }
     pairs.attrs = {"rules": recorded_rules, "report": report}
     warn_of_mixtures(pairs, pairing_table(scenes))
+    log_unpaired(scenes, pairs, rules)
     log.info("%s", report)
     return pairs
 
@@ -188,7 +190,7 @@ def cross_orbit_pairs(
     ]
     pairs = candidates.loc[sorted(selected), columns].reset_index(drop=True)
     pairs["pair_id"] = np.arange(len(pairs), dtype=np.int64)
-    pairs.attrs = {"rules": candidates.attrs["rules"], "report": f"{len(pairs)} pairs across orbits"}
+    pairs.attrs = {"rules": candidates.attrs["rules"], "report": f"{format_count(len(pairs), 'pair')} across orbits"}
     return pairs
 
 
@@ -245,7 +247,7 @@ def describe_baselines(days: Any) -> str:
     ('16 days', '0.25 to 365 days')
     """
     ends = (f"{end:.0f}" if end >= 1 else f"{end:.2g}" for end in (np.min(days), np.max(days)))
-    return f"{' to '.join(dict.fromkeys(ends))} days"
+    return format_count(" to ".join(dict.fromkeys(ends)), "day")
 
 
 def _best_partners(pairs: pd.DataFrame, rung: Rung) -> "pd.Index[int]":

@@ -6,7 +6,7 @@ the dates of their images.
 
 import logging
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
@@ -18,7 +18,8 @@ import xarray as xr
 from ..core import grid as grids
 from ..core import limits
 from ..core._inputs.arguments import accepts_text, read_fields
-from ..errors import PairError, ParameterError, enough_memory
+from ..core._runtime.words import format_count
+from ..errors import PairError, ParameterError, enough_memory, listed
 from . import radar
 from ._overpasses import SceneCoverage
 from ._partners import NS_PER_SECOND, PairTest, Partners, Positions, limit_per_scene, take_shortest
@@ -205,7 +206,7 @@ def select_pairs(
     report = (
         f"{len(table)} scenes, {len(table) - eligible.size} dropped by cloud, platform or season"
         f"{_describe_years(table, eligible, rules)}; "
-        f"of {eligible.size * (eligible.size - 1) // 2} pairs {removed} removed"
+        f"of {format_count(eligible.size * (eligible.size - 1) // 2, 'pair')} {removed} removed"
     )
     if not i.size:
         if radar.is_radar(table["sensor"]):
@@ -237,9 +238,10 @@ def select_pairs(
         )
         pairs["view"] = first["view"] + order
     pairs.insert(0, "pair_id", np.arange(len(pairs), dtype=np.int64))
-    pairs.attrs |= {"rules": asdict(rules), "report": f"{report}; {len(pairs)} pairs"}
+    pairs.attrs |= {"rules": asdict(rules), "report": f"{report}; {format_count(len(pairs), 'pair')}"}
     if warn:
         warn_of_mixtures(pairs, table)
+        log_unpaired(scenes, pairs, rules)
     return pairs
 
 
@@ -255,14 +257,72 @@ def pairing_table(scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item]) -> 
 
 def _select_scenes(table: pd.DataFrame, rules: PairRules) -> np.ndarray[Any, np.dtype[np.int64]]:
     """Return the positions of the scenes that may take part, in time order."""
-    eligible = ~table["platform"].str.lower().isin([platform.lower() for platform in rules.exclude_platforms])
-    for column, limit in (("cloud_cover", rules.max_cloud), ("cloud_cover_land", rules.max_cloud_land)):
-        if limit is not None:
-            eligible &= ~(table[column] > limit)
+    eligible = _explain_exclusions(table, rules) == ""
+    return table[eligible].sort_values(["datetime", "id"], kind="stable").index.to_numpy(np.int64)
+
+
+def _explain_exclusions(table: pd.DataFrame, rules: PairRules) -> "pd.Series[str]":
+    """Return the rule that excludes each scene from all pairs; "" for those that may take part."""
+    reasons = pd.Series("", table.index)
+    platforms = [platform.lower() for platform in rules.exclude_platforms]
+    reasons[table["platform"].str.lower().isin(platforms)] = "named in exclude_platforms"
+    for column, name in (("cloud_cover", "max_cloud"), ("cloud_cover_land", "max_cloud_land")):
+        if (limit := getattr(rules, name)) is not None:
+            reasons[table[column] > limit] = f"cloudier than {name}, {limit:g} %"
     if rules.season:
         month, (first, last) = table["datetime"].dt.month, _season_months(rules)
-        eligible &= (month >= first) & (month <= last) if first <= last else (month >= first) | (month <= last)
-    return table[eligible].sort_values(["datetime", "id"], kind="stable").index.to_numpy(np.int64)
+        in_season = (month >= first) & (month <= last) if first <= last else (month >= first) | (month <= last)
+        reasons[~in_season] = "outside the season"
+    return reasons
+
+
+def explain_unpaired(
+    scenes: xr.Dataset | pd.DataFrame | list[pystac.Item], paired: Iterable[str], rules: PairRules
+) -> dict[str, str]:
+    """Return why each scene that is not among the `paired` ids is in no pair, by its id."""
+    table = pairing_table(scenes)
+    reasons = _explain_exclusions(table, replace(rules, season=rules.months(scenes)))
+    if rules.same_orbit:
+        reasons[(reasons == "") & (table["relative_orbit"] == "")] = "unknown orbit, which same_orbit needs"
+    shared = []
+    for applies, column, reason in (
+        (True, "view", "no other radar scene of that orbit and polarisation"),
+        (rules.same_sensor, "instrument", "no other scene of that sensor, which same_sensor needs"),
+        (rules.same_orbit, "relative_orbit", "no other scene of that orbit, which same_orbit needs"),
+    ):
+        if applies:
+            shared.append(column)
+            remaining = table[reasons == ""]
+            reasons[table.index.isin(remaining.index[~remaining.duplicated(shared, keep=False)])] = reason
+    names = ("years_apart", "max_sun_difference", "max_per_scene", "reference")
+    tests = ["days", *(name for name in names if getattr(rules, name) is not None)]
+    tests += ["the test for melt"] * radar.is_radar(table["sensor"])
+    reasons[reasons == ""] = f"no partner on the same ground that passes {' and '.join(tests)}"
+    unpaired = ~table["id"].isin(set(paired))
+    return dict(zip(map(str, table["id"][unpaired]), reasons[unpaired], strict=True))
+
+
+def describe_unpaired(reasons: Mapping[str, str]) -> str:
+    """Put the reasons of scenes into sentences.
+
+    Examples
+    --------
+    >>> describe_unpaired({"a": "outside the season"})
+    '1 scene is in no pair (a): outside the season.'
+    """
+    scenes: dict[str, list[str]] = {}
+    for scene, reason in reasons.items():
+        scenes.setdefault(reason, []).append(scene)
+    return " ".join(
+        f"{format_count(len(ids), 'scene is', 'scenes are')} in no pair ({listed(ids)}): {reason}."
+        for reason, ids in scenes.items()
+    )
+
+
+def log_unpaired(scenes: xr.Dataset | pd.DataFrame | list[pystac.Item], pairs: pd.DataFrame, rules: PairRules) -> None:
+    """Log the scenes that are in none of the pairs, with their reasons."""
+    if log.isEnabledFor(logging.INFO) and (reasons := explain_unpaired(scenes, {*pairs["id1"], *pairs["id2"]}, rules)):
+        log.info("%s", describe_unpaired(reasons))
 
 
 def _season_months(rules: PairRules) -> Months:

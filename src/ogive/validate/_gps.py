@@ -13,6 +13,7 @@ from ..core import grid, ground
 from ..core._crs import get_transformer
 from ..core._dates import parse_duration
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count
 from ..core._tables.table import Table
 from ..errors import ParameterError, listed
 from ._tables import find, find_dates, read_table
@@ -117,7 +118,7 @@ def _names(table: Table, default: str, station: str | None) -> NDArray[np.object
         stations = listed(sorted(set(names[known])))
         raise ParameterError("station", rule=f"must be one of {stations}", value=station)
     if not known.all():
-        log.warning("left out: %d positions without a name in column %r", (~known).sum(), column[0])
+        log.warning("left out: %s without a name in column %r", format_count((~known).sum(), "position"), column[0])
     names[~known] = None
     return names
 

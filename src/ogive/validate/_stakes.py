@@ -20,6 +20,7 @@ from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._files import expand_home
 from ..core._inputs.off_map import find_coordinate_mistake, is_on_grid, suggest_coordinate_fix
+from ..core._runtime.words import format_count
 from ..core._tables.table import Table
 from ..core._velocity.speed import speed
 from ..errors import ParameterError, listed
@@ -154,9 +155,14 @@ def warn_off_map(stake: pd.DataFrame, geobox: GeoBox, what: str) -> None:
         off = known[~is_on_grid(geobox, known[x], known[y])]
         nothing = not is_on_grid(geobox, known["x"], known["y"]).any()
         if len(off) and (nothing or find_coordinate_mistake(geobox, off[x], off[y])):
-            text = "%d of %d stakes lie outside %s and get no value: %s. Fix: %s"
+            text = "%d of %s outside %s, without a value: %s. Fix: %s"
             log.warning(
-                text, len(off), len(known), what, listed(off["name"]), suggest_coordinate_fix(geobox, off[x], off[y])
+                text,
+                len(off),
+                format_count(len(known), "stake lies", "stakes lie"),
+                what,
+                listed(off["name"]),
+                suggest_coordinate_fix(geobox, off[x], off[y]),
             )
             return
 

@@ -14,6 +14,7 @@ from ..core._affine import apply_affine
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core._inputs.off_map import suggest_coordinate_fix
+from ..core._runtime.words import format_count
 from ..core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ..cube.places import read_point
 from ..errors import ParameterError
@@ -129,24 +130,22 @@ def coverage(series: xr.Dataset) -> list[str]:
     text = f"{has_series.sum()} of {has_series.size} cells have a series"
     if has_series.any():
         middle = int(np.median(pairs[has_series]))
-        text += f", with {_number(middle, 'valid pair')} in the median"
+        text += f", with {format_count(middle, 'valid pair')} in the median"
         text += f"; below {ENOUGH} errors are wide, and more pairs narrow them" if middle < ENOUGH else ""
     few, screened_out = silent & (pairs > 0) & (pairs < least), silent & (pairs >= least) & (entered < least)
     most = int(pairs[few].max(initial=0))
     reasons = (
         (silent & (pairs == 0), "no valid pair: ogive.why(velocity, x, y) says what became of them"),
-        (few, f"at most {_number(most, 'valid pair')}, and {least} are needed: {_LOWER}"),
+        (few, f"at most {format_count(most, 'valid pair')}, and {least} are needed: {_LOWER}"),
         (~has_series & water, f"random matches only, {_WATER}"),
         (~has_series & ~water & beyond, "no ice, beyond the calving front"),
         (narrow & ~beyond, "ice too narrow to measure: use images with finer pixels"),
         (screened_out, f"too few pairs after screening, {least} are needed: {_SCREEN}"),
         (silent & (entered >= least), f"pairs that agree on no velocity, or cover no window: {_window_limits(series)}"),
     )
-    return [f"{text}."] + [f"{_number(n, 'cell')} with {why}." for cells, why in reasons if (n := int(cells.sum()))]
-
-
-def _number(count: int, thing: str) -> str:
-    return f"{count} {thing}{'' if count == 1 else 's'}"
+    return [f"{text}."] + [
+        f"{format_count(n, 'cell')} with {why}." for cells, why in reasons if (n := int(cells.sum()))
+    ]
 
 
 def _options(series: xr.Dataset) -> dict[str, Any]:
@@ -203,7 +202,7 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
         return f"No pair spans {_day(when)}: images reach from {_day(t1.min())} to {_day(t2.max())}."
     valid = chosen & np.isfinite(cell["vx"].values) & np.isfinite(cell["vy"].values)
     missing = chosen & ~valid
-    text = f"{valid.sum()} of {chosen.sum()} pairs{where} are valid"
+    text = f"{valid.sum()} of {format_count(chosen.sum(), f'pair{where} is', f'pairs{where} are')} valid"
     reasons = flags.tally(cell["flag"].values[missing] & ~np.uint16(flags.WARNINGS)) if "flag" in cell else {}
     if missing.any():
         text += f"; {_listed(reasons) if reasons else f'{missing.sum()} without a reason on record'}"
@@ -224,7 +223,7 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
 def _about_series(cell: xr.Dataset) -> str:
     """The whole series of a cell."""
     valid, bits = np.isfinite(cell["vx"].values), cell["flag"].values
-    text = f"{valid.sum()} of {valid.size} windows have a velocity"
+    text = f"{valid.sum()} of {format_count(valid.size, 'window has', 'windows have')} a velocity"
     if not valid.all():
         text += f"; {_listed(flags.tally(bits[~valid]))}".replace("random matches", f"random matches, {_WATER}")
     return f"{text}. {_pairs_used(cell)}"
@@ -233,7 +232,7 @@ def _about_series(cell: xr.Dataset) -> str:
 def _pairs_used(cell: xr.Dataset) -> str:
     """What became of the pairs, and what the fit says of them."""
     n, left, rejected = (int(cell[name]) for name in ("n_pairs", "n_screened", "n_rejected"))
-    text = f"Of {n} valid pairs {left} were screened out and {rejected} rejected as outliers"
+    text = f"Of {format_count(n, 'valid pair')} {left} were screened out and {rejected} rejected as outliers"
     if n > left and rejected > MANY * (n - left):
         text += f" ({100 * rejected / (n - left):.0f} % of those let in)"
     if "dt_max" in cell and np.isfinite(cell["dt_max"]):
@@ -290,10 +289,13 @@ def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
     if bits & flags.TOO_FEW_PAIRS:
         if n >= max(least, ENOUGH):
             return f"its {n} valid pairs agree on no velocity"
-        few = f"only {_number(n, 'valid pair')} at this pixel" if n else "no valid pair at this pixel"
+        few = f"only {format_count(n, 'valid pair')} at this pixel" if n else "no valid pair at this pixel"
         return f"{few}, and {least} are needed: {_LOWER}" if 0 < n < least else few
     if bits & flags.SCREENED:
-        return f"{left} of {n} valid pairs were screened out, {n - left} are too few: {_SCREEN}"
+        return (
+            f"{left} of {format_count(n, 'valid pair was', 'valid pairs were')} screened out, "
+            f"{n - left} are too few: {_SCREEN}"
+        )
     count = float(now["count"])
     if bits & flags.GAP and np.isfinite(count) and count > 0:
         if count < _options(cell).get("min_count", 0):

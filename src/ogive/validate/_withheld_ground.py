@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from ..clean import correct
 from ..core import provenance
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_count
 from ..core._velocity.vector_errors import is_corrected
 from ..errors import MaskError, ParameterError
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
@@ -114,7 +115,7 @@ def ground_hold_out(
     counts = differences.scored.sum((1, 2))
     if not counts.any():
         rule = "must hold enough valid vectors to correct a pair on one half and to score it on the other"
-        value = f"{int(valid[:, 0].sum())} in {len(counts)} pairs"
+        value = f"{int(valid[:, 0].sum())} in {format_count(len(counts), 'pair')}"
         raise ParameterError("mask", rule=rule, value=value, fix="enlarge the area, so that it has more stable ground")
     return summarize(
         "Withheld stable ground",

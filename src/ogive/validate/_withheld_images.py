@@ -9,6 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_count
 from ..errors import ParameterError
 from ..invert import METHODS, Screening, invert
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
@@ -262,6 +263,6 @@ def _count_independent_windows(differences: Differences) -> float:
 
 
 def _too_few_images(rule: str, network: Network) -> ParameterError:
-    value = f"{network.position.size} pair{'s' * (network.position.size > 1)} of {network.count_images()} images"
+    value = f"{format_count(network.position.size, 'pair')} of {network.count_images()} images"
     fix = "add scenes or pairs, or use ogive.validate.across_flow or ground_hold_out"
     return ParameterError("velocity", rule=rule, value=value, fix=fix)

@@ -4,6 +4,7 @@ import numpy as np
 import xarray as xr
 
 from ..core import provenance
+from ..core._runtime.words import format_count
 from ..core._velocity.median_map import time_dimension
 from ..products._layers import period_of
 from ._mosaic import describe_cells, is_annual
@@ -16,7 +17,7 @@ def time_text(dataset: xr.Dataset, when: int | None) -> str:
         years = np.atleast_1d(dataset["year"].values)
         if when is not None or years.size == 1:
             return str(years[when or 0])
-        return f"median of {years.size} years, {years.min()} to {years.max()}"
+        return f"median of {format_count(years.size, 'year')}, {years.min()} to {years.max()}"
     when = when if time is not None else None
     count = dataset.sizes[time] if time is not None and when is None else 1
     dates = period_text(dataset, when)
@@ -27,7 +28,7 @@ def time_text(dataset: xr.Dataset, when: int | None) -> str:
         return dates
     if time is None and "first_date" in dataset.variables:
         return f"mosaic of pairs, {dates}"
-    return f"{dates} ({(period[1] - period[0]) / np.timedelta64(1, 'D'):.0f} days)"
+    return f"{dates} ({format_count(format((period[1] - period[0]) / np.timedelta64(1, 'D'), '.0f'), 'day')})"
 
 
 def period_text(dataset: xr.Dataset, when: int | None = None) -> str:

@@ -12,6 +12,7 @@ from matplotlib.ticker import MaxNLocator
 
 from .. import elevation
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES
@@ -63,7 +64,9 @@ def plot_shifts(
     slant: dict[str, Any] = {"rotation": 45, "ha": "right", "rotation_mode": "anchor"} if len(table) > 7 else {}
     below.set_xticks(position[::step], [str(date)[:10] for date in table["time"][::step]], **slant)
     below.set_xlim(-0.5, len(table) - 0.5)
-    above.set_title(f"{is_aligned.sum()} of {len(table)} DEMs aligned" if title is None else title, fontsize=10)
+    above.set_title(
+        f"{is_aligned.sum()} of {format_count(len(table), 'DEM')} aligned" if title is None else title, fontsize=10
+    )
     add_legend(figure, 6)
     return style.save(figure, path, width_mm)
 

@@ -16,6 +16,7 @@ from matplotlib.patches import Patch, Rectangle
 
 from ..core import grid
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_count
 from ..core._storage import opened
 from ..core._storage._ledger import is_done
 from ..errors import ParameterError
@@ -71,7 +72,7 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     ax.add_collection(PatchCollection(patches, facecolors=colours, edgecolors="white", linewidths=1.2))
     for patch, share, bad in zip(patches, shares, broken, strict=True):
         _share_in(ax, patch, share, bad, len(patches))
-    default = f"{len(done)} of {plan.count} blocks done" + (f", {len(failed)} failed" if failed else "")
+    default = f"{len(done)} of {format_count(plan.count, 'block')} done" + (f", {len(failed)} failed" if failed else "")
     ax.set_title(title or default, fontsize=11)
     style.decorate(ax, geobox, np.ones((4, 3), np.bool_))
     kinds: dict[str, Any] = {"done": colormaps[_DONE](0.75), "to do": colormaps[_DONE](0.1)}
@@ -98,8 +99,8 @@ def failures(rows: list[dict[str, Any]]) -> list[str]:
     """
     reasons = [row["error"].replace(f", window {row.get('window')}", "").split(". Fix:")[0] for row in rows]
     order = Counter(reasons).most_common()
-    words = [f"{n} block{'s' if n > 1 else ''}: {why}" for why, n in order[:_REASONS]]
-    words += [f"and {len(order) - _REASONS} other reasons"] if len(order) > _REASONS else []
+    words = [f"{format_count(n, 'block')}: {why}" for why, n in order[:_REASONS]]
+    words += [f"and {format_count(len(order) - _REASONS, 'other reason')}"] if len(order) > _REASONS else []
     return [line for text in words for line in textwrap.wrap(text, 120)]
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from odc.geo.geobox import GeoBox
 
 from ...core._runtime.progress import count_parts
+from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT, Ledger, digests, is_done, is_store, key_of
 from ...core._storage.objects import put_all
@@ -108,7 +109,7 @@ class MosaicStore:
         if failures:
             raise StoreError(
                 ledger.target.name,
-                rule=f"{len(failures)} of {len(tiles)} blocks failed (the others are written)",
+                rule=f"{len(failures)} of {format_count(len(tiles), 'block')} failed (the others are written)",
                 value=f"block {min(failures)}: {failures[min(failures)]}",
                 fix="run the same line to try again",
             )

@@ -11,6 +11,7 @@ from ...cluster._execute import execute
 from ...core import options
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._runtime.progress import count_parts
+from ...core._runtime.words import format_count
 from ...core._storage._ledger import seal, unseal
 from ...core._storage.objects import Storage
 from ...errors import OgiveError, StoreError
@@ -149,7 +150,7 @@ def renew(output: Storage, stage: str, inputs: Mapping[str, str], *arguments: An
     """
     results = try_to_renew(output, stage, inputs, *arguments)
     if failures := sorted(name for name, result in results.items() if isinstance(result, Failure)):
-        rule = f"{len(failures)} of {len(inputs)} tasks of the {stage} failed"
+        rule = f"{len(failures)} of {format_count(len(inputs), 'task')} of the {stage} failed"
         value = f"{failures[0]}: {results[failures[0]].message}"
         raise StoreError(output.name, rule=rule, value=value, fix="run the same line again")
     return results

@@ -17,6 +17,7 @@ from ...clean._registration import MAX_FIT_CELLS
 from ...core import ground
 from ...core._crs import get_transformer
 from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
 from ._block import CONTEXT_M, compute_block
 from ._matches import UNITS
@@ -207,11 +208,11 @@ def build_mosaic(
         around = boxes[tile].buffer(CONTEXT_M / ground.map_unit(crs), join_style="mitre")
         return output.name, level.grid_of(tile), years, shapely.intersection(shapes, around), covering[tile]
 
-    begin_step(f"building the {len(inputs)} blocks of the mosaic")
+    begin_step(f"building the {format_count(len(inputs), 'block')} of the mosaic")
     store.renew_blocks(inputs, compute_block, arguments, executor)
     renew_pyramid(output, store, executor)
     store.finish()
-    begin_step(f"tabulating {len(outlines)} glaciers")
+    begin_step(f"tabulating {format_count(len(outlines), 'glacier')}")
     return store, renew_table(output, store, outlines, tiles, executor, strips=strips)
 
 

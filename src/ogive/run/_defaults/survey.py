@@ -14,6 +14,7 @@ from ...clean import filters
 from ...core import grid as grids
 from ...core import ground
 from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
 from ...cube import open_cube
 from ...kernels import Multipass
 from ...track import track
@@ -91,7 +92,7 @@ def survey_speed(
     pairs = _select_clearest_pairs(candidates, usable_fraction)
     if min(rows, columns) < 4 * _CHIP_PX or pairs.empty:
         return Survey()
-    begin_step(f"measuring the speed of the ice in {len(pairs)} pairs")
+    begin_step(f"measuring the speed of the ice in {format_count(len(pairs), 'pair')}")
     scene_ids = set(pairs["id1"]) | set(pairs["id2"])
     grid = full_grid[: rows * factor, : columns * factor].zoom_to((rows, columns))
     scenes = [item for item in items if item.id in scene_ids]

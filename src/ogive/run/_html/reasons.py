@@ -8,12 +8,15 @@ from ... import store
 from ...clean._registration import Source
 from ...core import grid as grids
 from ...core import ground, provenance
+from ...core._runtime.words import format_count
 from ...core._velocity.vector_errors import registration_error
 from ...cube import masks
 from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
 from ...track.ladder import ANNUAL, describe_baselines, on_rung
+from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
+from .._defaults.left_out import load_left_out
 from .._steps.parallax import describe_parallax
 from .._steps.series import plan_series
 from .._steps.stable import load_ground
@@ -39,7 +42,7 @@ def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, serie
         **({"Warning": warning} if warning else {}),
         "Matching": _matching(config, raw, choices),
         **describe_narrow_ice(config, raw),
-        "Pairs": _pairs(config, raw, choices),
+        "Pairs": f"{_pairs(config, raw, choices)} {describe_unpaired(load_left_out(config.output))}".strip(),
         "Stable ground": stable_ground(config, velocity),
         "Registration": registration(velocity),
         **({"Sunlight": sunlight} if sunlight else {}),
@@ -74,7 +77,7 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
 
 def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     days, survey = raw["date_dt"].values, choices.survey
-    text = f"{days.size} pair{'s' * (days.size > 1)} of images {describe_baselines(days)} apart"
+    text = f"{format_count(days.size, 'pair')} of images {describe_baselines(days)} apart"
     if not chooses_pairs(config):
         return f"{text}, by the settings of the run."
     if days.size == 1:
@@ -93,7 +96,7 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     else:
         annual = f"Pairs of a year are for the slow ice that {'it saw' if survey.slow_ice else 'there may be'}."
     return (
-        f"{text}. A survey of {survey.pairs} pair{'s' * (survey.pairs > 1)} on reduced images saw {seen}, so each "
+        f"{text}. A survey of {format_count(survey.pairs, 'pair')} on reduced images saw {seen}, so each "
         f"scene is paired with a few others up to {longest:.0f} days later. {annual}"
     )
 
@@ -124,7 +127,7 @@ def registration(velocity: xr.Dataset) -> str:
     for source, text in _SOURCES.items():
         if count := int((pairs := sources == source).sum()):
             size, rate = (format_value(np.median(values[pairs]), digits=2) for values in (pixels, rates))
-            parts.append(f"{size} px ({rate} m/yr) in {count} pair{'s' * (count > 1)}, {text}")
+            parts.append(f"{size} px ({rate} m/yr) in {format_count(count, 'pair')}, {text}")
     return (
         f"The offset that may remain between the images of a pair is {'; '.join(parts)} (median 1σ per component). "
         "It is part of every stated error, and no mean over an area reduces it."
@@ -136,7 +139,7 @@ def _series(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset | None) 
         return plan_series(config, velocity)[1] or "There is no time series yet: the run is not finished."
     days, count = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D"), series.sizes["time"]
     why = "the default of" if config.invert.every is None else "as specified, by"
-    text = f"{count} window{'s' * (count > 1)} of {describe_baselines(days)}"
+    text = f"{format_count(count, 'window')} of {describe_baselines(days)}"
     return f"{text}, {why} the method “{series.attrs['method']}”. {describe_end_windows(series)}".strip()
 
 

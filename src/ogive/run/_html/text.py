@@ -13,6 +13,7 @@ import xarray as xr
 
 from ... import flags
 from ...core import grid, ground
+from ...core._runtime.words import format_count
 from ..report import Exhibit, format_value
 from ..result import CHECK_TABLE
 
@@ -28,7 +29,7 @@ ERRORS = (
 )
 UNCORRECTED = (
     "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities. The stated "
-    "errors include an estimate of them."
+    "errors allow for them, and the precision of a pair is assumed, not measured."
 )
 _SHARES = {
     "valid in all cells": ("Vectors, whole area", "every cell in every pair"),
@@ -189,13 +190,14 @@ def findings(
     on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""
     cell = ground.pixel_size(grid.geobox_of(raw))
     summary = [
-        f"Surface velocity from {_counted(raw.sizes['mid_date'], 'pair')} of {len(scenes)} scenes, {first:%Y-%m-%d} to "
-        f"{last:%Y-%m-%d}, on {raw.sizes['y']} x {raw.sizes['x']} cells of {round(cell, 0 if cell >= 10 else 2):g} m.",
+        f"Surface velocity from {format_count(raw.sizes['mid_date'], 'pair')} of {len(scenes)} scenes, "
+        f"{first:%Y-%m-%d} to {last:%Y-%m-%d}, "
+        f"on {raw.sizes['y']} x {raw.sizes['x']} cells of {round(cell, 0 if cell >= 10 else 2):g} m.",
         f"Of all vectors (one for each cell and pair), {100 * shares['valid in all cells']:.1f} % are valid{on_ice}.",
         UNCORRECTED if stable is None else _stable_ground(stable, raw.sizes["mid_date"]),
     ]
     if windows is not None:
-        text = f"The time series has {_counted(windows.number, 'window')}"
+        text = f"The time series has {format_count(windows.number, 'window')}"
         if windows.valid:
             text += f". Of its values (one for each cell and window), {100 * windows.valid:.1f} % are valid"
         else:
@@ -219,7 +221,3 @@ def _stable_ground(table: pd.DataFrame, pairs: int) -> str:
         f"x and y before correction. The remaining scatter (NMAD) is {both(after, 'nmad')} m/yr, or "
         f"{both(after, 'nmad px')} image pixels."
     )
-
-
-def _counted(number: int, thing: str) -> str:
-    return f"{number} {thing}{'' if number == 1 else 's'}"

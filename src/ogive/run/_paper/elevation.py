@@ -7,9 +7,9 @@ from typing import Any
 import xarray as xr
 
 from ...core import provenance
+from ...core._runtime.words import format_count
 from .._schema.elevation import FROM_VELOCITY, TO_ALTIMETRY, ElevationSection
 from .document import quote
-from .phrases import count
 
 _MEANS = (
     "In the means of glaciers, voids took the mean of their elevation band, and errors allow for the correlation "
@@ -42,7 +42,9 @@ def _list_sentences(section: ElevationSection, made: Mapping[str, xr.Dataset], h
         dates = " to ".join(dict.fromkeys(map(str, (days.min(), days.max()))))
         target = " to altimetry" * (section.reference == TO_ALTIMETRY)
         verb = "was" if len(days) == 1 else "were"
-        yield f"The {count(len(days), 'DEM')} ({dates}) {verb} co-registered{target} on stable ground [@nuth2011]."
+        yield (
+            f"The {format_count(len(days), 'DEM')} ({dates}) {verb} co-registered{target} on stable ground [@nuth2011]."
+        )
     if "rates" in made:
         yield _TREND
     if has_means:
@@ -52,7 +54,9 @@ def _list_sentences(section: ElevationSection, made: Mapping[str, xr.Dataset], h
     if "discharge" in made:
         flux = made["discharge"]
         rates = ", with a thickness that follows the elevation change" * _read_last_step(flux)["rates"]
-        yield _DISCHARGE.format(density=flux.attrs["density"], gates=count(flux.sizes["name"], "gate"), rates=rates)
+        yield _DISCHARGE.format(
+            density=flux.attrs["density"], gates=format_count(flux.sizes["name"], "gate"), rates=rates
+        )
     if "balance" in made:
         yield _BALANCE.format(smoothing=_read_last_step(made["balance"])["smoothing"])
     if made.keys() & {"discharge", "balance"}:

@@ -8,10 +8,11 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from ...core._runtime.words import format_count
 from ...cube._bands import PREFIX
 from .._steps.alignment import Alignment
 from .document import quote
-from .phrases import count, format_days, join
+from .phrases import format_days, join
 
 History = Mapping[str, Any]
 DATES = ("acquisition_date_img1", "acquisition_date_img2")
@@ -60,7 +61,7 @@ def describe_alignment(alignment: Alignment | None, history: History) -> str:
     if not moved:
         return ""
     return (
-        f"Before matching, {count(moved, 'image')} {'was' if moved == 1 else 'were'} aligned with the image "
+        f"Before matching, {format_count(moved, 'image')} {'was' if moved == 1 else 'were'} aligned with the image "
         f"“{quote(str(alignment.reference))}” by a shift of whole pixels, measured on stable ground."
     )
 
@@ -87,16 +88,17 @@ def describe_pairs(pairs: Sequence[xr.Dataset]) -> str:
     if not known.any():
         return ""
     first, last, names = first[known], last[known], ("image_id1", "image_id2")
-    text = f"The data comprise {count(first.size, 'image pair')}"
+    text = f"The data comprise {format_count(first.size, 'image pair')}"
     is_stacked = any('"stack"' in str(part.attrs.get("provenance")) for part in pairs)
     if is_stacked:
-        text = f"The data comprise {count(first.size, 'stack')} of image pairs"
+        text = f"The data comprise {format_count(first.size, 'stack')} of image pairs"
     elif all(name in part.coords for part in pairs for name in names):
         scenes = {scene for part in pairs for name in names for scene in np.ravel(part[name].values)}
         text += f" from {len(scenes)} scenes"
     start, end = (f"{date.day} {date:%B %Y}" for date in map(pd.Timestamp, (first.min(), last.max())))
     days = format_days((last - first) / np.timedelta64(1, "D"))
-    return f"{text}, acquired between {start} and {end}" + ("." if is_stacked else f", with baselines of {days} days.")
+    baselines = f"{'a baseline' if first.size == 1 else 'baselines'} of {format_count(days, 'day')}"
+    return f"{text}, acquired between {start} and {end}" + ("." if is_stacked else f", with {baselines}.")
 
 
 def describe_inventory(ids: Sequence[Any]) -> str:

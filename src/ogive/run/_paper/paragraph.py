@@ -13,8 +13,10 @@ import numpy as np
 import xarray as xr
 
 from ... import store
+from ...clean._registration import Source
 from ...core import grid, provenance
 from ...core._files import expand_home
+from ...core._runtime.words import format_count
 from ...errors import ParameterError
 from ...track._ice import AUTO
 from .._steps.alignment import Alignment, load_alignment
@@ -31,7 +33,7 @@ from .images import (
     describe_pairs,
     describe_product,
 )
-from .phrases import count, fill_phrase, format_days, join, name_with_parameters
+from .phrases import fill_phrase, format_days, join, name_with_parameters
 
 _LIBRARIES = {"numpy": "NumPy {}[@harris2020]", "numba": "Numba {}[@lam2015]", "xarray": "xarray {}[@hoyer2017]"}
 _REGION = (
@@ -66,7 +68,7 @@ def methods(data: Any, pairs: Any = None) -> Methods:
     --------
     >>> steps = [{"step": "filters.speed_limit", "maximum": 900.0}]
     >>> methods(xr.Dataset(attrs={"provenance": json.dumps({"steps": steps})}))
-    Vectors faster than 900 m/yr were removed. Processing used ogive ...
+    Vectors were accepted up to a speed of 900 m/yr. Processing used ogive ...
     """
     dataset = _open(data, "data")
     if "units" in _read_history(dataset):
@@ -99,7 +101,7 @@ def describe_run(
     history, pairs = _read_history(dataset), dataset if _has_pairs(dataset) else pairs
     state = provenance.correction(dataset if pairs is None else pairs)
     numbers = describe_pairs([pairs]) if pairs is not None else ""
-    numbers = numbers or (f"The data comprise {count(state.pairs, 'image pair')}." if state.pairs else "")
+    numbers = numbers or (f"The data comprise {format_count(state.pairs, 'image pair')}." if state.pairs else "")
     numbers = " ".join(filter(None, (numbers, describe_alignment(alignment, history))))
     # A series does not record its inversion as a step: the steps beyond those of its pairs came after it.
     sentences = list(_describe_history(history, pairs, state, numbers))
@@ -108,6 +110,7 @@ def describe_run(
     sentences.insert(len(sentences) - later, inversion)
     if state.state == "none":
         sentences.insert(len(sentences) - later - 1, "Co-registration offsets were not corrected.")
+    sentences.insert(len(sentences) - later - 1, _describe_assumed_errors(history, pairs, state))
     return _finish([*sentences, *analyses, describe_inventory(glaciers)], [history])
 
 
@@ -211,7 +214,8 @@ def _describe_step(step: History, state: provenance.Correction) -> str:
     if name == "correct.stable_ground" and not step.get("planes"):
         if state.state == "none":
             return "No pair had enough stable ground for a co-registration."
-        corrected = f"{state.pairs - state.uncorrected} of {count(state.pairs, 'pair')}"
+        corrected = f"{state.pairs - state.uncorrected} of {format_count(state.pairs, 'pair')}"
+        corrected = "the pair" if state.pairs == 1 else corrected
         parameters["corrected"] = corrected if state.pairs else "each pair that had enough of it"
     fits = step.get("sensors", {}).values() if name == "correct.sunlight" else None
     if fits is not None and not any(np.any(fit.get("subtracted", 0)) for fit in fits):
@@ -222,6 +226,8 @@ def _describe_step(step: History, state: provenance.Correction) -> str:
         parameters["method"] = "error-weighted mean"
     variant = next((f".{key}" for key in ("planes", "assumed") if step.get(key)), ".mad" * (step.get("form") == "mad"))
     text = fill_phrase(phrases.STEPS, name + variant, parameters)
+    if text and step.get("left_out"):
+        text += f" For lack of an estimate, {format_count(step['left_out'], 'pair was', 'pairs were')} left out."
     return f"The step {name_with_parameters(name, parameters)} was applied." if text is None else text
 
 
@@ -236,17 +242,42 @@ def _describe_inversion(series: xr.Dataset) -> str:
         bounds = series["time_bnds"].values.reshape(-1, 2)
         days = format_days(np.diff(bounds) / np.timedelta64(1, "D"))
         first, last = bounds.min().astype("M8[D]"), bounds.max().astype("M8[D]")
-        windows = f"{count(len(bounds), 'window')} of {days} days ({first} to {last})"
+        windows = f"{format_count(len(bounds), 'window')} of {format_count(days, 'day')} ({first} to {last})"
     text = f"The pairs of each cell were inverted for mean velocities in {windows} by {fit}."
-    longest = (options.get("screening") or {}).get("dt_max")
-    if isinstance(longest, str):
-        text += " Long pairs were left out where they had decorrelated."
-    elif longest:
-        text += f" Pairs longer than {longest:g} days were left out."
+    text += _describe_screening(series, (options.get("screening") or {}).get("dt_max"))
     if options.get("guided"):
         text += " The fit was guided by an earlier series."
     has_errors = bool(options.get("error_propagation", True))
     return text + " Errors are 1σ, propagated from the pairs through the fit." * has_errors
+
+
+def _describe_screening(series: xr.Dataset, longest: float | str | None) -> str:
+    """State the rule for long pairs, and what screening left out, unless that would take the whole inversion."""
+    rule = ""
+    if isinstance(longest, str):
+        rule = " Pairs were screened for decorrelation over long baselines."
+    elif longest:
+        rule = f" Baselines of up to {format_count(f'{longest:g}', 'day')} were accepted."
+    if not {"n_screened", "n_pairs"} <= set(series.data_vars):
+        return rule
+    if series["n_screened"].chunks and "source" not in series.encoding:
+        return rule
+    screened, total = (int(series[name].sum()) for name in ("n_screened", "n_pairs"))
+    if not screened:
+        return rule and f"{rule} Screening left out no vector."
+    return f"{rule} In all, screening left out {screened} of {format_count(total, 'vector')}."
+
+
+def _describe_assumed_errors(history: History, pairs: xr.Dataset | None, state: provenance.Correction) -> str:
+    """State which errors of the pairs were not measured."""
+    sentences = []
+    if "kernel" in history and state.state in ("none", "some"):
+        sentences.append("The precision of an uncorrected pair is assumed, not measured.")
+    if pairs is not None and "registration_source" in pairs:
+        assumed = int((pairs["registration_source"] == Source.SENSOR).sum())
+        text = f"The co-registration error of {format_count(assumed, 'pair')} is assumed from the sensor's accuracy."
+        sentences += [text] * bool(assumed)
+    return " ".join(sentences)
 
 
 def _finish(sentences: Sequence[str], histories: Sequence[History]) -> Methods:

@@ -8,9 +8,11 @@ from typing import Any
 
 import numpy as np
 
+from ...core._runtime.words import format_count
 from ...kernels import enhance
 from .document import quote
 
+count = format_count
 _CHIPS = "with chips of {chip} px, a step of {step} px and a search range of ±{search} px"
 _DENSE = "for displacements of up to {search} px, sampled every {step} px"
 KERNELS = {
@@ -34,7 +36,7 @@ KERNELS = {
 STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched in strips along the flow."
 STRIPS_FROM_OUTLINES = (
     "Margins and narrow ice were matched in strips along the flow, with outlines separating ice from rock pixels; ice "
-    "too narrow for a strip was left out."
+    "had to be wide enough for a strip."
 )
 REFINEMENTS = {
     "translation": "least-squares matching [@baker2004]",
@@ -54,35 +56,35 @@ PREFILTERS = {
     "sobel": "the magnitude of the Sobel gradient",
     "orientation": "a near-anisotropic orientation filter [@vanwyk2021]",
 }
-_PATCHES = "Small isolated patches of vectors were removed"
+_PATCHES = "To be kept, a vector had to lie outside small isolated patches"
+# Filters share their flags, so no result shows what one of them removed: their sentences state the test alone.
 STEPS = {
-    "filters.patches": "Isolated patches of vectors smaller than {chips} chips were removed.",
-    "filters.local_median": _PATCHES + ", as were vectors that failed a normalised median test [@westerweel2005] among "
+    "filters.patches": "To be kept, an isolated patch of vectors had to cover {chips} chips, or form a strip.",
+    "filters.local_median": _PATCHES + " and pass a normalised median test [@westerweel2005] among "
     "{window} × {window} neighbours, with a threshold of {threshold} and a noise level of {noise} m.",
-    "filters.local_median.mad": _PATCHES + ", as were vectors further than {threshold} median absolute deviations and "
-    "{noise} m from the median of {window} × {window} neighbours.",
-    "filters.outliers": _PATCHES + ", as were vectors with which too few neighbours agreed within {tolerance} m, and "
-    "those that failed a normalised median test [@westerweel2005] with a threshold of {threshold}.",
-    "filters.agreement": _PATCHES + ", as were vectors with which a fraction of less than {share} of their neighbours "
-    "agreed within {tolerance} m.",
-    "filters.vector_median": _PATCHES + ", as were vectors far from the vector median [@astola1990] of {window} × "
+    "filters.local_median.mad": _PATCHES + " and within {threshold} median absolute deviations and "
+    "{noise} m of the median of {window} × {window} neighbours.",
+    "filters.outliers": _PATCHES + ", agree with enough neighbours within {tolerance} m, and "
+    "pass a normalised median test [@westerweel2005] with a threshold of {threshold}.",
+    "filters.agreement": _PATCHES + " and agree with a fraction of {share} of its neighbours within {tolerance} m.",
+    "filters.vector_median": _PATCHES + " and near the vector median [@astola1990] of {window} × "
     "{window} neighbours, with a threshold of {threshold}.",
-    "filters.correlation": "Vectors with a correlation below {minimum} were removed.",
-    "filters.speed_limit": "Vectors faster than {maximum} m/yr were removed.",
-    "filters.fill": "Gaps were filled by interpolation from neighbouring cells.",
+    "filters.correlation": "Vectors were accepted from a correlation of {minimum}.",
+    "filters.speed_limit": "Vectors were accepted up to a speed of {maximum} m/yr.",
+    "filters.fill": "Any gaps with enough neighbouring cells were filled by interpolation.",
     "filters.median": "Each component was smoothed by a median filter of {window} × {window} cells.",
     "correct.stable_ground": "To co-register the images, the median velocity of stable ground was subtracted from "
     "{corrected}, and errors were scaled to the scatter there.",
     "correct.stable_ground.planes": "To co-register the images, a plane fitted to stable ground was subtracted from "
     "each pair, and errors were scaled to the scatter there. Pairs without stable ground took the plane of a "
     "neighbouring tile or the offset of the slowest ice, where possible.",
-    "correct.add_registration_error": "An estimate of the co-registration offsets is included in the errors.",
+    "correct.add_registration_error": "The errors allow for the co-registration offsets.",
     "correct.sunlight": "The apparent displacement that follows the height of the sun was estimated from the motion "
     "across the flow, and subtracted on ice.",
     "correct.parallax": "The orthorectification error of pairs across orbits was estimated empirically and subtracted "
     "[@chudley2022].",
-    "correct.parallax.assumed": "A parallax of {assumed} m is included in the errors of pairs across orbits.",
-    "structure.flag_beyond_front": "Vectors beyond the calving front of their dates were removed within a box "
+    "correct.parallax.assumed": "The errors of pairs across orbits include an assumed parallax of {assumed} m.",
+    "structure.flag_beyond_front": "Vectors beyond the calving front of their dates were removed, if any, in a box "
     "{width} m wide.",
     "mosaic": "The map is the {method} of each velocity component over the pairs.",
     "fuse": "The pairs of all sources were combined on one grid.",
@@ -127,11 +129,6 @@ def join(words: Iterable[str]) -> str:
     """List distinct words as in a sentence."""
     *first, last = list(dict.fromkeys(words)) or [""]
     return f"{', '.join(first)} and {last}" if first else last
-
-
-def count(number: int, thing: str) -> str:
-    """Return a number with its noun."""
-    return f"{number} {thing}{'' if number == 1 else 's'}"
 
 
 def format_days(days: Any) -> str:

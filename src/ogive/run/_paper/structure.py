@@ -5,9 +5,9 @@ from pathlib import Path
 
 import xarray as xr
 
+from ...core._runtime.words import format_count
 from .._schema import structure as names
 from .document import quote
-from .phrases import count
 
 _STRAIN = (
     "Strain rates came from planes fitted with Gaussian weights to {source}, with the smoothness of a difference over "
@@ -48,7 +48,7 @@ def _list_sentences(
     if names.FRACTURES in made:
         days = made[names.FRACTURES]["time"].values.astype("M8[D]")
         dates = " to ".join(dict.fromkeys(map(str, (days.min(), days.max()))))
-        yield _FRACTURES.format(scenes=count(len(days), "scene"), dates=dates)
+        yield _FRACTURES.format(scenes=format_count(len(days), "scene"), dates=dates)
     if names.RIFTS in written:
         yield _RIFTS
     if names.POSITIONS in written:

@@ -5,6 +5,7 @@ import xarray as xr
 from ...clean._parallax import step
 from ...core import grid, provenance
 from ...core._datasets import standard_input
+from ...core._runtime.words import format_count
 from ...track._orbits import TYPICAL_OFFSET_M
 
 
@@ -34,7 +35,8 @@ def describe_parallax(velocity: xr.Dataset) -> str:
         return step.describe_correction(steps[-1]["across"], steps[-1]["left_out"])
     largest = TYPICAL_OFFSET_M * grid.YEAR_DAYS / grid.pair_days(velocity).values[across].min()
     text = (
-        f"{across.sum()} of {across.size} pairs are from two orbits and not corrected for parallax. Ice that lies 30 m "
+        f"{across.sum()} of {format_count(across.size, 'pair is', 'pairs are')} from "
+        "two orbits and not corrected for parallax. Ice that lies 30 m "
         f"off the provider's elevation model is shifted by up to {TYPICAL_OFFSET_M:.0f} m, or {largest:.0f} m/yr."
     )
     if not steps:

@@ -5,6 +5,7 @@ from pathlib import Path
 import pandas as pd
 import xarray as xr
 
+from ...core._runtime.words import format_count
 from ...errors import ParameterError
 from ...invert import invert
 from ...invert._end_windows import quiet_windows
@@ -38,6 +39,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | N
         span = velocity["acquisition_date_img2"].values.max() - velocity["acquisition_date_img1"].values.min()
         return None, (
             f"There is no time series: no window of the method “{config.invert.method}” fits into the "
-            f"{span / pd.Timedelta(days=1):.0f} days of the images. Add scenes, or shorten invert.every."
+            f"{format_count(format(span / pd.Timedelta(days=1), '.0f'), 'day')} "
+            "of the images. Add scenes, or shorten invert.every."
         )
     return series, ""

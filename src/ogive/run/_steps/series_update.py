@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from ... import flags, store
 from ...core import provenance
+from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
@@ -41,7 +42,7 @@ def update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_
     if old is not None and touched is not None and touched.any():
         touched |= _find_outgrown_tiles(old, series)
         log_end_windows(series)
-        log.info("%s: new vectors in %d of %d tiles", path.name, touched.sum(), touched.size)
+        log.info("%s: new vectors in %d of %s", path.name, touched.sum(), format_count(touched.size, "tile"))
         store.write(
             _merge_series(series, old, touched), output / SERIES_NEXT, **write_options, overwrite=True, resume=True
         )

@@ -11,6 +11,7 @@ import xarray as xr
 
 from ... import store
 from ...core._attrs import ORBITS
+from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...store._append import pair_names
@@ -103,12 +104,12 @@ def _warn_of_faults(cube: xr.Dataset, stored: xr.Dataset, path: Path) -> None:
     in_cube = (scene_indices >= 0).all(axis=1)
     (i, j), coverage, times = scene_indices[in_cube].T, SceneCoverage(build_scene_table(cube)), cube["time"].values
     if count := int((coverage.is_simultaneous(i, j) | coverage.is_redundant(i, j)).sum()):
-        text = "%s: %d of its %d pairs lie within one overpass or repeat the ground of another tile, and stay. %s"
-        log.warning(text, path, count, in_cube.size, _NEW_RUN_FIX)
+        text = "%s: %d of its %s lie within one overpass or repeat the ground of another tile, and stay. %s"
+        log.warning(text, path, count, format_count(in_cube.size, "pair"), _NEW_RUN_FIX)
     days = (times[j] - times[i]) / np.timedelta64(1, "D")
     estimated = np.maximum(*(cube["time_error"].values[k] for k in (i, j))) > 0
     if count := int(
         (estimated & (np.abs(stored["date_dt"].values[in_cube] - days) > MAX_BASELINE_ERROR_FRACTION * days)).sum()
     ):
-        text = "%s: %d of its %d pairs count from midnight for want of a time of day, so their speeds are wrong. %s"
-        log.warning(text, path, count, in_cube.size, _NEW_RUN_FIX)
+        text = "%s: %d of its %s count from midnight for want of a time of day, so their speeds are wrong. %s"
+        log.warning(text, path, count, format_count(in_cube.size, "pair"), _NEW_RUN_FIX)

@@ -17,6 +17,7 @@ import xarray as xr
 from ... import store
 from ...cluster._turns import Turns
 from ...core._runtime.progress import begin_step, count_parts
+from ...core._runtime.words import format_count
 from ...core._storage import opened, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Storage, UnwritableError
@@ -73,7 +74,9 @@ def match_units(
     """
     config, outcomes = plan.config, {name: Outcome(unit) for name, unit in plan.members.items()}
     with_scenes = {name: plan.scenes[unit.scenes] for name, unit in plan.members.items() if unit.scenes in plan.scenes}
-    begin_step(f"previewing the scenes of {len(with_scenes)} units, and measuring the speed of their ice")
+    begin_step(
+        f"previewing the scenes of {format_count(len(with_scenes), 'unit')}, and measuring the speed of their ice"
+    )
     if executor.client is not None:  # a worker with another disk would take scenes for unreadable
         executor = replace(executor, files=[*executor.files, *sample_local_scenes(list(with_scenes.values()))])
     tasks = (
@@ -87,10 +90,10 @@ def match_units(
             save_unit(output, result[0])
             outcomes[name] = Outcome(result[0], unreadable=tuple(sorted(result[1])))
             if result[1]:
-                text = "unit %s: %d scenes can never be read, and are left out: %s"
-                log.warning(text, name, len(result[1]), listed(sorted(result[1])))
+                text = "unit %s: %s can never be read, and had to be left out: %s"
+                log.warning(text, name, format_count(len(result[1]), "scene"), listed(sorted(result[1])))
     todo = [name for name in with_scenes if not outcomes[name].problem]
-    begin_step(f"matching {len(todo)} units")
+    begin_step(f"matching {format_count(len(todo), 'unit')}")
     turns, errors_of_watch = Turns(), list[BaseException]()
 
     def match(name: str) -> tuple[str, str]:

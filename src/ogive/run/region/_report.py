@@ -7,6 +7,7 @@ import numpy as np
 import pandas as pd
 
 from ...core import ground
+from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
 from ...errors import listed
 from ...products.regional._store import MosaicStore
@@ -160,7 +161,8 @@ def _summarise(rows: pd.DataFrame, facts: Any, year: int, units: pd.DataFrame) -
     done = units[units["status"] == "done"]
     count, area = format_value(len(rows)), format_value(float(rows["area_km2"].sum()))
     sentences = [
-        f"In {year}, {format_value(int(facts['glaciers']))} of {count} glaciers have a speed, and "
+        f"In {year}, {format_value(int(facts['glaciers']))} of "
+        f"{format_count(count, 'glacier has', 'glaciers have')} a speed, and "
         f"{_format_percent(facts['covered'])} of the {area} km² of ice has a value."
     ]
     if facts["seasonal"] > 0:
@@ -169,7 +171,8 @@ def _summarise(rows: pd.DataFrame, facts: Any, year: int, units: pd.DataFrame) -
         )
     scenes, pairs, across = (format_value(int(done[name].sum())) for name in ("scenes", "pairs", "cross_orbit_pairs"))
     sentences.append(
-        f"Units matched: {len(done)} of {len(units)}, with {scenes} scenes and {pairs} pairs, {across} across orbits."
+        f"Units matched: {len(done)} of {len(units)}, with {format_count(scenes, 'scene')} "
+        f"and {format_count(pairs, 'pair')}, {across} across orbits."
     )
     return sentences
 
@@ -235,7 +238,10 @@ def _tabulate_reasons(table: pd.DataFrame) -> list[str | Exhibit]:
         "Glaciers": areas.size()[counts.index],
         "Their area (km²)": areas.sum()[counts.index],
     }
-    note = f"{format_value(len(empty))} of {format_value(len(table))} rows, one for each glacier and year, are empty."
+    note = (
+        f"{format_value(len(empty))} of {format_count(format_value(len(table)), 'row')}, "
+        "one for each glacier and year, are empty."
+    )
     return [Exhibit("Why glaciers have no speed", _to_table(columns), note)]
 
 

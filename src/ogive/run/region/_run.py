@@ -14,6 +14,7 @@ from ... import store
 from ...core._advice import advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
 from ...core._storage import opened, storage_of
 from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
@@ -162,7 +163,12 @@ def _assert_any_matches(output: Storage, registered: Mapping[str, Registered]) -
     problems = [f"{name}: {outcome.problem}" for name, outcome in registered.items() if outcome.problem]
     if problems:
         fix = f"mend that, and run the same line again; {command('ogive', 'status', output.name)} lists all"
-        raise StoreError(output.name, rule=f"all {len(problems)} units failed", value=problems[0], fix=fix)
+        raise StoreError(
+            output.name,
+            rule=f"all {len(problems)} units failed" if len(problems) > 1 else "its only unit failed",
+            value=problems[0],
+            fix=fix,
+        )
     fix = "add years, or set cube.cloud_mask: false if the masks take snow for cloud"
     raise StoreError(output.name, rule="no two scenes show the same ice free of cloud", fix=fix)
 
@@ -215,19 +221,23 @@ def _list_notes(
     if failed := {name: outcome.problem for name, outcome in registered.items() if outcome.problem}:
         affected = glaciers.loc[glaciers["incomplete"], "id"].nunique()
         notes["Incomplete"] = (
-            f"{len(failed)} of {len(registered)} units failed ({listed(failed)}), which touches {affected} glaciers. "
+            f"{len(failed)} of {format_count(len(registered), 'unit')} failed ({listed(failed)}), "
+            f"which touches {format_count(affected, 'glacier')}. "
             f"Run the same line to try them again. {min(failed)}: {failed[min(failed)]}"
         )
     if plan.warnings:
         notes["Left out"] = " ".join(f"{text[0].upper()}{text[1:]}." for text in plan.warnings)
     if unreadable := sorted({scene for outcome in outcomes.values() for scene in outcome.unreadable}):
-        notes["Unreadable"] = f"{len(unreadable)} scenes can never be read, and were left out: {listed(unreadable)}."
+        notes["Unreadable"] = (
+            f"{format_count(len(unreadable), 'scene')} can never be read, and had to be left out: {listed(unreadable)}."
+        )
     filled = glaciers[glaciers["reason"] == ""]
     area, total_area = (rows.drop_duplicates("id")["area_km2"].sum() for rows in (filled, glaciers))
     notes["Glaciers"] = (
         f"{filled['id'].nunique()} of {len(plan.outlines)} have a speed in at least one year, "
         f"{area / total_area:.0%} of the area; "
-        f"{int((filled['seasonal'] > 0.5).sum())} of their {len(filled)} rows are means of a season."
+        f"{int((filled['seasonal'] > 0.5).sum())} of their "
+        f"{format_count(len(filled), 'row is a mean', 'rows are means')} of a season."
     )
     sources = np.sum([outcome.sources for outcome in registered.values() if outcome.sources], axis=0)
     words = {
@@ -237,7 +247,7 @@ def _list_notes(
         Source.NONE: "not at all",
     }
     counts = ", ".join(f"{sources[source]} {text}" for source, text in words.items() if sources[source])
-    notes["Registration"] = f"Of {sources.sum()} pairs, {counts}."
+    notes["Registration"] = f"Of {format_count(sources.sum(), 'pair')}, {counts}."
     if moving := [f"{name} at {outcome.drift:g} m/yr" for name, outcome in registered.items() if outcome.drift]:
         notes["Registration"] += (
             f" The ground outside the outlines moves in {listed(moving)}, and was not used: name other ice in "

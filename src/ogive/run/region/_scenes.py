@@ -21,6 +21,7 @@ import pystac
 import shapely
 
 from ...core._runtime.progress import begin_step, count_parts
+from ...core._runtime.words import format_count
 from ...errors import ItemError, SearchError, listed
 from ...products.regional.outlines import Outlines
 from ...scenes import _acquisitions, _assets, sensors
@@ -93,7 +94,7 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None) -> Fo
     if not (isinstance(source, str) and (source in endpoints() or source.startswith(URL_PREFIXES))):
         # Files are read whole, whatever is asked of them.
         areas, periods = [shapely.union_all(areas)], [f"{periods[0]}/{periods[-1]}"]
-    begin_step(f"searching for scenes of {len(outlines)} glaciers")
+    begin_step(f"searching for scenes of {format_count(len(outlines), 'glacier')}")
     last_error = None
     for area, period in count_parts(product(areas, periods), len(areas) * len(periods)):
         try:
@@ -107,7 +108,10 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None) -> Fo
                 _add_scene(found, item, config)
     if not any(found.by_year[year] for year in years):
         dated = f"scenes are from {listed(map(str, sorted(+found.by_year)))}" if +found.by_year else ""
-        causes = [dated, *(f"{len(ids)} scenes are {reason}" for reason, ids in found.left_out.items())]
+        causes = [
+            dated,
+            *(f"{format_count(len(ids), 'scene is', 'scenes are')} {reason}" for reason, ids in found.left_out.items()),
+        ]
         value = "; ".join(filter(None, causes)) or (last_error and last_error.value)
         rule = f"the source has no usable scene of these glaciers in {config.region.years}"
         raise SearchError("region.years", rule=rule, value=value, fix="check years, outlines and search.source")

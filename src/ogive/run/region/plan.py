@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 from ...core import ground
 from ...core._advice import advise_in
 from ...core._runtime.progress import begin_step, count_parts
+from ...core._runtime.words import format_count, format_size
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...core._storage.objects import Storage
@@ -107,15 +108,18 @@ class RegionPlan:
         total, threads = self.totals(), self.config.workers or CPU_COUNT
         area, monthly = self.outlines.table["area_km2"].sum(), total["stored_gb"] / 1000 * RATES.terabyte_month_eur
         lines = [
-            f"{_count(len(self.outlines), 'glacier')} of {area:,.0f} km2, {self.config.region.years}: "
-            f"{_count(len(self.members), 'unit')}, {total['scenes']:,} scenes, "
-            f"{_count(total['pairs'], 'pair')} ({total['cross_orbit_pairs']:,} across orbits)",
-            f"{_count(total['blocks'], 'block')}, {total['blocks'] / max(total['tile_blocks'], 1):.0%} of whole tiles: "
-            f"{_format_size(total['read_gb'])} to read, {_format_size(total['stored_gb'])} to store, "
-            f"{BASE + total['memory_gb']:.1f} GB for a worker of one thread, plus its cache of pixels",
+            f"{format_count(format(len(self.outlines), ','), 'glacier')} "
+            f"of {area:,.0f} km2, {self.config.region.years}: "
+            f"{format_count(format(len(self.members), ','), 'unit')}, "
+            f"{format_count(format(total['scenes'], ','), 'scene')}, "
+            f"{format_count(format(total['pairs'], ','), 'pair')} ({total['cross_orbit_pairs']:,} across orbits)",
+            f"{format_count(format(total['blocks'], ','), 'block')}, "
+            f"{total['blocks'] / max(total['tile_blocks'], 1):.0%} of whole tiles: "
+            f"{format_size(total['read_gb'])} to read, {format_size(total['stored_gb'])} to store, "
+            f"{format_size(BASE + total['memory_gb'])} for a worker of one thread, plus its cache of pixels",
             f"{'measured on one block: ' if self.calibration else 'about '}{total['core_hours']:,.2f} core-hours, "
-            f"{duration(60 * total['core_hours'] / threads)} on {threads} threads; in the archive's cloud region "
-            f"{total['price_eur']:,.2f} EUR, and {monthly:,.2f} EUR a month",
+            f"{duration(60 * total['core_hours'] / threads)} on {format_count(threads, 'thread')}; "
+            f"in the archive's cloud region {total['price_eur']:,.2f} EUR, and {monthly:,.2f} EUR a month",
         ]
         if self.grid is not None:
             height, width = self.grid.shape
@@ -134,23 +138,6 @@ class RegionPlan:
         columns = ["unit", "sensor", "ice_km2", "scenes", "pairs", "blocks", "read_gb", "core_hours", "price_eur"]
         table = self.units[columns].to_string(index=False, max_rows=_MAX_ROWS_SHOWN, float_format="{:.2f}".format)
         return "\n".join([table, "", *self.summarise(), *(f"Warning: {text}" for text in self.warnings)])
-
-
-def _count(number: float, noun: str) -> str:
-    return f"{number:,} {noun}{'s' * (number != 1)}"
-
-
-def _format_size(gigabytes: float) -> str:
-    """Put a size into words.
-
-    Examples
-    --------
-    >>> _format_size(0.004), _format_size(52.3), _format_size(83_475)
-    ('4 MB', '52.3 GB', '83.5 TB')
-    """
-    if gigabytes < 1:
-        return f"{1000 * gigabytes:.0f} MB"
-    return f"{gigabytes:.1f} GB" if gigabytes < 1000 else f"{gigabytes / 1000:,.1f} TB"
 
 
 @advise_in(RUN_FILE)
@@ -179,7 +166,7 @@ def make_plan(config: RunConfig, *, outlines: Any = None, source: Any = None, ov
     old = [] if overwrite else _load_units(output, list_fixed_settings(config, glaciers))
     with only_new_warnings():
         found = find_scenes(config, glaciers, source)
-        begin_step(f"planning {len(found.units)} tiles and paths")
+        begin_step(f"planning {format_count(len(found.units), 'tile or path', 'tiles and paths')}")
         new, rows = _outline_new_units(found, old, config)
         members, cover = _share_out_ice(old, new, glaciers, config)
         rows += [
@@ -347,5 +334,7 @@ def _list_warnings(
         warnings.append(f"{listed(skipped)} {'is' if len(skipped) == 1 else 'are'} skipped: {problem}")
     for reason in (UNPAID, ADRIFT, "without the band to match", "radar"):
         if ids := found.left_out.get(reason):
-            warnings.append(f"{len(ids)} scenes are left out: they are {reason}")
+            warnings.append(
+                f"{format_count(len(ids), 'scene is left out: it is', 'scenes are left out: they are')} {reason}"
+            )
     return warnings

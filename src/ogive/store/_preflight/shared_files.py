@@ -17,6 +17,7 @@ from zarr.storage import LocalStore
 from ...cluster._dispatch import SHARED_FOLDER_FIX
 from ...core import options
 from ...core._inputs.urls import is_url
+from ...core._runtime.words import format_count
 from ...core._storage._ledger import PLAN, ROOT
 from ...core._storage.icechunk import Snapshot, Versions
 from ...core._storage.objects import Folder, Storage
@@ -85,7 +86,11 @@ def find_blocks_to_redo(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: st
     readable = {file for file in set().union(*lacking.values()) if file in files and _is_readable(*files[file])}
     blocks = {block for block, missing in lacking.items() if missing & readable}
     if blocks:
-        log.info("%s: %d blocks lack scenes that can be read now; they are computed again", name, len(blocks))
+        log.info(
+            "%s: %s computed again, with scenes that can be read now",
+            name,
+            format_count(len(blocks), "block is", "blocks are"),
+        )
     return blocks
 
 

@@ -19,6 +19,7 @@ from dask.local import get_sync
 from numpy.typing import NDArray
 
 from ...core import grid as grids
+from ...core._runtime.words import format_count
 from ...core.blocks import BlockIndex, Execute, JobContext
 from ...cube import quality
 from ...cube._subset import restrict_scenes
@@ -182,7 +183,8 @@ class RangeCheck:
         enough = 4 * math.ceil((_SAFETY_FACTOR * pixels_per_day * days.max() + 1) / 4)
         x, y = (float(ds[axis][k]) for axis, k in zip("xy", worst.cell[::-1], strict=True))
         motion = (
-            f"near x={x:.0f}, y={y:.0f} the surface moves {worst.pixels:.0f} px or more in {days[worst.pair]:.3g} days "
+            f"near x={x:.0f}, y={y:.0f} the surface moves {worst.pixels:.0f} px or "
+            f"more in {format_count(f'{days[worst.pair]:.3g}', 'day')} "
             f"({speed:.0f} m/yr){'' if self.prior is None else ' away from the prior'}"
         )
         harm = "Faster ice is missing from the result, or has wrong values"
@@ -191,7 +193,7 @@ class RangeCheck:
             alternative = ", or with the kernel multipass, which sizes its search itself" * is_plain
             return (
                 f"search={kernel.search} is too short: {motion}. {harm}. Fix: match again with search={enough}, for "
-                f"pairs of up to {days.max():.3g} days{alternative}"
+                f"pairs of up to {format_count(f'{days.max():.3g}', 'day')}{alternative}"
             )
         max_speed = _SAFETY_FACTOR * speed
         fixes = [f"max_speed={_round_up(max_speed):.0f}"] if max_speed > kernel.max_speed else []

@@ -1,0 +1,44 @@
+"""The scenes that a run found and did not match, each with its reason. They are saved, because no store knows them."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import pystac
+import xarray as xr
+from pydantic import TypeAdapter
+
+from ...core._files import write_file
+from ...core._inputs.untrusted import wrap_parse_errors
+from ...errors import ParameterError
+from ...track.pairs import explain_unpaired
+from ..config import RunConfig, pair_rules
+
+LEFT_OUT = "left_out.json"
+_REASONS = TypeAdapter(dict[str, str])
+
+
+def list_left_out(
+    config: RunConfig, items: Iterable[pystac.Item], cube: xr.Dataset, paired: Iterable[str]
+) -> dict[str, str]:
+    """Return the reason for each scene that is not among the `paired` ones, by its id."""
+    used = set(paired)
+    usable = used | set(cube["scene_id"].values)
+    reasons = {scene: "named in search.leave_out" for scene in config.search.leave_out if scene not in usable}
+    reasons |= {item.id: "no usable pixel of the band in the area" for item in items if item.id not in usable}
+    return reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
+
+
+def save_left_out(reasons: dict[str, str], output: Path) -> None:
+    """Write the reasons if they have changed; a run that uses all scenes has no such file."""
+    path, content = output / LEFT_OUT, _REASONS.dump_json(dict(sorted(reasons.items())), indent=2)
+    if not reasons:
+        path.unlink(missing_ok=True)
+    elif not path.is_file() or path.read_bytes() != content:
+        write_file(path, content)
+
+
+def load_left_out(output: str | Path) -> dict[str, str]:
+    """Read the reasons that a run has saved."""
+    path = Path(output) / LEFT_OUT
+    with wrap_parse_errors(f"file {path}", ParameterError):
+        return _REASONS.validate_json(path.read_bytes()) if path.is_file() else {}
