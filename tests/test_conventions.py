@@ -329,7 +329,7 @@ def test_white_paint_over_a_real_picture_is_a_mask_and_a_picture_is_none(data):
 
 def test_a_notebook_shows_an_estimate_in_words(inputs):
     shown = repr(og.explain(og.track(inputs.cube, inputs.pairs, KERNEL)))
-    assert "B to read" in shown.splitlines()[0]
+    assert "MB to read" in shown.splitlines()[0]
     assert "=" not in shown
 
 

@@ -131,3 +131,14 @@ def test_a_table_names_unit_and_system_and_may_not_mix_them(pairs, tmp_path):
         pd.concat([table, table.assign(**other)]).to_csv(path, index=False)
         with pytest.raises(StoreError, match=rule):
             og.open_velocity(path)
+
+
+def test_a_figure_replaces_a_tiff_figure_without_a_receipt(tmp_path):
+    from matplotlib.figure import Figure
+
+    from ogive.view._page import save
+
+    Figure((1, 1)).savefig(path := tmp_path / "figure.tif")
+    before = path.read_bytes()
+    save(Figure((2, 1)), path, None)
+    assert path.read_bytes() != before

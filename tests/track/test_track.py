@@ -136,7 +136,7 @@ def test_explain_counts_without_reading(moving) -> None:
     # What was read is what was announced, less what lies outside the image.
     read = sum(h * w for _, (h, w) in reader.reads)
     assert read <= price.read_gigabytes * 1e9 / 5 <= read * ((240 + 2 * halo) * (264 + 2 * halo) / (240 * 264)) * 1.1
-    assert "B to read" in str(price)
+    assert "MB to read" in str(price)
     with pytest.raises(ParameterError, match="lazy result of track"):
         og.explain(xr.Dataset({"vx": ("mid_date", np.zeros(2))}))
 

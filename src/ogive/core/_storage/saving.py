@@ -14,6 +14,7 @@ from pathlib import Path
 from ...errors import StoreError
 from .._files import expand_home, replacing
 
+_GEO_KEYS_TAG = 34735
 _NO_RECEIPT = (OSError, RuntimeError)
 """The cache cannot be used, or the user has no home folder."""
 
@@ -32,7 +33,7 @@ def saving(
     inputs : iterable
         What the export is made from. The rule never replaces a path among them.
     is_figure : bool
-        The suffix is that of a picture. A TIFF counts as data nevertheless, because scenes and DEMs are TIFFs.
+        The suffix is that of a picture. A TIFF that is no figure stays, because scenes and DEMs are TIFFs.
 
     Raises
     ------
@@ -40,7 +41,7 @@ def saving(
         The path holds something that must stay, or cannot be written.
     """
     target = Path(expand_home(path))
-    is_picture = is_figure and target.suffix.lower() not in (".tif", ".tiff")
+    is_picture = is_figure and not _is_raster(target)
     if not (is_picture and overwrite is None):
         assert_replaceable(target, overwrite, inputs)
     with replacing(target, overwrite=True) as draft:
@@ -66,6 +67,17 @@ def assert_replaceable(target: Path, overwrite: bool | None, inputs: Iterable[ob
             reason = "data that ogive has no record of exporting here, or that has changed since"
     fix = "choose another path or pass overwrite=True"
     raise StoreError(str(target), rule="must not exist yet", value=reason, fix=fix)
+
+
+def _is_raster(target: Path) -> bool:
+    """Tell whether a path holds a TIFF other than those of matplotlib, which are RGBA without a georeference."""
+    if target.suffix.lower() not in (".tif", ".tiff") or not target.exists():
+        return False
+    from PIL import TiffImagePlugin
+
+    with suppress(OSError, SyntaxError), TiffImagePlugin.TiffImageFile(target) as image:
+        return image.mode != "RGBA" or _GEO_KEYS_TAG in image.tag_v2
+    return True
 
 
 def _is_same_file(target: Path, source: object) -> bool:
