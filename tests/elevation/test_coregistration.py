@@ -373,8 +373,8 @@ def test_bad_stacks_are_refused():
     dems = make_stack()
     with pytest.raises(ParameterError, match="at least two DEMs"):
         align(dems.isel(time=[0]))
-    with pytest.raises(ParameterError, match="in metres"):
-        align(dems.assign(elevation=dems["elevation"].assign_attrs(units="ft")))
+    with pytest.raises(ParameterError, match="must be a length"):
+        align(dems.assign(elevation=dems["elevation"].assign_attrs(units="K")))
     with pytest.raises(ParameterError, match="variable elevation"):
         align(dems.rename(elevation="z"))
     with pytest.raises(ParameterError, match="must hold shifts"):

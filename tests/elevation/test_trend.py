@@ -200,7 +200,7 @@ def test_feet_fill_values_order_and_unaligned_dems():
         (lambda dems: dems.isel(time=[0]), {}, "at least two dates"),
         (lambda dems: dems.isel(time=0), {}, r"elevation \(time, y, x\)"),
         (lambda dems: dems.assign_coords(time=[1, 2]), {}, "a date for every DEM"),
-        (lambda dems: dems.assign(elevation=dems["elevation"].assign_attrs(units="K")), {}, "unit of length"),
+        (lambda dems: dems.assign(elevation=dems["elevation"].assign_attrs(units="K")), {}, "must be a length"),
         (lambda dems: dems.where(dems["x"] < 0), {}, "no pixel with two dates"),
         (None, {"errors": [1.0, 1.0, 1.0]}, "each of the 2 DEMs"),
         (None, {"errors": 0}, "above 0"),

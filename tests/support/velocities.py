@@ -38,7 +38,7 @@ def noisy_flow(shape: tuple[int, int, int] = (3, 23, 19), chip: int = 640, seed:
             "vy": (dims, vy, {"units": "meter/year"}),
             "v": (dims, np.hypot(vx, vy), {"units": "meter/year"}),
             "corr": (dims, rng.random(shape).astype(np.float32)),
-            "vx_error_px": (dims, np.where(hole, np.nan, 0.05).astype(np.float32), {"units": "px"}),
+            "vx_error_px": (dims, np.where(hole, np.nan, 0.05).astype(np.float32), {"units": "meter/year"}),
             "interp_mask": (dims, np.zeros(shape, np.uint8), {"long_name": "1 = interpolated"}),
             "chip_size_width": (dims, rng.choice([160, chip], shape).astype(np.uint16)),
             "flag": (dims, np.where(hole, flags.NO_DATA, flags.NOT_REFINED).astype(np.uint16), flags.attributes()),

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from ..core import grid as grids
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
+from ..core._datasets.values import LENGTH, decode_array, decode_values
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._tables.dates import parse_date_columns
@@ -22,7 +23,7 @@ from ..scenes.aoi import resolve_aoi
 from ._altimetry.atl06 import read_granule
 from ._altimetry.sampling import sample_map
 from ._altimetry.tables import read_table
-from ._dems.units import HIGHEST_M, metres_per
+from ._dems.units import HIGHEST_M
 from .datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, assert_comparable, datum_of, datum_shift, parse_datum
 
 _GRANULE_SUFFIXES = (".h5", ".hdf5")
@@ -205,13 +206,12 @@ def sample_heights(dems: Any, points: Any, *, geoid: Any = None) -> xr.DataArray
     """
     dems = open_result(dems)
     heights = dems["elevation"] if isinstance(dems, xr.Dataset) and "elevation" in dems else dems
-    factor = metres_per(heights.attrs.get("units", "m")) if isinstance(heights, xr.DataArray) else None
-    if factor is None or not {"y", "x"} <= set(heights.dims):
+    if not isinstance(heights, xr.DataArray) or not {"y", "x"} <= set(heights.dims):
         raise ParameterError("dems", rule="must hold a map of heights, `elevation`", fix="pass the result of open_dems")
     points = read_altimetry(points)
     source, target = datum_of(dems), points.attrs[ATTRIBUTE]
     assert_comparable(source, target, "DEMs", "points")
-    values = factor * sample_map(heights, *locate_on_map(points, heights))
+    values = sample_map(decode_array(heights, "dems", LENGTH), *locate_on_map(points, heights))
     is_sampled = np.isfinite(values).reshape(-1, len(points)).any(0)
     if source != target:
         values[..., is_sampled] += _shift_at(points[is_sampled], source, target, geoid)
@@ -229,7 +229,7 @@ def open_result(result: Any) -> Any:
         return result
     from ..store import open_store
 
-    return open_store(str(expand_home(result)))
+    return decode_values(open_store(str(expand_home(result))), "store")
 
 
 def locate_on_map(

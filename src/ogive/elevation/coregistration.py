@@ -20,6 +20,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
+from ..core._datasets.values import LENGTH, decode
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.extras import assert_installed
 from ..errors import ItemError, MaskError, ParameterError, enough_memory
@@ -31,7 +32,7 @@ from ._coregistration.ground import Area, AreaMap, StableGround, read_area, touc
 from ._coregistration.network import Network
 from ._coregistration.noise import estimate_noise
 from ._coregistration.reading import find_footprint, list_files
-from ._coregistration.references import Reference, assert_metres, read_reference
+from ._coregistration.references import Reference, read_reference
 from ._coregistration.sample import Layer, Sample
 from .altimetry import open_result
 from .datums import UNKNOWN, datum_of
@@ -206,19 +207,14 @@ def _standardise(dems: Any, ice: Any, stable: Any, water: Any, reference: Any) -
 
 
 def _read_stack(dems: Any) -> xr.Dataset:
-    """Return a stack of DEMs with NaN for voids."""
+    """Return a stack of DEMs in metres, with NaN for voids."""
     stack = dems.to_dataset(name="elevation") if isinstance(dems, xr.DataArray) else dems
     heights = stack.get("elevation") if isinstance(stack, xr.Dataset) else None
     if heights is None or heights.dims != ("time", "y", "x") or not heights.size or "time" not in heights.coords:
         value = type(dems).__name__ if heights is None else dict(heights.sizes)
         rule, fix = "must have a variable elevation (time, y, x)", "pass the result of elevation.open_dems"
         raise ParameterError("dems", rule=rule, value=value, fix=fix)
-    assert_metres(heights, "dems")
-    if not np.isnan(fill := heights.attrs.get("_FillValue", np.nan)):
-        heights = heights if heights.chunks else heights.chunk({"time": 1, "y": 1024, "x": 1024})
-        attrs = {name: value for name, value in heights.attrs.items() if name != "_FillValue"}
-        stack = stack.assign(elevation=heights.where(heights != fill).drop_attrs(deep=False).assign_attrs(attrs))
-    checked: xr.Dataset = stack
+    checked: xr.Dataset = stack.assign(elevation=decode(heights.variable, "dems", LENGTH))
     return checked
 
 

@@ -17,6 +17,7 @@ from xarray.core import indexing
 from ..core import grid as grids
 from ..core import provenance
 from ..core._datasets import standard_input
+from ..core._tables.units import metres_per
 from ..cube._dem_stack import DemStack, Layer
 from ..cube._io.rasters import adapt_to_grid, window_offset
 from ..cube._open import to_datetime64
@@ -26,7 +27,7 @@ from ..errors import ItemError, ParameterError, enough_memory
 from ..scenes._remote.signing import Sign
 from ._dems.listing import Dem, list_dems, values_by_dem
 from ._dems.one_datum import choose_datum, make_shifts, settle_datums
-from ._dems.units import assert_metres, metres_per, settle_units
+from ._dems.units import assert_metres, settle_units
 from .datums import ATTRIBUTE
 
 log = logging.getLogger("ogive")

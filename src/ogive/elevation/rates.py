@@ -15,6 +15,7 @@ import xarray as xr
 from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
+from ..core._tables.units import unit_of
 from ..core.kinds import Kind, register_own_kind
 from ..errors import ParameterError
 from ._trend import model, noise, stack
@@ -122,7 +123,7 @@ def trend(
     _check_arguments(min_count, tile, min_span=min_span, max_rate=max_rate, seasonal=seasonal)
     all_dems = dems.sizes["time"]
     dems = stack.select_usable(dems.assign_coords(dem_error=("time", stack.read_errors(dems, errors))))
-    unit, maps, geobox = stack.read_unit(dems), stack.select_maps(dems), grids.geobox_of(dems)
+    maps, geobox = stack.select_maps(dems), grids.geobox_of(dems)
     # 1. Describe the DEMs and the fit.
     first, last = dems["time"].values[[0, -1]]
     reference = (first + (last - first) / 2).astype("datetime64[s]")
@@ -140,19 +141,19 @@ def trend(
         max_rate=math.nan if max_rate is None else float(max_rate),
     )
     # 2. Measure the noise, and report what is doubtful.
-    dates, settings, noise_note = _calibrate(maps, unit or 1.0, dates, settings, is_declared=errors is not None)
+    dates, settings, noise_note = _calibrate(maps, dates, settings, is_declared=errors is not None)
     unaligned = all_dems - dems.sizes["time"]
     notes = [
         "" if "shift_z" in dems.variables else _NOT_COREGISTERED,
         f"{unaligned} of {all_dems} DEMs are not aligned, and are left out" if unaligned else "",
-        "" if unit else _NO_UNIT,
+        "" if unit_of(dems["elevation"].attrs) else _NO_UNIT,
         noise_note,
         "" if seasonal else stack.describe_seasons(dates),
     ]
     for note in filter(None, notes):
         log.warning("trend: %s", note)
     # 3. Fit the blocks.
-    arrays = map_blocks(maps, dates, settings, unit or 1.0, int(tile or _choose_tile(dates.years.size)))
+    arrays = map_blocks(maps, dates, settings, int(tile or _choose_tile(dates.years.size)))
     result = _label(arrays, dems, reference, "; ".join(filter(None, notes)))
     parameters = {**settings._asdict(), "max_rate": max_rate, "seasonal": float(seasonal)}
     times = np.datetime_as_string(dems["time"].values, "s").tolist()
@@ -179,13 +180,13 @@ def _choose_tile(dems: int) -> int:
 
 
 def _calibrate(
-    maps: Mapping[str, xr.Variable], unit: float, dates: Dates, settings: Settings, *, is_declared: bool
+    maps: Mapping[str, xr.Variable], dates: Dates, settings: Settings, *, is_declared: bool
 ) -> tuple[Dates, Settings, str]:
     """Complete the noise of the DEMs, and scale it by stable ground; the text says what had to be assumed."""
     is_known, note = np.isfinite(dates.variance), ""
-    sample = noise.read_sample(maps, unit) if "stable" in maps or not is_known.any() else []
+    sample = noise.read_sample(maps) if "stable" in maps or not is_known.any() else []
     if not is_known.any():
-        sample = sample or noise.read_sample({"elevation": maps["elevation"]}, unit)
+        sample = sample or noise.read_sample({"elevation": maps["elevation"]})
         if np.isnan(scatter := noise.estimate_noise(sample, dates.years)):
             rule = "are unknown, and the sample of the stack has no pixel with two dates"
             raise ParameterError("errors", rule=rule, fix="pass errors= in metres, or open the area where DEMs overlap")

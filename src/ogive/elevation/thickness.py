@@ -39,7 +39,7 @@ _ASSUMED_SPEED_ERROR = 10.0
 """[m/yr]; as much as a mosaic of 10 m images has."""
 
 
-@standard_input(directions="unused", north_up=True)
+@standard_input(directions="unused", north_up=True, decode=False)
 def read_thickness(
     source: Any,
     *,
@@ -55,7 +55,8 @@ def read_thickness(
     ----------
     source : path, xr.DataArray or xr.Dataset
         A raster such as a GeoTIFF; a netCDF file or dataset with a variable `thickness`; or a store. Of BedMachine,
-        `errbed`, `surface`, `bed`, `geoid` and the floating ice are read, too.
+        `errbed`, `surface`, `bed`, `geoid` and the floating ice are read, too. Several bands are known by their names,
+        as `export.to_geotiff` writes them.
     error : float, str, path or xr.DataArray, optional
         1 sigma: metres, a percentage such as "20%", or a map. Default: that of the source. Ice without an error gets
         50 % of its thickness, at least 10 m, and the flag `error_assumed`.
@@ -239,7 +240,7 @@ def thickness_from_velocity(
     Raises
     ------
     ParameterError
-        The velocity is not in m/yr, or a constant is out of range.
+        The velocity has no unit of speed, or a constant is out of range.
     MaskError
         The ice is not known.
     """

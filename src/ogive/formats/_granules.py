@@ -9,10 +9,11 @@ import pandas as pd
 import xarray as xr
 
 from ..core._dates import parse_timestamp
+from ..core.ground import LENGTHS
 from ..errors import StoreError
 from ._assembly import INTEGERS, MAPS, RADAR, assemble
-from ._grids import Sheet, common_projection, on_grid, projection_of, stacked
-from ._readings import Given, Reading, open_raw, reading_of
+from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stacked
+from ._readings import Given, Reading, open_raw, read_lengths, reading_of
 
 _TYPES: dict[str, tuple[Any, Any]] = {**dict.fromkeys((*MAPS, *RADAR), (np.float32, np.nan)), **INTEGERS}
 """Type of each map, and what it holds where a pair has no cell."""
@@ -33,13 +34,14 @@ def open_granules(paths: list[str], given: Given) -> xr.Dataset:
         plain = xr.decode_cf(raw[present], decode_times=False, decode_coords=False)
         readings = {n: reading_of(n, plain[n].variable, path, given, default="m/yr") for n in present}
         maps = {n: plain[n].variable for n in present} | {n: raw[n].variable for n in INTEGERS if n in raw}
-        sheets.append(Sheet(maps, readings, box, path, projection=projection_of(raw, given.crs).get("projection", "")))
+        projection = projection_of(raw, given.crs).get("projection", "")
+        sheets.append(Sheet(maps, readings, box, path, projection=projection, lengths=read_lengths(raw)[LENGTHS]))
         pairs.append(_pair(raw, path, readings))
     table = pd.DataFrame(pairs)
     cubes, box = stacked(sheets, _TYPES)
     values = {str(name): table[name].to_numpy() for name in table}
     velocity = assemble(cubes, values, box, np.array("ITS_LIVE"), layout="image pairs", path=", ".join(paths[:3]))
-    return velocity.assign_attrs(common_projection(sheets))
+    return velocity.assign_attrs(common_projection(sheets) | common_lengths(sheets))
 
 
 def _pair(raw: xr.Dataset, path: str, readings: dict[str, Reading]) -> dict[str, Any]:

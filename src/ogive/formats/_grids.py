@@ -21,6 +21,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid
 from ..core._chunks import max_block_side
+from ..core.ground import GROUND, LENGTHS, MAP
 from ..errors import GridError
 from ._crs import find_mapping, is_in_kilometres, read_crs, recorded_code
 from ._pictures import restore_crs
@@ -49,6 +50,8 @@ class Sheet(NamedTuple):
     """EPSG code of the map along whose axes the file's components point, where it records one."""
     geographic: bool = False
     """The components point to true east and north instead."""
+    lengths: str = ""
+    """Whether the metres are those of the "map" or of the "ground", where that is known."""
 
 
 class Placed(NamedTuple):
@@ -125,6 +128,22 @@ def common_projection(sheets: Sequence[Sheet]) -> dict[str, str]:
     """The same for several files: that of a reprojected one, if there is any."""
     current = str(sheets[0].box.crs and sheets[0].box.crs.epsg)
     return next(({"projection": s.projection} for s in sheets if s.projection not in ("", current)), {})
+
+
+def common_lengths(sheets: Sequence[Sheet]) -> dict[str, str]:
+    """The attribute `lengths` of several files; none unless all declare it.
+
+    Raises
+    ------
+    GridError
+        Some are in metres of the map, and others of the ground.
+    """
+    paths = {sheet.lengths: sheet.path for sheet in sheets}
+    if MAP in paths and GROUND in paths:
+        rule = f"must be in metres of the ground, as {paths[GROUND]} is"
+        fix = "open them separately and join them with ogive.fuse, which converts"
+        raise GridError(paths[MAP], rule=rule, value="metres of the map", fix=fix)
+    return {} if "" in paths else {LENGTHS: sheets[0].lengths}
 
 
 def blocks(vx: xr.DataArray) -> dict[str, int]:

@@ -22,6 +22,7 @@ from .. import flags
 from ..core import grid
 from ..core._attrs import with_attrs
 from ..core._crs import get_transformer
+from ..core._datasets.lengths import lengths_attribute
 from ..errors import ParameterError
 
 MISSING = -32767
@@ -222,6 +223,7 @@ def _attributes(velocity: xr.Dataset, geobox: Any, author: str) -> dict[str, Any
         "date_created": now,
         "date_updated": now,
         **{k: velocity.attrs[k] for k in kept if k in velocity.attrs},
+        **lengths_attribute(velocity),
     }
 
 

@@ -13,14 +13,15 @@ from ..errors import StoreError
 from . import _ticoi_files
 from ._cf import name_axes, read_component
 from ._cube_files import is_cube, open_cube
-from ._file_names import dates_in
+from ._file_names import component_in, dates_in
 from ._granules import open_granules
 from ._grids import projection_of
 from ._nisar.goff import open_goff
 from ._nisar.goff_file import is_nisar
-from ._own_exports import is_marked, is_saved, open_saved
+from ._own_exports import is_marked, is_other_result, is_saved, open_other_result, open_saved
+from ._own_rasters import is_own_maps, open_own_maps
 from ._point_tables import open_point
-from ._readings import NOTHING, UNDERSTOOD, Given, open_raw
+from ._readings import NOTHING, UNDERSTOOD, Given, open_geotiff, open_raw, read_lengths
 from ._velocity_maps import has_maps, is_geotiff, is_map, open_maps
 
 
@@ -62,6 +63,8 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
         return open_goff(paths, given.dem)
     given.assert_unneeded(name, ("dem",))
     if is_geotiff(name):
+        if len(paths) == 1 and not component_in(Path(name).stem) and is_own_maps(bands := open_geotiff(name)):
+            return open_own_maps(bands, name, given)
         return open_maps(paths, given)
     if Path(name).suffix.lower() == ".csv":
         given.assert_unneeded(name, ("dates",))
@@ -70,12 +73,15 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
     if "img_pair_info" in raw.variables:
         given.assert_unneeded(name, ("dates",))
         return open_granules(paths, given)
+    if len(paths) == 1 and is_other_result(raw):
+        given.assert_unneeded(name)
+        return open_other_result(raw, name, partial=partial)
     if len(paths) == 1 and is_saved(raw) and not _is_pair(raw, name, given):
         return open_saved(raw, name, given, partial=partial)
     for understands, opens in _LAYOUTS.items():
         if len(paths) == 1 and understands(raw):
             given.assert_unneeded(name, ("dates",))
-            return opens(raw, name, given).assign_attrs(projection_of(raw, given.crs))
+            return opens(raw, name, given).assign_attrs(projection_of(raw, given.crs) | read_lengths(raw))
     if is_map(raw) or (has_maps(raw, given) and not is_marked(raw)):
         return open_maps(paths, given)
     raise _not_understood(raw, paths)

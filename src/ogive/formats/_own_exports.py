@@ -4,7 +4,6 @@ Programs that save a dataset change how it is kept: dates become days, flags flo
 axis of one entry is lost. Here a velocity or a series gets its form back.
 """
 
-import re
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -15,18 +14,19 @@ from ..core import grid
 from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
 from ..core._datasets.axes import name_mapping
+from ..core._datasets.values import SPEED, SPEED_NAMES, apply_reading, decode_values
 from ..core._datasets.variables import CELL_VARIABLE_PATTERN, restore_labels
 from ..core._datasets.variables import LABELS as LABELS
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
-from ..core._tables.units import factor_of, per_year, unit_of
+from ..core._tables.units import per_year, unit_of
 from ..core.ground import PICTURE_GRID
 from ..errors import GridError, StoreError
 from ._assembly import INTEGERS, microseconds
 from ._cf import is_geographic
 from ._crs import is_in_kilometres
 from ._grids import blocks, on_grid, projection_of, upright
-from ._readings import Given, periods
+from ._readings import Given, periods, read_lengths, reading_of
 
 _COORDINATES = (*PAIR_ATTRIBUTES, "time", "time_bnds", "reference_date", "mapping", "y", "x")
 FOR_OTHERS = {"author": "ogive", "url": ""}
@@ -36,8 +36,6 @@ _WHOLE = {"flag", *INTEGERS}
 """Variables of whole numbers."""
 _MICROSECONDS = {"units": "microseconds since 1970-01-01", "calendar": "proleptic_gregorian", "dtype": "int64"}
 """How dates are saved the next time; xarray would choose a unit for each."""
-_RATE = re.compile(r"v[xy]?(_(error|std|nmad|stable_shift)\w*)?")
-"""Variables that the argument `units` speaks of."""
 
 
 def is_saved(raw: xr.Dataset) -> bool:
@@ -52,6 +50,24 @@ def is_saved(raw: xr.Dataset) -> bool:
 def is_marked(raw: xr.Dataset) -> bool:
     """Whether a dataset still has attributes or variables that only ogive writes."""
     return {"kind", "schema_version"} <= raw.attrs.keys() or "pair_id" in raw.variables
+
+
+def is_other_result(raw: xr.Dataset) -> bool:
+    """Whether a dataset is a result of ogive without velocities, such as thickness, dh/dt or strain."""
+    return str(raw.attrs.get("kind")).startswith("ogive.") and "vx" not in raw.variables
+
+
+def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> xr.Dataset:
+    """Such a result with lazy maps; the arguments are those of `open_saved`."""
+    _assert_readable(raw, name, partial)
+    out = upright(name_mapping(_decoded(raw)))
+    out = out.assign({n: out[n].variable.chunk({"y": 512, "x": 512}) for n in out if {"y", "x"} <= set(out[n].dims)})
+    out.attrs = _own_attributes(out)
+    return decode_values(out.drop_encoding(), name)
+
+
+def _own_attributes(saved: xr.Dataset) -> dict[Any, Any]:
+    return {n: v for n, v in saved.attrs.items() if n not in (STATUS, LABELS) and FOR_OTHERS.get(str(n)) != v}
 
 
 def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = False) -> xr.Dataset:
@@ -97,14 +113,13 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
         out = out.assign_coords({n: ("mid_date", dates[:, k], PAIR_ATTRIBUTES[n]) for k, n in enumerate(_DATES)})
     # Others than ogive may have left the unit out where theirs is another one.
     unit = "meter/year" if is_marked(raw) else ""
-    out = out.assign({str(n): _in_metres_a_year(a, name, given, unit) for n, a in out.data_vars.items()})
+    out = _in_metres_a_year(out, name, given, unit)
     # 3. Flags, and what the dataset says of itself.
     mean_sizes = {n: out[n].variable for n in INTEGERS.keys() & set(out.data_vars) if out[n].dtype == np.float64}
     out = restore_variables(out).assign(mean_sizes)
     if "flag" in out:
         out["flag"].attrs = flag_attributes(out["flag"])
-    kept = {n: v for n, v in out.attrs.items() if n not in (STATUS, LABELS) and FOR_OTHERS.get(str(n)) != v}
-    out.attrs = {"kind": "series" if series else "velocity", **kept}
+    out.attrs = {"kind": "series" if series else "velocity", **read_lengths(raw), **_own_attributes(out)}
     return out
 
 
@@ -215,17 +230,15 @@ def _with_axis(out: xr.Dataset, axis: str) -> xr.Dataset:
     )
 
 
-def _in_metres_a_year(array: xr.DataArray, path: str, given: Given, default: str) -> xr.DataArray:
-    """A variable with its velocities in the unit, and along the axis, of ogive; others as they are."""
-    name = str(array.name)
-    if _RATE.fullmatch(name):
-        factor = factor_of(array.attrs, f"{path}: {name}", override=given.units, default=default)
-    else:
-        factor = per_year(unit_of(array.attrs)) or 1.0
-    if given.vy_down and name.startswith("vy") and "error" not in name:
-        factor = -factor
-    if factor == 1:
-        return array
-    rate: xr.DataArray = (array * factor).astype(array.dtype)
-    rate.attrs = {**array.attrs, "units": "meter/year"}
-    return rate
+def _in_metres_a_year(out: xr.Dataset, path: str, given: Given, default: str) -> xr.Dataset:
+    """The dataset with its velocities in the unit, and along the axes, of ogive."""
+    default, converted = unit_of(out["vx"].attrs, default), {}
+    for name in map(str, out.data_vars):
+        variable, is_named = out.variables[name], SPEED_NAMES.fullmatch(name)
+        if is_named or per_year(unit_of(variable.attrs)):
+            reading = reading_of(
+                name, variable, path, given if is_named else given._replace(units=None), default=default
+            )
+            if not reading.is_plain:
+                converted[name] = apply_reading(variable, reading._replace(tagged=True), SPEED.unit)
+    return out.assign(converted)

@@ -1,6 +1,7 @@
 """Files of others as they are; their numbers as velocities: meter/year, counted upwards on the map, NaN where none."""
 
 import importlib.util
+import re
 import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -13,12 +14,15 @@ import xarray as xr
 import zarr
 from numpy.typing import NDArray
 
+from ..core._datasets.values import Reading as Reading
+from ..core._datasets.values import read_packing
 from ..core._dates import parse_timestamps
 from ..core._inputs.untrusted import assert_codecs, assert_image
 from ..core._inputs.urls import is_url, strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._storage.objects import Bucket
 from ..core._tables.units import factor_of
+from ..core.ground import GROUND, LENGTHS, MAP
 from ..errors import ParameterError, StoreError
 
 UNDERSTOOD = (
@@ -29,10 +33,6 @@ UNDERSTOOD = (
 _NETCDF = (".nc", ".nc4", ".h5")
 _CLIENTS = {"s3": "s3fs", "gs": "gcsfs", "az": "adlfs", "abfs": "adlfs", "abfss": "adlfs"}
 """Packages with which zarr itself reads addresses."""
-UNTAGGED = (-9999.0, -32767.0, -32768.0, -99999.0)
-"""What stands for "no velocity" in files that do not say what does."""
-_NO_SPEED = 1e6
-"""Nothing on ice moves by more a year [m]; fill values such as -2e9 and the largest float do."""
 
 
 class Given(NamedTuple):
@@ -95,37 +95,6 @@ def periods(dates: Any, count: int) -> NDArray[np.datetime64]:
     return pairs
 
 
-class Reading(NamedTuple):
-    """What turns the decoded numbers of one variable into velocities.
-
-    Examples
-    --------
-    >>> Reading(365.0, tagged=False).of(np.array([0.5, -9999.0], np.float32)).tolist()
-    [182.5, nan]
-    """
-
-    factor: float
-    """Meter/year in one unit of the file; negative for a component that counts the other way."""
-    tagged: bool
-    """The file says what its missing values are, and they are NaN already."""
-
-    def of(self, values: NDArray[Any]) -> NDArray[np.float32]:
-        """The velocities."""
-        if self.tagged and self.factor == 1:
-            return values.astype(np.float32, copy=False)
-        rate = values * np.float64(self.factor) + 0.0  # no -0.0
-        if not self.tagged:
-            rate[np.isin(values, UNTAGGED) | (np.abs(rate) > _NO_SPEED)] = np.nan
-        return rate.astype(np.float32)
-
-    def lazily(self, array: xr.DataArray) -> xr.DataArray:
-        """The same for an array that may be lazy."""
-        if self.tagged and self.factor == 1:
-            return array
-        velocities: xr.DataArray = xr.apply_ufunc(self.of, array, dask="parallelized", output_dtypes=[np.float32])
-        return velocities
-
-
 def reading_of(
     name: str,
     variable: xr.Variable,
@@ -142,7 +111,7 @@ def reading_of(
     name : str
         Its name in ogive, as `vy`.
     variable : xr.Variable
-        Decoded by xarray: what it took for missing is in the encoding.
+        As xarray or rioxarray opened it.
     path : str
     given : Given
     attrs : mapping, optional
@@ -152,10 +121,24 @@ def reading_of(
     """
     attrs = variable.attrs if attrs is None else attrs
     factor = factor_of(attrs, f"{path}: {name}", override=given.units, default=default)
-    down = given.vy_down and name.startswith("vy") and "error" not in name
-    tags = (variable.encoding.get(key) for key in ("_FillValue", "missing_value"))
-    tagged = any(tag is not None and bool(np.all(np.isfinite(tag))) for tag in tags)
-    return Reading(-factor if down else factor, tagged)
+    down = given.vy_down and name.startswith("vy") and not re.search("error|std|nmad|amp", name)
+    return read_packing(variable, f"{path}: {name}", -factor if down else factor)
+
+
+def read_lengths(raw: xr.Dataset) -> dict[str, str]:
+    """The attribute `lengths` of a file; none if it is not known whether its metres are those of the map.
+
+    ITS_LIVE corrected version 1 for the scale of the map, and says so. Version 2 is as autoRIFT gives it, on the map.
+    """
+    if (declared := str(raw.attrs.get(LENGTHS))) in (GROUND, MAP):
+        return {LENGTHS: declared}
+    for attrs in (*(variable.attrs for variable in raw.variables.values()), raw.attrs):
+        if "map_scale_corrected" in attrs:
+            return {LENGTHS: GROUND if float(attrs["map_scale_corrected"]) else MAP}
+    # GDAL puts a prefix before global attributes. Our exports may borrow the author's name, but have a provenance.
+    author = str(raw.attrs.get("author", raw.attrs.get("NC_GLOBAL#author")))
+    is_itslive = "img_pair_info" in raw.variables or ("ITS_LIVE" in author and "provenance" not in raw.attrs)
+    return {LENGTHS: MAP} if is_itslive else {}
 
 
 def open_raw(name: str) -> xr.Dataset:
@@ -193,7 +176,9 @@ def open_geotiff(path: str) -> xr.Dataset:
     """A GeoTIFF, one variable for each band, its missing values NaN; `long_name` is what the band is called."""
     try:
         assert_image(path)
-        bands = rioxarray.open_rasterio(path, masked=True, band_as_variable=True, cache=False)
+        with warnings.catch_warnings():  # each variable gets those of its own band
+            warnings.filterwarnings("ignore", "(Scales|Offsets) differ across bands")
+            bands = rioxarray.open_rasterio(path, masked=True, band_as_variable=True, cache=False)
     except rasterio.errors.RasterioIOError as error:
         shown = strip_secrets(path)
         if not is_url(path) and not Path(path).exists():

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core import grid
 from ..core._attrs import PAIR_ATTRIBUTES, TIME, UTC, map_attributes
+from ..core._datasets.lengths import lengths_attribute
 from ..errors import ParameterError
 from ._itslive import DAYS
 
@@ -85,6 +86,7 @@ def layout(dataset: xr.Dataset, author: str) -> tuple[xr.Dataset, dict[str, dict
         "source": ", ".join(sorted(set(source.tolist()))),
         "proj4": str(result["mapping"].attrs["proj4text"]),
         "provenance": str(dataset.attrs.get("provenance", "{}")),
+        **lengths_attribute(dataset),
     }
     return result, _encoding(result)
 

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
+from ..core.ground import LENGTHS
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble
 from ._cf import (
@@ -30,12 +31,12 @@ from ._cf import (
     read_periods,
 )
 from ._file_names import component_in, dates_in, product_of
-from ._grids import Sheet, common_projection, on_grid, projection_of, stacked
-from ._readings import Given, open_geotiff, open_raw, periods, reading_of
+from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stacked
+from ._own_rasters import PERIOD as PERIOD
+from ._own_rasters import split_dates
+from ._readings import Given, open_geotiff, open_raw, periods, read_lengths, reading_of
 
 GEOTIFF = (".tif", ".tiff")
-PERIOD = ("first_date", "last_date")
-"""Tags with the dates of a map, as `export.to_geotiff` writes them."""
 _TYPES = dict.fromkeys(("vx", "vy", *ERRORS), (np.float32, np.nan))
 
 
@@ -91,7 +92,7 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
     source = np.array([product.name if product else "unknown" for product in products], object)
     pairs = {f"acquisition_date_img{k}": bounds[:, k - 1] for k in (1, 2)}
     velocity = assemble(maps, pairs, box, source, layout="velocity maps", path=", ".join(paths[:3]))
-    return velocity.assign_attrs(common_projection(sheets))
+    return velocity.assign_attrs(common_projection(sheets) | common_lengths(sheets))
 
 
 def _along_axes(maps: dict[str, xr.DataArray], box: GeoBox, geographic: list[bool]) -> dict[str, xr.DataArray]:
@@ -148,10 +149,18 @@ def _beside(common: str, given: list[str]) -> list[str]:
 
 def _parts(path: str, given: Given) -> list[Sheet]:
     """The components in one file, lazily: a sheet for each of its times."""
-    if is_geotiff(path):
-        raw = open_geotiff(path)
-    else:
-        raw = xr.decode_cf(name_axes(open_raw(path)), decode_times=False, decode_coords=False)
+    if not is_geotiff(path):
+        return _read_sheets(
+            xr.decode_cf(name_axes(open_raw(path)), decode_times=False, decode_coords=False), path, given
+        )
+    sheets = [sheet for bands in split_dates(open_geotiff(path), path) for sheet in _read_sheets(bands, path, given)]
+    return (
+        sheets if len(sheets) == 1 else [sheet._replace(period=tuple(periods(sheet.dates, 1)[0])) for sheet in sheets]
+    )
+
+
+def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
+    """The components among the variables or bands of a file."""
     # 1. Which variable or band holds which component, by its own name or else by that of the file.
     arrays = {str(name): array for name, array in raw.data_vars.items() if {"y", "x"} <= set(array.dims)}
     kept = choose_components(arrays, path)
@@ -177,6 +186,7 @@ def _parts(path: str, given: Given) -> list[Sheet]:
     # Components to true east and north are the same on every map.
     projection = "" if geographic else projection_of(raw, given.crs).get("projection", "")
     tags = tuple(str(raw.attrs[tag]) for tag in PERIOD if tag in raw.attrs)
+    lengths = read_lengths(raw).get(LENGTHS, "")
     # 3. One sheet for each time.
     along = list(dict.fromkeys(dim for name in kept.values() for dim in other_dimensions(raw[name])))
     if len(along) > 1 or any(other_dimensions(array) != along for array in vectors):
@@ -192,7 +202,7 @@ def _parts(path: str, given: Given) -> list[Sheet]:
             one = variable.isel({dim: k if dim in along else 0 for dim in variable.dims if dim not in ("y", "x")})
             maps[component] = one.transpose("y", "x")
         period = () if bounds is None else tuple(bounds[k])
-        sheets.append(Sheet(maps, readings, box, path, tags, period, projection, geographic))
+        sheets.append(Sheet(maps, readings, box, path, tags, period, projection, geographic, lengths))
     if not sheets:
         raise StoreError(path, rule="has no map", value=f"{along[0]} of length 0", fix="select other dates")
     return sheets
@@ -224,7 +234,7 @@ def _sheet(parts: Sequence[Sheet]) -> Sheet:
         raise StoreError(first.path, rule=f"has no {absent[0]}, nor has a file beside it", fix=fix)
     stated = {
         field: next(filter(None, (getattr(part, field) for part in parts)), getattr(first, field))
-        for field in ("dates", "period", "projection", "geographic")
+        for field in ("dates", "period", "projection", "geographic", "lengths")
     }
     return first._replace(maps=maps, readings=readings, **stated)
 

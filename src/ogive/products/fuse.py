@@ -16,10 +16,11 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
-from ..core import grid, provenance
+from ..core import grid, ground, provenance
 from ..core._attrs import ATTRIBUTES, ORBITS, PAIR_ATTRIBUTES
 from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._datasets import When, projection_attribute, standard_input
+from ..core._datasets.lengths import convert_to_ground, lengths_attribute, lengths_of, match_lengths
 from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
@@ -52,8 +53,8 @@ def fuse(
 
     On another grid a cell takes the mean of the source's cells in it where these are smaller, else the nearest one;
     errors stay those of one source vector, because neighbouring cells share their image chips. In another coordinate
-    system vectors are turned and scaled by the Jacobian of the projection at each cell: grid north differs, and so does
-    the length of a metre on the map.
+    system vectors are turned at each cell, because grid north differs. Metres of the map (attribute `lengths`) are
+    converted to the ground, unless all sources are in those of the result's map.
 
     Where velocities of one source hold the same pair of acquisitions, as overlapping tiles do, a cell keeps the vector
     that lies farthest from the edge of its grid; the other copies are NaN with flag NO_DATA there. Two runs over the
@@ -87,7 +88,7 @@ def fuse(
 
     Notes
     -----
-    Same grid: the values of the input, bit by bit, but for copies.
+    Same grid and `lengths`: the values of the input, bit by bit, but for copies.
 
     Examples
     --------
@@ -109,6 +110,7 @@ def fuse(
                 fix = "add errors, for example those of ogive.correct.modelled_error(velocity['date_dt'], resolution)"
             raise ParameterError(f"velocities[{k}]", rule=f"is no velocity with errors: it lacks {missing}", fix=fix)
     box = _choose_grid(velocities, like)
+    velocities = match_lengths({f"velocities[{k}]": velocity for k, velocity in enumerate(velocities)}, box.crs)
     total = sum(v.sizes["mid_date"] for v in velocities)
     chunks = _chunks(velocities[0], box, total)
     spread = any(v[f"{c}_error"].ndim == 3 for v in velocities for c in ("vx", "vy"))
@@ -148,6 +150,7 @@ def fuse(
         "schema_version": grid.SCHEMA_VERSION,
         "year_length_days": grid.YEAR_DAYS,
         **projection_attribute(box),
+        **lengths_attribute(*velocities),
     }
     if uncorrected := sum(provenance.correction(v).uncorrected for v in velocities):
         out.attrs[provenance.UNCORRECTED_PAIRS] = f"{uncorrected} of {total}"
@@ -187,6 +190,7 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
 
     Cells and directions as in `fuse`: means of smaller cells or the nearest larger one, vectors turned into the
     directions of the other projection. To keep all pairs and their errors, use `fuse([velocity], like=like)`.
+    Metres of the map are converted to the ground if the projection changes, or if `like` is in metres of the ground.
 
     Parameters
     ----------
@@ -209,8 +213,11 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
     >>> dict(regrid(own, grid.coarsen(grid.geobox_of(own), 2), when=0).sizes)
     {'y': 6, 'x': 6}
     """
-    maps = map_at(velocity, ["vx", "vy", "v"], when=when)
+    maps = map_at(velocity, ["vx", "vy", "v"], when=when).assign_attrs(lengths_attribute(velocity))
     own, box = grid.geobox_of(maps), grid.geobox_of(like)
+    if own.crs != box.crs or (isinstance(like, xr.Dataset) and lengths_of(like) == ground.GROUND):
+        maps = convert_to_ground(maps)
+    attrs = projection_attribute(box) | lengths_attribute(maps)
     if when is None and (time := time_dimension(velocity)) and velocity.sizes[time] > 1:
         log.info("regrid: the map is the median of %d times, without errors; when= picks one", velocity.sizes[time])
     if own != box:
@@ -225,7 +232,7 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
         maps = maps.assign(v=np.hypot(maps["vx"], maps["vy"]))
     for name in maps.data_vars:
         maps[name].attrs = _attributes(str(name), True)
-    return maps.assign_attrs(projection_attribute(box))
+    return maps.assign_attrs(attrs)
 
 
 def _chunks(first: xr.Dataset, box: GeoBox, pairs: int) -> tuple[tuple[int, ...], tuple[int, ...]]:

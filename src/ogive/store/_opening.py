@@ -16,6 +16,7 @@ import zarr
 from zarr.storage import ObjectStore
 
 from ..core import limits
+from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._storage import opened, storage_of
@@ -53,7 +54,7 @@ def open_store(
     """Open a store that `write` made, of any kind, whether or not this process has registered that kind.
 
     Maps are lazy, in the blocks of the store; coordinates and variables of one dimension are in memory. For velocities,
-    `open_velocity` does the same, and has further arguments for the products of other programs.
+    `open_velocity` does the same, converts other units to m/yr, and has arguments for the products of other programs.
 
     Parameters
     ----------
@@ -79,7 +80,7 @@ def open_store(
     >>> stored["discharge"].values.tolist(), stored.attrs["kind"]
     ([3.0, 4.0], 'generic')
     """
-    return open_velocity(path, partial=partial, snapshot=snapshot)
+    return _open(path, partial, snapshot, Given())
 
 
 @accepts_text
@@ -136,7 +137,17 @@ def open_velocity(
     ParameterError
         One of the last five arguments is given for a store of ogive, which declares all of that itself.
     """
-    overrides = Given(units, dates, crs, vy_down, dem)
+    ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
+    # A store keeps the unit that it was written in.
+    return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds
+
+
+def _open(
+    path: "str | Path | Sequence[str | Path] | icechunk.Repository",
+    partial: bool,
+    snapshot: str | datetime | None,
+    overrides: Given,
+) -> xr.Dataset:
     if isinstance(path, Sequence) and not isinstance(path, str):
         return open_foreign(path, overrides)
     ds = _open_path(path, partial, snapshot, overrides)

@@ -13,6 +13,8 @@ from odc.geo.geobox import GeoBox
 from ..clean._masks import read_mask
 from ..core import grid, ground
 from ..core._datasets import standard_input
+from ..core._datasets.lengths import match_lengths
+from ..core._datasets.values import decode_values
 from ..errors import GridError, ParameterError
 from ..products._regridding import AXES, Weights, jacobian, turn_errors, turn_vectors
 from ..store import open_velocity
@@ -32,7 +34,8 @@ def compare(
 
     Pairs are inverted over exactly the compared periods. The windows of a series are averaged, if they make up a period
     to within 5 % of its days. A mosaic stands for the time from its first to its last image. The grid is that of
-    `data`, coarsened to about the cells of the reference, whose vectors are turned into its directions.
+    `data`, coarsened to about the cells of the reference, whose vectors are turned into its directions. Metres of the
+    map (attribute `lengths`) are converted to the ground, unless both sides are in those of one map.
 
     Parameters
     ----------
@@ -70,6 +73,7 @@ def compare(
     data, reference = _open(data, "data"), _open(reference, "reference")
     is_wanted = True if where is None else masks_of(data, where=read_mask(where, data, "where"))[0]
     reference = _crop(reference, grid.geobox_of(data))
+    data, reference = match_lengths({"data": data, "reference": reference}, grid.geobox_of(data).crs)
     boxes = [grid.geobox_of(side) for side in (data, reference)]
     factor = min(max(round(ground.pixel_size(boxes[1]) / ground.pixel_size(boxes[0])), 1), *boxes[0].shape)
     box = grid.coarsen(boxes[0], factor) if factor > 1 else boxes[0]
@@ -97,7 +101,7 @@ def _open(source: Any, name: str) -> xr.Dataset:
     if not isinstance(data, xr.Dataset) or "vx" not in data or "vy" not in data:
         fix = "pass pairs, a series, a mosaic, or the path of one"
         raise ParameterError(name, rule="must be a dataset with vx and vy", value=type(source).__name__, fix=fix)
-    return data
+    return decode_values(data, name)
 
 
 def _crop(reference: xr.Dataset, box: GeoBox) -> xr.Dataset:

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._affine import apply_affine
 from ..core._datasets import standard_input
+from ..core._datasets.lengths import convert_to_ground, match_lengths
 from ..core._velocity.median_map import map_at
 from ..errors import GridError, ParameterError
 from ..products.mosaic import mosaic
@@ -66,6 +67,7 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: Any = None) -> dict
     if first["vx"].shape != second["vx"].shape or (first["vx"].ndim > 2 and not _have_same_dates(first, second)):
         fix = "use ogive.validate.compare, which averages both over the same periods"
         raise ParameterError("second", rule="must have the dates of first", value=dict(second["vx"].sizes), fix=fix)
+    first, second = match_lengths({"first": first, "second": second}, box.crs)
     scored = True if where is None else masks_of(first, where=where)[0]
     a, b = (
         np.stack([m[c].transpose(..., "y", "x").values.astype(np.float64) for c in ("vy", "vx")])
@@ -142,7 +144,7 @@ def stake_table(
     out = read[["name", "x", "y", "t1", "t2"]].assign(v_gps=read["v"])
     for name, given in maps.items():
         warn_off_map(read, grid.geobox_of(given), f"the map {name!r}")
-        sampled = _sampled(given, read, at, how)
+        sampled = _sampled(convert_to_ground(given), read, at, how)
         speed = np.hypot(sampled["vx"], sampled["vy"])
         out[f"v_{name}"], out[f"diff_{name}"] = speed, speed - read["v"]
         out[f"rel_{name}"] = out[f"diff_{name}"] / read["v"]

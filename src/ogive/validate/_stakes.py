@@ -18,6 +18,7 @@ from ..core import grid, ground
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
+from ..core._datasets.lengths import convert_to_ground
 from ..core._files import expand_home
 from ..core._inputs.off_map import find_coordinate_mistake, is_on_grid, suggest_coordinate_fix
 from ..core._runtime.words import format_count
@@ -97,7 +98,7 @@ def stakes(
     """
     if cells < 1 or cells % 2 == 0:
         raise ParameterError("cells", rule="must be odd and positive", value=cells, fix="use 1 or 3")
-    source = series if velocity is None else velocity
+    source = convert_to_ground(series if velocity is None else velocity)
     geobox = grid.geobox_of(source)
     out, measured = _read(table, str(geobox.crs))
     warn_off_map(out, geobox, "the series")

@@ -4,10 +4,13 @@ Users apply xarray between our steps. `standard_input` undoes what that does to 
 changes its meaning, so that the code behind it may take axes by position and flags as bits:
 
     axes        dimensions in the order (time, band, y, x); y descending, x and the time of a series ascending
+    values      scale, offset, fill value and unit applied: velocities and dh/dt in m/yr, heights in m
     variables   flags and masks as integers, and one value for each pair where `where` has broadcast it over the map
     needs       a time axis, dates and flags where a selection has dropped them
     when        a date, month or year as the layers of that time
     directions  components along the axes of the map that the cells are on
+
+`lengths` serves the steps in which metres of the map may meet those of the ground.
 """
 
 from .directions import check_directions, projection_attribute

@@ -25,6 +25,7 @@ from .axes import (
 )
 from .directions import check_directions
 from .needs import Need, provide
+from .values import decode_values
 from .variables import restore_variables
 from .when import read_position, select_time
 
@@ -37,7 +38,7 @@ _GRID_ARGUMENTS = ("like", "grid")
 
 
 def standard_input(
-    *, directions: Directions = "refuse", north_up: bool = False, **needs: Need | tuple[Need, ...]
+    *, directions: Directions = "refuse", north_up: bool = False, decode: bool = True, **needs: Need | tuple[Need, ...]
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Decorate a function so that it gets its datasets and arrays, also in lists and mappings, in standard form.
 
@@ -54,6 +55,8 @@ def standard_input(
         `check_directions` where they use more.
     north_up : bool
         Leave the result north-up, because its blocks are anchored to the north-west corner.
+    decode : bool
+        Apply `decode_values` to datasets. False is for functions that take a unit, or hand values to the user's code.
     **needs : Need or tuple of Need
         The function's requirements, by the names of its arguments.
 
@@ -79,7 +82,9 @@ def standard_input(
                 arguments |= _select_when(arguments)
             axes = _axes_of_result(arguments, names[0])
             # `when` is a position in the dataset as the user has it.
-            standardise = partial(_standardise, directions=directions, sort=arguments.get("when") is None)
+            standardise = partial(
+                _standardise, directions=directions, decode=decode, sort=arguments.get("when") is None
+            )
             standardised = {
                 name: standardise(value, name, needs_by_argument.get(name, ())) for name, value in arguments.items()
             }
@@ -150,7 +155,9 @@ def _select_when(arguments: Mapping[str, Any]) -> dict[str, Any]:
     return {**selected, "when": 0 if is_single else None}
 
 
-def _standardise(value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, sort: bool) -> Any:
+def _standardise(
+    value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, decode: bool, sort: bool
+) -> Any:
     """Return an argument in standard form; the same object if it needs no change."""
     if isinstance(value, xr.Dataset | xr.DataArray):
         out = name_mapping(value)  # type: ignore[type-var]
@@ -158,6 +165,7 @@ def _standardise(value: Any, name: str, needs: tuple[Need, ...], *, directions: 
             if directions != "unused":
                 check_directions(out, name, warn=directions == "warn")
             if isinstance(out, xr.Dataset):
+                out = decode_values(out, name) if decode else out
                 for need in needs:
                     out = provide(out, name, need)
                 out = restore_variables(out)
@@ -165,10 +173,11 @@ def _standardise(value: Any, name: str, needs: tuple[Need, ...], *, directions: 
         out = reorder(out, unusual_axes(out))  # type: ignore[type-var]
         is_changed = out is not value and name not in _GRID_ARGUMENTS
         return make_contiguous(out) if is_changed and isinstance(out, xr.Dataset) else out
+    standardise = partial(_standardise, needs=needs, directions=directions, decode=decode, sort=sort)
     if isinstance(value, Mapping) and any(isinstance(entry, xr.Dataset) for entry in value.values()):
-        return {k: _standardise(v, f"{name}[{k!r}]", needs, directions=directions, sort=sort) for k, v in value.items()}
+        return {k: standardise(v, f"{name}[{k!r}]") for k, v in value.items()}
     if isinstance(value, list | tuple) and any(isinstance(entry, xr.Dataset) for entry in value):
-        return [_standardise(v, f"{name}[{k}]", needs, directions=directions, sort=sort) for k, v in enumerate(value)]
+        return [standardise(v, f"{name}[{k}]") for k, v in enumerate(value)]
     return value
 
 

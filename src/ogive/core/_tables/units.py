@@ -10,19 +10,21 @@ from .. import grid
 _SPELLINGS = {
     "mm": ("millimeter",),
     "cm": ("centimeter",),
+    "dm": ("decimeter",),
     "m": ("meter",),
     "km": ("kilometer",),
     "ft": ("foot", "feet"),
     "s": ("sec", "second"),
     "h": ("hr", "hour"),
     "d": ("day",),
-    "yr": ("a", "y", "year", "annum"),
+    "yr": ("a", "y", "year", "annum", "common_year"),
     "deg": ("degree",),
 }
 """The symbol of each unit, and its other names. Plurals and "metre" need no entry."""
 _SYMBOLS = {name: symbol for symbol, names in _SPELLINGS.items() for name in (symbol, *names)}
-_LENGTH_M = {"mm": 1e-3, "cm": 1e-2, "m": 1.0, "km": 1e3, "ft": 0.3048}
-_DURATION_DAYS = {"s": 1 / 86400, "h": 1 / 24, "d": 1.0, "yr": grid.YEAR_DAYS}
+_LENGTH_M = {"mm": 1e-3, "cm": 1e-2, "dm": 0.1, "m": 1.0, "km": 1e3, "ft": 0.3048}
+_SURVEY_FOOT_M = 1200 / 3937
+_DURATION_DAYS = {"s": 1 / 86400, "h": 1 / 24, "d": 1.0}
 _NOTATIONS = (
     ("⁻¹", "-1"),
     ("−", "-"),
@@ -32,11 +34,12 @@ _NOTATIONS = (
     ("{", ""),
     ("}", ""),
     (" per ", "/"),
+    ("_per_", "/"),
 )
 """Notations of powers, products and quotients, each with its plain form."""
 _FACTOR = re.compile(r"(/?)\s*([^\W\d_]+|%)(-?\d+)?")
 """One factor of a compound unit: a slash if it divides, a name, an exponent."""
-_SPEED = re.compile(r"([a-z]+)(?:/([a-z]+)|[ .*]+([a-z]+)-1)")
+_SPEED = re.compile(r"([a-z]+)(?:/([a-z_]+)|[ .*]+([a-z_]+)-1)")
 """A length over a time, or a length times a time to the power of -1."""
 _ANGLE = re.compile(
     r"(?:decimal )?(?:°|º|deg\.?|degrees?|d{2,3}(?:\.d+)?°?)?[ _]*(n(?:orth)?|e(?:ast)?|s(?:outh)?|w(?:est)?)?"
@@ -60,7 +63,7 @@ def same_unit(first: object, second: object) -> bool:
     return _exponents(str(first)) == _exponents(str(second))
 
 
-def per_year(unit: str) -> float | None:
+def per_year(unit: str, year_days: float = grid.YEAR_DAYS) -> float | None:
     """Return the factor from a unit of speed to meter/year; None for any other unit.
 
     Examples
@@ -74,8 +77,22 @@ def per_year(unit: str) -> float | None:
     match = _SPEED.fullmatch(re.sub(r"\s*/\s*", "/", text))
     if match is None:
         return None
-    metres, days = _LENGTH_M.get(_symbol(match[1])), _DURATION_DAYS.get(_symbol(match[2] or match[3]))
-    return None if metres is None or days is None else metres * grid.YEAR_DAYS / days
+    metres = _LENGTH_M.get(_symbol(match[1]))
+    days = {**_DURATION_DAYS, "yr": year_days}.get(_symbol(match[2] or match[3]))
+    return None if metres is None or days is None else metres * year_days / days
+
+
+def metres_per(unit: str) -> float | None:
+    """Return the metres in a unit of height or thickness; None for any other unit.
+
+    Examples
+    --------
+    >>> metres_per("Meters"), metres_per("ft"), round(metres_per("US survey foot"), 7), metres_per("m/yr")
+    (1.0, 0.3048, 0.3048006, None)
+    """
+    if re.fullmatch(r"us[-_ ]?(survey[_ ])?(ft|foot|feet)|(ft|foot|feet)[-_ ]?us", unit.strip().lower()):
+        return _SURVEY_FOOT_M
+    return factor_to("m", re.sub(r"(?i)\s*(a\.?s\.?l\.?|above .*| (of )?ice)$", "", unit))
 
 
 def factor_to(target: str, unit: str) -> float | None:
@@ -144,7 +161,10 @@ def metres_in(attrs: Mapping[Any, Any], what: str, *, override: str | None = Non
 
 def unit_of(attrs: Mapping[Any, Any], default: str = "") -> str:
     """Return the unit that a variable declares; TICOI writes `unit` where others write `units`."""
-    return str(attrs.get("unit", attrs.get("units", ""))).strip() or default
+    unit = attrs.get("unit", attrs.get("units"))
+    # rioxarray lists the units of all bands of a file.
+    units = unit if isinstance(unit, tuple | list) else [unit]
+    return ", ".join(dict.fromkeys(str(name).strip() for name in units if name is not None and str(name))) or default
 
 
 def _symbol(name: str) -> str:

@@ -16,10 +16,10 @@ from scipy import ndimage
 from ...core import grid as grids
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
+from ...core._datasets.values import LENGTH, decode_array
 from ...core._datasets.when import read_position
 from ...core._dates.values import parse_span
 from ...core._files import expand_home
-from ...core._tables.units import factor_to, unit_of
 from ...cube._io.rasters import warp
 from ...errors import ItemError, OgiveError, ParameterError, listed
 from ..altimetry import convert_points, locate_on_map, open_result
@@ -131,24 +131,12 @@ def _read_dem(source: xr.Dataset | xr.DataArray, name: str, dems: xr.Dataset, ge
         raise ParameterError("reference", rule="must be one DEM", value=value, fix="select one, as in isel(time=0)")
     heights = heights.squeeze([dim for dim in heights.dims if dim not in ("y", "x")])
     assert_comparable(datum_of(dems), datum_of(source), "DEMs", "reference")
-    assert_metres(heights, "reference")
+    heights = decode_array(heights, "reference", LENGTH)
     geobox, datums = grids.geobox_of(dems), (datum_of(source), datum_of(dems))
     is_on_grid = grids.geobox_of(source) == geobox
     footprint = find_footprint(heights.variable, geobox)
     variable = OtherDem(heights, geobox, is_on_grid, datums, geoid).as_variable()
     return Reference(Layer(name, heights.variable if is_on_grid and len({*datums}) == 1 else variable, footprint), name)
-
-
-def assert_metres(heights: xr.DataArray, name: str) -> None:
-    """Refuse heights that declare another unit than metres.
-
-    Raises
-    ------
-    ParameterError
-    """
-    if (unit := unit_of(heights.attrs)) and factor_to("m", unit) != 1:
-        fix = "open the files with elevation.open_dems, which converts them"
-        raise ParameterError(name, rule="must have heights in metres", value=repr(unit), fix=fix)
 
 
 @dataclass(eq=False)
@@ -189,5 +177,4 @@ class OtherDem(WindowedArray):
             return np.full(window.shape.yx, np.nan, np.float32)
         box = rows.start, columns.start, rows.stop - rows.start, columns.stop - columns.start
         (values,) = read_boxes(self.heights.variable, [box])
-        values[values == self.heights.attrs.get("_FillValue", np.nan)] = np.nan
         return warp(values, own[rows, columns].affine, own.crs, window, "bilinear", 1.0)

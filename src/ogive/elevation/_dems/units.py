@@ -12,7 +12,7 @@ from odc.geo.geobox import GeoBox
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...core._statistics import nmad
-from ...core._tables.units import factor_to
+from ...core._tables.units import metres_per as metres_per
 from ...cube._io.assets import Asset
 from ...cube._io.quantities import QuantityFile
 from ...cube._io.read import read
@@ -20,7 +20,7 @@ from ...cube._stack import Scene
 from ...errors import ItemError, ParameterError
 from .listing import Dem, values_by_dem
 
-FOOT_M, _SURVEY_FOOT_M = 0.3048, 1200 / 3937
+FOOT_M = 0.3048
 HIGHEST_M = 9000.0
 """No ground is higher."""
 _SAMPLES_PER_SIDE = 8
@@ -29,19 +29,6 @@ _MAX_WITNESSES = 4
 """DEMs of a known unit that are sampled for comparison."""
 _MAX_DATUM_GAP_M = 250.0
 """No two datums, and no thinning of a whole scene, are so far apart."""
-
-
-def metres_per(unit: str) -> float | None:
-    """Return the metres in a unit of length; None for any other unit.
-
-    Examples
-    --------
-    >>> metres_per("Meters"), metres_per("ft"), round(metres_per("US survey foot"), 7), metres_per("m/yr")
-    (1.0, 0.3048, 0.3048006, None)
-    """
-    if re.fullmatch(r"us[-_ ]?(survey[_ ])?(ft|foot|feet)|(ft|foot|feet)[-_ ]?us", unit.strip().lower()):
-        return _SURVEY_FOOT_M
-    return factor_to("m", re.sub(r"(?i)\s*(a\.?s\.?l\.?|above .*)$", "", unit))
 
 
 def settle_units(dems: Sequence[Dem], units: Any) -> list[str]:

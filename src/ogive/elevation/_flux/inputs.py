@@ -1,6 +1,5 @@
 """The velocities and the rates of thickness change that a flux needs: their units, errors and periods."""
 
-import logging
 from typing import Any, NamedTuple
 
 import dask.array as da
@@ -12,16 +11,16 @@ from ...areas._average import AT_ONCE
 from ...areas._means import within
 from ...areas._periods import Period, mean_errors, members_of, period_text
 from ...areas._source import Source, Times, bounds_of, source_of, with_time
-from ...core import grid, ground, provenance
+from ...core import ground
 from ...core._chunks import split_spatial_chunks
+from ...core._datasets.lengths import lengths_of as lengths_of
+from ...core._datasets.values import HEIGHT_RATE, SPEED, decode_array
 from ...core._dates import parse_timestamp
-from ...core._tables.units import per_year, unit_of
+from ...core._tables.units import unit_of
 from ...errors import ParameterError
 from ...invert._pairs import to_epoch_days
 from .physics import RATE_YEAR_DAYS
 from .rasters import as_map, find_map, open_maps, select_map
-
-log = logging.getLogger("ogive")
 
 Span = NDArray[np.datetime64]
 """Start and end, (2,)."""
@@ -31,15 +30,13 @@ _FLOW = ("vx", "vy", "vx_error", "vy_error")
 
 
 def check_velocity(velocity: xr.Dataset) -> xr.Dataset:
-    """Refuse what is no velocity in m/yr; a single pair or window gets its dimension back."""
+    """Refuse a velocity without a unit; a single pair or window gets its dimension back."""
     velocity = with_time(velocity)
-    for name in (name for name in (*_FLOW, "v_error") if name in velocity):
-        unit = unit_of(velocity[name].attrs)
-        # Arithmetic may drop the attributes of a variable, but ogive's own results are always in m/yr.
-        is_implied = not unit and ("kind" in velocity.attrs or name.endswith("_error"))
-        if per_year(unit) != 1 and not is_implied:
-            fix = f"open the files with ogive.open_velocity, which converts them, or set the attribute units of {name}"
-            raise ParameterError(f"velocity, {name}", rule="must be in m/yr", value=repr(unit or "no unit"), fix=fix)
+    # Arithmetic may drop the attributes of a variable, but ogive's own results are always in m/yr.
+    for name in ("vx", "vy"):
+        if name in velocity and not unit_of(velocity[name].attrs) and "kind" not in velocity.attrs:
+            fix = f"open the files with ogive.open_velocity, or set the attribute units of {name}"
+            raise ParameterError(f"velocity, {name}", rule=SPEED.rule, value="no unit", fix=fix)
     return velocity
 
 
@@ -55,13 +52,6 @@ def require_errors(velocity: xr.Dataset) -> None:
     if not has_errors(velocity):
         fix = "pass pairs or a series of ogive, or add the variables vx_error and vy_error, 1 sigma in m/yr"
         raise ParameterError("velocity", rule="must state its errors, because a flux needs them", fix=fix)
-
-
-def lengths_of(velocity: xr.Dataset) -> str | None:
-    """Return whether a velocity is in metres of the map or of the ground; None if it does not say."""
-    history = provenance.without_versions(velocity.attrs).get("provenance", {})
-    lengths: str | None = velocity.attrs.get(ground.LENGTHS, ground.MAP if "kernel" in history else None)
-    return lengths
 
 
 def span_of(dataset: xr.Dataset) -> Span | None:
@@ -102,20 +92,17 @@ def read_rates(rates: Any) -> Rates:
     source = open_maps(rates, "rates")
     rate = select_map(source, ["dhdt"], "rates")
     unit = unit_of(rate.attrs)
-    if per_year(unit) is None:
+    if not unit:
         fix = "set the attribute units of dhdt, such as 'm/yr' or 'm/day'"
-        raise ParameterError("rates", rule="must have a unit of speed", value=repr(unit or "no unit"), fix=fix)
+        raise ParameterError("rates", rule=HEIGHT_RATE.rule, value="no unit", fix=fix)
     if (error := find_map(source, ["dhdt_error"], "rates")) is None:
         fix = "pass the result of ogive.elevation.trend, or a dataset with dhdt and dhdt_error"
         raise ParameterError("rates", rule="must state their error, dhdt_error", fix=fix)
-    maps = {}
-    for name, values in {"dhdt": rate, "dhdt_error": error}.items():
-        if (factor := per_year(unit_of(values.attrs, unit))) is None:
-            raise ParameterError(name, rule="must have a unit of speed", value=repr(unit_of(values.attrs)))
-        if factor != 1:
-            log.info("%s: converted from %s to m/yr", name, unit_of(values.attrs, unit))
-        is_per_year = float(np.log10(factor)).is_integer()
-        maps[name] = values.astype(np.float32) * (factor if is_per_year else factor * RATE_YEAR_DAYS / grid.YEAR_DAYS)
+    # Stores identify their input by its tasks, of which the product with 1 is one.
+    maps = {
+        name: decode_array(values, f"rates, {name}", HEIGHT_RATE, unit).astype(np.float32) * 1.0
+        for name, values in {"dhdt": rate, "dhdt_error": error}.items()
+    }
     is_valid = np.isfinite(maps["dhdt"]) & (maps["dhdt_error"] >= 0)
     return Rates(xr.Dataset(maps).where(is_valid), source, span_of(source))
 

@@ -1,6 +1,5 @@
 """Single maps from files, stores and arrays, in one form: lazy, north-up, georeferenced, in known units."""
 
-import logging
 from collections.abc import Sequence
 from functools import lru_cache
 from os import PathLike
@@ -15,15 +14,17 @@ from odc.geo.geobox import GeoBox
 from ...core import grid, ground
 from ...core._crs import read_crs
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
+from ...core._datasets.values import LENGTH, decode, decode_array, read_factor
 from ...core._files import expand_home
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import is_url
-from ...core._tables.units import factor_to, unit_of
+from ...core._tables.units import unit_of
+from ...cube._io.rasters import open_raster
 from ...cube._open_stack import open_stack
 from ...errors import GridError, ParameterError, listed
+from ...formats._own_rasters import read_tags
+from ...formats._velocity_maps import is_geotiff
 from ...store import open_store
-
-log = logging.getLogger("ogive")
 
 CHUNK_CELLS = 512
 """Side of a chunk of a map: 1 MB."""
@@ -55,7 +56,26 @@ def open_maps(source: Any, what: str) -> xr.Dataset:
             return xr.open_dataset(name, chunks=None, decode_timedelta=False)
     if path.is_dir() or path.suffix.lower() == ".zarr":
         return open_store(name)
-    return open_stack(name, _UNNAMED, dates=[_ANY_DATE]).isel(time=0, drop=True)
+    return _open_bands(name, what)
+
+
+def _open_bands(path: str, what: str) -> xr.Dataset:
+    """Open a raster; several bands become variables with their names."""
+
+    def open_band(name: str, number: int | None) -> xr.Dataset:
+        return open_stack(path, name, dates=[_ANY_DATE], band=number).isel(time=0, drop=True)
+
+    if not is_geotiff(path):
+        return open_band(_UNNAMED, None)
+    first = open_band(_UNNAMED, 1)  # refuses what is no georeferenced raster
+    with open_raster(path) as file:
+        names, attrs = file.descriptions, read_tags(file.tags())
+    if len(names) == 1:
+        return first.assign_attrs(attrs)
+    if not all(names) or len(set(names)) < len(names):
+        fix = "name them, such as thickness and thickness_error, or pass one: rioxarray.open_rasterio(path).sel(band=1)"
+        raise ParameterError(what, rule="must have one band, or a name for each", value=f"{len(names)} bands", fix=fix)
+    return xr.Dataset({name: open_band(name, k)[name] for k, name in enumerate(names, 1)}, attrs=attrs)
 
 
 def select_map(maps: xr.Dataset, names: Sequence[str], what: str) -> xr.DataArray:
@@ -89,11 +109,9 @@ def standardise_map(maps: xr.Dataset, name: str, what: str) -> xr.DataArray:
         fix = "reproject it to the map of the velocities, or pass it as a GeoTIFF, which is reprojected"
         raise GridError(what, rule="must lie on a map in metres, not in degrees", value=geobox.crs, fix=fix)
     variable = values.variable if values.chunks else values.variable.chunk(CHUNK_CELLS)
-    data = variable.data
-    if "_FillValue" in values.attrs and name != "flag":
-        data = np.where(data == values.attrs["_FillValue"], np.float32(np.nan), data)
-    attrs = {key: value for key, value in values.attrs.items() if key != "_FillValue"}
-    return as_map(data, geobox).assign_attrs(attrs)
+    variable = variable if name == "flag" else decode(variable, what)
+    attrs = {key: value for key, value in variable.attrs.items() if key != "_FillValue"}
+    return as_map(variable.data, geobox).assign_attrs(attrs)
 
 
 def as_map(values: Any, geobox: GeoBox) -> xr.DataArray:
@@ -122,18 +140,9 @@ def to_metres(values: xr.DataArray, what: str, units: str | None = None) -> xr.D
     if not (declared or units) and ground.map_unit(grid.geobox_of(values).crs) != 1:
         rule = "declares no unit, and its map is not in metres"
         raise ParameterError(what, rule=rule, fix="give units='ft', or units='m'")
-    factor = _metres_per(declared or units or "m", what)
-    if declared and units and factor != _metres_per(units, "units"):
+    if declared and units and read_factor(LENGTH, declared, what) != read_factor(LENGTH, units, "units"):
         raise ParameterError("units", rule=f"must be that of {what}, {declared!r}", value=units, fix="leave it out")
-    if factor != 1:
-        log.info("%s: converted from %s to m", what, declared or units)
-    metres = values.astype(np.float32) * np.float32(factor)
-    return metres.where(np.isfinite(metres)).assign_attrs(values.attrs, units="m")
-
-
-def _metres_per(unit: str, what: str) -> float:
-    is_survey_foot = unit.lower() in ("us survey foot", "ftus", "us-ft")
-    factor = 1200 / 3937 if is_survey_foot else factor_to("m", unit)
-    if factor is None:
-        raise ParameterError(what, rule="must be a length, such as m or ft", value=repr(unit), fix="pass lengths in m")
-    return factor
+    decoded = decode_array(values, what, LENGTH, units or "")
+    # Stores identify their input by its tasks, of which the product with 1 is one.
+    metres = decoded.astype(np.float32) * np.float32(1)
+    return metres.where(np.isfinite(metres)).assign_attrs(decoded.attrs, units="m")

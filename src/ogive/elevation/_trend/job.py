@@ -55,7 +55,7 @@ class TrendJob(BlockJob):
     dates : Dates
     settings : Settings
     metres_per_unit : float
-        The unit of the heights.
+        1; the field is part of the identity of stored jobs.
     blocks : Blocks
     """
 
@@ -121,7 +121,7 @@ def read_window(variable: xr.Variable, rows: Span, columns: Span) -> NDArray[Any
 
 
 def prepare_windows(
-    windows: Mapping[str, NDArray[Any]], metres_per_unit: float
+    windows: Mapping[str, NDArray[Any]], metres_per_unit: float = 1.0
 ) -> tuple[NDArray[np.float32], NDArray[np.uint8]]:
     """Return the heights [m] and the classes of the surface, as the kernel takes them."""
     heights = np.require(windows["elevation"], np.float32, ["C", "W"])
@@ -134,9 +134,7 @@ def prepare_windows(
     return heights if metres_per_unit == 1 else heights * np.float32(metres_per_unit), surface
 
 
-def map_blocks(
-    maps: Mapping[str, xr.Variable], dates: Dates, settings: Settings, metres_per_unit: float, tile: int
-) -> dict[str, da.Array]:
+def map_blocks(maps: Mapping[str, xr.Variable], dates: Dates, settings: Settings, tile: int) -> dict[str, da.Array]:
     """Return the lazy variables of the trend of `elevation`, and the masks among the maps."""
     _, height, width = maps["elevation"].shape
     blocks = Blocks((height, width), 1, tile, batch=1, step=1, halo=HALO_PX)
@@ -149,7 +147,7 @@ def map_blocks(
     for variable in chunked.values():
         operands += [_split(variable, tiles), "tyx"[-variable.ndim :]]
     results = da.blockwise(
-        TrendJob(indexed, tuple(chunked), dates, settings, metres_per_unit, blocks),
+        TrendJob(indexed, tuple(chunked), dates, settings, 1.0, blocks),
         "yx",
         *operands,
         name=f"trend-{uuid4().hex}",

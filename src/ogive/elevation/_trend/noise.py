@@ -29,7 +29,7 @@ _MIN_FACTOR = 0.1
 """Stable ground without noise, such as a lake that all DEMs flatten, must not make the errors vanish."""
 
 
-def read_sample(maps: Mapping[str, xr.Variable], metres_per_unit: float) -> Sample:
+def read_sample(maps: Mapping[str, xr.Variable]) -> Sample:
     """Read windows that are spread over the map and hold two dates; with a mask `stable`, also stable ground."""
     _, height, width = maps["elevation"].shape
     corners = [(y, x) for y in range(0, height, _WINDOW_PX) for x in range(0, width, _WINDOW_PX)]
@@ -40,9 +40,7 @@ def read_sample(maps: Mapping[str, xr.Variable], metres_per_unit: float) -> Samp
         windows = {"stable": read_window(maps["stable"], *spans)} if "stable" in maps else {}
         if windows and not windows["stable"].any():
             continue
-        heights, surface = prepare_windows(
-            windows | {"elevation": read_window(maps["elevation"], *spans)}, metres_per_unit
-        )
+        heights, surface = prepare_windows(windows | {"elevation": read_window(maps["elevation"], *spans)})
         if (np.isfinite(heights).sum(0) >= 2).any():
             sample.append((heights, surface))
         if len(sample) == _WINDOWS:

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from ...core._tables.units import factor_to, unit_of
+from ...core._datasets.values import LENGTH, decode
 from ...errors import ParameterError, listed
 from .._coregistration.blocks import by_windows
 from .job import MASKS
@@ -57,29 +57,10 @@ def select_usable(dems: xr.Dataset) -> xr.Dataset:
 
 
 def select_maps(dems: xr.Dataset) -> dict[str, xr.Variable]:
-    """Return the heights with NaN for voids, and the masks that the stack has."""
-    heights = dems["elevation"].variable
-    fill = heights.attrs.get("_FillValue", np.nan)
-    if not np.isnan(fill):
-        heights = heights.chunk({"y": 1024, "x": 1024}) if heights.chunks is None else heights
-        heights = heights.copy(data=np.where(heights.data == fill, np.nan, heights.data))
+    """Return the heights in metres with NaN for voids, and the masks that the stack has."""
+    heights = decode(dems["elevation"].variable, "elevation", LENGTH)
     masks = {name: dems[name].variable for name in MASKS if name in dems.variables and dems[name].dims == ("y", "x")}
     return {"elevation": heights, **masks}
-
-
-def read_unit(dems: xr.Dataset) -> float | None:
-    """Return the metres in one unit of the heights; None if they declare no unit.
-
-    Raises
-    ------
-    ParameterError
-        The unit is no length.
-    """
-    if not (unit := unit_of(dems["elevation"].attrs)):
-        return None
-    if (factor := factor_to("m", unit)) is None:
-        raise ParameterError("elevation", rule="must have a unit of length", value=repr(unit), fix=_OPEN_FIX)
-    return factor
 
 
 def read_errors(dems: xr.Dataset, errors: Any) -> Float:

@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 from ... import flags
 from ...core import grid, ground
 from ...core._attrs import map_attributes
+from ...core._datasets.values import LENGTH, decode_array
 from ...core._inputs.urls import is_url
 from ...core._velocity.pair_error import modelled_error
 from ...cube._clip import resample_elevations
@@ -82,7 +83,7 @@ def _surface(dem: Any, box: GeoBox) -> xr.DataArray:
     if not box.footprint(dem.odc.crs).intersects(dem.odc.geobox.extent):
         fix = "take elevations of the glacier's area"
         raise GridError("dem", rule="must overlap the offsets", value=dem.odc.geobox.boundingbox, fix=fix)
-    return dem.squeeze(drop=True)
+    return decode_array(dem.squeeze(drop=True), "dem", LENGTH)
 
 
 class _Tiles:
