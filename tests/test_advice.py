@@ -25,7 +25,7 @@ OF_OTHER_LIBRARIES = re.compile(
 SECTIONS = {
     "scenes/": {"search", "cube"},
     "cube/masks.py": {"stable", "search"},
-    "cube/_shapes.py": {"stable", "search"},
+    "cube/places.py": {"stable", "search"},
     "cube/": {"search", "cube"},
     "kernels/": {"kernel"},
     "track/": {"pairs", "kernel"},
@@ -79,7 +79,7 @@ def test_an_argument_becomes_a_key_of_its_own_section() -> None:
         part = next((part for part in SECTIONS if fix.module.startswith(part)), None)
         reads_folder = fix.module.startswith(("scenes/local.py", "scenes/_files/"))
         text = _FOLDER_ARGUMENTS.translate_fix(fix.text) if reads_folder else fix.text
-        for mention in find_mentions(text) if part and fix.module != "cube/places.py" else ():
+        for mention in find_mentions(text) if part else ():
             if "." in (key := RUN_FILE.names.get(mention.name, "")):
                 keys.append(key)
                 assert key.partition(".")[0] in SECTIONS[part], (fix, key)

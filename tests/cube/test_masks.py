@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ogive import grid, limits, masks
 from ogive.cube import _clip
+from ogive.cube.places import read_frame
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.scenes.aoi import projected, resolve_aoi
 from support import DATA
@@ -143,7 +144,7 @@ def test_of_a_region_only_what_is_near_is_read(tmp_path):
     assert 400 < int(expected.sum()) < expected.size
     for crs, name in ((32632, "a.gpkg"), (4326, "b.gpkg"), (3413, "c.shp")):
         region.to_crs(crs).to_file(tmp_path / name)
-        assert len(_clip.outlines_near(tmp_path / name, name, BOX, 100.0, None)) < 20
+        assert len(read_frame(tmp_path / name, name, BOX, margin=100.0)) < 20
         xr.testing.assert_identical(masks.outlines(tmp_path / name, BOX, buffer=40.0), expected)
     assert len(_clip.select_near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
 

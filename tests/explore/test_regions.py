@@ -95,7 +95,7 @@ def test_the_forms_keep_and_change_the_areas_of_a_run_file() -> None:
 @pytest.mark.slow
 def test_mistakes_are_explained_and_change_nothing(app: Any) -> None:
     step, away = app.steps["regions"], app.steps["takeaway"]
-    for text, message in (("nowhere", "neither an existing file"), ("1000,1000 2000,2000", "must lie on the map")):
+    for text, message in (("nowhere", "nor an existing file"), ("1000,1000 2000,2000", "must lie on the map")):
         step.text.value = text
         assert message in step.notice.text
     step.layer.value = "change"

@@ -2,12 +2,12 @@
 
 The errors of neighbouring cells are correlated, so a mean is far less certain than its number of cells suggests.
 
-places (`_places`) -> weights of cells (`_footprint`) -> their vectors, each chunk read once (`_gather`) -> gaps filled
+`read_places` -> weights of cells (`_footprint`) -> their vectors, each chunk read once (`_gather`) -> gaps filled
 (`_gaps`) -> means and the parts of their errors (`_average`, `_speed`) -> periods (`_periods`) -> `mean`, `table`,
 `change_table`. The map of `change` applies `_periods` to each cell.
 """
 
-from ..cube._shapes import read_places
+from ..cube.places import read_places
 from ._change import change, change_table
 from ._means import mean, table
 from ._periods import period

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
     import geopandas as gpd
     import xarray as xr
 
-_PLACES = "A vector file; west,south,east,north; or points as 'x,y x,y ...', which are a polygon if they close."
+_PLACES = (
+    "A vector file, or 'FILE|layername=NAME'; a CSV of vertices; west,south,east,north; "
+    "or points as 'x,y x,y ...', which are a polygon if they close."
+)
 _FIGURES = (".png", ".pdf", ".svg")
 _MOST_ROWS, _MOST_PANELS = 60, 6
 """In the terminal and in a figure; files and JSON hold all."""
@@ -44,7 +47,7 @@ def areas(
     from ..areas import TABLE_SUFFIXES, mean, read_places, table
     from ..core import grid
     from ..run._html.areas import have_values
-    from ..run._steps.areas import parse_places
+    from ..scenes._places.features import parse_places
 
     _check_target("--output", output, TABLE_SUFFIXES, overwrite, places)
     _check_target("--figure", figure, _FIGURES, overwrite, places)
@@ -82,7 +85,8 @@ def change(
     from .. import view
     from ..products.export import to_geotiff
     from ..run._html.areas import describe_change
-    from ..run._steps.areas import CHANGE_BANDS, parse_places
+    from ..run._steps.areas import CHANGE_BANDS
+    from ..scenes._places.features import parse_places
 
     if places is None and (output is not None or as_json):
         fix = "add --places FILE; --map writes the change of every cell"
@@ -122,13 +126,15 @@ def _open(source: str) -> "xr.Dataset":
 
 def _check_target(option: str, path: Path | None, suffixes: Sequence[str], overwrite: bool, places: str | None) -> None:
     """Refuse a file that cannot be written, before anything is computed."""
+    from ..scenes._places.files import split_layers
+
     if path is None:
         return
     if path.suffix.lower() not in suffixes:
         raise ParameterError(option, rule=f"must end in {', '.join(suffixes)}", value=str(path))
     if not path.parent.is_dir():
         raise ParameterError(option, rule="its folder must exist", value=str(path.parent), fix="make it")
-    if path.is_dir() or (places is not None and path.resolve() == Path(places).resolve()):
+    if path.is_dir() or (places is not None and path.resolve() == Path(split_layers(places)[0]).resolve()):
         raise ParameterError(option, rule="is a folder or an input", value=str(path), fix="choose another name")
     if path.exists() and not overwrite:
         raise ParameterError(option, rule="exists", value=str(path), fix="choose another name, or --overwrite")

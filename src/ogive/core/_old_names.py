@@ -72,6 +72,7 @@ _FORMER_NAMES = {
     "cube._unreadable": "_lost cube._lost",
     "cube.cover": "cover",
     "cube.masks": "masks",
+    "cube.places": "cube._shapes",
     "cube.quality": "quality",
     "explore": "view.explorer",
     "explore._app.kernel": "explore._kernel",

@@ -1,14 +1,9 @@
 """Reading only the surroundings of a grid from regional files of outlines and elevations."""
 
-from contextlib import suppress
-from os import PathLike
-from pathlib import Path
 from typing import Any
 
 import geopandas as gpd
 import numpy as np
-import pyogrio
-import pyproj
 import shapely
 import xarray as xr
 from numpy.typing import NDArray
@@ -17,91 +12,34 @@ from odc.geo.overlap import compute_reproject_roi
 from shapely.geometry.base import BaseGeometry
 
 from ..core import limits
-from ..core._crs import get_transformer
-from ..errors import MaskError
+from ..errors import SearchError
 from ..scenes._antimeridian import project_to_lonlat
-from ..scenes.aoi import layers_of, read_vector, resolve_aoi
+from ..scenes._places.features import read_features
+from ..scenes._places.files import names_file
+from ..scenes._places.systems import Box, exceeds_180
+from ..scenes._places.systems import bounds_in_crs as bounds_in_crs
+from ..scenes.aoi import resolve_aoi
 
-Box = tuple[float, float, float, float]
-_INDEXED_SUFFIXES = (".gpkg", ".shp", ".fgb")
-"""Vector formats that can be read by bounding box."""
-_POINTS_PER_SIDE = 33
-"""Points along a side of a grid that are transformed to another coordinate system."""
 _MAX_STRIP_PIXELS = 50_000_000
 """Elevations that are in memory at a time."""
-
-
-def bounds_in_crs(geobox: GeoBox, margin: float, crs: Any) -> Box | None:
-    """Return a box in `crs` that contains a grid and a margin [units of the grid]; None if it is unbounded.
-
-    Examples
-    --------
-    >>> from affine import Affine
-    >>> grid = GeoBox((100, 100), Affine(10, 0, 600000, 0, -10, 5000000), "EPSG:32632")
-    >>> [round(degrees, 2) for degrees in bounds_in_crs(grid, 0.0, 4326)]
-    [10.27, 45.14, 10.29, 45.15]
-    """
-    left, bottom, right, top = geobox.boundingbox
-    x, y = np.meshgrid(
-        np.linspace(left - margin, right + margin, _POINTS_PER_SIDE),
-        np.linspace(bottom - margin, top + margin, _POINTS_PER_SIDE),
-    )
-    projected = get_transformer(str(geobox.crs), crs).transform(x, y)
-    if not np.isfinite(projected).all():
-        return None
-    # Between two points an edge may bend outwards, and a pole may lie there.
-    (west, east), (south, north) = ((float(side.min()), float(side.max())) for side in projected)
-    bend = 2 / _POINTS_PER_SIDE * max(east - west, north - south)
-    return west - bend, south - bend, east + bend, north + bend
-
-
-def outlines_near(path: str | PathLike[str], name: str, geobox: GeoBox, margin: float, crs: Any) -> gpd.GeoDataFrame:
-    """Read the features of a vector file; only those near a grid if the format has a spatial index.
-
-    Parameters
-    ----------
-    path : str or Path
-    name : str
-        The file's name in error messages.
-    geobox, margin
-        As in `bounds_in_crs`.
-    crs : optional
-        Coordinate system of a file that declares none.
-    """
-    if Path(path).suffix.lower() in _INDEXED_SUFFIXES:
-        try:
-            layers = layers_of(Path(path))
-            layer_info = pyogrio.read_info(path, layer=layers[0], force_total_bounds=True)
-        except (pyogrio.errors.DataSourceError, pyogrio.errors.DataLayerError):
-            return read_vector(path, name, MaskError)  # raises the error that explains the problem
-        system = layer_info["crs"] or crs
-        box = None if system is None else bounds_in_crs(geobox, margin, system)
-        if len(layers) == 1 and box is not None and not _exceeds_180(layer_info["total_bounds"], system):
-            return gpd.read_file(path, layer=layers[0], bbox=box)
-    return read_vector(path, name, MaskError)
 
 
 def select_near(shapes: gpd.GeoSeries, geobox: GeoBox, margin: float) -> gpd.GeoSeries:
     """Select the shapes whose bounding box touches that of a grid."""
     box = bounds_in_crs(geobox, margin, shapes.crs) if len(shapes) else None
-    if box is None or _exceeds_180(shapes.total_bounds, shapes.crs):
+    if box is None or exceeds_180(shapes.total_bounds, shapes.crs):
         return shapes
     west, south, east, north = shapes.bounds.to_numpy().T
-    return shapes[~((west > box[2]) | (east < box[0]) | (south > box[3]) | (north < box[1]))]
-
-
-def _exceeds_180(bounds: Any, crs: Any) -> bool:
-    """Check whether longitudes exceed 180 degrees, so that a location may have two."""
-    return bool(pyproj.CRS.from_user_input(crs).is_geographic and bounds is not None and np.abs(bounds).max() > 180)
+    may_cross_180 = shapes.crs.is_geographic & (east - west > 180)
+    return shapes[may_cross_180 | ~((west > box[2]) | (east < box[0]) | (south > box[3]) | (north < box[1]))]
 
 
 def load_aoi(aoi: Any) -> Any:
-    """Read an area that is a vector file, as a table; any other, and a file that cannot serve, is returned as it is."""
-    with suppress(OSError):  # a text that is too long for a path is none
-        if isinstance(aoi, str | PathLike) and Path(aoi).is_file():
-            frame = read_vector(aoi, f"aoi {str(aoi)!r}")
-            if isinstance(frame, gpd.GeoDataFrame) and frame.crs is not None and np.isfinite(frame.total_bounds).all():
-                return frame
+    """Read an area that is a vector file, as a table; any other, and a file without features, is returned as it is."""
+    if names_file(aoi):
+        frame = read_features(aoi, f"aoi {str(aoi)!r}", error_class=SearchError)
+        if np.isfinite(frame.total_bounds).all():
+            return frame
     return aoi
 
 

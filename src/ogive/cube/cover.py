@@ -21,10 +21,11 @@ from ..core._files import expand_home
 from ..core._runtime.unreadable import record_unreadable
 from ..errors import ParameterError, ReadError, SearchError
 from ..scenes import sensors
+from ..scenes._places.features import read_features
+from ..scenes._places.files import names_file
 from ..scenes._remote.signing import Sign
 from ..scenes.aoi import projected, resolve_aoi
 from . import masks, quality
-from ._clip import outlines_near
 from ._io.assets import Reader
 from ._io.loaders import with_overviews
 from ._open import open_cube
@@ -132,9 +133,9 @@ def ice_within(outlines: Any, aoi: Any) -> BaseGeometry:
     area, outlines = resolve_aoi(aoi), expand_home(outlines)
     if outlines is None:
         return area
-    if isinstance(outlines, str | Path) and Path(outlines).is_file():
+    if names_file(outlines):
         around = GeoBox.from_bbox(area.buffer(0.01).bounds, "EPSG:4326", shape=(16, 16))
-        outlines = outlines_near(outlines, f"outlines {str(outlines)!r}", around, 0.0, None)
+        outlines = read_features(outlines, f"outlines {str(outlines)!r}", around, margin=0.0, error_class=SearchError)
     if isinstance(outlines, gpd.GeoDataFrame) and outlines.empty:
         return area
     inside = resolve_aoi(Path(outlines) if isinstance(outlines, str) else outlines).intersection(area)

@@ -5,9 +5,7 @@ Vector data are reprojected to the grid and rasterised by cell centres, so a mas
 """
 
 import logging
-from collections.abc import Sequence
 from os import PathLike
-from pathlib import Path
 from typing import Any
 
 import geopandas as gpd
@@ -25,13 +23,13 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
-from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..errors import MaskError, ParameterError
+from ..scenes._places.inventory import is_rgi_id
 from ..scenes.aoi import resolve_aoi
-from ._clip import outlines_near, resample_elevations, select_near
+from ._clip import resample_elevations
 from ._mask_images import is_raster, trace_mask
-from ._shapes import read_frame, settle_crs
+from .places import read_polygons
 
 log = logging.getLogger("ogive")
 
@@ -55,7 +53,7 @@ def outlines(
 
     Parameters
     ----------
-    source : path, GeoDataFrame, GeoSeries, mask or anything of `aoi.resolve_aoi`
+    source : path, GeoDataFrame, GeoSeries, mask or anything of `areas.read_places`
         Vector file (GeoPackage, Shapefile, GeoJSON, OGR_GMT, ...), a table, an RGI id, a geometry or box in degrees or
         map coordinates. Closed lines count as polygons, because OGR_GMT files hold their rings as lines. A raster is
         inside where it is not zero; for pictures without a georeference, an image of their size is inside where white.
@@ -125,7 +123,7 @@ def as_shapes(source: Any, grid: Any, *, margin: float = 0.0, inventory: Any = N
         has_pixels = isinstance(grid, xr.Dataset) and ("image" in grid or provenance.pixel_size(grid))
         polygons = trace_mask(source, geobox, image_pixel(grid) if has_pixels else None, margin)
         return gpd.GeoSeries([shapely.MultiPolygon(list(polygons))], crs=polygons.crs)
-    if inventory is not None and isinstance(source, str) and source.upper().startswith("RGI"):
+    if inventory is not None and is_rgi_id(source):
         return gpd.GeoSeries([resolve_aoi(source, inventory)], crs=4326)
     return source
 
@@ -154,8 +152,7 @@ def _rasterize(
         raise ParameterError("buffer", rule="needs a grid in metres", value=target.name, fix="use a projected grid")
     buffer_on_map = ground.on_map(buffer, geobox) if buffer else 0.0
     margin = max(buffer_on_map, 0.0) + 2 * max(abs(geobox.resolution.x), abs(geobox.resolution.y))
-    shapes = select_near(_read_geometries(source, name, crs, geobox, margin), geobox, margin).to_crs(target)
-    polygons = _polygons(shapes, name)
+    polygons = read_polygons(source, name, geobox, margin=margin, crs=crs)
     if buffer:
         polygons = [
             shape for shape in shapely.buffer(shapely.make_valid(polygons), buffer_on_map) if not shape.is_empty
@@ -366,44 +363,6 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
     out = _georeferenced(steepness, geobox, "slope of the ground")
     out.attrs["units"] = "degree"
     return out
-
-
-def _read_geometries(source: Any, name: str, crs: Any, geobox: GeoBox, margin: float) -> gpd.GeoSeries:
-    """Read the geometries of a source, with their coordinate system; from large files only those near a grid."""
-    source = as_shapes(expand_home(source), geobox, margin=margin)
-    if isinstance(source, gpd.GeoDataFrame | gpd.GeoSeries):
-        shapes = source.geometry
-    elif isinstance(source, str | PathLike) and Path(source).exists():
-        shapes = outlines_near(source, name, geobox, margin, crs).geometry
-    elif (on_map := _read_map_coordinates(source, name, geobox, crs)) is not None:
-        shapes = on_map
-    else:
-        shapes = gpd.GeoSeries([resolve_aoi(source)], crs="EPSG:4326")
-    return settle_crs(shapes, name, geobox, crs)
-
-
-def _read_map_coordinates(source: Any, name: str, geobox: GeoBox, crs: Any) -> gpd.GeoSeries | None:
-    """Read a geometry, box or list of corners; None for an area in degrees, which `resolve_aoi` reads."""
-    if isinstance(source, str | PathLike):
-        return None
-    try:
-        shapes = read_frame(source, name, geobox, None).geometry
-    except (MaskError, KeyError, TypeError, ValueError, AttributeError):
-        return None  # `resolve_aoi` explains what is wrong
-    is_ring = shapes.geom_type.eq("LineString").all()
-    if shapes.crs.is_geographic and not (is_ring or ground.is_picture_grid(geobox)):
-        return None
-    return shapes.set_crs(crs, allow_override=True) if crs and np.abs(shapes.total_bounds).max() > 360 else shapes
-
-
-def _polygons(shapes: gpd.GeoSeries, name: str) -> Sequence[Any]:
-    """Extract polygons and closed lines; anything else is refused rather than rasterised as a line."""
-    parts = [g for g in shapes.explode(index_parts=False) if g is not None and not g.is_empty]
-    polygons = [shapely.Polygon(g) if g.geom_type in ("LineString", "LinearRing") and g.is_closed else g for g in parts]
-    wrong = sorted({g.geom_type for g in polygons if g.geom_type != "Polygon"})
-    if wrong:
-        raise MaskError(name, rule="must hold polygons or closed lines", value=", ".join(wrong), fix="close the lines")
-    return polygons
 
 
 def _georeferenced(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:

@@ -19,6 +19,7 @@ from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._tables.dates import parse_date_columns
 from ..errors import ParameterError
+from ..scenes._places.files import names_file
 from ..scenes.aoi import resolve_aoi
 from ._altimetry.atl06 import read_granule
 from ._altimetry.sampling import sample_map
@@ -117,7 +118,7 @@ def _list_sources(source: Any) -> list[Path | pd.DataFrame]:
         if path.is_dir():
             files = sorted(file for file in path.rglob("*") if file.suffix.lower() in _GRANULE_SUFFIXES)
         else:
-            files = [path] if path.is_file() else sorted(map(Path, glob.glob(str(path))))  # noqa: PTH207
+            files = [path] if names_file(path) else sorted(map(Path, glob.glob(str(path))))  # noqa: PTH207
         if not files:
             rule = "must be a file, a pattern, or a folder of granules (.h5)"
             raise ParameterError("altimetry", rule=rule, value=str(source), fix="check the path")

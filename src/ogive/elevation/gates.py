@@ -1,5 +1,6 @@
 """Flux gates: read from a user's lines, or laid across the flow from margin to margin."""
 
+import logging
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,12 +15,14 @@ from odc.geo.geobox import GeoBox
 from ..core import grid, ground
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import map_at
-from ..cube._shapes import read_places
-from ..cube.places import as_point, name_places, read_line
+from ..cube.places import as_point, name_places, read_line, read_shapes
 from ..errors import MaskError, ParameterError, listed
 from ..products.flowline import flowline
+from ..scenes._places.files import LINES, POINTS_OR_LINES
 from ._flux.inputs import check_velocity
 from ._flux.resampling import read_ice, sample_maps, to_pixels
+
+log = logging.getLogger("ogive")
 
 Float = NDArray[np.float64]
 
@@ -40,17 +43,30 @@ def read_gates(gates: Any, geobox: GeoBox, names: str | None = None, crs: Any = 
     MaskError
         They cannot be read, or one is a polygon.
     """
-    frame = read_places(gates, geobox, names=names, crs=crs)
+    frame = read_shapes(gates, geobox, LINES, names=names, crs=crs)
     if (is_polygon := shapely.get_dimensions(frame.geometry.to_numpy()) == 2).any():
         value, fix = listed(frame["name"][is_polygon]), "draw an open line across the glacier, from margin to margin"
         raise MaskError("gates", rule="must be lines, not polygons or rings", value=value, fix=fix)
-    rows = []
+    rows, frame = [], _drop_repeated(frame)
     for name, note, shape in zip(frame["name"], frame["note"], frame.geometry, strict=True):
         parts = [None] if shape is None else shapely.get_parts(shapely.line_merge(shape))
         rows += [(name, note, part) for part in parts]
     lines = gpd.GeoDataFrame(rows, columns=["name", "note", "geometry"], crs=frame.crs)
     number = " (" + (lines.groupby("name").cumcount() + 1).astype(str) + ")"
     return lines.assign(name=lines["name"] + number.where(lines["name"].duplicated(keep=False), ""))
+
+
+def _drop_repeated(gates: gpd.GeoDataFrame) -> gpd.GeoDataFrame:
+    """Drop a line that is listed again, in either direction, unless it has a name of its own."""
+    is_numbered = gates["name"] == np.arange(1, len(gates) + 1).astype(str)
+    keys = pd.DataFrame({"name": gates["name"], "line": gates.normalize().to_wkb()})
+    is_repeated = keys["line"].notna() & keys["line"].duplicated()
+    is_dropped = is_repeated & (is_numbered | keys.duplicated())
+    if is_dropped.any():
+        log.warning("gates listed twice count once: %s", listed(gates["name"][is_dropped]))
+    if len(renamed := gates["name"][is_repeated & ~is_dropped]):
+        log.warning("gates repeat the line of another gate, so leave them out of a sum: %s", listed(renamed))
+    return gates[~is_dropped]
 
 
 @standard_input()
@@ -105,10 +121,9 @@ def _find_centres(flow: xr.Dataset, place: Any, at: Any) -> list[tuple[str, floa
     """Return the name, the distance and the point on the map of each gate."""
     geobox = grid.geobox_of(flow)
     # A bare list of points is a line, as everywhere else.
-    is_line = (isinstance(place, pd.DataFrame) and "distance" in place) or (
-        isinstance(place, list | tuple | np.ndarray) and len(place) > 1 and np.ndim(place[0]) == 1
-    )
-    points = {} if is_line else {name: as_point(p, geobox) for name, p in name_places(place, geobox).items()}
+    is_line = isinstance(place, list | tuple | np.ndarray) and len(place) > 1 and np.ndim(place[0]) == 1
+    places = {} if is_line else name_places(place, geobox, prefer=POINTS_OR_LINES)
+    points = {name: as_point(shape, geobox) for name, shape in places.items()}
     if not points or None in points.values():
         return _place_along(place, "gate", at, geobox)
     centres = []

@@ -14,6 +14,7 @@ from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
 from ..run import MATCHES, SERIES, VELOCITY
 from ..run.config import RunConfig, checked
+from ..scenes._places.files import names_file
 
 _SETTINGS = "run.json"
 _FILE_SUFFIXES = (".nc", ".tif", ".tiff", ".csv", ".h5")
@@ -90,4 +91,4 @@ def config_in(folder: Path) -> RunConfig:
 
 def outlines_of(config: RunConfig) -> str | None:
     """The glacier outlines that a run names, if they are a file on this machine."""
-    return next((path for path in (config.search.outlines, config.stable.ice) if path and Path(path).is_file()), None)
+    return next((path for path in (config.search.outlines, config.stable.ice) if names_file(path)), None)

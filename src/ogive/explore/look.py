@@ -23,7 +23,7 @@ from ..core._dates import parse_timestamp
 from ..core._velocity.median_map import map_at
 from ..errors import OgiveError, ParameterError
 from ..products.fuse import regrid
-from ..scenes.aoi import read_vector
+from ..scenes._places.features import read_features
 from ..view import maps, style
 from ..view.layers import Layer, difference, layer
 from . import _backdrop, _bookmark, _results
@@ -225,7 +225,9 @@ class Look(Places):
         try:
             path = self._outlines_given or (folder and _results.outlines_of(_results.config_in(folder)))
             if path:
-                frame = read_vector(path, f"outlines {str(path)!r}").to_crs(str(geobox.crs))
+                frame = read_features(path, f"outlines {str(path)!r}", geobox, error_class=ParameterError).to_crs(
+                    str(geobox.crs)
+                )
                 box = geobox.boundingbox
                 self.outlines = frame.cx[box.left : box.right, box.bottom : box.top]
                 self._outlines_file = str(Path(path).resolve())

@@ -21,10 +21,10 @@ from ..core import grid, provenance
 from ..core._velocity.median_map import time_dimension
 from ..errors import MaskError, ParameterError, listed
 from ..run._html.areas import describe_change, readable_table
-from ..run._steps.areas import parse_places
 from ..run.config import checked
 from ..run.report import headings, rows
 from ..run.script import Regions
+from ..scenes._places.features import parse_places
 from ..view import style
 from ..view.layers import layer
 from ..view.series import plot_series, speed_profile

@@ -11,6 +11,7 @@ from typing import Any
 import geopandas as gpd
 import numpy as np
 import pandas as pd
+import shapely
 from shapely.geometry import mapping
 
 from ..areas import read_places
@@ -18,6 +19,8 @@ from ..core._advice import advise_in
 from ..core._runtime.progress import show_steps
 from ..errors import ParameterError
 from ..kernels import KERNELS
+from ..scenes._places.files import LINES
+from ..scenes._places.tables import read_table
 from ..scenes.aoi import resolve_aoi
 from ..track import described, matcher
 from ..track.pairs import PairRules
@@ -156,8 +159,12 @@ def _serialise_areas(value: Any, section: Mapping[str, Any]) -> Any:
         names = column if isinstance(column, str) and column in getattr(value, "columns", ()) else None
         places = read_places(value, names=names, crs=crs).to_crs(crs or 4326)
         return places[["name", "geometry"]].to_geo_dict(drop_id=True)
-    if isinstance(value, pd.DataFrame) and {"x", "y"} <= set(value):
-        return value[["x", "y"]].to_numpy().tolist()
+    if isinstance(value, pd.DataFrame) and ({"x", "y"} <= set(value) or {"lon", "lat"} <= set(value)):
+        lines = read_table(value, "table", ParameterError, prefer=LINES, geobox=None, crs=None, names=None)
+        if lines.crs is not None:
+            return _serialise_areas(lines, section)
+        vertices = [shapely.get_coordinates(line).tolist() for line in lines.geometry]
+        return vertices[0] if len(lines) == 1 else dict(zip(lines["name"], vertices, strict=True))
     return value.tolist() if isinstance(value, np.ndarray) else getattr(value, "__geo_interface__", value)
 
 

@@ -5,13 +5,10 @@ from pathlib import Path
 import pandas as pd
 
 from ..core._tables.table import Table
+from ..scenes._places.tables import HEADINGS
 
 SPELLINGS: dict[str, tuple[str, ...]] = {
-    "name": ("name", "stake", "stake_id", "stake_name", "station", "station_id", "site", "site_name", "label", "id"),
-    "x": ("x", "easting", "x_utm", "utm_x"),
-    "y": ("y", "northing", "y_utm", "utm_y"),
-    "lon": ("lon", "longitude", "long", "lng", "lon_deg", "gps_lon"),
-    "lat": ("lat", "latitude", "lat_deg", "gps_lat"),
+    **HEADINGS,
     "x1": ("x1", "x_1", "easting1", "easting_1"),
     "y1": ("y1", "y_1", "northing1", "northing_1"),
     "lon1": ("lon1", "lon_1", "longitude1", "longitude_1"),

@@ -20,8 +20,7 @@ from ..core._datasets import standard_input
 from ..core._tables.dates import parse_date_columns
 from ..core._velocity.median_map import locate
 from ..core._velocity.speed import with_speed_error
-from ..cube._shapes import read_places
-from ..cube.places import as_point, name_places
+from ..cube.places import as_point, name_places, read_places
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of

@@ -261,6 +261,13 @@ class Table:
             undated[undated] = np.array(totals) | np.logical_and.reduce(lacking)
             self._cells = self._cells[~undated]
 
+    def drop_total(self) -> None:
+        """Drop the last row of a table without dates if it sums up those above."""
+        first_text = next(filter(None, cell_texts(self._cells.tail(1).to_numpy().ravel())), "")
+        # Max or Media may be the name of a place.
+        if first_text.lower().strip(" :.") in _TOTALS and first_text.lower().startswith(("tot", "sum", "som", "ges")):
+            self._cells = self._cells.iloc[:-1]
+
     @cached_property
     def _decimal_sign(self) -> str:
         """The decimal sign of the table, where it has commas at all; ",." where columns differ."""

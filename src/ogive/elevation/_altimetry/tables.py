@@ -17,7 +17,7 @@ from ...core._crs import read_crs
 from ...core._tables.sheets import read_rows, read_sheet
 from ...core._tables.table import Table, parse_heading
 from ...errors import ParameterError, listed
-from ...scenes.aoi import read_vector
+from ...scenes._places.files import POINTS, read_vector, split_layers
 from .._dems.units import metres_per
 from ..datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, datum_in_name, datum_of_crs, parse_datum
 from .atl06 import MAX_MAGNITUDE, to_time
@@ -80,8 +80,8 @@ def _load(source: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
     if isinstance(source, pd.DataFrame):
         return source
     what = f"table {source}"
-    if source.suffix.lower() in _VECTOR_SUFFIXES:
-        features: pd.DataFrame = read_vector(source, what, ParameterError)
+    if Path(split_layers(source)[0]).suffix.lower() in _VECTOR_SUFFIXES:
+        features: pd.DataFrame = read_vector(source, what, ParameterError, prefer=POINTS)
         return features
     if source.suffix.lower() in (".parquet", ".geoparquet"):
         try:

@@ -1,7 +1,6 @@
 """Ice and stable ground as maps that are rasterised window by window."""
 
 import warnings
-from collections.abc import Mapping
 from dataclasses import dataclass
 from os import PathLike
 from threading import Lock
@@ -19,11 +18,9 @@ from scipy import ndimage
 
 from ...core import grid as grids
 from ...core._affine import apply_affine
-from ...cube import masks
-from ...cube._clip import select_near
 from ...cube._mask_images import is_raster
 from ...cube._open_stack import open_stack
-from ...cube._shapes import read_places
+from ...cube.places import read_polygons
 from ...errors import GridError, ItemError, MaskError
 from .moving import Heights
 from .reading import Box, WindowedArray, grow, read_boxes
@@ -186,11 +183,7 @@ def read_area(source: Any, name: str, geobox: GeoBox, margin_px: int = 0) -> Are
         except ItemError:
             pass  # a picture without a georeference: the reader of outlines places it, or says why it cannot
     margin = (margin_px + 2) * abs(geobox.resolution.x)
-    if isinstance(source, Mapping) and not isinstance(source.get("type"), str):
-        shapes = read_places(source, geobox).geometry
-    else:
-        shapes = masks._read_geometries(source, name, None, geobox, margin)
-    near = masks._polygons(select_near(shapes, geobox, margin).to_crs(str(geobox.crs)), name)
+    near = read_polygons(source, name, geobox, margin=margin)
 
     def to_pixels(points: NDArray[np.float64]) -> NDArray[np.float64]:
         pixels = np.column_stack(apply_affine(~geobox.affine, points[:, 0], points[:, 1]))

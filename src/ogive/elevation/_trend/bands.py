@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core import grid as grids
 from ...core import ground
-from ...cube._shapes import read_places
+from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
 from .cells import NO_HEIGHT, list_tiles, sum_bands
 

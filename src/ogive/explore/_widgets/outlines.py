@@ -13,7 +13,7 @@ import shapely
 
 from ...core import limits
 from ...errors import SearchError
-from ...scenes.aoi import read_vector
+from ...scenes._places.features import read_features
 from .areas import BELOW, OUTLINE, AreaMap
 
 IDS = ("rgi_id", "RGIId")
@@ -51,11 +51,7 @@ class Outlines:
     """
 
     def __init__(self, source: str | PathLike[str], leaflet: AreaMap) -> None:
-        frame = read_vector(source, f"outlines {str(source)!r}")
-        if frame.crs is None:
-            raise SearchError(
-                f"outlines {str(source)!r}", rule="need a coordinate system", fix="save them as GeoPackage"
-            )
+        frame = read_features(source, f"outlines {str(source)!r}", error_class=SearchError)
         frame = frame[~(frame.geometry.isna() | frame.geometry.is_empty)].to_crs(4326)
         self._names = [name for name in (*IDS, *NAMES) if name in frame]
         self._frame = frame.reset_index(drop=True)

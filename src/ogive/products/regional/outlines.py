@@ -5,7 +5,7 @@ Each outline is indexed by a sphere around it in geocentric coordinates, which h
 
 import hashlib
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -13,15 +13,14 @@ from typing import Any
 import geopandas as gpd
 import numpy as np
 import pandas as pd
-import pyogrio
 import shapely
 from numpy.typing import NDArray
 
 from ...core._crs import get_transformer
-from ...core._files import expand_home
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...errors import ParameterError, listed
-from ...scenes.aoi import layers_of, read_vector
+from ...scenes._places.files import read_batches, split_layers
+from ...scenes._places.glims import cut_rock_islands
 
 log = logging.getLogger("ogive")
 
@@ -37,7 +36,6 @@ _TOLERANCE_DEG = 5e-5
 _MAX_EDGE_M, _MAX_EDGE_DEG = 5000.0, 0.05
 """Longer edges are divided, because a straight line of one map is a curve on another."""
 _EQUATOR_M, _ECCENTRICITY_SQUARED = 6_378_137.0, 0.006_694_379_990_14
-_MAX_SMALL_JSON_BYTES = 2**24
 _MAX_NEW_VERTICES = 1_000_000
 
 
@@ -144,26 +142,19 @@ class Outlines:
 
 
 def _read_batches(source: Any) -> Iterator[gpd.GeoDataFrame]:
+    frames: Iterable[gpd.GeoDataFrame]
     if isinstance(source, gpd.GeoDataFrame | gpd.GeoSeries):
-        frame = source if isinstance(source, gpd.GeoDataFrame) else gpd.GeoDataFrame(geometry=source)
-        frame = frame.reset_index(drop=frame.index.name is None or frame.index.name in frame)
-        yield from (frame.iloc[first : first + _BATCH_OUTLINES] for first in range(0, len(frame), _BATCH_OUTLINES))
-        return
-    if not isinstance(source, str | PathLike) or not (path := Path(expand_home(source))).exists():
+        frames = [
+            cut_rock_islands(source) if isinstance(source, gpd.GeoDataFrame) else gpd.GeoDataFrame(geometry=source)
+        ]
+    elif isinstance(source, str | PathLike) and Path(split_layers(source)[0]).exists():
+        frames = read_batches(source, _WHAT, ParameterError, size=_BATCH_OUTLINES)
+    else:
         fix = "give the path of a GeoPackage or a Shapefile, or in Python a GeoDataFrame"
         raise ParameterError(_WHAT, rule="must be an existing vector file", value=f"{source!s:.200}", fix=fix)
-    if path.suffix.lower() in (".parquet", ".geoparquet"):
-        yield from _read_batches(gpd.read_parquet(path))
-    elif path.suffix.lower() in (".geojson", ".json") and path.stat().st_size <= _MAX_SMALL_JSON_BYTES:
-        yield from _read_batches(read_vector(path, _WHAT, ParameterError))
-    else:
-        try:
-            for layer in layers_of(path):
-                count = pyogrio.read_info(path, layer=layer, force_feature_count=True)["features"]
-                for first in range(0, count, _BATCH_OUTLINES):
-                    yield pyogrio.read_dataframe(path, layer=layer, skip_features=first, max_features=_BATCH_OUTLINES)
-        except (pyogrio.errors.DataSourceError, pyogrio.errors.DataLayerError) as error:
-            raise ParameterError(_WHAT, rule="must be a vector file", value=error, fix="use GeoPackage") from error
+    for frame in frames:
+        rows = frame.reset_index(drop=frame.index.name is None or frame.index.name in frame)
+        yield from (rows.iloc[first : first + _BATCH_OUTLINES] for first in range(0, len(rows), _BATCH_OUTLINES))
 
 
 def _to_polygons_in_degrees(batch: gpd.GeoDataFrame) -> NDArray[Any]:

@@ -19,6 +19,7 @@ from ...core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_string
 from ...core._inputs.untrusted import is_web
 from ...core._inputs.urls import is_url
 from ...errors import OgiveError, ParameterError, command
+from ...scenes._places.files import LAYER_MARK
 
 PATHS: dict[str, tuple[str, ...]] = {
     "": ("output", "background"),
@@ -93,7 +94,8 @@ def convert_paths(section: Any, name: str, convert: Callable[[str], Any]) -> Non
     """Convert in place the text of a field of `PATHS`, or each text of a field that may list files."""
     value = section.get(name)
     if isinstance(value, str) and not (name in _NO_PATHS and re.fullmatch(_NO_PATHS[name], value)):
-        section[name] = convert(value)
+        path, mark, layer = value.partition(LAYER_MARK)
+        section[name] = f"{convert(path)}{mark}{layer}" if mark else convert(value)
     elif isinstance(value, list) and name in ("dems", "altimetry"):
         section[name] = [convert(entry) if isinstance(entry, str) else entry for entry in value]
 

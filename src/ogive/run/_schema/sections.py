@@ -7,6 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_serial
 
 from ...areas import period
 from ...errors import ParameterError
+from ...scenes._places.files import LINES, name_layers
 from .parsing import several
 
 KINDS = ("polygons", "lines", "gates", "glaciers")
@@ -113,8 +114,9 @@ class AreasSection(Section):
         return list(dict.fromkeys(_FORMATS.get(name, name) for name in (str(n).lower().lstrip(".") for n in names)))
 
     def sources(self) -> dict[str, Any]:
-        """The places that are named, by key."""
-        return {kind: getattr(self, kind) for kind in KINDS if getattr(self, kind) is not None}
+        """The places that are named, by key; for lines and gates, a file stands for its layers of lines."""
+        named = {kind: getattr(self, kind) for kind in KINDS if getattr(self, kind) is not None}
+        return named | {kind: name_layers(named[kind], LINES) for kind in ("lines", "gates") if kind in named}
 
     def column(self, kind: str) -> str | None:
         """The column with the names in the file of this key."""

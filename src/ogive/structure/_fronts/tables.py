@@ -13,7 +13,8 @@ from odc.geo.geobox import GeoBox
 from ...core._dates import Dates
 from ...core._tables.dates import parse_date_columns
 from ...errors import ParameterError, listed
-from ...scenes.aoi import CRS_FIX, read_vector
+from ...scenes._places.files import LINES, read_vector
+from ...scenes._places.systems import CRS_FIX
 from .box import check_length
 
 _DATE_NAMES = ("time", "date", "datetime", "timestamp", "datum", "fecha", "dato", "decimalyear", "decyear", "decdate")
@@ -27,7 +28,7 @@ def read_fronts(fronts: Any, date: str | None) -> gpd.GeoDataFrame:
         tables = [read_fronts(part, date) for part in fronts]
         return _sort(pd.concat([table.to_crs(tables[0].crs) for table in tables]))
     if isinstance(fronts, str | PathLike):
-        fronts = read_vector(fronts, str(fronts), ParameterError)
+        fronts = read_vector(fronts, str(fronts), ParameterError, prefer=LINES)
     if not isinstance(fronts, gpd.GeoDataFrame) or fronts.empty:
         value = "no row" if isinstance(fronts, gpd.GeoDataFrame) else type(fronts).__name__
         fix = "pass the result of find_fronts, or a vector file of lines with their dates"

@@ -20,7 +20,7 @@ from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
 from ...core.grid import assert_mask, geobox_of
 from ...core.kinds import Kind
 from ...cube import masks
-from ...cube._shapes import read_places
+from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
 from ...store import open_velocity
 

@@ -14,6 +14,7 @@ from ...core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube.places import as_point, name_places, read_line
 from ...errors import ParameterError
+from ...scenes._places.files import POINTS_OR_LINES
 from .curves import Places
 from .pixels import to_pixels
 
@@ -83,6 +84,6 @@ def read_tip(tip: Any, geobox: GeoBox) -> complex:
 
 def _find_point(place: Any, name: str, geobox: GeoBox) -> tuple[float, float] | None:
     with wrap_parse_errors(name, ParameterError):
-        places = list(name_places(place, geobox).values())
+        places = list(name_places(place, geobox, prefer=POINTS_OR_LINES).values())
     point = as_point(places[0], geobox) if len(places) == 1 else None
     return point if point is not None and np.isfinite(point).all() else None

@@ -12,7 +12,7 @@ import xarray as xr
 
 from .... import elevation
 from ....core import grid
-from ....core._crs import get_transformer, read_crs
+from ....core._crs import read_crs
 from ....core._runtime.extras import assert_installed
 from ....core._runtime.progress import begin_step
 from ....cube import masks
@@ -163,10 +163,8 @@ class Inputs(RunInputs):
         return source if source is None or crs is None else masks.outlines(source, self.dems, crs=crs)
 
     def _project(self, point: Any) -> shapely.Point:
-        if self.section.crs is None:
-            return shapely.Point(as_point(point, self.geobox) or point)
-        to_map = get_transformer(read_crs(self.section.crs), str(self.geobox.crs))
-        return shapely.Point(*to_map.transform(*point))
+        crs = None if self.section.crs is None else read_crs(self.section.crs)
+        return shapely.Point(as_point(point, self.geobox, crs=crs) or point)
 
 
 def _is_point(gate: Any) -> bool:

@@ -17,7 +17,7 @@ from ....cube import masks, usable_share
 from ....cube.places import as_point, name_places, read_line
 from ....errors import ItemError, MaskError, ParameterError, ReadError
 from ....scenes import sensors
-from ....scenes.aoi import read_vector
+from ....scenes._places.files import POINTS_OR_LINES
 from ....structure._fronts.tables import read_fronts
 from ..._advice import name_keys
 from ..._schema.structure import ALL_SCENES, OF_SERIES
@@ -85,8 +85,7 @@ class Inputs(RunInputs):
     def centreline(self) -> gpd.GeoSeries:
         """The centreline on the map of the run."""
         with _reading("centreline", "fronts"):
-            line = self.section.centreline
-            line = read_line(read_vector(line, line, ParameterError) if isinstance(line, str) else line, self.geobox)[0]
+            line = read_line(self.section.centreline, self.geobox).curve
         return self._place_in_area(line, "centreline", "the line")
 
     @property
@@ -114,7 +113,7 @@ class Inputs(RunInputs):
         if self.section.rifts is None:
             return {}
         with _reading("rifts"):
-            places = name_places(self.section.rifts, self.geobox)
+            places = name_places(self.section.rifts, self.geobox, prefer=POINTS_OR_LINES)
             starts = {name: self._read_start(place) for name, place in places.items()}
         if not starts:
             raise ParameterError("structure.rifts", rule="must hold a point", fix="give name: [x, y] for each rift")

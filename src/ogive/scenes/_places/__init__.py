@@ -1,0 +1,8 @@
+"""The one reader of points, lines and polygons: `features.read_features`.
+
+    vector files and their layers (`files`, `glims`) ─┐
+    tables of coordinates (`tables`)                  ├─► a GeoDataFrame ─► its coordinate system (`systems`)
+    RGI ids (`inventory`); GeoJSON, boxes, geometries ─┘
+
+`scenes.aoi` unites the features to an area in degrees; `cube.places` puts them on the map of a grid.
+"""
