@@ -170,7 +170,7 @@ def test_no_pair_within_the_days(desk: Desk) -> None:
 
 def test_scenes_in_two_utm_zones(desk: Desk) -> None:
     desk.items[1].properties["proj:code"] = "EPSG:32631"
-    line = desk.refuse("must share one coordinate system", "EPSG:32632: 2 scenes", "EPSG:32631: 1 scenes")
+    line = desk.refuse("must share one coordinate system", "EPSG:32632: 2 scenes", "EPSG:32631: 1 scene")
     assert "Fix: search one tile" in line
 
 

@@ -37,7 +37,7 @@ def test_the_rock_decides_where_part_of_the_mask_moves(moving, caplog):
     assert abs(shifts(out)[0] - OFFSET) < 0.02
     assert out["vx_error"].item() * 10 / 3650 == pytest.approx(0.05, abs=0.015)
     (warning,) = caplog.messages
-    assert all(word in warning for word in ("1 of 1 pairs", "water", "rock"))
+    assert all(word in warning for word in ("1 of 1 pair ", "water", "rock"))
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_a_pair_whose_ground_is_in_doubt_stays_as_it_is(moving, mission, why, ca
     # It keeps an offset as large as its sensor's, whatever its ground does.
     assert out["vx_error"].item() * 10 / 365 == pytest.approx(5.0 if mission == "X" else 4.9)
     (warning,) = caplog.messages
-    assert all(word in warning for word in ("1 of 1 pairs stay uncorrected", why, "water", "rock"))
+    assert all(word in warning for word in ("1 of 1 pair stays uncorrected", why, "water", "rock"))
 
 
 def test_scenes_that_do_lie_far_apart_are_corrected(caplog):

@@ -333,7 +333,7 @@ def test_rates_change_the_thickness_with_time(rates):
     ("change", "message"),
     [
         ({"velocity": make_series().drop_vars("v_error")}, "must state its errors"),
-        ({"velocity": make_flow().assign(vx=make_map(SPEED, "pixel"))}, "must be in m/yr"),
+        ({"velocity": make_flow().assign(vx=make_map(SPEED, "pixel"))}, "must be a speed.*pixel"),
         ({"rates": make_rates(units="")}, "unit of speed"),
         ({"rates": make_rates().drop_vars("dhdt_error")}, "dhdt_error"),
         ({"rates": make_rates(end="2015-01-01")}, "overlap the velocities in time"),

@@ -157,7 +157,7 @@ def test_bad_input_is_refused():
     with pytest.raises(ParameterError, match="dhdt_error"):
         elevation.mean_change(rates.drop_vars("dhdt_error"), GLACIER)
     with pytest.raises(ParameterError, match="m/yr"):
-        elevation.mean_change(rates.assign(dhdt=rates["dhdt"].assign_attrs(units="m/day")), GLACIER)
+        elevation.mean_change(rates.assign(dhdt=rates["dhdt"].assign_attrs(units="m")), GLACIER)
     for options in ({"band": 0}, {"density": 0.85}, {"min_cover": 20}):
         with pytest.raises(ParameterError, match=next(iter(options))):
             elevation.mean_change(rates, GLACIER, **options)

@@ -449,7 +449,7 @@ def test_the_command_says_what_is_left_out(tmp_path):
     result = CliRunner().invoke(cli.app, list(map(str, given)))
     assert result.exit_code == 0
     assert [row["id"] for row in json.loads(result.stdout)] == ["a"]
-    assert "1 files are left out:" in result.stderr
+    assert "1 file is left out:" in result.stderr
     assert "2021-07-01 or 2021-01-07" in result.stderr
     assert len(search(None, source=tmp_path / "items.json")) == 1
 

@@ -123,7 +123,7 @@ def test_bad_input_is_refused(speed):
     velocity = make_map(speed)
     for arguments, message in (
         ({"velocity": velocity.isel(y=slice(2))}, "3 x 3"),
-        ({"velocity": velocity.assign(vx=velocity["vx"].assign_attrs(units="pixel"))}, "metres per year"),
+        ({"velocity": velocity.assign(vx=velocity["vx"].assign_attrs(units="pixel"))}, "must be a speed.*pixel"),
         ({"velocity": velocity, "error": 0}, "error"),
         ({"velocity": velocity, "still_below": np.nan}, "still_below"),
     ):

@@ -13,8 +13,8 @@ from ..core import grid, provenance
 from ..core._attrs import RATE
 from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
-from ..cube._shapes import read_places
 from ..cube.masks import as_shapes
+from ..cube.places import read_places
 from ..errors import ParameterError, enough_memory
 from ._average import AT_ONCE, Columns, Place, seen_cells
 from ._footprint import Footprint

@@ -18,6 +18,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._runtime.words import format_size
 from ..errors import FullMemoryError
 from ._footprint import Footprint
 
@@ -133,7 +134,7 @@ class _Space:
             return np.empty(shape, np.float32)
         if shutil.disk_usage(folder := tempfile.gettempdir()).free < 4 * size:
             fix = "set TMPDIR to a folder with more room, or select fewer pairs"
-            rule = f"needs {4 * size / 1e9:.1f} GB in {folder} for the vectors of one place"
+            rule = f"needs {format_size(4 * size / 1e9)} in {folder} for the vectors of one place"
             raise FullMemoryError("areas", rule=rule, fix=fix)
         if self._file is None:
             file = self._stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115

@@ -17,8 +17,8 @@ from ..core._affine import apply_affine
 from ..core._attrs import TIME
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import time_dimension
-from ..cube._shapes import OUTSIDE, read_places
 from ..cube.masks import as_shapes
+from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory
 from ..invert._pairs import to_epoch_days
 from ._average import AT_ONCE, Columns, Place, seen_cells

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from ..core._runtime.words import format_count
 from ..errors import ParameterError
 from ._shell import Json, aside, console, show_table
 
@@ -60,7 +61,7 @@ def areas(
             raise ParameterError("--figure", rule="needs a place with a mean", fix="lower --min-cover, or omit it")
         means = mean(dataset, measured.iloc[:_MOST_PANELS], every=every, names="name", min_cover=min_cover)
         view.plot_series(means, path=figure)
-        aside(f"{figure}: written, with {means.sizes['name']} of {len(frame)} places")
+        aside(f"{figure}: written, with {means.sizes['name']} of {format_count(len(frame), 'place')}")
     _deliver("Means", rows, output, as_json)
     if rows["v"].isna().all():
         aside(f"No mean: the largest cover is {rows['cover'].max():.2f}, and --min-cover is {min_cover:g}.")

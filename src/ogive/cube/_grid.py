@@ -13,6 +13,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ..core import ground
+from ..core._runtime.words import format_count
 from ..errors import GridError, ParameterError
 from ..scenes import sensors
 from ._clip import aoi_bounds
@@ -89,7 +90,7 @@ def _grids_in_one_crs(scenes: Sequence[Scene]) -> list[GeoBox]:
         raise GridError(
             "scenes",
             rule="must share one coordinate system",
-            value=", ".join(f"{crs}: {n} scenes" for crs, n in sorted(systems.items())),
+            value=", ".join(f"{crs}: {format_count(n, 'scene')}" for crs, n in sorted(systems.items())),
             fix=f"search one tile or path-row, or pass grid= to resample all of them to one grid; {REGION_FIX}",
         )
     common = next(asset.geobox for asset in assets if str(asset.geobox.crs) == systems.most_common(1)[0][0])

@@ -23,7 +23,9 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
+from ..core._datasets.values import LENGTH, decode_array
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count
 from ..errors import MaskError, ParameterError
 from ..scenes._places.inventory import is_rgi_id
 from ..scenes.aoi import resolve_aoi
@@ -112,7 +114,12 @@ def _mask_inside(
         raise MaskError(name, rule="holds no polygon", value=0, fix="use another file")
     if not inside.any():
         fix = "check the coordinate system and the area"
-        raise MaskError(name, rule="no polygon covers a cell of the grid", value=f"{count} polygons near it", fix=fix)
+        raise MaskError(
+            name,
+            rule="no polygon covers a cell of the grid",
+            value=f"{format_count(count, 'polygon')} near it",
+            fix=fix,
+        )
     return _georeferenced(inside, geobox, "inside the outlines")
 
 
@@ -354,6 +361,8 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
     if heights.odc.crs is None:
         fix = "assign one to a file with `gdal_edit -a_srs EPSG:... FILE`, or call dem.rio.write_crs('EPSG:...')"
         raise MaskError("dem", rule="has no coordinate system", fix=fix)
+    # A DEM that was opened as a cube has the unit of images.
+    heights = decode_array(heights, "dem", None if heights.attrs.get("units") == "1" else LENGTH)
     up, right = np.gradient(
         resample_elevations(heights.squeeze(drop=True), geobox), geobox.resolution.y, geobox.resolution.x
     )

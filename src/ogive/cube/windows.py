@@ -44,7 +44,7 @@ _SCENE_COORDINATES = ("time", "time_bnds", "scene_id", "y", "x", "mapping")
 _OUTPUTS_EXAMPLE = 'such as {"slope": "float32"}, or {"slope": ("float32", {"units": "degree"})}'
 
 
-@standard_input()
+@standard_input(decode=False)
 def map_windows(
     cube: xr.Dataset,
     function: WindowFunction,

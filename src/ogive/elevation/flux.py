@@ -259,7 +259,7 @@ def sum_gates(result: xr.Dataset, add: Any = None, *, subtract: Any = None, name
     result : xr.Dataset
         Of `discharge`.
     add, subtract : str or list of str, optional
-        Names of gates. Default: all are added that are not subtracted.
+        Names of gates; one named twice counts once. Default: all are added that are not subtracted.
     name : str
         The name of the sum.
 
@@ -299,7 +299,7 @@ def _select_gates(result: xr.Dataset, names: Any, what: str) -> xr.Dataset:
     wanted, known = np.atleast_1d(np.asarray(names, object)).tolist(), result["name"].values.tolist()
     if unknown := [name for name in wanted if name not in known]:
         raise ParameterError(what, rule="must name gates", value=unknown, fix=f"choose of {listed(known)}")
-    return result.isel(name=np.array([known.index(name) for name in wanted], np.int64))
+    return result.isel(name=np.array([known.index(name) for name in dict.fromkeys(wanted)], np.int64))
 
 
 def _check_result(result: Any) -> xr.Dataset:

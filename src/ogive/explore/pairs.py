@@ -5,6 +5,7 @@ from typing import Any
 
 import ipywidgets
 
+from ..core._runtime.words import format_count
 from ..core.parameters import parameters
 from ..errors import OgiveError
 from ..run._defaults.choices import Choices, chooses_pairs
@@ -177,8 +178,8 @@ class Pairs:
             self.session.mark("pairs", "open", "These rules leave no pair. Loosen them, or tick more scenes.")
             raise
         self.session.pairs = pairs
-        self.count.value = f"<b>{len(pairs)} pairs</b> of {len(items)} scenes"
-        self.session.mark("pairs", "done", f"{len(pairs)} pairs of {len(items)} scenes.")
+        self.count.value = f"<b>{format_count(len(pairs), 'pair')}</b> of {len(items)} scenes"
+        self.session.mark("pairs", "done", f"{format_count(len(pairs), 'pair')} of {len(items)} scenes.")
         figure = pair_network(pairs)
         figure.set_size_inches(7.5, 5.4)
         self.picture.show(figure, tight=False)
@@ -191,12 +192,12 @@ class Pairs:
 
     def _price(self) -> None:
         cost = html.escape("; ".join(describe_cost(explain(prepared(self.session)[1]))), quote=False)
-        self.count.value = f"<b>{len(self.session.pairs)} pairs.</b> {cost}.{self._remark}"
+        self.count.value = f"<b>{format_count(len(self.session.pairs), 'pair')}.</b> {cost}.{self._remark}"
         self._priced = self.session.settings(*MATCHING)
 
     def _outdate(self, _: Any) -> None:
         if self.session.pairs is not None and self._priced != self.session.settings(*MATCHING):
-            self.count.value, self._priced = f"<b>{len(self.session.pairs)} pairs</b>", []
+            self.count.value, self._priced = f"<b>{format_count(len(self.session.pairs), 'pair')}</b>", []
 
     def refresh(self) -> None:
         """The step is opened: compute the cost anew if another step has changed it."""

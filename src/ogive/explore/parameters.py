@@ -9,6 +9,7 @@ from shapely.geometry import shape
 
 from ..catalog.itslive import itslive_cubes
 from ..clean import filters
+from ..core._runtime.words import format_count
 from ..core.grid import geobox_of
 from ..errors import OgiveError, PairError, ParameterError
 from ..kernels import KERNELS, Custom, Kernel
@@ -218,7 +219,7 @@ class Parameters:
         self.ready.value = cubes["zarr_url"].iloc[0] if len(cubes) else ""
         shares = ", ".join(f"{100 * share:.0f} %" for share in cubes["share"])
         where = f"; of the area they cover {shares}." if shares else " over this area."
-        self.notice.news(f"{len(cubes)} cubes{where}")
+        self.notice.news(f"{format_count(len(cubes), 'cube')}{where}")
 
     @guarded
     def open_ready(self) -> None:
@@ -282,7 +283,10 @@ class Trial:
             self.map.drop("image 1", "tile", "area")
             return
         rows = pairs[["t1", "t2", "date_dt"]].itertuples(index=False, name=None)
-        options = [(f"{a:%Y-%m-%d} to {b:%Y-%m-%d} ({days:.0f} days)", k) for k, (a, b, days) in enumerate(rows)]
+        options = [
+            (f"{a:%Y-%m-%d} to {b:%Y-%m-%d} ({format_count(format(days, '.0f'), 'day')})", k)
+            for k, (a, b, days) in enumerate(rows)
+        ]
         self.pair.options = options
         self.pair.value = len(options) // 2
 

@@ -12,6 +12,7 @@ import ipywidgets
 from .. import run as runs
 from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
+from ..core._runtime.words import format_count
 from ..core._storage import status
 from ..errors import CancelledError, ParameterError
 from ..run.result import CHANGED_OUTLINES, CHECK, FAILED_CHECK
@@ -246,7 +247,7 @@ class _Progress:
             raise CancelledError(
                 "run",
                 rule="is stopped",
-                value=f"{step.bar.value - self.failed} of {step.bar.max} blocks done",
+                value=f"{step.bar.value - self.failed} of {format_count(step.bar.max, 'block')} done",
                 fix="press “Run” to go on",
             )
 
@@ -264,7 +265,7 @@ class _Progress:
             f", about {duration(took / now * (bar.max - bar.value) / 60)} left" if now and bar.value < bar.max else ""
         )
         bad = f" <b class='ogive-error'>{self.failed} failed</b>" if self.failed else ""
-        return f"<b>{stage}</b>: {bar.value} of {bar.max} blocks{left}.{bad}"
+        return f"<b>{stage}</b>: {bar.value} of {format_count(bar.max, 'block')}{left}.{bad}"
 
 
 def _near(path: Path) -> Path:

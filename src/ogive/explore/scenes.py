@@ -12,6 +12,7 @@ import xarray as xr
 from shapely.geometry import shape
 
 from .. import catalog
+from ..core._runtime.words import format_count
 from ..cube.cover import each_cover, ice_within
 from ..errors import OgiveError, SearchError
 from ..run import find, prepare
@@ -119,7 +120,7 @@ class Scenes:
         self.session.items, self._searched = items, self._query()
         self.table.put(self.frame, self.frame.index)
         self.ticked()
-        self.notice.news(f"{len(items)} scenes found.")
+        self.notice.news(f"{format_count(len(items), 'scene')} found.")
         if self.session.aoi is not None and len(items):
             clear = self.frame["overlap"].fillna(0) * (100 - self.frame["cloud_cover"].astype(float).fillna(50))
             try:
@@ -143,9 +144,9 @@ class Scenes:
         self.progress.layout.visibility = "hidden"
         self.table.put(self.frame, self.table.ticked)
         unknown = int(self.frame["usable"].isna().sum())
-        lacking = f"; {unknown} scenes have no quality band" if unknown else ""
+        lacking = f"; {format_count(unknown, 'scene has', 'scenes have')} no quality band" if unknown else ""
         where = "the area" if self.outlines is None else "the ice in the area"
-        self.notice.news(f"Cloud and snow of {len(self.frame) - unknown} scenes over {where}{lacking}.")
+        self.notice.news(f"Cloud and snow of {format_count(len(self.frame) - unknown, 'scene')} over {where}{lacking}.")
 
     def ticked(self) -> None:
         """Use the ticked scenes."""
@@ -164,7 +165,11 @@ class Scenes:
             self.session.mark("scenes", "outdated", "The table shows an earlier search. Press Search.")
         else:
             count = len(self.session.chosen)
-            self.session.mark("scenes", "done" if count > 1 else "open", f"{count} of {len(self.frame)} scenes ticked.")
+            self.session.mark(
+                "scenes",
+                "done" if count > 1 else "open",
+                f"{count} of {format_count(len(self.frame), 'scene')} ticked.",
+            )
 
     @guarded
     def show(self, name: str) -> None:

@@ -16,6 +16,7 @@ import xarray as xr
 from .. import areas
 from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
+from ..core._runtime.words import format_size
 from ..errors import ParameterError
 from ..products import export
 from ..run._schema.sections import AreasSection, ChangeSection
@@ -140,7 +141,7 @@ class TakeAway:
             size = f"max-width:100%;max-height:{height(250)}"
             self.preview.value = f'<img alt="The downloaded map" style="{size}" src="{data_url(path.read_bytes())}">'
         self.session.mark("takeaway", "done", f"{path.name} is written.")
-        lines = [f"{p.resolve()} ({p.stat().st_size / 1e6:.2g} MB)" for p in dict.fromkeys(self.written[::-1])]
+        lines = [f"{p.resolve()} ({format_size(p.stat().st_size / 1e9)})" for p in dict.fromkeys(self.written[::-1])]
         self.list.value = "Written:<br>" + "<br>".join(map(html.escape, lines))
 
     def _view(self) -> View | None:

@@ -66,7 +66,7 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
         if len(paths) == 1 and not component_in(Path(name).stem) and is_own_maps(bands := open_geotiff(name)):
             return open_own_maps(bands, name, given)
         return open_maps(paths, given)
-    if Path(name).suffix.lower() == ".csv":
+    if Path(name).suffix.lower() in (".csv", ".parquet", ".gpkg"):
         given.assert_unneeded(name, ("dates",))
         return open_point(name, given)
     raw = name_axes(open_raw(name))

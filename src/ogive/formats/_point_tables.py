@@ -19,6 +19,7 @@ from .. import flags
 from ..core import grid, ground, provenance
 from ..core._attrs import RATE, TIME
 from ..core._crs import get_transformer
+from ..core._datasets.lengths import lengths_attribute
 from ..core._tables.table import Table
 from ..errors import StoreError, listed
 from ._assembly import ERRORS, MAPS, assemble, attributes
@@ -48,8 +49,7 @@ def describe_table(rows: pd.DataFrame, dataset: xr.Dataset) -> pd.DataFrame:
     crs = f"EPSG:{box.crs.epsg}" if box.crs is not None and box.crs.epsg else export_crs(box.crs)
     columns: dict[str, Any] = {"velocity_unit": UNIT, "crs": crs}
     columns |= {"cell_width": abs(box.resolution.x), "cell_height": abs(box.resolution.y)}
-    if ground.LENGTHS in dataset.attrs:
-        columns[ground.LENGTHS] = str(dataset.attrs[ground.LENGTHS])
+    columns |= lengths_attribute(dataset)
     # Texts have their type in a block without rows, too.
     return rows.assign(**columns).astype({name: "string" for name, value in columns.items() if isinstance(value, str)})
 

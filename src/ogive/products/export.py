@@ -23,6 +23,7 @@ from .. import flags
 from ..core import grid, ground, kinds, provenance
 from ..core._crs import get_transformer
 from ..core._datasets import When, check_directions, standard_input
+from ..core._datasets.lengths import lengths_attribute
 from ..core._files import expand_home
 from ..core._files import replacing as replacing
 from ..core._runtime.words import format_count
@@ -58,8 +59,7 @@ def _saving(
 
 def _carry_attributes(dataset: xr.Dataset, when: int | None = None) -> dict[str, str]:
     """What every copy must state of its values: metres of the map or of the ground, and the correction."""
-    lengths = {ground.LENGTHS: str(dataset.attrs[ground.LENGTHS])} if ground.LENGTHS in dataset.attrs else {}
-    return lengths | provenance.correction_attributes(dataset, when)
+    return lengths_attribute(dataset) | provenance.correction_attributes(dataset, when)
 
 
 def _log_uncorrected(dataset: xr.Dataset, path: str | Path, when: int | None = None) -> None:
@@ -141,7 +141,7 @@ def to_geotiff(
 def _tags(dataset: xr.Dataset, when: int | None) -> dict[str, str]:
     kept: tuple[str, ...] = ("title", "institution", "provenance", "schema_version", "year_length_days")
     if not kinds.is_built_in(kinds.kind_of(dataset)):
-        kept += ("vertical_datum", "reference_time", "time_coverage_start", "time_coverage_end")
+        kept += ("kind", "vertical_datum", "reference_time", "time_coverage_start", "time_coverage_end")
     tags = {name: str(dataset.attrs[name]) for name in kept if name in dataset.attrs}
     return tags | _carry_attributes(dataset, when)
 

@@ -12,6 +12,7 @@ from ..core import grid, ground
 from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._datasets import When, standard_input
+from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._jit.cache import njit
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import locate, map_at, time_dimension
@@ -239,12 +240,12 @@ def along(
     -------
     xr.Dataset
         dims (time or mid_date, distance), in memory: `vx`, `vy`, `v` [meter/year], `v_error` where the source has it,
-        NaN where the flag says invalid; `flag`; `x`, `y` of the samples.
+        NaN where the flag says invalid and beyond the grid; `flag`; `x`, `y` of the samples.
 
     Raises
     ------
     ParameterError
-        A line without length or one that leaves the grid, a spacing that is not positive, no time.
+        A line without length or wholly off the grid, a spacing that is not positive, no time.
 
     Examples
     --------
@@ -262,13 +263,18 @@ def along(
     if spacing <= 0:
         raise ParameterError("spacing", rule="must be a length above 0", value=spacing, fix="leave it out for one cell")
     distance, x, y, _ = ground.places_along(curve, spacing, geobox)
-    rows, columns = locate(velocity, {f"{d:.0f} m": at for d, at in zip(distance, zip(x, y))})
+    if not (on_grid := is_on_grid(geobox, x, y)).any():
+        fix = suggest_coordinate_fix(geobox, x, y)
+        raise ParameterError("line", rule="must lie on the grid, at least in part", value=curve.bounds, fix=fix)
+    columns, rows = np.floor(apply_affine(~geobox.affine, x[on_grid], y[on_grid])).astype(np.intp)
     names = [n for n in ("vx", "vy", "v_error", "flag") if n in velocity and set(velocity[n].dims) == {time, "y", "x"}]
     # The window round the line, then its cells on the line.
     cells = {"y": rows, "x": columns}
     window = velocity[names].isel({d: slice(k.min(), k.max() + 1) for d, k in cells.items()})
     on_line = window.isel({d: xr.DataArray(k - k.min(), dims="distance") for d, k in cells.items()})
     out = on_line.compute().transpose(time, "distance").drop_vars(["y", "x"])
+    out = out.assign_coords(distance=np.flatnonzero(on_grid))
+    out = out.reindex(distance=np.arange(len(x)), fill_value={"flag": flags.NO_DATA})
     if "flag" in out:
         valid = ~flags.invalid(out["flag"])
         out = out.assign({n: out[n].where(valid) for n in names if n != "flag"})

@@ -11,11 +11,12 @@ import pandas as pd
 import xarray as xr
 
 from .. import flags, validate
+from ..core import grid, ground
 from ..core import grid as grids
-from ..core import ground
 from ..core._chunks import slice_along_time
 from ..core._files import write_file
 from ..core._velocity.median_map import map_at
+from ..cube.places import name_points
 from ..errors import enough_memory
 from ..validate._why import coverage
 from ._html import text as _wording
@@ -190,6 +191,7 @@ def write(
     outlines = ice_outlines(config, corrected)
     speed = map_at(mapped, ["vx", "vy", "v"], adjust_pairs=True)
     points = {} if series is None else config.points or {"A": _fast_cell(speed, series["n_pairs"])}
+    points = name_points(points, grid.geobox_of(corrected))
     results = [_figures.speed_map(output, config, speed, mapped, points, outlines)]
     if series is not None:
         results.append(_figures.time_series(output, series, corrected, points))

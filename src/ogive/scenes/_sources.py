@@ -19,6 +19,7 @@ from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import Progress
+from ..core._runtime.words import format_count
 from ..errors import OgiveError, SearchError
 from ._query import Query
 from ._remote import endpoints, odata
@@ -59,7 +60,7 @@ def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
         items = list(source)
         non_item = next((item for item in items if not isinstance(item, pystac.Item)), None)
         if non_item is None:
-            return items, f"{len(items)} items"
+            return items, format_count(len(items), "item")
         raise SearchError(
             "source", rule="must hold pystac.Item objects", value=type(non_item).__name__, fix="convert them"
         )

@@ -26,6 +26,7 @@ from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_signature
 from ..core._runtime.progress import Progress
+from ..core._runtime.words import format_count
 from ..core.ground import PICTURE_GRID
 from ..errors import ItemError, OgiveError, ParameterError, Quoted, SearchError, listed
 from . import _acquisitions, _assets, _stac_schema
@@ -100,7 +101,12 @@ def local_items(
     """
     items = read_folder(folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs)
     if left_out := items.extra_fields.get(LEFT_OUT):
-        log.warning("folder %s: %d files are left out: %s", folder, len(left_out), listed(left_out.values()))
+        log.warning(
+            "folder %s: %s left out: %s",
+            folder,
+            format_count(len(left_out), "file is", "files are"),
+            listed(left_out.values()),
+        )
     return items
 
 

@@ -23,6 +23,7 @@ from shapely.geometry.base import BaseGeometry
 
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._runtime.words import format_count
 from ..errors import ItemError, ParameterError, SearchError
 from . import _acquisitions, _dem_products, _footprints, _sources, gazetteer, sensors
 from ._acquisitions import date_of, footprint_of
@@ -125,8 +126,8 @@ def search(
     scenes, removed = _filter(candidates, query)
     _log_removed(removed)
     scenes.sort(key=lambda item: (date_of(item), item.id))
+    counts = ", ".join(f"{count} by {reason}" for reason, count in removed.most_common())
     if not scenes:
-        counts = ", ".join(f"{count} by {reason}" for reason, count in removed.most_common())
         fix = "widen the filter that removed most" if candidates else "check area, dates and source"
         if not is_dem_search and any(_dem_products.is_wanted_item(item, _dem_products.ANY_DEM) for item in candidates):
             fix += "; for elevation models, set sensor='dem'"
@@ -138,7 +139,13 @@ def search(
             value=f"{len(candidates)} candidates; removed {counts}" if candidates else "no candidate in the source",
             fix=fix,
         )
-    log.info("search in %s: %d scenes of %d candidates", source_name, len(scenes), len(candidates))
+    log.info(
+        "search in %s: %s of %s%s",
+        source_name,
+        format_count(len(scenes), "scene"),
+        format_count(len(candidates), "candidate"),
+        f"; removed {counts}" if counts else "",
+    )
     extra_fields = {} if region is None else {SEARCHED: list(box_of(region))}
     return pystac.ItemCollection(scenes[:limit], extra_fields=extra_fields, clone_items=False)
 
@@ -239,11 +246,13 @@ def _log_location(region: BaseGeometry) -> None:
 def _log_removed(removed: Mapping[str, int]) -> None:
     """Log the scenes that were removed by something other than the user's filters."""
     if left_out := removed.get("unknown sensor"):
-        log.warning("search: %d items of a sensor that ogive does not know are left out", left_out)
+        log.warning("search: left out %s of a sensor that ogive does not know", format_count(left_out, "item"))
     if left_out := removed.get(_acquisitions.MSS):
         log.warning("search: %d scenes of %s are left out", left_out, _acquisitions.MSS)
     if left_out := removed.get("radar"):
-        log.warning("search: %d radar scenes among optical ones are left out; set sensor= to get them", left_out)
+        log.warning(
+            "search: left out %s among optical ones; set sensor= for radar", format_count(left_out, "radar scene")
+        )
     if older := removed.get(_OLDER_VERSION):
         log.info("search: %d older versions of scenes are left out as duplicates", older)
 

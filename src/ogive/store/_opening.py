@@ -19,6 +19,7 @@ from ..core import limits
 from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
+from ..core._runtime.words import format_count
 from ..core._storage import opened, storage_of
 from ..core._storage._ledger import (
     COMPLETE,
@@ -254,7 +255,7 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
         raise StoreError(
             target.name,
             rule="is not finished",
-            value=f"{count['done']} of {count['blocks']} blocks done, {count['failed']} failed",
+            value=f"{count['done']} of {format_count(count['blocks'], 'block')} done, {count['failed']} failed",
             fix="run the same write again, or open it with partial=True",
         )
     source = _zarr_store(target.storage, target.get(ROOT))

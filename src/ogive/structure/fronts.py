@@ -176,9 +176,9 @@ def front_positions(
     series = pd.DataFrame({"time": table["time"], **columns})
     if velocity is None or np.isfinite(position).sum() < 2:
         return series
-    flow, to_years = read_velocity(velocity)
+    flow = read_velocity(velocity)
     box = Box.along(centreline, width, grid.geobox_of(flow))
-    return advance.check_advance(series, to_years * advance.measure_speed(flow, box, float(np.nanmedian(position))))
+    return advance.check_advance(series, advance.measure_speed(flow, box, float(np.nanmedian(position))))
 
 
 @standard_input(velocity=("times", "flags"))

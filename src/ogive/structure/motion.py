@@ -20,7 +20,6 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._attrs import RATE
 from ..core._datasets import standard_input
-from ..core._tables.units import per_year
 from ..core._velocity.median_map import median_valid
 from ..core.kinds import Kind, register_own_kind
 from ..cube.windows import map_windows
@@ -132,10 +131,6 @@ def _check_velocity(velocity: xr.Dataset, *, needs_errors: bool) -> None:
     if min(velocity.sizes["y"], velocity.sizes["x"]) < 3:
         shape = f"{velocity.sizes['y']} x {velocity.sizes['x']}"
         raise ParameterError("velocity", rule="must have at least 3 x 3 cells", value=shape, fix="take a larger area")
-    unit = str(velocity["vx"].attrs.get("units", "m/yr"))
-    if per_year(unit) != 1:
-        fix = "convert it, or open its file with ogive.open_velocity"
-        raise ParameterError("velocity", rule="must be in metres per year", value=repr(unit), fix=fix)
     if needs_errors and not typical.has_errors(velocity):
         fix = "give error= in m/yr, or stable= with ground that stands still"
         raise ParameterError("velocity", rule="needs errors to tell motion from noise", value=list(velocity), fix=fix)

@@ -148,7 +148,7 @@ def track_rift(
     tracker = Tracker(
         open_scene,
         years=np.nan_to_num((times - times[0]) / np.timedelta64(1, "D")) / grid.YEAR_DAYS,
-        flow=None if velocity is None else Flow(*read_velocity(velocity), geobox),
+        flow=None if velocity is None else Flow(read_velocity(velocity), geobox),
         max_speed=max_speed / pixel,
         tolerance=min(tolerance / pixel, max(geobox.shape)),
         top=ridges.scale_for(max_opening / pixel),

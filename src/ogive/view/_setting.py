@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, provenance
-from ..cube._shapes import read_places
 from ..cube.masks import as_shapes
+from ..cube.places import read_places
 from ..errors import MaskError, ParameterError
 from ..products._layers import clip_mask
 from ._background import read_background

@@ -15,6 +15,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid, provenance
 from ..core._datasets import standard_input
+from ..core._datasets.lengths import match_lengths
 from ..core._velocity.median_map import map_at
 from ..errors import ParameterError
 from ..products._layers import clip_mask
@@ -77,6 +78,7 @@ def comparison_map(
         raise ParameterError("stakes", rule="need the columns name, x and y", fix="use ogive.validate.stake_table")
     if not 1 <= len(maps) <= _MOST:
         raise ParameterError("maps", rule=f"must be 1 to {_MOST} methods", value=len(maps))
+    maps = dict(zip(maps, match_lengths(maps, grid.geobox_of(next(iter(maps.values()))).crs), strict=True))
     shown = {name: map_at(velocity, ["vx", "vy", "v"]) for name, velocity in maps.items()}
     first, norm = next(iter(shown.values())), style.speed_norm(np.zeros(1), "linear", limits)
     box = grid.geobox_of(first)

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from .. import areas
 from ..core import grid, provenance
 from ..core._datasets import When, check_directions, standard_input
+from ..core._datasets.lengths import match_lengths
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
@@ -297,6 +298,7 @@ def difference_map(
         text = title_text(first, None, change_title(first) if title is None else title)
     else:
         second = fit_to_page(second, average=False)
+        first, second = match_lengths({"first": first, "second": second}, setting.geobox.crs)
         one, other = (map_at(dataset, [variable], when=when) for dataset in (first, second))
         values, veiled, what = setting.clipped(subtracted(one, other, variable)), None, "Difference"
         limit = difference_limit(values)

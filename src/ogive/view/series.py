@@ -17,6 +17,7 @@ from scipy.sparse.csgraph import connected_components
 from .. import areas, flags
 from ..core import grid, provenance
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_count
 from ..core._tables.dates import parse_date_columns
 from ..core._velocity.median_map import locate
 from ..core._velocity.speed import with_speed_error
@@ -373,6 +374,7 @@ def pair_network(
     style.labelled_bar(figure, bars, "Separation (days)", ax=ax, pad=0.02)
     plural = "network" if networks == 1 else "separate networks"
     ax.set_title(
-        title if title is not None else f"{scenes.size} scenes, {count} pairs, {networks} {plural}", fontsize=10
+        title if title is not None else f"{scenes.size} scenes, {format_count(count, 'pair')}, {networks} {plural}",
+        fontsize=10,
     )
     return style.save(figure, path, width_mm)

@@ -14,6 +14,8 @@ from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
+from ..core._datasets.lengths import convert_to_ground
+from ..core._runtime.words import format_count
 from ..core._velocity.median_map import locate
 from ..errors import ParameterError
 from ..validate import summary
@@ -71,7 +73,9 @@ def stakes_scatter(
     if honest:
         _draw_honesty(axes[1], z[np.isfinite(z)], score)
     left_out = f", {score['rows'] - score['count']:.0f} without a velocity" if score["count"] < score["rows"] else ""
-    figure.suptitle(title if title is not None else f"{score['count']:.0f} measurements{left_out}", fontsize=10)
+    figure.suptitle(
+        title if title is not None else f"{format_count(int(score['count']), 'measurement')}{left_out}", fontsize=10
+    )
     return style.save(figure, path, width_mm)
 
 
@@ -181,6 +185,7 @@ def stakes_series(
     ParameterError
         No stake on the grid, an unknown name, more than 20 panels.
     """
+    series = convert_to_ground(series)
     _assert_table(table)
     usable = table[np.isfinite(table["modelled"]) | np.isfinite(table["measured"])]
     usable = usable[~table["reason"].isin(["off the grid", "no position", "no date", "t2 is not later than t1"])]

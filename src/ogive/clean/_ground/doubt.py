@@ -12,6 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
+from ...core._runtime.words import format_count
 from .rigid import RADII_PX, Complex, Population, count_neighbours, find_populations, fit_drift
 
 log = logging.getLogger("ogive")
@@ -110,27 +111,29 @@ def warn_of_ground(
     too_far, ambiguous = enough & (ground == Ground.TOO_FAR), enough & (ground == Ground.AMBIGUOUS)
     moving = ground == Ground.PARTLY_MOVING
     limit = float(limits[too_far].max(initial=0.0))
-    uncorrected = "stay uncorrected, because"
+    is_one = enough.size == 1
+    uncorrected = f"{'stays' if is_one else 'stay'} uncorrected, because"
+    they, their, have, are = ("it", "its", "has", "is") if is_one else ("they", "their", "have", "are")
     for pairs, problem, fix in (
         (
             ~enough & ~moving,
-            f"{uncorrected} they have fewer than {min_count} valid vectors on stable ground",
+            f"{uncorrected} {they} {have} fewer than {min_count} valid vectors on stable ground",
             "take a larger area, more rock or a smaller buffer, or leave out cloudy scenes",
         ),
         (
             too_far,
-            f"{uncorrected} their stable ground moves by more than the {limit:g} m that such scenes can lie apart",
+            f"{uncorrected} {their} stable ground moves by more than the {limit:g} m that such scenes can lie apart",
             f"{_MASK_ADVICE}; if the scenes do lie so far apart, raise max_offset",
         ),
-        (ambiguous | (moving & ~enough), f"{uncorrected} their stable ground does not move as one", _MASK_ADVICE),
+        (ambiguous | (moving & ~enough), f"{uncorrected} {their} stable ground does not move as one", _MASK_ADVICE),
         (
             moving & enough,
-            "have a large part of their stable ground in motion, and are corrected by the rest",
+            f"{have} a large part of {their} stable ground in motion, and {are} corrected by the rest",
             _MASK_ADVICE,
         ),
     ):
         if pairs.any():
-            log.warning("%d of %d pairs %s: %s", pairs.sum(), pairs.size, problem, fix)
+            log.warning("%d of %s %s: %s", pairs.sum(), format_count(pairs.size, "pair"), problem, fix)
 
 
 def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:

@@ -13,6 +13,7 @@ from ...core import grid
 from ...core._attrs import ORBITS, make_variable, map_attributes
 from ...core._chunks import merge_time_chunks
 from ...core._datasets import standard_input
+from ...core._runtime.words import format_count
 from ...core._velocity.vector_errors import is_radar, total_error
 from ...core.provenance import record
 from ...track import _orbits as orbits
@@ -99,7 +100,10 @@ def parallax(velocity: xr.Dataset) -> xr.Dataset:
 
 def describe_correction(across: int, left_out: int) -> str:
     """Describe what `parallax` did with this number of pairs across orbits."""
-    text = f"{across - left_out} of {across} pairs across orbits are corrected for parallax, in the cells that show it."
+    text = (
+        f"{across - left_out} of {format_count(across, 'pair across orbits is', 'pairs across orbits are')} "
+        "corrected for parallax, in the cells that show it."
+    )
     if left_out:
         text += (
             f" The other {left_out} are left out: their season lacks three pairs of up to 50 days across their orbits, "

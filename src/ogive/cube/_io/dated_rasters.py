@@ -23,6 +23,7 @@ from ...core import limits
 from ...core._files import expand_home
 from ...core._inputs.untrusted import check_href, wrap_parse_errors
 from ...core._inputs.urls import is_url, strip_secrets
+from ...core._runtime.words import format_count
 from ...errors import ItemError, ParameterError, SearchError, listed
 from ...scenes import _acquisitions, _assets, sensors
 from ...scenes._files import layers
@@ -165,7 +166,8 @@ def list_calendars(dates: Any, folder: Path, entries: Sequence[Any], *, is_expli
         raise ParameterError(
             "dates",
             rule="as a list, needs a list of as many files or items",
-            value=f"{len(in_order)} dates for {len(entries) if is_explicit else 'a folder or a pattern'}",
+            value=f"{format_count(len(in_order), 'date')} for "
+            f"{len(entries) if is_explicit else 'a folder or a pattern'}",
             fix="list the files one by one, or pass a mapping of names to dates",
         )
     return [Dates({entry_path(entry).name: date}, folder) for entry, date in zip(entries, in_order, strict=True)]

@@ -17,6 +17,7 @@ from rasterio.enums import MaskFlags
 from rasterio.windows import Window
 
 from ...core._affine import compose_affine
+from ...core._runtime.words import format_count
 from ...core._tables.units import same_unit
 from .rasters import OwnFile, open_raster, warp, window_offset
 
@@ -85,7 +86,7 @@ class QuantityFile(OwnFile):
         """Refuse a file that contradicts its STAC item, or its header at the time when the stack was opened."""
         index = self.bands[0] - 1
         if index >= source.count:
-            raise ValueError(f"the file has {source.count} bands, the stack reads band {self.bands[0]}")
+            raise ValueError(f"the file has {format_count(source.count, 'band')}, the stack reads band {self.bands[0]}")
         scaling, unit = (source.scales[index], source.offsets[index]), source.units[index]
         if scaling != (1, 0) and not np.allclose(scaling, (self.scale, self.offset), rtol=1e-6, atol=0):
             raise ValueError(f"the file has the scale and offset {scaling}, the stack {self.scale, self.offset}")

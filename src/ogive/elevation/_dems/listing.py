@@ -12,6 +12,7 @@ from typing import Any
 import pystac
 
 from ...core._inputs.urls import is_url
+from ...core._runtime.words import format_count
 from ...cube._dem_stack import BitmaskFile
 from ...cube._io import dated_rasters
 from ...cube._io.dated_rasters import DatedRaster, entry_path
@@ -105,7 +106,7 @@ def values_by_dem(value: Any, dems: Sequence[Dem], what: str) -> list[Any]:
             raise ParameterError(what, rule=rule, value=type(value).__name__)
         if len(value) != len(dems):
             rule, fix = "as a list, needs one entry for each DEM", "pass a mapping of names to values"
-            raise ParameterError(what, rule=rule, value=f"{len(value)} for {len(dems)} DEMs", fix=fix)
+            raise ParameterError(what, rule=rule, value=f"{len(value)} for {format_count(len(dems), 'DEM')}", fix=fix)
         return list(value)
     values: list[Any] = [None] * len(dems)
     names = [(dem.name.lower(), Path(dem.raster.file.href.partition("?")[0]).name.lower()) for dem in dems]

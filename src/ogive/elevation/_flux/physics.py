@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._datasets.values import RATE_YEAR_DAYS as RATE_YEAR_DAYS
 from ...errors import ParameterError
 
 Float = NDArray[np.float64]
@@ -17,8 +18,6 @@ SEA_DENSITY = 1027.0
 """[kg/m³]"""
 THICKNESS_PER_FREEBOARD = SEA_DENSITY / (SEA_DENSITY - ICE_DENSITY)
 """Floating ice is 9.3 times as thick as it stands above the sea."""
-RATE_YEAR_DAYS = 365.25
-"""The year of dh/dt and of the mass balance; that of velocities has 365 days."""
 MAX_DEFORMATION_SPEED = 300.0
 """The most that deformation adds to the surface speed [m/yr]: 1,000 m of temperate ice under 200 kPa."""
 _DEFORMING_FACTOR = 0.8

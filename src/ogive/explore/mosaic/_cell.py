@@ -7,6 +7,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core import grid
 from ...core._affine import apply_affine
+from ...core._runtime.words import format_count
 from ...core._storage._ledger import COMPLETE, STATUS
 from ...core._velocity.median_map import locate
 from ...products._levels import Pyramid, Window
@@ -70,8 +71,8 @@ def describe_cell(cell: xr.Dataset, when: int) -> str:
     months = describe_months(int(at["months"]))
     if np.isfinite(speed := float(at["v"])):
         digits = 1 if speed >= 10 and float(at["v_error"]) >= 0.1 else 2
-        text = f"{speed:.{digits}f} ± {float(at['v_error']):.{digits}f} {style.SPEED_UNIT} (1σ) from {count} "
-        text += f"pair{'s' * (count != 1)}. "
+        text = f"{speed:.{digits}f} ± {float(at['v_error']):.{digits}f} {style.SPEED_UNIT} (1σ) from "
+        text += f"{format_count(count, 'pair')}. "
         text += f"Seasonal mean of {months}, not of the year." if quality & Quality.SEASONAL else f"Months: {months}."
     elif flag == flags.NOT_COMPUTED and not quality & Quality.INCOMPLETE:
         is_finished = cell.attrs.get(STATUS) == COMPLETE

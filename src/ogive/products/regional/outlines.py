@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from ...core._crs import get_transformer
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._runtime.words import format_count
 from ...errors import ParameterError, listed
 from ...scenes._places.files import read_batches, split_layers
 from ...scenes._places.glims import cut_rock_islands
@@ -105,7 +106,9 @@ class Outlines:
                     digests += [hashlib.sha256(shape).digest() for shape in stored]
         if not tables:
             rule = "must hold polygons of glaciers"
-            raise ParameterError(_WHAT, rule=rule, value=f"{n_skipped} other features", fix="use a file of the RGI")
+            raise ParameterError(
+                _WHAT, rule=rule, value=format_count(n_skipped, "other feature"), fix="use a file of the RGI"
+            )
         if n_skipped:
             log.warning("%s: %d features are no polygons or have no area, and are left out", _WHAT, n_skipped)
         self.table = pd.concat(tables, ignore_index=True)

@@ -8,11 +8,9 @@ from typing import Any
 
 import numpy as np
 
-from ...core._runtime.words import format_count
 from ...kernels import enhance
 from .document import quote
 
-count = format_count
 _CHIPS = "with chips of {chip} px, a step of {step} px and a search range of ±{search} px"
 _DENSE = "for displacements of up to {search} px, sampled every {step} px"
 KERNELS = {

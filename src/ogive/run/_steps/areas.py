@@ -1,7 +1,6 @@
 """The sections `areas` and `change` of a run: checked before the matching, and computed for the report."""
 
 import logging
-import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from ...core import grid
 from ...core._advice import advise_in
 from ...core._runtime.progress import begin_step
 from ...core._velocity.median_map import locate
+from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, StoreError
 from ...products.export import to_geotiff
 from .._advice import AREA_KEYS
@@ -43,22 +43,6 @@ class AreaResults:
     change: xr.Dataset | None = None
     files: list[Path] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
-
-
-def parse_places(text: str) -> Any:
-    """Parse typed coordinates into a box or a list of (x, y); return any other text unchanged.
-
-    Examples
-    --------
-    >>> parse_places("8.0,46.4 8.1,46.5"), parse_places("8.0, 46.4, 8.1, 46.5"), parse_places("rgi.gpkg")
-    ([[8.0, 46.4], [8.1, 46.5]], [8.0, 46.4, 8.1, 46.5], 'rgi.gpkg')
-    """
-    points = re.split(r"[;\s]+", re.sub(r"\s*,\s*", ",", text).strip("; "))
-    try:
-        numbers = [[float(number) for number in point.split(",")] for point in points]
-    except ValueError:
-        return text
-    return numbers[0] if len(numbers) == 1 else numbers
 
 
 def check_areas(config: RunConfig, velocity: xr.Dataset) -> None:
@@ -88,7 +72,7 @@ def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
     ParameterError
     """
     if config.points and "time" in dataset.dims:  # only a series is plotted at them
-        locate(dataset, config.points)
+        locate(dataset, name_points(config.points, grid.geobox_of(dataset)))
     if not (config.areas.sources() or config.change.wanted):
         return
     bounds, requested = require_bounds(dataset, "areas"), {}

@@ -14,6 +14,7 @@ from ...core import grid as grids
 from ...core._files import replacing
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube import masks
+from ...cube.places import read_frame
 from ...errors import MaskError, ParameterError
 from ..config import STABLE, RunConfig
 
@@ -52,8 +53,8 @@ def ice_outlines(config: RunConfig, cells: xr.Dataset | None = None) -> gpd.GeoD
         box, ice = grids.geobox_of(mask), np.asarray(mask, np.uint8)
         shapes = [shape(polygon) for polygon, _ in features.shapes(ice, ice > 0, transform=box.affine)]
         return gpd.GeoDataFrame(geometry=shapes, crs=str(box.crs)) if shapes else None
-    outlines = gpd.read_file(config.stable.ice)
-    return outlines.set_crs(config.stable.crs) if outlines.crs is None else outlines
+    geobox = None if cells is None else grids.geobox_of(cells)
+    return read_frame(config.stable.ice, config.stable.ice, geobox, crs=config.stable.crs)
 
 
 def find_ground(

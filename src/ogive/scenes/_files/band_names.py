@@ -7,6 +7,7 @@ interpretation comes last: many programs mark the first three bands of any TIFF 
 import re
 from collections.abc import Mapping, Sequence
 
+from ...core._runtime.words import format_count
 from ...errors import ItemError
 from .. import sensors
 from . import layers, product_names
@@ -66,7 +67,7 @@ def name_bands(stem: str, header: Header, recording: Recording, user_names: Sequ
         return (("red", ""), ("green", ""), ("blue", ""))
     raise ItemError(
         f"file {header.path}",
-        rule=f"has {count} bands without names",
+        rule=f"has {format_count(count, 'band')} without names",
         fix="name them in their order: band='blue,green,red,nir'",
     )
 

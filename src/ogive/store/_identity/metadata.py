@@ -21,6 +21,7 @@ import pyproj
 import xarray as xr
 
 from ...core import ground, provenance
+from ...core._datasets.lengths import declared_lengths
 from ...core._old_names import MOVED
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY
@@ -186,8 +187,8 @@ def _global_changes(new: Attributes, stored: Attributes, may_differ: frozenset[s
     # Earlier releases called every dataset that named no kind a velocity or a series.
     if changes.get("kind") in ((GENERIC.name, VELOCITY.name), (GENERIC.name, SERIES.name)):
         del changes["kind"]
-    lengths = [attrs.get(ground.LENGTHS, ground.MAP) for attrs in sides]
-    changes |= {ground.LENGTHS: (lengths[0], lengths[1])} if lengths[0] != lengths[1] else {}
+    lengths = [declared_lengths(attrs) for attrs in sides]
+    changes |= {ground.LENGTHS: (lengths[0], lengths[1])} if all(lengths) and lengths[0] != lengths[1] else {}
     kernels = [origin.get("kernel", {}) for origin in origins]
     changes |= kernel_changes(*(kernel if isinstance(kernel, dict) else {"name": kernel} for kernel in kernels))
     changes |= step_changes(*(origin.get("steps", []) for origin in origins))

@@ -17,6 +17,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core import ground, provenance
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
+from ...core._runtime.words import format_count
 from ...core.grid import assert_mask, geobox_of
 from ...core.kinds import Kind
 from ...cube import masks
@@ -95,7 +96,9 @@ def read_glaciers(source: Any, geobox: GeoBox, name: str) -> gpd.GeoDataFrame:
     glaciers = polygons[polygons.intersects(geobox.extent.geom)].reset_index(drop=True)
     if glaciers.empty:
         fix = "check the coordinate system and the area"
-        raise MaskError(name, rule="no polygon covers a cell of the grid", value=f"{len(polygons)} polygons", fix=fix)
+        raise MaskError(
+            name, rule="no polygon covers a cell of the grid", value=format_count(len(polygons), "polygon"), fix=fix
+        )
     return glaciers
 
 

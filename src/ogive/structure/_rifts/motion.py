@@ -31,8 +31,7 @@ _RIVAL = 0.9
 class Flow:
     """The median of a velocity over time, read around the places that it is asked to carry."""
 
-    def __init__(self, velocity: xr.Dataset, factor: float, image: GeoBox) -> None:
-        self.factor = factor
+    def __init__(self, velocity: xr.Dataset, image: GeoBox) -> None:
         self.velocity, self.image, self.cells = velocity, image, grid.geobox_of(velocity)
         self._box = np.zeros((2, 2), int)
         self._values = np.empty((0, 0), complex)
@@ -87,7 +86,7 @@ class Flow:
 
     def _read(self, box: Floats) -> None:
         maps = map_at(self.velocity.isel(y=slice(*box[:, 0]), x=slice(*box[:, 1])), ["vx", "vy"])
-        values = self.factor * (maps["vx"].values.astype(float) + 1j * maps["vy"].values)
+        values = maps["vx"].values.astype(float) + 1j * maps["vy"].values
         if np.isfinite(values).any():
             distance, nearest = ndimage.distance_transform_edt(~np.isfinite(values), return_indices=True)
             values = np.where(distance <= _MAX_GAP_CELLS, values[*nearest], np.nan)

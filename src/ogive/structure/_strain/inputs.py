@@ -11,11 +11,11 @@ from odc.geo.geobox import GeoBox
 from ...clean._correlation import Correlation, read_correlation
 from ...clean._scales import scales_of
 from ...core import grid, ground
-from ...core._tables.units import per_year, unit_of
+from ...core._datasets.lengths import lengths_of
+from ...core._tables.units import unit_of
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube.masks import as_mask
-from ...elevation._flux.inputs import lengths_of
 from ...errors import GridError, ParameterError
 from .model import Window
 from .window import cell_size, make_window
@@ -73,7 +73,7 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
     errors, error_note = _select_errors(velocity, error)
     layers |= errors
     _check_dimensions(layers, time)
-    factors = _read_factors(layers)
+    factors = {name: 1.0 for name in layers if name != "flag"}  # part of the identity of stored jobs
     if ice is not None:
         mask = as_mask(ice, velocity, "ice")
         grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by="ogive.masks.ice")
@@ -124,18 +124,6 @@ def _check_dimensions(layers: dict[str, xr.Variable], time: str | None) -> None:
         if set(layer.dims) - {time} not in (set(), {"y", "x"}):
             rule = "must have the dimensions y and x, and at most one more: time or mid_date"
             raise ParameterError(f"velocity, {name}", rule=rule, value=layer.dims, fix="select one of the others")
-
-
-def _read_factors(layers: dict[str, xr.Variable]) -> dict[str, float]:
-    """Return the factors to m/yr; an error without a unit has that of its component."""
-    factors = {}
-    for name in (name for name in layers if name != "flag"):
-        unit = unit_of(layers[name].attrs) or unit_of(layers[name[:2]].attrs) or "m/yr"
-        if (factor := per_year(unit)) is None:
-            fix = "convert it to m/yr, and set the attribute units"
-            raise ParameterError(f"velocity, {name}", rule="must be a speed such as m/yr", value=repr(unit), fix=fix)
-        factors[name] = factor
-    return factors
 
 
 def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Variable], str]:

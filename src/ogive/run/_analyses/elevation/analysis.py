@@ -10,11 +10,12 @@ import xarray as xr
 
 from .... import elevation, view
 from ....core import grid, ground
+from ....core._runtime.words import format_count, format_size
 from ....cube import masks
 from ....elevation._flux.inputs import require_common_span, span_of
 from ....errors import ParameterError
 from ..._paper.elevation import describe_elevation
-from ..._paper.phrases import count, join
+from ..._paper.phrases import join
 from ..._schema import elevation as names
 from ..._steps.areas import choose_dataset, log_once
 from ..._steps.records import Record
@@ -49,14 +50,16 @@ class Elevation(Analysis):
             )
             dates = " to ".join(map(str, np.unique(days[[0, -1]])))
             datum = f"vertical datum {heights.attrs['vertical_datum']}"
-            read.append(f"{count(len(days), 'DEM')} ({dates}, {size}, {heights.nbytes / 1e9:.2g} GB, {datum})")
+            read.append(
+                f"{format_count(len(days), 'DEM')} ({dates}, {size}, {format_size(heights.nbytes / 1e9)}, {datum})"
+            )
         if inputs.glaciers is not None:
-            read.append(count(len(inputs.glaciers), "glacier"))
+            read.append(format_count(len(inputs.glaciers), "glacier"))
         if inputs.points is not None:
-            read.append(count(len(inputs.points), "altimetry point"))
+            read.append(format_count(len(inputs.points), "altimetry point"))
         if section.gates is not None:
             drawn, points = inputs.gates
-            read.append(count(len(points) + (0 if drawn is None else len(drawn)), "gate"))
+            read.append(format_count(len(points) + (0 if drawn is None else len(drawn)), "gate"))
         if section.has_thickness:
             is_estimate = section.thickness == names.FROM_VELOCITY
             read.append(f"thickness from {'the bed' if section.bed else 'the velocity' if is_estimate else 'a map'}")

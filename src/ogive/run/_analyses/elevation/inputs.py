@@ -15,6 +15,7 @@ from ....core import grid
 from ....core._crs import read_crs
 from ....core._runtime.extras import assert_installed
 from ....core._runtime.progress import begin_step
+from ....core._runtime.words import format_count
 from ....cube import masks
 from ....cube.places import as_point
 from ....elevation._flux.inputs import require_common_span, span_of
@@ -105,7 +106,7 @@ class Inputs(RunInputs):
             return dems
         target = self.points if reference == TO_ALTIMETRY else reference
         rock, water = (self._read_ground(source) for source in (self.config.stable.rock, self.config.stable.water))
-        begin_step(f"aligning {dems.sizes['time']} DEMs")
+        begin_step(f"aligning {format_count(dems.sizes['time'], 'DEM')}")
         with _reading("dems"):
             return elevation.coregister(
                 dems, ice=self.outlines, stable=rock, water=water, reference=target, geoid=self.section.geoid

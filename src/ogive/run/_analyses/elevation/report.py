@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pandas as pd
 
-from ..._paper.phrases import count
+from ....core._runtime.words import format_count
 from ..._schema import elevation as names
 from ..._steps.records import Record, read_result_table
 from ...config import RunConfig
@@ -76,7 +76,7 @@ def _average_gates(table: pd.DataFrame) -> pd.DataFrame:
         valid = dates.dropna(subset="discharge")
         columns = ["discharge", "discharge_error", "width", "depth_factor"]
         counts = Counter(reason for note in dates["note"] for reason in note.split("; ") if reason)
-        reasons = (text if n == len(dates) else f"on {count(n, 'date')} {text}" for text, n in counts.items())
+        reasons = (text if n == len(dates) else f"on {format_count(n, 'date')} {text}" for text, n in counts.items())
         row = {"dates": f"{len(valid)} of {len(dates)}", "note": "; ".join(reasons)}
         rows.append({"name": name, **valid[columns].mean(), **row})
     return pd.DataFrame(rows)
@@ -108,9 +108,12 @@ def _summarise(tables: Mapping[str, pd.DataFrame], record: Record, *, is_estimat
                 yield f"{subject} has no discharge{caveat}."
             else:
                 mean = format_with_error(gate["discharge"], gate["discharge_error"])
-                yield f"{subject} carries {mean} Gt/yr, as the mean of {gate['dates']} dates {period}{caveat}."
+                yield (
+                    f"{subject} carries {mean} Gt/yr, "
+                    f"as the mean of {format_count(gate['dates'], 'date')} {period}{caveat}."
+                )
         if (more := len(gates) - _MAX_GATES_IN_SUMMARY) > 0:
-            yield f"{names.DISCHARGE} has {count(more, 'further gate')}."
+            yield f"{names.DISCHARGE} has {format_count(more, 'further gate')}."
     if names.BALANCE_TABLE in tables:
         yield _describe_largest(tables[names.BALANCE_TABLE], "balance", "surface mass balance", "m of ice/yr")
         yield from record.facts["notes"].get(names.BALANCE, [])

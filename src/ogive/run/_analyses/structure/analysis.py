@@ -10,11 +10,12 @@ import xarray as xr
 from .... import structure, view
 from ....core._advice import advise_in, translate
 from ....core._runtime.progress import begin_step
+from ....core._runtime.words import format_count
 from ....errors import OgiveError
 from ....products.mosaic import mosaic
 from ....structure._outlines.common import UNKNOWN
 from ..._html.background import read_run_background
-from ..._paper.phrases import count, join
+from ..._paper.phrases import join
 from ..._paper.structure import describe_structure
 from ..._schema import structure as names
 from ..._steps import records
@@ -52,16 +53,16 @@ class Structure(Analysis):
         }
         parts = [f"{join(name for name in steps if steps[name])} from the velocities"] * any(steps.values())
         if inputs.traced_fronts is not None:
-            parts.append(f"the positions of {count(len(inputs.traced_fronts), 'traced front')}")
+            parts.append(f"the positions of {format_count(len(inputs.traced_fronts), 'traced front')}")
         if section.needs_images:
-            scenes = count(inputs.scenes.cube.sizes["time"], "scene")
+            scenes = format_count(inputs.scenes.cube.sizes["time"], "scene")
             if section.fractures:
                 chosen = 1 if section.fractures is True else inputs.open_fracture_scenes().sizes["time"]
                 height, width = inputs.scenes.geobox.shape.yx
-                which = f"the clearest of {scenes}" if section.fractures is True else count(chosen, "scene")
+                which = f"the clearest of {scenes}" if section.fractures is True else format_count(chosen, "scene")
                 parts.append(f"fractures in {which} of {width} x {height} px")
             parts += [f"calving fronts in {scenes}"] * (section.fronts is True)
-            parts += [f"{count(len(inputs.rifts), 'rift')} in {scenes}"] * bool(inputs.rifts)
+            parts += [f"{format_count(len(inputs.rifts), 'rift')} in {scenes}"] * bool(inputs.rifts)
             parts += ["outlines from the scenes of late summer"] * section.outlines
         flags = " Velocities beyond the fronts are flagged." * bool(section.fronts and section.flag_velocity)
         return f"{'; '.join(parts)}. Writes {join(section.list_results())}.{flags}"
@@ -89,7 +90,7 @@ class Structure(Analysis):
         remove_fronts(output)
         table = inputs.traced_fronts
         if table is None:
-            begin_step(f"finding the calving front in {count(inputs.scenes.cube.sizes['time'], 'scene')}")
+            begin_step(f"finding the calving front in {format_count(inputs.scenes.cube.sizes['time'], 'scene')}")
             try:
                 with advise_in(KEYS["fronts"]):
                     table = structure.find_fronts(inputs.scenes.cube, inputs.centreline, **self.inputs.box)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pandas as pd
 
-from ..._paper.phrases import count
+from ....core._runtime.words import format_count
 from ..._schema import structure as names
 from ..._steps.records import Record, read_result_table
 from ...config import RunConfig
@@ -101,7 +101,7 @@ def _summarise_tables(tables: Mapping[str, pd.DataFrame], origin: str) -> Iterat
         yield _describe_change(tables[names.POSITIONS], "position", subject, ("advanced", "retreated"))
     if (outlines := tables.get(names.OUTLINES)) is not None:
         drawn = outlines[outlines["area"] > 0]
-        area = f"{drawn['area'].sum():.3g} km² of ice in {count(len(drawn), 'model-labelled outline')}"
+        area = f"{drawn['area'].sum():.3g} km² of ice in {format_count(len(drawn), 'model-labelled outline')}"
         yield f"The images show {area}." if len(drawn) else "No outline could be drawn from the images."
     if (check := tables.get(names.OUTLINE_CHECK)) is not None:
         outside = check[check["kind"] != "glacier"]
@@ -116,7 +116,7 @@ def _describe_change(table: pd.DataFrame, column: str, subject: str, verbs: tupl
     if valid.empty:
         reasons = table["note"][table["note"] != ""].mode()
         return f"{subject} has no {column} at any date" + "".join(f": {text}" for text in reasons[:1]) + "."
-    dates = f"{len(valid)} of {count(len(table), 'date')}"
+    dates = f"{len(valid)} of {format_count(len(table), 'date')}"
     first, last = valid.iloc[0], valid.iloc[-1]
     if len(valid) == 1:
         value = format_with_error(first[column], first[f"{column}_error"])
