@@ -225,7 +225,7 @@ class Period:
             Weight of a day in each calendar month, from `match_months`. Default: 1.
         """
         days = self._pieces / np.maximum(self._covers.T @ vectors.valid, 1.0)
-        weights = vectors.valid * (self._covers @ (days if months is None else days * months[self._month]))
+        weights: Any = vectors.valid * (self._covers @ (days if months is None else days * months[self._month]))
         seen = weights.sum(axis=0) / self._length
         weights /= np.maximum(weights.sum(axis=0), 1e-300)
         values = (weights * vectors.values).sum(axis=1)

@@ -247,10 +247,10 @@ def _judge_gaps(
     runs = np.cumsum(flow.gap == 0)
     is_wide = (flow.gap > 0) & np.isin(runs, runs[(remoteness > 1) & (thickness > 0)])
     hidden = _extrapolate_flanks(flow.speed * flow.is_moving, is_gap, points.distance, max(source.cell))
-    flux = max(section @ flow.speed, 1e-300)
-    unmeasured = max(section @ is_gap, section @ (flow.speed * is_gap) / flux)
-    is_lost = max(section @ is_wide, section @ hidden / flux) > _TOO_MUCH
-    return np.hypot(error, hidden), float(unmeasured), NO_VELOCITY * bool(is_lost)
+    flux = max(float(section @ flow.speed), 1e-300)
+    unmeasured = max(float(section @ is_gap), float(section @ (flow.speed * is_gap)) / flux)
+    is_lost = max(float(section @ is_wide), float(section @ hidden) / flux) > _TOO_MUCH
+    return np.hypot(error, hidden), unmeasured, NO_VELOCITY * bool(is_lost)
 
 
 def _extrapolate_flanks(speed: Float, is_gap: Mask, distance: Float, cell: float) -> Float:
