@@ -25,6 +25,7 @@ from rasterio.errors import RasterioError
 
 from ..core import options
 from ..core._inputs.urls import strip_secrets
+from ..core._runtime.words import format_count
 from ..cube import open_cube
 from ..cube._io.read import Asset, OdcReader
 from ..cube._unreadable import unwrap_lazy
@@ -120,7 +121,7 @@ def answers(task: Mapping[str, Any], limit: float) -> list[dict[str, Any]]:
             levels.setdefault(sensors.product_of(item).name, []).append(item)
         result = []
         for level, scenes in levels.items():
-            count = "1 scene" if len(scenes) == 1 else f"{len(scenes)} scenes"
+            count = format_count(len(scenes), "scene")
             try:
                 result.append(answer(level, True, f"{count}; {_look(scenes, query['aoi'], task['load'])}"))
             except Exception as error:

@@ -21,6 +21,7 @@ from ..core._attrs import ATTRIBUTES, ORBITS, PAIR_ATTRIBUTES
 from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._datasets import When, projection_attribute, standard_input
 from ..core._datasets.lengths import convert_to_ground, lengths_attribute, lengths_of, match_lengths
+from ..core._runtime.words import format_count
 from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
@@ -138,7 +139,10 @@ def fuse(
     runs = _number_runs(origins, boxes)[owners] if names is None else None
     copies = _copies.find_copies(_copies.number_pairs(out, runs), owners) if len(velocities) > 1 else None
     if copies is not None:
-        log.info("fuse: %d pairs are copies of others; each cell keeps one, unless names= differ", copies.surplus)
+        log.info(
+            "fuse: %s; each cell keeps one, unless names= differ",
+            format_count(copies.surplus, "pair is a copy of another", "pairs are copies of others"),
+        )
         out = _copies.drop_copies(out, copies, boxes)
     # 4. What the result says of itself, whatever the sources say.
     for name in out.variables.keys() - {"y", "x", "mapping"}:

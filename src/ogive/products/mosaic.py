@@ -16,6 +16,7 @@ from ..core import grid
 from ..core._attrs import RATE, map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_count
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.median_map import median_valid
@@ -126,7 +127,10 @@ def _count_once(velocity: xr.Dataset) -> xr.Dataset:
     copies = _copies.find_copies(_copies.number_pairs(velocity), np.arange(velocity.sizes["mid_date"]))
     if copies is None:
         return velocity
-    log.info("mosaic: %d pairs are copies of others; each cell counts one, unless their source differs", copies.surplus)
+    log.info(
+        "mosaic: %s; each cell counts one, unless their source differs",
+        format_count(copies.surplus, "pair is a copy of another", "pairs are copies of others"),
+    )
     names = [name for name in ("vx", "vy", "flag") if name in velocity]
     return velocity.assign(_copies.drop_copies(velocity[names], copies).data_vars.variables)
 

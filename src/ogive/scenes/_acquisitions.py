@@ -19,6 +19,7 @@ from shapely.geometry.base import BaseGeometry
 
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_rooted, is_web, normalise_href, scheme_of
+from ..core._runtime.words import format_count
 from ..errors import ItemError, listed
 from . import _passes, _time_of_day, sensors
 
@@ -49,7 +50,9 @@ def select_matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
     items = list(items)
     supported = [item for item in items if not any(sensors.is_other(item, s) for s in sensors.sensors().values())]
     if len(supported) < len(items):
-        log.warning("%d scenes of %s are left out", len(items) - len(supported), MSS)
+        log.warning(
+            "%s left out", format_count(len(items) - len(supported), f"scene of {MSS} is", f"scenes of {MSS} are")
+        )
     if older := find_superseded(supported):
         text = "%d Landsat scenes are left out, because a later collection of each is present: %s"
         log.warning(text, len(older), listed(older))

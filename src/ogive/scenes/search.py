@@ -248,7 +248,8 @@ def _log_removed(removed: Mapping[str, int]) -> None:
     if left_out := removed.get("unknown sensor"):
         log.warning("search: left out %s of a sensor that ogive does not know", format_count(left_out, "item"))
     if left_out := removed.get(_acquisitions.MSS):
-        log.warning("search: %d scenes of %s are left out", left_out, _acquisitions.MSS)
+        scenes = format_count(left_out, f"scene of {_acquisitions.MSS} is", f"scenes of {_acquisitions.MSS} are")
+        log.warning("search: %s left out", scenes)
     if left_out := removed.get("radar"):
         log.warning(
             "search: left out %s among optical ones; set sensor= for radar", format_count(left_out, "radar scene")
