@@ -89,6 +89,13 @@ def test_lines_reach_the_terminus_and_do_not_follow_the_noise_beyond_it(sigma: f
         assert line["distance"].max() == pytest.approx(1000, abs=100)
 
 
+def test_a_start_within_the_noise_gets_a_line_and_a_warning(caplog) -> None:
+    vx, vy = 10 * np.random.default_rng(0).standard_normal((2, *BOX.shape))
+    vx[38:43, 40:61], vy[38:43, 40:61] = 15.0, 0.0
+    assert np.ptp(og.flowline(field(vx, vy), *CENTRE)["distance"]) >= 1000
+    assert "the start has 15 m/yr" in caplog.text
+
+
 def test_slow_ice_beside_fast_ice_keeps_its_lines() -> None:
     y, _ = places()
     line = og.flowline(field(3 + 2000 * np.sin(y / 300) ** 4, 0 * y), *CENTRE)

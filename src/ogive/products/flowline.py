@@ -1,5 +1,6 @@
 """Flow lines through the mean field, and what a store holds along a line through time."""
 
+import logging
 from typing import Any
 
 import numpy as np
@@ -19,8 +20,11 @@ from ..core._velocity.median_map import locate, map_at, time_dimension
 from ..cube.places import read_line, read_point
 from ..errors import ParameterError
 
+log = logging.getLogger("ogive")
 Float = NDArray[np.float64]
 
+MIN_SPEED = 1.0
+"""The least default of `slowest` [meter/year]."""
 NOISE_SIGMAS = 3.0
 """Noise alone exceeds so many of its standard deviations in 1 % of the cells."""
 NOISE_LAG_CELLS = 8
@@ -61,7 +65,7 @@ def flowline(
         Distance between points [m on the ground]; default half a cell.
     slowest : float, optional
         Speed below which there is no direction to follow [meter/year]. Default: three times the noise of the map's
-        slow cells, and at least 1.
+        slow cells; at most half the speed at the place, and at least 1.
 
     Returns
     -------
@@ -100,7 +104,7 @@ def flowline(
     # A click on a centre is one, whatever the rounding: its neighbours, which may be missing, have no part in it.
     column, row = (round(float(place) - 0.5, 6) for place in apply_affine(~a, x, y))
     vx, vy = (maps[c].values.astype(np.float64) for c in ("vx", "vy"))
-    slowest = max(NOISE_SIGMAS * _estimate_noise(vx + 1j * vy), 1.0) if slowest is None else slowest
+    slowest = _choose_slowest(vx + 1j * vy, row, column) if slowest is None else slowest
     right, up = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), vx, vy)
     # Rows grow southwards: the components in cells for each metre on the ground.
     field = np.stack([up / a.e, right / a.a, vx, vy])
@@ -118,6 +122,16 @@ def flowline(
     x_line, y_line = apply_affine(a, points[:, 1] + 0.5, points[:, 0] + 0.5)
     vx, vy = (sample_bilinear(values, points[:, 0], points[:, 1]) for values in (vx, vy))
     return pd.DataFrame({"distance": distance, "x": x_line, "y": y_line, "vx": vx, "vy": vy, "v": np.hypot(vx, vy)})
+
+
+def _choose_slowest(vectors: NDArray[Any], row: float, column: float) -> float:
+    """Return the default speed limit; the user has chosen the start, so it stays above the limit."""
+    noise = NOISE_SIGMAS * _estimate_noise(vectors)
+    start = sample_bilinear(np.abs(vectors), np.array([row]), np.array([column])).item()
+    if MIN_SPEED <= start < noise:
+        text = "flowline: the start has %.3g m/yr, and the noise of the map reaches %.3g, so the line may follow noise"
+        log.warning(text + ". Fix: start on faster ice, or use the median of more dates", start, noise)
+    return max(float(np.fmin(noise, start / 2)), MIN_SPEED)
 
 
 def _estimate_noise(vectors: NDArray[Any]) -> float:
