@@ -13,7 +13,6 @@ import gc
 import hashlib
 import inspect
 import logging
-import pickle
 import uuid
 import zlib
 from contextlib import suppress
@@ -21,6 +20,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+import cloudpickle
 from numba import config, types
 from numba.core import event, serialize
 from numba.core.compiler import CompileResult
@@ -59,7 +59,7 @@ class CodeCache:
         if data:
             self._held.close()
             try:
-                return CompileResult._rebuild(context, *pickle.loads(data))
+                return CompileResult._rebuild(context, *cloudpickle.loads(data))
             except Exception as error:
                 self._warn_of_numba(error)
         self._held.callback(gc.set_threshold, *gc.get_threshold())
