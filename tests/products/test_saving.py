@@ -6,6 +6,7 @@ import pyogrio
 import pytest
 import rasterio
 import xarray as xr
+from matplotlib.figure import Figure
 
 import ogive as og
 from ogive.core import _files
@@ -134,11 +135,14 @@ def test_a_table_names_unit_and_system_and_may_not_mix_them(pairs, tmp_path):
 
 
 def test_a_figure_replaces_a_tiff_figure_without_a_receipt(tmp_path):
-    from matplotlib.figure import Figure
-
-    from ogive.view._page import save
-
     Figure((1, 1)).savefig(path := tmp_path / "figure.tif")
     before = path.read_bytes()
-    save(Figure((2, 1)), path, None)
+    style.save(Figure((2, 1)), path)
     assert path.read_bytes() != before
+
+
+def test_the_arrows_of_one_map_are_read_back(pairs, tmp_path):
+    back = og.open_velocity(og.export.to_geopackage(pairs, tmp_path / "map.gpkg"))
+    np.testing.assert_array_equal(back["vx"], og.export.map_at(pairs, ["vx"])["vx"])
+    with pytest.raises(StoreError, match="several dates"):
+        og.open_velocity(og.export.to_geopackage(pairs, tmp_path / "all.gpkg", all_dates=True))

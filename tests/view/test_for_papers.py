@@ -171,8 +171,7 @@ def test_all_dates_are_bands_in_the_order_of_time(tmp_path, monkeypatch, ice_fil
     with rasterio.open(path) as file:
         assert file.descriptions[2] == "vy 2018-01-01 to 2019-01-01"
         assert np.isfinite(file.read()).sum((1, 2)).tolist() == [200] * 4
-    with pytest.raises(og.OgiveError):  # not one pair with the values of the last date
-        og.open_velocity(path)
+        np.testing.assert_array_equal(og.open_velocity(path)["vx"], file.read([1, 2]))  # a pair for each date
 
 
 def test_vectors_are_points_with_direction_errors_and_dates(tmp_path):

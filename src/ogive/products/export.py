@@ -36,7 +36,7 @@ from ..core._velocity.median_map import time_dimension as time_dimension
 from ..cube.places import name_points
 from ..errors import ParameterError
 from ..formats import _itslive, _ticoi_layout
-from ..formats._point_tables import UNIT, describe_table
+from ..formats._point_tables import describe_table
 from ..formats._velocity_maps import PERIOD
 from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
@@ -47,8 +47,9 @@ from ._vectors import vector_tables
 
 log = logging.getLogger("ogive")
 
-_MAX_ZEROED_SHARE = 0.01
-"""Rounding may stop this share of the vectors without a warning: noise on rock always comes near 0 somewhere."""
+_MAX_ZEROED_SHARE = 0.1
+"""Rounding may stop this share of the vectors without a warning. Still ground stays below it if its noise exceeds
+1.3 m/yr, and with that much noise rounding biases no mean."""
 
 
 def _saving(
@@ -166,7 +167,8 @@ def to_geopackage(
     """Write valid vectors as points of a GeoPackage, for arrows in a GIS.
 
     Columns: `x`, `y`; `vx`, `vy`, `v` and their 1-sigma errors [meter/year], of a mosaic `vx_std` and `vy_std`;
-    `count`; `direction` [degree, clockwise from the y axis of the map]; `first_date`, `last_date`; `velocity_unit`.
+    `count`; `direction` [degree, clockwise from the y axis of the map]; `first_date`, `last_date`; and from
+    `velocity_unit` on those of `to_points`, by which `open_velocity` reads a single map back.
     Those that the dataset lacks are left out. The errors of a median over time are those of a typical single date.
 
     Parameters
@@ -191,7 +193,7 @@ def to_geopackage(
     """
     _suffix(path, ".gpkg")
     with _saving(dataset, path, overwrite, clip) as part:
-        tables = (rows.assign(velocity_unit=UNIT) for rows in vector_tables(dataset, when, all_dates, spacing, clip))
+        tables = (describe_table(rows, dataset) for rows in vector_tables(dataset, when, all_dates, spacing, clip))
         write_points(tables, grid.geobox_of(dataset).crs, part, _tags(dataset, when))
     _log_uncorrected(dataset, path, when)
     return Path(expand_home(path))
@@ -244,7 +246,7 @@ def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive",
 
     int16 velocities in steps of 1 m/yr, chunks (pairs, 10, 10), consolidated metadata; speeds that int16 cannot hold
     (above 32 766 m/yr) become missing. Readers of ITS_LIVE cubes, GDAL's Zarr driver among them, open it as it is.
-    A warning says so if the rounding turns more than 1 % of the moving vectors into 0; `to_netcdf` does not round.
+    A warning says so if the rounding turns more than 10 % of the moving vectors into 0; `to_netcdf` does not round.
 
     Parameters
     ----------
