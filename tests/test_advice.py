@@ -20,7 +20,8 @@ from support.velocities import noisy_flow
 
 OF_OTHER_LIBRARIES = re.compile(
     r"auth|cluster\.get_client\(\)|"
-    r"(og|ds|mask|array|result|dask_gateway)\..*|(\w+\.)*(set_crs|write_crs|isel|reindex|odc\.reproject)\b.*"
+    r"(og|ds|mask|array|result|dask_gateway|rioxarray)\..*|"
+    r"(\w+\.)*(assign_attrs|set_crs|write_crs|isel|reindex|odc\.reproject)\b.*"
 )
 SECTIONS = {
     "scenes/": {"search", "cube"},

@@ -116,8 +116,9 @@ def test_inputs_know_the_home_folder(home):
     assert len(og.areas.read_places("~/ice.gpkg")) == 1
     assert og.aoi.resolve_aoi("~/ice.gpkg").area > 0
     (home / "images").mkdir()
-    for path in ("~/dem.tif", "~/images/20200701.tif", "~/images/20200801.tif"):
+    for path in ("~/images/20200701.tif", "~/images/20200801.tif"):
         og.export.to_geotiff(velocity, path)
+    og.export.to_geotiff(velocity.assign(z=velocity["vx"].assign_attrs(units="m")), "~/dem.tif", variable="z")
     assert og.masks.slope("~/dem.tif", velocity).notnull().any()
     assert len(og.local_items("~/images")) == len(og.search(None, source="~/images")) == 2
     (home / "gps.csv").write_text("lon,lat,date\n9,46,2020-01-01\n9.001,46,2021-01-01\n")

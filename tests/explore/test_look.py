@@ -419,7 +419,7 @@ def test_what_is_in_view_is_shown_in_full(tmp_path: Path, monkeypatch: pytest.Mo
     store = tmp_path / "velocity.zarr"
     fine = lazy_velocity((3, 40, 48))
     speed = fine["vx"] * (1 + fine["x"] % 7) + fine["y"] % 11
-    og.write(fine.assign(vx=speed.astype("f4"), vy=fine["vx"]), store, progress=False)
+    og.write(fine.assign(vx=speed.astype("f4").assign_attrs(units="m/yr"), vy=fine["vx"]), store, progress=False)
     og.overview(store, pixels=24, progress=False)
     look = Look(Session(stores={"velocity": str(store)}))
     assert look.source is not None

@@ -193,7 +193,7 @@ def test_a_cube_is_lazy_and_goes_to_a_store(tmp_path):
     ("change", "options", "error", "words"),
     [
         (lambda a: a.values, {}, ParameterError, "georeferenced DataArray"),
-        (lambda a: a.to_dataset(name="vx"), {}, ParameterError, "variables vx"),
+        (lambda a: a.assign_attrs(units="m/yr").to_dataset(name="vx"), {}, ParameterError, "variables vx"),
         (lambda a: a[:2], {}, ParameterError, "3 x 3"),
         (lambda a: a.rename(x="column"), {}, ParameterError, "dimensions y and x"),
         (lambda a: a > 0, {}, ParameterError, "real numbers"),
