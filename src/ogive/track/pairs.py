@@ -297,7 +297,7 @@ def explain_unpaired(
     names = ("years_apart", "max_sun_difference", "max_per_scene", "reference")
     tests = ["days", *(name for name in names if getattr(rules, name) is not None)]
     tests += ["the test for melt"] * radar.is_radar(table["sensor"])
-    reasons[reasons == ""] = f"no partner on the same ground that passes {' and '.join(tests)}"
+    reasons[reasons == ""] = f"no partner on the same ground meets the rules for pairs ({', '.join(tests)})"
     unpaired = ~table["id"].isin(set(paired))
     return dict(zip(map(str, table["id"][unpaired]), reasons[unpaired], strict=True))
 
