@@ -36,7 +36,7 @@ from ..core.blocks import (
     find_jobs,
     get_output,
 )
-from ..core.blocks import pick as pick
+from ..core.blocks import pick as pick_output
 from ..cube import quality
 from ..cube._overlap import split_with_halo
 from ..cube._regions import cache_bytes, count_cached_scenes, pixels_read, plan_regions
@@ -230,7 +230,14 @@ def map_overlapping(
         adjust_chunks=dict(zip("byx", blocks.chunks, strict=True)),
         meta=np.empty((0, 0, 0), object),
     )
-    return {name: pick(matches, name, dtype) for name, dtype in outputs(kernel).items()}
+    return {name: pick_output(matches, name, dtype) for name, dtype in outputs(kernel).items()}
+
+
+def pick(base: Any = None, name: str = "", dtype: Any = None, *, blocks: Any = None) -> da.Array:
+    """Return one array from blocks that are dicts of arrays; releases have called these `base` and `blocks`."""
+    if (base is None) == (blocks is None) or not name:
+        raise TypeError("pick() takes base, name and dtype")
+    return pick_output(blocks if base is None else base, name, dtype)
 
 
 def outputs(kernel: Kernel) -> dict[str, Any]:
