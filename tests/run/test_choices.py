@@ -186,7 +186,10 @@ def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: f
 def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 6, 12], valley(900.0))
     assert "no window" in measure(tmp_path).notes["Time series"]
-    assert "og.invert" not in script(config_of(tmp_path))
+    with mock.patch("ogive.view.layer_map") as draw:
+        exec(script(config_of(tmp_path)), {"__name__": "__main__"})
+    assert "mid_date" in draw.call_args.args[0].dims
+    assert not (tmp_path / "result" / run.SERIES).exists()
     write_images(tmp_path / "images", [32], valley(900.0))
     assert speed_of(og.update(tmp_path / "result", progress=False).open_series()) == pytest.approx(900, rel=0.02)
 
@@ -363,7 +366,7 @@ def test_measure_takes_what_search_and_a_run_file_take(tmp_path: Path) -> None:
     area = gpd.GeoSeries([box(420500, 5148000, 422000, 5149500)], crs=32632)
     degrees = area.to_crs(4326)
     area.to_file(tmp_path / "area.gpkg")
-    with mock.patch("ogive.run.measure.run") as started:
+    with mock.patch("ogive.run.measure.run_area") as started:
         for form in (area, degrees.iloc[0], tuple(degrees.total_bounds), tmp_path / "area.gpkg"):
             og.measure(form, (None, pd.Timestamp("1990-12-31")), source=images, progress=False)
             config = run.RunConfig.model_validate_json(started.call_args.args[0].model_dump_json())

@@ -31,6 +31,7 @@ from ogive.testing.scenes import make_surface
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
 from support.sample import shared_sample
+from support.scripts import read_settings
 
 MASS = GlacierMass(make_surface(SPEC).glacier, depth=120.0)
 DATES = ["2020-09-01", "2021-09-01", "2022-09-01", "2023-09-01"]
@@ -331,8 +332,7 @@ def test_paths_start_at_the_run_file_and_words_stay_words(tmp_path: Path, monkey
     assert config.elevation.gates == {"7": [8.1, 46.5]}
     (tmp_path / "again.yaml").write_text(runfile.dump(config))
     assert run.load(tmp_path / "again.yaml") == config == run.RunConfig.model_validate_json(config.model_dump_json())
-    (call,) = (line.strip() for line in script(config).splitlines() if line.startswith("    analyse("))
-    assert eval(call, {"analyse": lambda given: given, "RunConfig": run.RunConfig, "folder": config.output}) == config
+    assert read_settings(script(config)) == config
     monkeypatch.chdir(tmp_path)
     keywords = make_config({"elevation": {"dems": "20*", "thickness": "velocity", "gates": {"a": UPPER}}}, "measure")
     assert (keywords.elevation.dems, keywords.elevation.thickness) == (str(tmp_path / "20*"), "velocity")

@@ -28,6 +28,7 @@ from ogive.run._steps.checks import RunCheck
 from ogive.run.script import script
 from ogive.testing.bands import GLACIER, make_valley
 from ogive.testing.calving import Fjord
+from ogive.testing.fakes.stores import contents
 from ogive.testing.fractures import Rift
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
@@ -226,7 +227,6 @@ def test_fronts_of_another_method_are_found_again_with_the_raw_matches(restored:
     ):
         assert (og.update(path, progress=False).read_fronts()["error"] == 77).all()
     assert count_beyond(find.call_args.kwargs["velocity"]) > 20
-    assert "centreline, velocity=matches" in script(run.load(path))
 
 
 def test_a_damaged_scene_is_left_out_and_a_missing_front_has_its_reason(tmp_path: Path, plain: None) -> None:
@@ -277,8 +277,9 @@ def test_the_script_of_a_run_flags_the_same_cells(result: run.RunResult, folder:
     monkeypatch.chdir(tmp_path)
     with mock.patch("ogive.view.layer_map"):
         exec(script(run.RunConfig(**config.model_dump() | changes)), {"__name__": "__main__"})
-    made, flag = og.open_velocity(tmp_path / "out" / run.VELOCITY)["flag"], result.open_velocity()["flag"]
-    np.testing.assert_array_equal(flags.has(made, flags.BEYOND_FRONT), flags.has(flag, flags.BEYOND_FRONT))
+    assert flags.has(result.open_velocity()["flag"], flags.BEYOND_FRONT).any()
+    for path in (result.matches, result.velocity):
+        assert contents(tmp_path / "out" / path.name) == contents(path)
     assert results_in(tmp_path / "out") == {"fronts.gpkg", "fronts.csv"}
 
 

@@ -1,11 +1,11 @@
 """A whole job from one file: `run.yaml` in, velocity cube, time series and report out.
 
-A run calls the public functions of the package in the order in which a notebook would. For a different workflow, copy
-the steps from `_run.py`.
+A run is a list of calls of the functions below. For another workflow, print them with `script.script` and edit them.
 """
 
 from ..track._ice import choose_step
 from ._analyse import analyse
+from ._analyses.steps import write_analyses, write_masks
 from ._dispatch import run
 from ._run import (
     aligned,
@@ -18,9 +18,13 @@ from ._run import (
     open_results,
     pairs_of,
     prepare,
+    prepare_run,
     report,
     settled,
     without_empty,
+    write_matches,
+    write_series,
+    write_velocity,
 )
 from ._steps.ice import keep_ice
 from ._steps.parallax import correct_parallax
@@ -71,9 +75,15 @@ __all__ = [
     "pair_rules",
     "pairs_of",
     "prepare",
+    "prepare_run",
     "report",
     "run",
     "settled",
     "stable_mask",
     "without_empty",
+    "write_analyses",
+    "write_masks",
+    "write_matches",
+    "write_series",
+    "write_velocity",
 ]

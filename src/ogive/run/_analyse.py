@@ -11,7 +11,7 @@ from ..core._advice import advise_in
 from ..cube import usable_share
 from ..errors import command
 from ._advice import RUN_FILE
-from ._analyses.steps import prepare_analyses, store_writer, write_analyses, write_masks
+from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._run import aligned, find, open_run_cube, without_empty
 from ._steps.fronts import has_current_flags
 from ._steps.scenes import select_items
@@ -46,9 +46,9 @@ def analyse(config: RunConfig, *, client: Any = None, progress: bool = True) -> 
     if not has_current_flags(config, velocity):
         text = "the velocities are not flagged by the calving fronts of these settings. Fix: %s"
         log.warning(text, command("ogive", "update", "run.yaml"))
-    options = {"client": client, "progress": progress, "workers": config.workers}
     has_series = is_finished_store(output / SERIES) and config.invert is not None
-    write_analyses(config, analyses, store_writer(output, options), has_series=has_series)
+    series = store.open_velocity(output / SERIES) if has_series else None
+    write_analyses(config, analyses, series, client=client, progress=progress)
 
 
 def _find_items(config: RunConfig) -> list[pystac.Item]:

@@ -7,7 +7,7 @@ import pystac
 
 from ..core._runtime.progress import show_steps
 from ..errors import ParameterError
-from . import _run
+from ._chain import run_area
 from .config import RunConfig
 
 
@@ -48,7 +48,7 @@ def run(
         See `prepare`, `ogive.write` and `ogive.measure_region`.
     """
     if not config.region.wanted:
-        return _run.run(
+        return run_area(
             config, client=client, progress=progress, kernel=kernel, watch=watch, items=items, overwrite=overwrite
         )
     if kernel is not None:

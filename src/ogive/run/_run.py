@@ -1,8 +1,8 @@
-"""The steps of a run, in the order in which a notebook would call them."""
+"""The steps of a run and its report; `_chain.py` has their order."""
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -41,7 +41,8 @@ from ..track import radar, track
 from ..track._metres import read_lengths
 from . import summary
 from ._advice import RUN_FILE
-from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_analyses, write_masks
+from ._analyses.base import Analysis
+from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_store
 from ._defaults.choices import Choices, choose, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, survey_speed
@@ -61,17 +62,7 @@ from ._steps.series import plan_series
 from ._steps.stable import check_masks, find_ground, ice_mask, outlined_ice_mask, save_ground, stable_mask
 from ._steps.stored_pairs import label_stored_pairs, restore_stored_cube
 from ._steps.sunlight import correct_sunlight
-from ._steps.warmup import compile_in_background
-from .config import (
-    CHOICES,
-    ICE,
-    MATCHES,
-    SERIES,
-    STABLE,
-    VELOCITY,
-    RunConfig,
-    as_begun,
-)
+from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun
 from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
 
 log = logging.getLogger("ogive")
@@ -243,82 +234,73 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
     return cube.isel(time=[i for i, s in enumerate(cube["scene_id"].values) if s not in set(empty)])
 
 
-@advise_in(RUN_FILE)
-def run(
-    config: RunConfig,
-    *,
-    client: Any = None,
-    progress: bool = True,
-    kernel: Any = None,
-    watch: Callable[[str, dict[str, Any] | None], None] | None = None,
-    items: pystac.ItemCollection | None = None,
-    overwrite: bool = False,
-) -> RunResult:
-    """Run the job of one area; `ogive.run.run` documents the parameters."""
-    output = Path(config.output)
-    _check_output(config)
+def prepare_run(
+    config: RunConfig, *, items: pystac.ItemCollection | None = None, kernel: Any = None, overwrite: bool = False
+) -> tuple[RunConfig, xr.Dataset, xr.Dataset, dict[str, Analysis]]:
+    """Return the config with its sensor's defaults, the two results of `prepare`, and the analyses; see `run`."""
+    check_output(config)
+    config, cube, matching = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
+    return config, cube, matching, cube.encoding["analyses"]
+
+
+def write_matches(
+    config: RunConfig, cube: xr.Dataset, matching: xr.Dataset, *, overwrite: bool = False, **options: Any
+) -> xr.Dataset:
+    """Save the choices of `prepare_run`, match the pairs, and open their store; options as in `write_velocity`."""
+    output, client = Path(config.output), options.get("client")
     is_resumed = not overwrite and is_store(storage_of(output / MATCHES))
-    # Preparing already matches a few pairs, to learn the speed of the ice.
-    with compile_in_background(has_series=config.invert is not None), ExitStack() as stack:
-        searches = stack.enter_context(keep_searches(config.output, renew=overwrite))
-        config, cube, matches = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
-        output.mkdir(exist_ok=True)
-        client = stack.enter_context(client_of(config, client))
-        log.info("%s", cost := explain(matches, client, workers=config.workers))
-        write_options = {"client": client, "progress": progress, "workers": config.workers}
-
-        def write_store(velocity: xr.Dataset, name: str, **options: Any) -> None:
-            on_progress = None if watch is None else partial(watch, str(output / name))
-            store.write(velocity, output / name, watch=on_progress, **write_options, **options)
-
-        try:
-            assert_room(client, cost)
-            if overwrite:
-                clear_results(config)
-            if not is_resumed:
-                save_choices(cube.encoding["choices"], output)
-                save_alignment(cube.encoding["alignment"], output)
-                (output / STABLE).unlink(missing_ok=True)
-            if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
-                save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
+    log.info("%s", cost := explain(matching, client, workers=config.workers))
+    output.mkdir(exist_ok=True)
+    try:
+        assert_room(client, cost)
+        if overwrite:
+            clear_results(config)
+        if not is_resumed:
+            save_choices(cube.encoding["choices"], output)
+            save_alignment(cube.encoding["alignment"], output)
+            (output / STABLE).unlink(missing_ok=True)
+        if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
+            save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
+        with keep_searches(config.output) as searches:
             searches.will_resume = True
-            begin_step(f"reading and matching {format_count(matches.sizes['mid_date'], 'pair')}")
-            write_store(matches, MATCHES, overwrite=overwrite, resume=True)
-        except StoreError as error:
-            # The path of a run's store follows from its output.
-            error.reword(fix=error.fix.replace("choose another path, or", "choose another output, or"))
-            raise
-        finally:
-            if not (is_resumed or is_store(storage_of(output / MATCHES))):
-                for name in (CHOICES, ALIGNMENT, ICE):
-                    (output / name).unlink(missing_ok=True)
-            if not any(output.iterdir()):
-                output.rmdir()
-        if n_unreadable := store.status(output / MATCHES).get("unreadable"):
-            text = "%s can never be read; the pairs concerned are flagged: %s"
-            log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", output / MATCHES))
-        keep(config, output)
-        save_left_out(cube.encoding["left_out"], output)
-        write_masks(config, cube.encoding["analyses"])
-        begin_step("correcting and filtering")
-        # These steps are cheap compared with matching, and are recomputed whenever
-        # a mask, a filter or the inversion changes.
-        raw = label_stored_pairs(store.open_velocity(output / MATCHES), cube)
-        find_and_save_ground(config, raw)
-        write_store(correct_and_filter(config, raw), VELOCITY, overwrite=True, resume=True)
-        velocity = store.open_velocity(output / VELOCITY)
-        warn_if_uncorrected(config, velocity)
-        series, _ = plan_series(config, velocity)
-        if series is not None:
-            begin_step("computing the time series")
-            log_end_windows(series)
-            write_store(series, SERIES, overwrite=True, resume=True)
-        write_analyses(config, cube.encoding["analyses"], write_store, has_series=series is not None)
-        stored_series = None if series is None else store.open_velocity(output / SERIES)
-        return _report_stores(_read_config(output), raw, velocity, stored_series)
+        begin_step(f"reading and matching {format_count(matching.sizes['mid_date'], 'pair')}")
+        write_store(config, matching, MATCHES, overwrite=overwrite, resume=True, **options)
+    except StoreError as error:
+        # The path of a run's store follows from its output.
+        error.reword(fix=error.fix.replace("choose another path, or", "choose another output, or"))
+        raise
+    finally:
+        if not (is_resumed or is_store(storage_of(output / MATCHES))):
+            for name in (CHOICES, ALIGNMENT, ICE):
+                (output / name).unlink(missing_ok=True)
+        if not any(output.iterdir()):
+            output.rmdir()
+    if n_unreadable := store.status(output / MATCHES).get("unreadable"):
+        text = "%s can never be read; the pairs concerned are flagged: %s"
+        log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", output / MATCHES))
+    keep(config, output)
+    save_left_out(cube.encoding["left_out"], output)
+    return label_stored_pairs(store.open_velocity(output / MATCHES), cube)
 
 
-def _check_output(config: RunConfig) -> None:
+def write_velocity(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
+    """Write the corrected pairs and open their store; the options are `client`, `progress` and `watch` of `run`."""
+    write_store(config, velocity, VELOCITY, overwrite=True, resume=True, **options)
+    return open_corrected(config)
+
+
+def write_series(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset | None:
+    """Invert the pairs and open the series, or return None if the run has none; options as in `write_velocity`."""
+    if (series := plan_series(config, velocity)[0]) is None:
+        return None
+    begin_step("computing the time series")
+    log_end_windows(series)
+    write_store(config, series, SERIES, overwrite=True, resume=True, **options)
+    return store.open_velocity(Path(config.output) / SERIES)
+
+
+def check_output(config: RunConfig) -> None:
+    """Raise a ParameterError if the output cannot be the folder of this run."""
     output = Path(config.output)
     if not output.parent.is_dir():
         raise ParameterError("output", rule="its parent folder must exist", value=str(output.parent), fix="make it")
@@ -354,14 +336,17 @@ def _prepare_anew(
 
 def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:
     """Find stable ground in the filtered matches, if the run names none, and save it in the run's folder."""
+    begin_step("correcting and filtering")
     if config.stable.finds:
         save_ground(find_ground(apply_filters(config, raw), **config.stable.limits()), Path(config.output))
 
 
-def warn_if_uncorrected(config: RunConfig, velocity: xr.Dataset) -> None:
-    """Warn if a run has no stable ground; `correct.stable_ground` itself reports pairs with too little of it."""
+def open_corrected(config: RunConfig) -> xr.Dataset:
+    """Open a run's velocity, and warn if it had no stable ground; `correct.stable_ground` warns of too little."""
+    velocity = store.open_velocity(Path(config.output) / VELOCITY)
     if "stable_shift_flag" not in velocity and provenance.correction(velocity).state == "none":
         log.warning("%s", reasons.stable_ground(config, velocity))
+    return velocity
 
 
 @contextmanager
@@ -404,6 +389,11 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     """
     config, velocity, series = open_results(output)
     return _report_stores(config, store.open_velocity(Path(output) / MATCHES), velocity, series, extra=extra)
+
+
+def report_run(output: Path, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
+    """Write the report of open stores, with the settings that their run has saved."""
+    return _report_stores(_read_config(output), raw, velocity, series)
 
 
 def _report_stores(

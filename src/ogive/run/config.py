@@ -385,7 +385,8 @@ def as_begun(config: RunConfig) -> RunConfig:
     config = config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
     if stored_attrs is None or (Path(config.output) / CHOICES).exists():
         return config
-    # A generated script also writes stores without `CHOICES`. The old version had neither multipass nor rungs.
+    # A script of an earlier release also writes stores without `CHOICES`.
+    # The version with fixed defaults had neither multipass nor rungs.
     recorded = json.loads(stored_attrs.get("provenance", "{}"))
     if recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {}):
         return config

@@ -25,7 +25,8 @@ from ..scenes.aoi import resolve_aoi
 from ..track import described, matcher
 from ..track.pairs import PairRules
 from ._advice import MEASURE
-from ._run import find, run
+from ._chain import run_area
+from ._run import find
 from ._schema.parsing import PATHS, convert_paths
 from .config import ANALYSES, RunConfig, SearchSection, checked
 from .result import RunResult
@@ -105,7 +106,7 @@ def measure(
 
     with show_steps("measuring the ice velocity", progress), advise_in(MEASURE):
         items = None if scenes is None else find(config, source=scenes)
-        return run(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
+        return run_area(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
 
 
 def split_search(settings: dict[str, Any]) -> dict[str, Any]:

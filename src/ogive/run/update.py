@@ -48,7 +48,8 @@ from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
 from ._advice import RUN_FILE, UPDATE
 from ._analyses.base import Analysis
-from ._analyses.steps import prepare_analyses, store_writer, write_analyses, write_masks
+from ._analyses.steps import prepare_analyses
+from ._chain import Step, execute, plan_steps
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._dispatch import run
@@ -56,12 +57,11 @@ from ._run import (
     client_of,
     correct_and_filter,
     find,
-    find_and_save_ground,
     keep,
+    open_corrected,
     open_run_cube,
     pairs_of,
     report,
-    warn_if_uncorrected,
     without_empty,
 )
 from ._schema.region import is_region, read_saved_run
@@ -148,24 +148,28 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)
     with client_of(config, client) as client, keep_searches(config.output, renew=True):
-        write_options = {"client": client, "progress": progress, "workers": config.workers}
-        cube, analyses = _update_matches(config, output / MATCHES, write_options)
-        keep(config, output)
-        write_masks(config, analyses)
-        if not (output / STABLE).exists():
-            find_and_save_ground(config, store.open_velocity(output / MATCHES))
-        _update_velocity(config, output, cube, write_options)
-        velocity = store.open_velocity(output / VELOCITY)
-        warn_if_uncorrected(config, velocity)
-        planned_series, _ = plan_series(config, velocity)
-        if planned_series is not None:
-            update_series(velocity, planned_series, output, write_options)
-        write_analyses(config, analyses, store_writer(output, write_options), has_series=planned_series is not None)
+        variables = execute(
+            _plan_update(output), config=config, client=client, progress=progress, workers=config.workers
+        )
         if is_report_outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
-    series = output / SERIES if planned_series is not None else None
+    series = output / SERIES if variables["series"] is not None else None
     return RunResult(output / MATCHES, output / VELOCITY, series, output / "report.html", {})
+
+
+def _plan_update(output: Path) -> list[Step]:
+    """List the steps of a run, with those that append in place of those that write."""
+    writing = ("client", "progress", "workers")
+    appending = [
+        Step("match", _update_matches, (), ("matches", "analyses"), writing),
+        Step("velocity", _update_velocity, ("matches",), ("velocity",), writing),
+        Step("series", _update_series, ("velocity",), ("series",), writing),
+    ]
+    # These prepare and clean for themselves, because the stores decide on which grid, and whether at all.
+    skipped = {"prepare", "clean"} | ({"ground"} if (output / STABLE).exists() else set())
+    steps = {step.name: step for step in (*plan_steps(), *appending)}
+    return [step for step in steps.values() if step.name not in skipped]
 
 
 def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
@@ -180,10 +184,9 @@ def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
 # --- matches ----------------------------------------------------------------------------------------------------------
 
 
-def _update_matches(
-    config: RunConfig, path: Path, write_options: dict[str, Any]
-) -> tuple[xr.Dataset, dict[str, Analysis]]:
-    """Match the pairs that the store lacks; return the cube, and the analyses, whose inputs are checked first."""
+def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset, dict[str, Analysis]]:
+    """Match the pairs that the store lacks; return all matches, and the analyses, whose inputs are checked first."""
+    path = Path(config.output) / MATCHES
     interrupted = pending_pairs(path)
     stored = store.open_velocity(path, partial=True)
     check_areas(config, stored)
@@ -265,7 +268,8 @@ def _update_matches(
             **write_options,
         )
         stored_pairs = [*stored_pairs, *group]
-    return cube, analyses
+    keep(config, path.parent)
+    return label_stored_pairs(store.open_velocity(path), cube), analyses
 
 
 def _restore_ice(config: RunConfig, cube: xr.Dataset) -> Ice:
@@ -384,13 +388,13 @@ def _measure_misfit(
     return 0.0
 
 
-# --- velocity ---------------------------------------------------------------------------------------------------------
+# --- velocity and series ----------------------------------------------------------------------------------------------
 
 
-def _update_velocity(config: RunConfig, output: Path, cube: xr.Dataset, write_options: dict[str, Any]) -> None:
+def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -> xr.Dataset:
     """Correct and filter the pairs that the velocity lacks, or all pairs if it was made with other steps."""
-    raw, path = label_stored_pairs(store.open_velocity(output / MATCHES), cube), output / VELOCITY
-    n_reusable = 0
+    output = Path(config.output)
+    path, n_reusable = output / VELOCITY, 0
     if is_finished_store(path):
         pending_pairs(path)
         stored = store.open_velocity(path)
@@ -408,7 +412,7 @@ def _update_velocity(config: RunConfig, output: Path, cube: xr.Dataset, write_op
             same_steps = False
         n_reusable = len(stored_pairs) if same_steps and pair_names(raw)[: len(stored_pairs)] == stored_pairs else 0
     if n_reusable == raw.sizes["mid_date"]:
-        return
+        return open_corrected(config)
     velocity = correct_and_filter(config, raw)
     if n_reusable and not _can_append(velocity, stored):
         log.info("%s: the new pairs change the old ones or their errors, so it is made anew with its series", path)
@@ -418,6 +422,14 @@ def _update_velocity(config: RunConfig, output: Path, cube: xr.Dataset, write_op
         append(velocity.isel(mid_date=slice(n_reusable, None)), path, overwrite=True, **write_options)
     else:
         store.write(velocity, path, **write_options, overwrite=True, resume=True)
+    return open_corrected(config)
+
+
+def _update_series(config: RunConfig, velocity: xr.Dataset, **write_options: Any) -> xr.Dataset | None:
+    if (series := plan_series(config, velocity)[0]) is None:
+        return None
+    update_series(velocity, series, Path(config.output), write_options)
+    return store.open_velocity(Path(config.output) / SERIES)
 
 
 def _can_append(velocity: xr.Dataset, stored: xr.Dataset) -> bool:

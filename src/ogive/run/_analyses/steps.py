@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,9 +17,9 @@ from .._steps.fronts import remove_fronts
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
 from .._steps.series_update import is_finished_store
-from ..config import ANALYSES, SERIES, VELOCITY, RunConfig
+from ..config import ANALYSES, VELOCITY, RunConfig
 from ..report import Chapter
-from .base import Analysis, Results, WriteStore
+from .base import Analysis, Results
 from .elevation.analysis import Elevation
 from .structure.analysis import Structure
 
@@ -64,9 +65,9 @@ def write_masks(config: RunConfig, analyses: Mapping[str, Analysis]) -> None:
 
 
 def write_analyses(
-    config: RunConfig, analyses: Mapping[str, Analysis], write_store: WriteStore, *, has_series: bool
+    config: RunConfig, analyses: Mapping[str, Analysis], series: xr.Dataset | None, **options: Any
 ) -> None:
-    """Bring the results of all analyses up to date; nothing is written for one that is."""
+    """Write the results of the analyses that are not up to date; options as in `write_velocity`."""
     output = Path(config.output)
     for name in ANALYSES:
         old = load_record(output, name)
@@ -80,10 +81,9 @@ def write_analyses(
         # Stores stay for now: `write` keeps the blocks of those that are still right.
         stores = [result for result in old.results if result in ANALYSES[name].STORES]
         records.remove_results(config, set(old.results) - set(stores))
-        results = Results(output, name, Record(results=stores), write_store)
+        results = Results(output, name, Record(results=stores), partial(write_store, config, **options))
         save_record(output, name, results.record)
         inputs = records.hash_inputs(config, name)
-        series = store.open_velocity(output / SERIES) if has_series else None
         analyses[name].write(store.open_velocity(output / VELOCITY), series, results)
         records.remove_results(config, set(results.record.results) - set(results.written))
         origin = {"settings": records.hash_settings(config, name), "velocity": _hash_velocity(config), "inputs": inputs}
@@ -92,9 +92,11 @@ def write_analyses(
         )
 
 
-def store_writer(output: Path, options: Mapping[str, Any]) -> WriteStore:
-    """Return a function that writes stores into a run's folder, with these options of `store.write`."""
-    return lambda dataset, name, **more: store.write(dataset, output / name, **options, **more)
+def write_store(config: RunConfig, dataset: xr.Dataset, name: str, *, watch: Any = None, **options: Any) -> None:
+    """Write a store into a run's folder; `watch` gets its path as the first argument."""
+    path = Path(config.output) / name
+    on_progress = None if watch is None else partial(watch, str(path))
+    store.write(dataset, path, watch=on_progress, workers=config.workers, **options)
 
 
 def report_analyses(config: RunConfig) -> list[Chapter]:

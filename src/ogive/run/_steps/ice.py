@@ -59,7 +59,7 @@ def read_history(output: str | Path) -> dict[str, Any]:
 
 
 def read_step(output: str | Path) -> int | None:
-    """Return the cell size [px] of begun matches that may have chosen it; a script leaves no other record of it."""
+    """Return the cell size [px] of begun matches that may have chosen it; old scripts leave no other record."""
     history = read_history(output)
     return history["kernel"]["step"] if history.get("ice", AUTO) != AUTO else None
 
