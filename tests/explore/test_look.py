@@ -597,7 +597,7 @@ def test_a_run_is_taken_away_as_its_run_file(folder: Path, tmp_path: Path) -> No
     assert "pw" not in text
     assert RunConfig.model_validate(yaml.safe_load(text)).search.max_cloud == 30
     step.buttons["session.py"].click()
-    assert "og.search(" in (tmp_path / "session.py").read_text()
+    assert "run.prepare_run(" in (tmp_path / "session.py").read_text()
 
 
 def test_without_a_store_there_is_nothing_to_take(tmp_path: Path) -> None:

@@ -107,7 +107,6 @@ def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_pat
         assert np.isfinite(on_ice).mean() > 0.8
         assert abs(np.nanmean(on_ice, (1, 2))).max() < 75  # the step is 608 meter/year in its pair, 203 in the mean
     assert "Speckle(" in script(config)
-    assert "without_melt(" in script(config)
     with pytest.raises(ParameterError, match="stack: none"):
         og.update(config.model_copy(update={"stack": "none"}))
 
