@@ -237,13 +237,21 @@ def test_items_of_a_folder(world: World, tmp_path: Path) -> None:
 def test_init_writes_the_template_once(tmp_path: Path, refused: Callable[..., str]) -> None:
     path = tmp_path / "run.yaml"
     assert "ogive run" in invoke("init", path).stdout
-    assert path.read_text() == template()
+    assert path.read_text() == template(full=False)
     RunConfig.model_validate(yaml.safe_load(path.read_text()))
     path.write_text("mine")
     assert "exists" in refused("init", path, code=2)
     assert path.read_text() == "mine"
-    invoke("init", path, "--force")
+    invoke("init", path, "--force", "--full")
     assert path.read_text() == template()
+
+
+def test_the_file_of_init_fits_one_screen_and_holds_only_defaults() -> None:
+    text = template(full=False)
+    assert len(text.splitlines()) <= 24
+    assert max(map(len, text.splitlines())) <= 80
+    assert RunConfig.model_validate(yaml.safe_load(text)).model_dump() == RunConfig().model_dump()
+    assert RunConfig.model_validate(yaml.safe_load(text.replace("# pairs", "pairs"))).pairs == {"days": [10, 60]}
 
 
 @pytest.mark.slow

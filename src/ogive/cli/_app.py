@@ -239,13 +239,14 @@ def explore(
 def init(
     path: Annotated[Path, typer.Argument(help="Run file to make.")] = Path("run.yaml"),
     force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
+    full: Annotated[bool, typer.Option("--full", help="List every setting with its default.")] = False,
 ) -> None:
-    """Write a commented run file with every field and its default."""
+    """Write a short run file to fill in."""
     from ..run.runfile import template
 
     if path.exists() and not force:
         raise OgiveError(str(path), rule="exists", fix="choose another name, or --force")
-    write_file(path, template())
+    write_file(path, template(full=full))
     steps = " and ".join(command("ogive", verb, path) for verb in ("explain", "run"))
     console.print(f"{path}: edit it, then {steps}", markup=False, highlight=False, soft_wrap=True)
 

@@ -13,10 +13,38 @@ from ._schema.sections import AnalysisSection
 from .config import RunConfig, Section
 
 _DAYS = f"  # days: [10, 60]  # an example; empty: by the speed of the ice, for radar {list(radar.DAYS)}"
+_SHORT = """\
+# A run of ogive. To see every setting: ogive init --full all.yaml
+title: {defaults.title}
+output: {defaults.output}  # folder for the results and the report
+
+search:
+  source: {defaults.search.source}  # an archive, items.json or a folder of images
+  aoi: null  # [west, south, east, north], a vector file or an RGI id
+  outlines: null  # vector file of the RGI, if aoi is an id
+  datetime: null  # such as 2021-06/2022-10
+  sensor: null  # sentinel-2, landsat, sentinel-1 or nisar; null: all optical
+  max_cloud: null  # scenes with more cloud are left out [percent]
+
+# pairs: {{days: [10, 60]}}  # between the images; without it, the run chooses
+
+stable:  # Ground that does not move. Without a file, the run looks for it.
+  ice: null  # vector file of glacier outlines; the ground outside is stable
+  rock: null  # or a vector file of the stable ground itself
+
+region:  # Only for a whole range, instead of aoi and datetime.
+  outlines: null  # vector file of all glaciers to map
+  years: null  # such as 2021 or 2019-2023
+"""
 
 
-def template() -> str:
-    """A commented run file with every field and its default.
+def template(*, full: bool = True) -> str:
+    """A commented run file of defaults.
+
+    Parameters
+    ----------
+    full : bool
+        List every field. False: only those of a first run, on one screen.
 
     Examples
     --------
@@ -24,6 +52,8 @@ def template() -> str:
     >>> config.search == RunConfig().search, config.make_kernel() == RunConfig().make_kernel()
     (True, True)
     """
+    if not full:
+        return _SHORT.format(defaults=RunConfig())
     lines = ["# A run of ogive: `ogive explain run.yaml` shows what it costs, `ogive run run.yaml` does it."]
     for name, info in RunConfig.model_fields.items():
         default = info.get_default(call_default_factory=True)
