@@ -256,6 +256,7 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
         go_on(seen, "Parameters are set", ".ogive-run")
 
         says(seen, ".ogive-price", "block")
+        drawn(seen, ".ogive-run-map .leaflet-image-layer")
         press(seen, ".ogive-run")
         says(seen, ".ogive-news", "Done")
         says(seen, ".ogive-news", "Sunlight: .* within their 95 % interval")
@@ -269,6 +270,7 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
         measure_areas(seen)
         go_on(seen, "The next step downloads", ".ogive-take-map-png")
 
+        drawn(seen, ".ogive-take-preview img")
         assert download(seen, "map.png").read_bytes() == (tmp_path / "ogive-files" / "map.png").read_bytes()
         with rasterio.open(download(seen, "map.tif")) as tif:
             speed = tif.read(1)

@@ -189,7 +189,7 @@ def test_pairs_follow_the_controls(app: App) -> None:
     pd.testing.assert_frame_equal(app.session.pairs, expected)
     assert run.pair_rules(app.session.config.pairs) == og.PairRules(days=(10.0, 60.0), max_per_scene=2)
     cost = og.explain(run.prepare(app.session.config, check=False)[1])
-    assert "; ".join(describe_cost(cost)) in app.pairs.count.value
+    assert "<br>".join(describe_cost(cost)) in app.pairs.count.value
     assert app.pairs.picture.widget.value[:4] == b"\x89PNG"
     app.pairs.controls["days"].value = (1, 2)
     assert "no pair of scenes" in app.pairs.notice.text
@@ -342,7 +342,7 @@ def test_steps_built_late_catch_up_and_nothing_stays_stale(world: World) -> None
     parameters.form("multipass").controls["step"].value = 4
     assert "outdated" in running.price.value
     app.tabs.selected_index = 2
-    assert "; ".join(describe_cost(og.explain(run.prepare(app.session.config, check=False)[1]))) in pairs.count.value
+    assert "<br>".join(describe_cost(og.explain(run.prepare(app.session.config, check=False)[1]))) in pairs.count.value
     app.tabs.selected_index = 4
     assert "block" in running.price.value != before
     app.steps["scenes"].form.controls["max_cloud"].value = "5"
@@ -493,14 +493,14 @@ def test_a_run_starts_the_cluster_that_was_chosen(app: App, monkeypatch: pytest.
     monkeypatch.setattr(run, "run", refused)
     step = found(app).running
     step.folder.value = str(tmp_path / "velocity")
-    assert step.where.label == "threads of this notebook"
-    assert Running(app.session, client=object()).where.label == "the client that was given"
+    assert step.where.label == "this machine, in one process"
+    assert Running(app.session, client=object()).where.label == "your Dask client"
     for place, workers in (("gateway", "3"), ("local", ""), (None, "")):
         step.where.value, step.threads.value = place, workers
         step.start()
         step.thread.join()
         assert step.notice.text == "gateway: must be configured"
-        assert (f"cluster: {place}  #" in step.file.value) == (place is not None)
+        assert (f"cluster: {place}\n" in step.file.value) == (place is not None)
     assert asked == [("gateway", 3, None), ("local", None, None), (None, None, None)]
 
 

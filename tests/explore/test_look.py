@@ -573,6 +573,14 @@ def test_the_downloaded_map_follows_the_opacity(look: Look, session: Session, tm
     assert colourfulness[1] < 0.6 * colourfulness[0]
 
 
+@pytest.mark.parametrize("name", ["speed", "error", "flag", "count"])
+def test_the_map_is_previewed_before_any_download(look: Look, session: Session, tmp_path: Path, name: str) -> None:
+    look.layer.value = name
+    step = taken(session, tmp_path / "files")
+    step.refresh()
+    assert (step.notice.text, step.preview.value[:4], (tmp_path / "files").exists()) == ("", "<img", False)
+
+
 def test_nothing_is_replaced_unless_that_is_ticked(look: Look, session: Session, tmp_path: Path) -> None:
     step = taken(session, tmp_path)
     mine = tmp_path / "session.py"
@@ -602,7 +610,7 @@ def test_a_run_is_taken_away_as_its_run_file(folder: Path, tmp_path: Path) -> No
 
 def test_without_a_store_there_is_nothing_to_take(tmp_path: Path) -> None:
     step = taken(Session(), tmp_path / "files")
-    assert "no store yet" in step.said.value
+    assert "no result yet" in step.said.value
     step.buttons["map.png"].click()
     assert "are none yet" in step.notice.text
 

@@ -22,7 +22,7 @@ VELOCITY = ("velocity", "velocity")
 """The first choice of `quantity`; the others are variables of `_further.LAYERS`."""
 _FURTHER_LAYERS = (("value", "value"), ("error", "error"), ("gaps", "flag"))
 _LAYERS = (("speed", "speed"), ("error", "error"), ("gaps", "flag"), ("pairs used", "count"))
-NO_DIFFERENCE = ("no difference", "nothing")
+NO_DIFFERENCE = ("no subtraction", "nothing")
 
 
 class Controls:
@@ -59,14 +59,14 @@ class Controls:
         )
         self.play = ipywidgets.Play(min=0, max=0, interval=500, show_repeat=False, layout={"width": "80px"})
         ipywidgets.link((self.play, "value"), (self.time, "value"))
-        self.median = ipywidgets.Checkbox(True, description="median", indent=False, layout={"width": "90px"})
+        self.median = ipywidgets.Checkbox(True, description="median", indent=False, layout={"width": "100px"})
 
     def _make_chart_controls(self) -> None:
         self.what = ipywidgets.ToggleButtons(options=FIGURES, style={"button_width": "auto"})
         self.beside = ipywidgets.SelectMultiple(
-            description="with", rows=2, layout={"width": "160px"}, tooltip="other results on the same axis"
+            description="also plot", rows=2, layout={"width": "185px"}, tooltip="other results on the same axis"
         )
-        self.pairs = ipywidgets.Checkbox(True, description="pairs behind it", indent=False, layout={"width": "130px"})
+        self.pairs = ipywidgets.Checkbox(True, description="show pairs", indent=False, layout={"width": "110px"})
         self.anomaly = ipywidgets.Checkbox(False, description="anomaly", indent=False, layout={"width": "90px"})
         self.at = ipywidgets.Text(
             description="Place",
@@ -75,7 +75,7 @@ class Controls:
             layout={"flex": "1 1 140px", "width": "auto"},
         )
         self.keep = ipywidgets.Button(description="Keep this place", layout={"width": "auto"})
-        self.forget = ipywidgets.Button(description="Forget all", layout={"width": "auto"})
+        self.forget = ipywidgets.Button(description="Clear places", layout={"width": "auto"})
         self.upload = ipywidgets.FileUpload(accept=".csv,.txt,.xlsx", description="Stakes", layout={"width": "110px"})
         self.words = ipywidgets.HTML()
         self.picture = Picture("look-picture", height(310), "Chart of the chosen places")
@@ -143,7 +143,7 @@ class Controls:
         with self._silently():
             self.layer.options = list(layers)
             self.layer.value = chosen if chosen in dict(layers).values() else layers[0][1]
-        self.scale.disabled, self.median.description = is_further, "fullest" if is_further else "median"
+        self.scale.disabled, self.median.description = is_further, "best date" if is_further else "median"
         for control in (self.median, self.date, self.time, self.play):
             control.disabled = is_further and not self._has_dates()
         self.store.layout.display = self.arrows.layout.display = "none" if is_further else None

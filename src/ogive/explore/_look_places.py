@@ -305,7 +305,7 @@ class Places(Controls):
         """The pairs that are valid at the last place."""
         pairs = source.full if "mid_date" in source.full.dims else self._velocity()
         if pairs is None:
-            raise ParameterError("pairs", rule="are not shown", fix="open a run, and tick “pairs behind it”")
+            raise ParameterError("pairs", rule="are not shown", fix="open a run, and tick “show pairs”")
         place = grid.points_on(dict([self.last]), grid.geobox_of(source.full), grid.geobox_of(pairs))
         (row,), (column,) = locate(pairs, place)
         valid = pairs["vx"].isel(y=row, x=column).notnull().values

@@ -174,8 +174,8 @@ class Look(Places):
         self._mark()
         if self.source.maps is None:
             self.notice.news(
-                f"{self.source.name} has no overview yet, or one of an earlier state: it is made now, once; "
-                "the map appears when it is there."
+                f"{self.source.name} has no overview yet, or an outdated one. "
+                "The map appears as soon as the overview is computed."
             )
             self.making = threading.Thread(target=self._make_overview, args=(self.source,), daemon=True)
             self.making.start()

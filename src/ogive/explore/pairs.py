@@ -20,7 +20,7 @@ from ._session import MATCHING, Session
 from ._widgets import areas
 from ._widgets.forms import label
 from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, height, line, named
+from ._widgets.page import columns, fill_column, height, line, named
 from ._widgets.wording import describe
 from .scenes import chosen_items, prepared
 
@@ -29,7 +29,7 @@ _SUMMER = (("summer", "summer"),)
 _LONGEST = 1200
 """Days at the end of the slider, unless more are typed."""
 _CENTURY = 36525
-_ADAPTED = "<br>These are the pairs for ice of unknown speed. The run measures it first, and adapts them."
+_ADAPTED = "<br>These pairs are provisional: the run first measures the speed of the ice, then chooses the days."
 
 
 class Pairs:
@@ -79,13 +79,14 @@ class Pairs:
         self.shortest, self.longest = (self._day_field(end) for end in range(2))
         lines.insert(1, line(label("", "190px"), self.shortest, ipywidgets.HTML("to"), self.longest))
         given = session.config is not None and "days" in session.config.pairs
-        self.automatic = ipywidgets.Checkbox(not given, description="days follow the speed of the ice", indent=False)
+        self.automatic = ipywidgets.Checkbox(not given, description="choose the days automatically", indent=False)
         self.automatic.add_class("ogive-pairs-automatic").observe(self.changed, "value")
         lines.insert(0, line(self.automatic))
         self.count = ipywidgets.HTML().add_class("ogive-pair-count")
-        self.picture = areas.Picture("network", height(90), "The pairs along the time axis")
+        self.picture = areas.Picture("network", height(0), "The pairs along the time axis")
         self.widget = columns([*lines, self.notice.widget], [self.count, self.picture.widget])
         self.widget.children[0].layout.flex = "0 1 440px"
+        fill_column(self.widget.children[1], self.picture.widget)
         self._priced: list[Any] = []
         self._remark = ""
         self._usual_days = PairRules().ranges()[0]
@@ -191,8 +192,8 @@ class Pairs:
         self.picture.clear()
 
     def _price(self) -> None:
-        cost = html.escape("; ".join(describe_cost(explain(prepared(self.session)[1]))), quote=False)
-        self.count.value = f"<b>{format_count(len(self.session.pairs), 'pair')}.</b> {cost}.{self._remark}"
+        cost = "<br>".join(map(html.escape, describe_cost(explain(prepared(self.session)[1]))))
+        self.count.value = f"<b>{format_count(len(self.session.pairs), 'pair')}.</b> {cost}{self._remark}"
         self._priced = self.session.settings(*MATCHING)
 
     def _outdate(self, _: Any) -> None:

@@ -25,14 +25,14 @@ from ._session import Session
 from ._widgets import areas
 from ._widgets.forms import Form, button, label
 from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, height, line, named
+from ._widgets.page import columns, fill_column, height, line, named
 from .scenes import prepared
 
 READY = "its_live"
 """The choice that matches nothing: velocities that somebody has made."""
 OWN = "own function"
 _NAMES = {
-    "multipass": "cross-correlation that finds its own range",
+    "multipass": "cross-correlation, automatic range",
     "ncc": "normalised cross-correlation",
     "speckle": "cross-correlation for radar",
     "orientation": "orientation correlation",
@@ -40,7 +40,7 @@ _NAMES = {
     "hs_robust": "dense flow, Horn and Schunck",
     "hs_reference": "dense flow, as published in 2023",
     "flow_net": "dense flow, corrected by a network",
-    "raft": "RAFT, to compare with",
+    "raft": "RAFT neural network, for comparison",
 }
 _NOT_FOR_RADAR = ("multipass", "ncc")
 _SET_BY_TRACK = ("prior",)
@@ -181,9 +181,7 @@ class Parameters:
         if name in KERNELS:
             self.kernel_box.children = [self.form(name).widget]
         else:
-            text = (
-                "Nothing is matched; the next step but one shows the velocities." if name == READY else repr(self.own)
-            )
+            text = "Nothing is matched; step 6 shows the velocities." if name == READY else repr(self.own)
             row = [self.ready, self.find_button, self.open_button] if name == READY else []
             self.kernel_box.children = [ipywidgets.HTML(html.escape(text)), line(*row)]
         used = [key for key in FILTERS if self.filter_on[key].value]
@@ -243,19 +241,22 @@ class Trial:
 
     def __init__(self, session: Session, notice: Notice, kernel: Any, basemap: Any = None) -> None:
         self.session, self.notice, self.kernel = session, notice, kernel
-        self.map = areas.AreaMap("trial-map", f"calc({height(100)} / 2)", basemap, self.run)
+        self.map = areas.AreaMap("trial-map", "auto", basemap, self.run)
         self.map.follow(session)
         self.pair = areas.choice([("no pairs yet", None)], None).add_class("ogive-trial-pair")
-        self.pair.layout.width = "280px"
+        self.pair.layout.width = "270px"
         self.size = ipywidgets.BoundedIntText(32, min=4, max=128, step=4, layout={"width": "60px"})
-        self.picture = areas.Picture("tile", f"calc({height(130)} / 2)", "Speed, correlation and gaps of the tile")
+        self.picture = areas.Picture("tile", height(0), "Speed, correlation and gaps of the tile")
         self._tried: list[Any] = []
         self._place = (0.0, 0.0)
         self.again = button("Try again", "try-again", lambda: self.run(*self._place))
         self.outdated = line(ipywidgets.HTML('<span class="ogive-outdated">This tile is outdated.</span>'), self.again)
         head = ipywidgets.HTML("<b>Try on one tile</b>: choose a pair and click on the map.")
-        row = line(named(self.pair, "Pair to try"), label("cells"), named(self.size, "Cells along the tile"))
-        self.widget = ipywidgets.VBox([head, row, self.map, self.outdated, self.picture.widget])
+        row = line(named(self.pair, "Pair to try"), label("width in cells"), named(self.size, "Cells along the tile"))
+        self.widget = ipywidgets.VBox([head, row, self.map, self.outdated, self.picture.widget]).add_class(
+            "ogive-column"
+        )
+        fill_column(self.widget, self.map, self.picture.widget)
         self.pair.observe(self.show_scene, "value")
         session.observe(self.offer, "pairs")
         session.observe(self._mark, "config")
@@ -306,13 +307,15 @@ class Trial:
     def run(self, lon: float, lat: float) -> None:
         """Match the tile around a point."""
         if self.session.pairs is None or self.pair.value is None:
-            raise PairError("pairs", rule="there are none yet", fix="make them in the third step")
+            raise PairError("pairs", rule="there are none yet", fix="make them in step 3")
         self.notice.news("Matching one tile … The first time on a machine, compiling takes a minute or two.")
         cube, _ = prepared(self.session)
         ice, step = choose_ice(self.session.config, cube, self.session.kernel)
         kernel = self.kernel() if step is None else replace(self.kernel(), step=step)
         pair, cells = self.pair.value, self.size.value
         tile = try_tile(cube, self.session.pairs, kernel, x=lon, y=lat, pair=pair, cells=cells, crs=4326, ice=ice)
+        if not self._tried:  # the map is about to lose half its height
+            self.map.center = lat, lon
         self.picture.show(tile_map(tile))
         self._tried, self._place = self._settings(), (lon, lat)
         self._mark()

@@ -37,13 +37,20 @@ from ._widgets.forms import button, label
 from ._widgets.grid_map import GridMap
 from ._widgets.notice import Notice, guarded
 from ._widgets.outlines import IDS, NAMES
-from ._widgets.page import columns, height, line, named
+from ._widgets.page import columns, format_guide, height, line, named
 
 MOST_PLACES = 4
 """In the chart and on the map; the table of glaciers has no limit."""
 _EVERY = [("each window or pair", None), ("month", "month"), ("year", "year")]
 _CHARTS = ("mean speed", "profile", "profile through time")
 _HOW = "Draw a polygon or a line on the map, click on a glacier, or type its name."
+_GUIDE = {
+    "The mean speed of a glacier": "Click inside its outline, or type its name above. This needs glacier outlines.",
+    "The mean speed of any area": "Choose the polygon tool on the map, click the corners, then the first one again.",
+    "A profile, or the flow across a line": "Choose the line tool, click along the line, then the last point again.",
+    "Your own polygons and lines": f"Type the path of a vector file above. The chart holds up to {MOST_PLACES} places.",
+    "Where the ice sped up or slowed down": "Enter two periods below the map, and press “Compare”.",
+}
 
 
 class Areas:
@@ -96,9 +103,8 @@ class Areas:
         self.cover.layout.width = "60px"
         self.layer = ipywidgets.ToggleButtons(options=("speed", "change"), style={"button_width": "auto"})
         self.picture = _areas.Picture("areas-picture", height(395), "Chart of the mean speed of the areas")
-        self.table = ipywidgets.HTML(_HOW, layout={"overflow": "auto", "max_height": "235px"}).add_class(
-            "ogive-areas-table"
-        )
+        self.table = ipywidgets.HTML(layout={"overflow": "auto", "max_height": "235px"}).add_class("ogive-areas-table")
+        self._guide = ipywidgets.HTML(format_guide("What you can measure", _GUIDE))
         self.figure: Any = None
         self.what = ipywidgets.ToggleButtons(options=_CHARTS, style={"button_width": "auto"})
         self.what.observe(lambda _: self.draw_chart(), "value")
@@ -110,15 +116,22 @@ class Areas:
         compare = button("Compare", "compare", self.compare, tooltip="map the change from one period to the other")
         left = [self.layer, self.map.widget, line(label("before"), self.before, label("after"), self.after, compare)]
         right = [
-            line(self.text, button("Forget all", "forget-areas", self.forget)),
+            line(self.text, button("Clear areas", "forget-areas", self.forget)),
             line(label("means by"), self.every, label("min. cover %"), self.cover),
             self.what,
             self.picture.widget,
             self.downloads.widget,
             self.table,
+            self._guide,
         ]
         self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, (500, 410))])
         self.widget.add_class("ogive-look").add_class("ogive-areas")
+        self._show_guide()
+
+    def _show_guide(self) -> None:
+        """Without places, instructions replace the chart's controls."""
+        self._guide.layout.display = "none" if self.places else None
+        self.what.layout.display = self.downloads.widget.layout.display = None if self.places else "none"
 
     @guarded
     def refresh(self) -> None:
@@ -271,7 +284,8 @@ class Areas:
                 parts += [f'<p class="ogive-outdated">{html.escape(correction.capitalize())}.</p>']
             parts += [_as_html(shown), f"<p>{html.escape(means.attrs['error_note'])}</p>"]
         self.places, self.means = places, means
-        self.table.value = "".join(parts) + ("" if places else f"<p>{_HOW}</p>")
+        self.table.value = "".join(parts)
+        self._show_guide()
         self._draw_places()
         self._publish()
 

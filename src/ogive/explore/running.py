@@ -1,6 +1,7 @@
 """Step 5, run: the price, the start, the blocks as they fill in, stopping and going on."""
 
 import html
+import re
 import threading
 import time
 from contextvars import copy_context
@@ -24,14 +25,14 @@ from ._session import MATCHING, Session
 from ._widgets import areas
 from ._widgets.forms import button, label
 from ._widgets.notice import Notice, complaint, guarded
-from ._widgets.page import columns, file_link, height, line, named
+from ._widgets.page import columns, file_link, fill_column, height, line, named
 from .scenes import chosen_items, prepared
 
 _REDRAW = 3.0
 """Least time between two pictures of the blocks [s]: drawing takes a core from the run."""
 _PLACES: dict[str | None, tuple[str, str]] = {
-    None: ("threads of this notebook", "all cores"),
-    "local": ("processes of this machine", "one for each core"),
+    None: ("this machine, in one process", "all cores"),
+    "local": ("this machine, in several processes", "one for each core"),
     "gateway": ("a cluster of the Dask Gateway", "two"),
 }
 """By `cluster` of the run file: what it is, and how many workers there are unless it is said."""
@@ -69,7 +70,7 @@ class Running:
         self.where.observe(lambda _: setattr(self.threads, "placeholder", places[self.where.value][1]), "value")
         self.threads.placeholder = places[config.cluster][1]
         if client is not None:
-            self.where = areas.choice([("the client that was given", config.cluster)], config.cluster)
+            self.where = areas.choice([("your Dask client", config.cluster)], config.cluster)
             self.where.disabled = True
         self.price = ipywidgets.HTML().add_class("ogive-price")
         self.measure = button("Estimate size", "explain", self.explain, icon="calculator")
@@ -79,8 +80,10 @@ class Running:
         self.start_button.button_style, self.stop_button.disabled = "primary", True
         self.bar = named(ipywidgets.IntProgress(layout={"width": "auto"}), "Blocks done")
         self.told = ipywidgets.HTML().add_class("ogive-progress")
-        self.picture = areas.Picture("blocks", height(240), "Map of the blocks that are done")
-        self.file = ipywidgets.HTML().add_class("ogive-run-file")
+        self.picture = areas.Picture("blocks", height(0), "Map of the blocks that are done")
+        self.map = areas.AreaMap("run-map", "auto")
+        self.map.follow(session)
+        self.file = ipywidgets.HTML(layout={"overflow": "auto"}).add_class("ogive-run-file")
         self.report, self.report_link = button("Open the report", "run-report", self.open_report), ipywidgets.HTML()
         self.report.layout.display = "none"
         fields = {"title": self.name, "folder": self.folder, "where": self.where, "workers": self.threads}
@@ -96,7 +99,9 @@ class Running:
             line(self.report, self.report_link),
             self.file,
         ]
-        self.widget = columns(left, [self.notice.widget, self.picture.widget], (380, 500))
+        self.widget = columns(left, [self.notice.widget, self.map, self.picture.widget], (440, 440))
+        fill_column(self.widget.children[0], self.file)
+        fill_column(self.widget.children[1], self.map, self.picture.widget)
         self._priced: list[Any] = []
         self._ran: list[Any] = []
         session.observe(self._show_file, "config")
@@ -106,7 +111,12 @@ class Running:
         self._show_file()
 
     def refresh(self) -> None:
-        """The step is opened: say what the run costs now."""
+        """The step is opened: show the area, and what the run costs now."""
+        self.map.drop("scene")
+        if self.session.scene is not None:
+            self.map.put(self.session.scene)
+        if self.session.aoi is not None:
+            self.map.put_area(self.session.aoi)
         if self.session.pairs is not None and not self._priced:
             self.explain()
 
@@ -127,7 +137,7 @@ class Running:
     @guarded
     def explain(self, calibrate: bool = False) -> None:
         """Say what the run costs; with minutes, compute one block."""
-        self.notice.news("Computing one block …" if calibrate else "Counting …")
+        self.notice.news("Computing one block …" if calibrate else "Estimating …")
         config = self._config()
         cost = explain(prepared(self.session)[1], self.client, workers=config.workers, calibrate=calibrate)
         parts = describe_cost(cost)
@@ -139,7 +149,7 @@ class Running:
     def start(self) -> None:
         """Begin, or go on with what is there."""
         if self.thread is not None and self.thread.is_alive():
-            raise ParameterError("run", rule="is going on", fix="press “Stop” first")
+            raise ParameterError("run", rule="has already started", fix="press “Stop” first")
         chosen_items(self.session)
         config = self._config()
         path = Path(config.output)
@@ -151,7 +161,7 @@ class Running:
         self._busy(True)
         self._ran = []
         self.session.mark("running", "open", "Running. Keep this page open.")
-        self.notice.news("Looking at every scene …")
+        self.notice.news("Checking the scenes …")
         # In the context of the click, so that `options.using` holds for the run too.
         work = (self._work, config, self.session.settings(*_RESULT))
         self.thread = threading.Thread(target=copy_context().run, args=work, daemon=True)
@@ -176,7 +186,7 @@ class Running:
             )
         except CancelledError as stopped:
             self.notice.news(str(stopped))
-            self.session.mark("running", "open", "Stopped. Press Run to go on.")
+            self.session.mark("running", "open", "Stopped. Press Run to resume.")
         except Exception as error:  # in a thread nobody else would say it
             self.notice.error(complaint(error, "run"))
             self.session.mark("running", "open", "The run has failed: see the message above.")
@@ -211,12 +221,13 @@ class Running:
         return config
 
     def _show_file(self, _: Any = None) -> None:
-        text = html.escape(strip_secrets(dump(self.session.config)))
-        self.file.value = f"<details><summary>The run file of this session</summary><pre>{text}</pre></details>"
+        without_comments = re.sub(r"(?m)  # [^#\n]*$", "", dump(self.session.config))
+        text = html.escape(strip_secrets(without_comments))
+        self.file.value = f"<b>Your settings as a run file</b><pre>{text}</pre>"
 
     def _busy(self, on: bool) -> None:
         self.start_button.disabled, self.stop_button.disabled = on, not on
-        self.start_button.description = "Running" if on else "Run, or go on"
+        self.start_button.description = "Running" if on else "Run or resume"
 
 
 class _Progress:
@@ -248,13 +259,14 @@ class _Progress:
                 "run",
                 rule="is stopped",
                 value=f"{step.bar.value - self.failed} of {format_count(step.bar.max, 'block')} done",
-                fix="press “Run” to go on",
+                fix="press “Run” to resume",
             )
 
     def draw(self) -> None:
         """Draw the blocks."""
         if self.store:
             self.step.picture.show(block_map(self.store))
+            self.step.map.layout.display = "none"
             self.drawn = time.monotonic()
 
     def _words(self) -> str:

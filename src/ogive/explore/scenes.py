@@ -40,14 +40,19 @@ COLUMNS: dict[str, tuple[str, str, Callable[[Any], str]]] = {
     "datetime": ("date", "92px", lambda t: f"{t:%Y-%m-%d}"),
     "platform": ("platform", "1.6fr", str),
     "relative_orbit": ("orbit", "1.15fr", lambda orbit: "" if pd.isna(orbit) or orbit == "none" else str(orbit)),
-    "sun_elevation": ("sun °", "0.65fr", _number),
-    "sun_azimuth": ("azimuth °", "1.2fr", _number),
+    "sun_elevation": ("sun °", "0.8fr", _number),
+    "sun_azimuth": ("azimuth °", "1.3fr", _number),
     "cloud_cover": ("cloud %", "0.85fr", _number),
     "overlap": ("area", "1fr", _share),
     "cloud": ("cloud on\xa0ice", "1fr", _share),
     "snow": ("snow on\xa0ice", "1fr", _share),
     "usable": ("usable", "1.05fr", _share),
 }
+_LEGEND = (
+    "<p class='ogive-help'><b>sun, azimuth:</b> elevation and direction of the sun. <b>cloud:</b> in the whole scene. "
+    "<b>area:</b> how much of your area the scene covers. <b>usable:</b> how much of the ice can be matched. "
+    "“Check cloud and snow” fills the last three columns.</p>"
+)
 
 
 class Scenes:
@@ -68,19 +73,19 @@ class Scenes:
         self.frame = pd.DataFrame()
         query = {} if session.config is None else session.config.search.model_dump()
         self.form = Form(SearchSection, query, ("aoi", "outlines", "leave_out", "files", "limit"))
-        self.form.controls["datetime"].placeholder = "2021-06/2022-10"
-        self.form.controls["max_cloud"].placeholder = "60"
+        self.form.controls["datetime"].placeholder = "e.g. 2021-06/2022-10"
+        self.form.controls["max_cloud"].placeholder = "no limit"
         sensors = [("all", None), *((name, name) for name in catalog.sensors())]
         self.form.controls["sensor"] = areas.choice(sensors, query.get("sensor")).add_class("ogive-sensor")
         source = ipywidgets.Combobox(value=str(query.get("source", "earth-search")), options=list(catalog.endpoints()))
         self.form.controls["source"] = source.add_class("ogive-source")
         self.search_button = button("Search", "search", self.search, icon="search", button_style="primary")
-        self.cover_button = button("Cloud and snow on the ice", "cover", self.cover, icon="cloud")
+        self.cover_button = button("Check cloud and snow", "cover", self.cover, icon="cloud")
         self.progress = named(ipywidgets.IntProgress(layout={"width": "60px", "visibility": "hidden"}), "Scenes read")
         self.table = TickTable(COLUMNS, self.ticked, self.show)
         self.map = areas.AreaMap("scene-map", height(150), basemap)
         self.map.follow(session)
-        self.shown = ipywidgets.HTML("Click on a date to see the scene.").add_class("ogive-shown")
+        self.shown = ipywidgets.HTML().add_class("ogive-shown")
         fields = [self._labelled(name) for name in ("source", "datetime", "sensor", "max_cloud")]
         self.widget = ipywidgets.VBox(
             [
@@ -89,10 +94,12 @@ class Scenes:
                     layout={"align_items": "flex-end", "flex_flow": "row wrap"},
                 ),
                 self.notice.widget,
-                columns([self.table.widget], [self.map, self.shown], (640, 300)),
+                columns([self.table.widget, ipywidgets.HTML(_LEGEND)], [self.map, self.shown], (640, 300)),
             ]
         )
-        self.widget.children[-1].children[0].layout.flex = "50 1 640px"  # spare room goes to the map
+        # Spare room goes to the map: the whole width until there are scenes.
+        self._table_layout = self.widget.children[-1].children[0].layout
+        self._table_layout.flex, self._table_layout.display = "50 1 640px", "none"
         self._searched: list[Any] = []
         self.form.on_change(self._mark)
         session.observe(self._moved, "aoi")
@@ -120,6 +127,9 @@ class Scenes:
         self.frame[["cloud", "snow", "usable"]] = math.nan
         self.session.items, self._searched = items, self._query()
         self.table.put(self.frame, self.frame.index)
+        if self._table_layout.display and self.session.aoi is not None:
+            self.map.refit(self.session.aoi)
+        self._table_layout.display = None
         self.ticked()
         notes = "".join(f" {note[0].upper()}{note[1:]}." for note in items.extra_fields.get(NOTES, ()))
         self.notice.news(f"{format_count(len(items), 'scene')} found.{notes}")
@@ -197,6 +207,7 @@ class Scenes:
             self.session.items = self.session.scene = None
             self.frame, self.shown.value = self.frame.iloc[:0], ""
             self.table.put(self.frame, ())
+            self._table_layout.display = "none"
             self.ticked()
             self.map.drop("scene", "footprint")
             self.notice.clear()
@@ -206,7 +217,7 @@ class Scenes:
 
     def _labelled(self, name: str) -> ipywidgets.VBox:
         control = self.form.controls[name]
-        control.layout.width = "190px" if name == "source" else "130px"
+        control.layout.width = "175px" if name in ("source", "datetime") else "125px"
         caption, unit, control.tooltip = describe(self.form.fields[name])
         caption += f" ({unit})" if unit else ""
         return ipywidgets.VBox([label(caption), named(control, caption)])

@@ -12,6 +12,7 @@ from typing import Any
 
 import ipywidgets
 import xarray as xr
+from matplotlib.figure import Figure
 
 from .. import areas
 from ..core._files import write_file
@@ -33,9 +34,16 @@ from ._source import Source, open_source
 from ._widgets.areas import choice, data_url
 from ._widgets.forms import button
 from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, file_link, height, line, named
+from ._widgets.page import columns, file_link, fill_column, line, named
 
 _FORMATS = [("tables as CSV", ".csv"), ("tables as GeoPackage", ".gpkg"), ("tables as GeoParquet", ".parquet")]
+_CONTENTS = {
+    "Map": "The result and date chosen in step 6. The GeoTIFF holds the values, for a GIS.",
+    "Time series": "The velocities at the places that you clicked in step 6.",
+    "Areas and change": "The areas and periods of step 7, or every glacier of the outlines.",
+    "All dates": "The whole result in one file.",
+    "Settings": "To repeat this work with ogive run, or in Python.",
+}
 
 
 class TakeAway:
@@ -61,21 +69,21 @@ class TakeAway:
         self.written: list[Path] = []
         self._open: dict[str, Source] = {}
         self.folder = ipywidgets.Text(FILES, description="Folder", layout={"width": "420px"})
-        self.replace = ipywidgets.Checkbox(False, description="replace files that are there", indent=False)
-        self.said, self.list = ipywidgets.HTML(), ipywidgets.HTML(layout={"max_height": "100px", "overflow": "auto"})
+        self.replace = ipywidgets.Checkbox(False, description="replace existing files", indent=False)
+        self.said, self.list = ipywidgets.HTML(), ipywidgets.HTML(layout={"max_height": "60px", "overflow": "auto"})
         self.link, self.preview = ipywidgets.HTML(), ipywidgets.HTML()
-        for name in ("folder", "replace", "said", "list", "link"):
+        for name in ("folder", "replace", "said", "list", "link", "preview"):
             getattr(self, name).add_class(f"ogive-take-{name}")
         self.format = named(choice(_FORMATS, ".csv"), "Format of the tables of areas")
         self.format.layout.width = "210px"
         self.buttons: dict[str, ipywidgets.Button] = {}
         kinds: dict[str, list[tuple[str, str, Callable[[Path], Any]]]] = {
-            "What Look shows": [
+            "Map": [
                 ("map.png", "map as a picture", self._map),
-                ("through-time.gif", "map through time", self._gif),
+                ("through-time.gif", "animation (GIF)", self._gif),
                 ("map.tif", "map as a GeoTIFF (COG)", self._geotiff),
             ],
-            "The places kept": [
+            "Time series": [
                 ("places.csv", "table (CSV)", self._points),
                 ("places.parquet", "table (Parquet)", self._points),
             ],
@@ -87,7 +95,7 @@ class TakeAway:
                 ("change.tif", "change as a GeoTIFF", self._change),
             ],
             "All dates": [("store.nc", "netCDF", self._netcdf)],
-            "The session": [
+            "Settings": [
                 ("run.yaml", "run file (YAML)", self._run_file),
                 ("session.py", "Python program", self._script),
             ],
@@ -96,10 +104,15 @@ class TakeAway:
         for heading, files in kinds.items():
             made = [self._button(name, words, make) for name, words, make in files]
             made += [self.format] * (heading == "Areas and change")
-            rows += [ipywidgets.HTML(f"<p><b>{heading}</b></p>"), line(*made)]
+            rows += [
+                ipywidgets.HTML(f"<p><b>{heading}</b><br><span class='ogive-help'>{_CONTENTS[heading]}</span></p>"),
+                line(*made),
+            ]
         copies = ipywidgets.HTML("<p><b>A copy of each file stays on the machine that runs ogive</b></p>")
         results = [copies, self.folder, self.replace, self.notice.widget, self.link, self.preview, self.list]
         self.widget = columns([self.said, *rows], results, (440, 480))
+        self.widget.children[0].layout.flex = "100 1 440px"  # spare room goes to the preview
+        fill_column(self.widget.children[1], self.preview)
         self.widget.add_class("ogive-take")
         session.observe(lambda _: self.say(), ["view", "stores", "further"])
         self.say()
@@ -111,11 +124,26 @@ class TakeAway:
         return widget
 
     @guarded
+    def refresh(self) -> None:
+        """The step is opened: preview the map, if its overview gives it quickly."""
+        self.preview.value = ""
+        if self._view() is None:
+            return
+        view, source = self._shown()
+        if source.maps is not None and (view.when is not None or source.median_is_quick(view.layer)):
+            self._show_preview(style.png(self._draw_map(view, source.maps), dpi=110, **style.TIGHT))
+        else:
+            self.preview.value = "This result is too large for a quick preview. Press “map as a picture” to see it."
+
+    def _show_preview(self, png: bytes) -> None:
+        self.preview.value = f'<img alt="Preview of the map" src="{data_url(png)}">'
+
+    @guarded
     def say(self) -> None:
         """Say what will be written."""
         view = self._view()
         if view is None:
-            self.said.value = "There is no store yet: run something, or open one."
+            self.said.value = "There is no result yet: run step 5."
             return
         when = maps.time_text(self._shown()[1].full, view.when)
         places = ", ".join(view.points) or "none"
@@ -138,8 +166,7 @@ class TakeAway:
         self.written.append(path)
         self.link.value = file_link(path)
         if path.suffix == ".png":
-            size = f"max-width:100%;max-height:{height(250)}"
-            self.preview.value = f'<img alt="The downloaded map" style="{size}" src="{data_url(path.read_bytes())}">'
+            self._show_preview(path.read_bytes())
         self.session.mark("takeaway", "done", f"{path.name} is written.")
         lines = [f"{p.resolve()} ({format_size(p.stat().st_size / 1e9)})" for p in dict.fromkeys(self.written[::-1])]
         self.list.value = "Written:<br>" + "<br>".join(map(html.escape, lines))
@@ -153,7 +180,7 @@ class TakeAway:
     def _shown(self) -> tuple[View, Source]:
         view = self._view()
         if view is None:
-            raise ParameterError("stores", rule="are none yet", fix="run something, or open a store")
+            raise ParameterError("results", rule="there are none yet", fix="run step 5")
         path = self.session.stores[view.store]
         if view.store not in self._open or not self._open[view.store].is_current(path):
             self._open[view.store] = open_source(view.store, path)
@@ -162,17 +189,18 @@ class TakeAway:
     def _map(self, path: Path) -> None:
         view, source = self._shown()
         with export.replacing(path, overwrite=self.replace.value) as part:
-            backdrop = self.session.backdrop
-            image = {} if backdrop is None else {"background": backdrop, "opacity": self.session.opacity}
-            if self.session.further:
-                further, show = self.session.further
-                drawing = {"clip": None, "background": None, "opacity": None, **self.session.drawing, **image}
-                around = {name: drawing[name] for name in ("outlines", "clip", "background", "opacity")}
-                limits = None if show == "flag" else drawing.get("limits")
-                figure = draw_quantity(further.dataset, further.quantity, show, limits, None, None, None, around)
-            else:
-                figure = layer_map(source.full, view.layer, when=view.when, **self.session.drawing, **image)
-            figure.savefig(part, dpi=style.DPI, bbox_inches="tight")
+            self._draw_map(view, source.full).savefig(part, dpi=style.DPI, bbox_inches="tight")
+
+    def _draw_map(self, view: View, velocity: xr.Dataset) -> Figure:
+        backdrop = self.session.backdrop
+        image = {} if backdrop is None else {"background": backdrop, "opacity": self.session.opacity}
+        if self.session.further:
+            further, show = self.session.further
+            drawing = {"clip": None, "background": None, "opacity": None, **self.session.drawing, **image}
+            around = {name: drawing[name] for name in ("outlines", "clip", "background", "opacity")}
+            limits = None if show == "flag" else drawing.get("limits")
+            return draw_quantity(further.dataset, further.quantity, show, limits, None, None, None, around)
+        return layer_map(velocity, view.layer, when=view.when, **self.session.drawing, **image)
 
     def _gif(self, path: Path) -> None:
         speed_animation(self._shown()[1].coarse(), path, overwrite=self.replace.value)
@@ -194,7 +222,7 @@ class TakeAway:
     def _points(self, path: Path) -> None:
         view, source = self._shown()
         if not view.points:
-            raise ParameterError("places", rule="are none yet", fix="click on the map in Look")
+            raise ParameterError("places", rule="there are none yet", fix="click on the map in Look")
         export.to_points(source.full, path, view.points, overwrite=self.replace.value)
 
     def _regions(self, *, change: bool) -> tuple[Regions, xr.Dataset]:
@@ -211,7 +239,7 @@ class TakeAway:
         regions, dataset = self._regions(change=change)
         places = {**(regions.areas.polygons or {}), **(regions.areas.gates or {})}
         if not places:
-            raise ParameterError("areas", rule="are none yet", fix="draw a polygon or a line in Areas")
+            raise ParameterError("areas", rule="there are none yet", fix="draw a polygon or a line in Areas")
         self._write_table(path, regions, dataset, places, change)
 
     def _glaciers(self, path: Path, *, change: bool = False) -> None:

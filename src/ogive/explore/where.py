@@ -23,9 +23,15 @@ from ._widgets import basemap as _ground
 from ._widgets.forms import button, label
 from ._widgets.notice import Notice, guarded
 from ._widgets.outlines import IDS, NAMES, Outlines
-from ._widgets.page import columns, height, line, named
+from ._widgets.page import columns, format_guide, height, line, named
 
-_HOW = "For any area, draw on the map, or type <i>lon, lat</i> or <i>west, south, east, north</i>."
+_HOW = "For any area, draw on the map, or type it below."
+_EXAMPLES = {
+    "8.03, 46.50": "Longitude, latitude: a square of 10 km around the point.",
+    "7.95, 46.40, 8.12, 46.56": "West, south, east, north: a box, in degrees.",
+    "glacier.gpkg": "The polygons of a vector file.",
+}
+_WITHOUT_OUTLINES = {"The name of a glacier": "Only if you start with ogive explore --outlines FILE."}
 _REACH = 4
 """A click this close to an outline belongs to it [pixel]."""
 
@@ -65,7 +71,8 @@ class Where:
         self.button = button("Set area", "set-area", self.typed, icon="crosshairs", button_style="primary")
         self.matches = named(ipywidgets.Select(rows=5, layout={"display": "none", "width": "auto"}), "Glaciers found")
         self.matches.observe(lambda change: change["new"] and self.picked(feature=change["new"]), "value")
-        self.told = ipywidgets.HTML().add_class("ogive-pathrow")
+        examples = _EXAMPLES | (_WITHOUT_OUTLINES if outlines is None else {})
+        self.told = ipywidgets.HTML(format_guide("You can type", examples)).add_class("ogive-pathrow")
         self.background = self._backgrounds()
         by_name = "" if outlines is None else "<p>Type the name of a glacier, or click on it.</p>"
         self.heading = ipywidgets.HTML(f"<h3>Glacier or area</h3>{by_name}<p class='ogive-help'>{_HOW}</p>")
@@ -84,6 +91,7 @@ class Where:
             self.told,
         ]
         self.widget = columns(side, [self.map, self._behind], (270, 490))
+        self.widget.children[0].layout.flex = "160 1 270px"  # spare room goes to the map
         session.observe(self.show, "aoi")
         session.observe(lambda _: self.map.put(session.scene) if session.scene else self.map.drop("scene"), "scene")
         self.show()
@@ -123,7 +131,8 @@ class Where:
         self._show_folder(list(items))
 
     def _hide_degrees(self) -> None:
-        self._pictures = True
+        if not self._pictures:
+            self._pictures, self.told.value = True, ""
         self._typing.layout.display = self._behind.layout.display = "none"
         self.heading.value = (
             f"<h3>Pictures in {html.escape(self._images.name)}</h3><p>They have no georeference, so the maps have no "
@@ -149,6 +158,9 @@ class Where:
         self.drawn_outlines.layer.on_click(self.picked)
         self.map.add(self.drawn_outlines.layer)
         self.map.show_area(self.drawn_outlines.bounds)
+        west, south, east, north = self.drawn_outlines.bounds
+        if self.session.aoi is None and 0 < east - west < 180:  # across 180 degrees, the bounds give no middle
+            self.told.value += _ground.locator((west + east) / 2, (south + north) / 2)
 
     @guarded
     def typed(self) -> None:
@@ -239,7 +251,7 @@ class Where:
         on_glacier = self.drawn_outlines is not None and self.drawn_outlines.touches(near)
         if not on_glacier and not (area is not None and near.intersects(area.boundary)):
             self._suggest(f"{lon:.4f}, {lat:.4f}")
-            self.notice.news("Set area takes a square of 10 km around this point.")
+            self.notice.news("Press “Set area” to take a square of 10 km around this point.")
 
     def _suggest(self, text: str) -> None:
         """Fill the text field without taking its content."""
@@ -266,6 +278,7 @@ def _told(area: Any, scenes: pd.DataFrame) -> str:
     west, south, east, north = join_at_antimeridian(area).bounds
     return (
         f"<p><b>{_size(area)}</b>, {west:.3f} … {east:.3f} °E, {south:.3f} … {north:.3f} °N</p>"
-        "<table class='ogive-table'><tr><th>Shown by</th><th></th><th>to its edge</th></tr>" + rows + "</table>"
-        "<p class='ogive-help'>Landsat by day, on its nominal orbit (± 5 km); tiles to the metre.</p>"
+        "<table class='ogive-table'><tr><th colspan=2>Scenes of this place</th><th>Margin</th></tr>" + rows + "</table>"
+        "<p class='ogive-help'>The margin is the distance from the middle of your area to the edge of the scene. "
+        "Landsat's edges shift by about 5 km between dates.</p>"
     )

@@ -118,6 +118,10 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
             self.center = ((south + north) / 2, (west + east) / 2)
             self.zoom = float(np.clip(math.floor(4 * math.log2(360 / 256 / pixel)) / 4, 1, 16))
 
+    def refit(self, area: Any) -> None:
+        """Fill the map with an area once the browser reports the map's new size."""
+        self._unfitted = join_at_antimeridian(area).bounds
+
     def put_area(self, area: Any, pixels: int = 420) -> None:
         """Show the area of interest, and move there."""
         area = join_at_antimeridian(area)

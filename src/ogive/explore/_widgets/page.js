@@ -98,11 +98,22 @@ if (!window.ogivePage) {
     }
   }
 
+  // Leaflet measures a map only when the window is resized, but a map also shrinks to make room for a result.
+  const sizes = new WeakMap();
+  const resizing = new ResizeObserver((entries) => {
+    for (const { target, contentRect } of entries) {
+      const [before, now] = [sizes.get(target), contentRect.width * contentRect.height];
+      sizes.set(target, now);
+      if (before && now && before !== now) setTimeout(() => window.dispatchEvent(new Event("resize")));
+    }
+  });
+
   let pending = null;
   function update() {
     pending ??= setTimeout(() => {
       pending = null;
       nameControls();
+      for (const map of all(".leaflet-container")) if (!sizes.has(map)) resizing.observe(map);
       deliverNewFiles();
       writeAddress();
     }, 50);

@@ -44,6 +44,19 @@ def columns(left: list[Any], right: list[Any], widths: tuple[int, int] = (440, 4
     return ipywidgets.HBox(parts, layout={"flex_flow": "row wrap", "grid_gap": "0 16px"})
 
 
+def fill_column(column: Any, *parts: Any) -> None:
+    """Make a column as tall as the step; these parts share the height that its other parts leave."""
+    column.layout.height = height(4)
+    for part in parts:
+        part.layout.flex, part.layout.min_height, part.layout.max_height = "1 1 0", "60px", "100%"
+
+
+def format_guide(heading: str, entries: dict[str, str]) -> str:
+    """HTML that lists what the user can do, for a place that has no result to show yet."""
+    rows = "".join(f"<p><b>{html.escape(term)}</b><br>{html.escape(text)}</p>" for term, text in entries.items())
+    return f'<div class="ogive-guide"><h3>{html.escape(heading)}</h3>{rows}</div>'
+
+
 def line(*children: Any) -> ipywidgets.HBox:
     """Controls side by side, continued below where they do not fit."""
     return ipywidgets.HBox(children, layout={"flex_flow": "row wrap", "align_items": "center"})

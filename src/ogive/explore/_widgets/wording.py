@@ -8,14 +8,14 @@ from ...core.parameters import Parameter
 from ...run._advice import KEYS, name_controls
 
 _TABLE = """
-chip | chip size | Width of the patch that is matched. Of several, larger ones are used where small ones fail.
+chip | chip size | Width of the patch that is matched. With several sizes, larger ones fill the gaps.
 step | step between vectors | Width of a cell of the velocity map.
 search | search range | Largest displacement in each direction. It must exceed speed × days / pixel size.
 max_speed | fastest ice | The search reaches as far as ice of this speed moves between the images.
-max_shift | widest search | Upper limit of that search, in each direction.
+max_shift | widest search | Largest displacement that is searched for, in each direction.
 enhance | pre-filter | Applied to both images, to bring out crevasses and suppress shading.
 search_enhance | pre-filter of the search | For the coarse search only; orientation helps under thin cloud.
-backend | computed by | The result is the same; auto takes a graphics card if there is one.
+backend | computed by | The library that does the matching. The GPU code is untested: it has never run on a GPU.
 refine | sub-pixel method | Translation is accurate, quadric is quick, affine also gives strain.
 coarse | coarse search | Search first on images reduced by this factor; 1: no reduction.
 min_correlation | min. correlation | Weaker matches are rejected.
@@ -31,7 +31,7 @@ weights | trained network | Name of a supplied network, or the path of your own.
 finish | refine the flow | Improve the network's result by dense flow.
 tolerance | tolerance | Largest difference between displacements that agree; empty: 1.6 pixels.
 share | agreeing fraction | Least fraction of the 5 × 5 neighbours that must agree.
-threshold | threshold | Allowed deviation, in units of the neighbours' scatter; empty: the usual one.
+threshold | threshold | Allowed deviation, in units of the neighbours' scatter; empty: the default.
 noise | matching noise | Differences below this never count; empty: 0.2 pixels.
 min_neighbours | min. neighbours | Fewest valid neighbours that are needed.
 max_stride | neighbour spacing | Largest distance between the neighbours that are compared.
@@ -47,7 +47,7 @@ where | fill within | File of outlines; nothing is filled outside them.
 band | band | Such as nir or pan, or several as [red, nir]; empty: the sensor's usual one.
 resolution | resample to | Pixel size for matching; empty: that of the images.
 buffer | buffer | Image: margin around the area. Stable ground: distance kept from the ice.
-loader | image reader | Either odc or stackstac.
+loader | image reader | The library that reads the images: odc or stackstac.
 resampling | resampling | For images that do not lie on the common grid.
 sign | archive login | How requests to the archive are signed; empty: as the archive needs.
 cloud_mask | use cloud masks | Untick if the provider's masks take snow for cloud.
@@ -57,23 +57,35 @@ water | lakes and sea | File of polygons that are not stable ground.
 crs | coordinate system | For files that name none, such as EPSG:32632.
 dem | elevation model | Raster of elevations, to leave steep ground out.
 max_slope | steepest slope | Steeper ground does not count as stable.
-max_offset | largest offset | Images that lie farther apart are not corrected; empty: by the sensor.
+max_offset | largest offset | Images that lie farther apart are not corrected; empty: the sensor's default.
 find | find stable ground | Without outlines, look for ground that stands still; false: no correction.
 method | method | One of adaptive, annual and ticoi.
-every | time step | Such as 30D for 30 days, MS for months or YS for years; empty: the usual one.
+every | time step | Such as 30D for 30 days, MS for months or YS for years; empty: the default.
+sunlight | sunlight | Remove false motion from seasonal shading. Needs months on both sides of a solstice.
+polygons | polygons | Areas to average: a vector file, or {tongue: [[x, y], [x, y], [x, y]]}.
+lines | lines | Lines to average the speed along: a vector file, or {centre: [[x, y], [x, y]]}.
+gates | gates | Lines to average the flow across: a vector file, or {front: [[x, y], [x, y]]}.
+glaciers | glaciers | File of outlines, for a table with the mean of each glacier.
+formats | table formats | Any of csv, gpkg and parquet.
+before | earlier period | Such as 2019, 2019-07 or 2019-06-01/2019-09-01, which excludes 1 September.
+after | later period | Such as 2020 or 2020-07.
+title | title | Heading of the report.
+points | points | Places whose time series the report plots, as {stake: [x, y]}.
+profile | profile | Line along which the report plots the speed, as [[x, y], [x, y]].
+background | background | Raster under the report's map: an image, a hillshade or an elevation model.
 names | name column | Column of the files that holds the names; empty: the RGI id, name or id.
 min_cover | min. cover | Fraction of a place, and of a period's days, that must have data.
-stack | stack pairs within | Average the correlation of like pairs within this time, such as 30D; empty: radar only.
+stack | stack pairs within | Match similar pairs within this time together, such as 30D; empty: only for radar.
 unreadable | unreadable scenes | Either flag, to leave gaps, or fail, to stop the run.
 source | archive | A public archive, the address of a catalogue, or a folder of images.
 datetime | period | Such as 2021-06/2022-10.
 sensor | sensor | The satellites whose scenes are searched.
 max_cloud | max. cloud | Scenes with more cloud are left out.
-max_cloud_land | max. cloud on land | As above, over land only (Landsat).
+max_cloud_land | max. cloud on land | Landsat scenes with more cloud over land are left out.
 days | days between images | Shortest and longest time between the images of a pair.
 same_orbit | same orbit | From another orbit, errors of the elevation model look like motion.
 same_sensor | same sensor | Pair only scenes of one family of sensors.
-max_sun_difference | change of sun | Largest angle between the two directions to the sun; shadows move with it.
+max_sun_difference | max. sun shift | Largest angle between the two directions to the sun; shadows move with it.
 exclude_platforms | satellites to leave out | Such as Landsat 7, for its stripes.
 season | season, from and to | First and last month of both images.
 years_apart | years apart | With 1, each scene is paired with those of the next year.
