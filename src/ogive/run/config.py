@@ -1,6 +1,6 @@
 """The configuration of a run: the fields of `run.yaml`, and their parsing and validation.
 
-A run file is pure data and names no code. Every field has a line of help that `ogive init` writes into the template.
+A run file is pure data and names no code. Every field has a line of help that `ogive init --full` writes.
 """
 
 import datetime as dt
@@ -327,7 +327,7 @@ def load(path: str | Path) -> RunConfig:
         The file is missing, empty or not YAML, or a field is unknown or wrong; the message names each such field.
     """
     path = Path(expand_home(path))
-    config = checked(read(path, RunConfig), str(path), fix="compare with ogive init")
+    config = checked(read(path, RunConfig), str(path), fix="compare with ogive init --full")
     if "source" not in config.search.model_fields_set:
         log.warning("%s names no search.source: scenes come from %s", path, config.search.source)
     return config

@@ -142,7 +142,7 @@ def make_config(settings: dict[str, Any], caller: str) -> RunConfig:
         section_fields = content.get(section) if section else content
         for name in path_fields if isinstance(section_fields, dict) else ():
             convert_paths(section_fields, name, _make_absolute)
-    return checked(content, caller, fix="use the names of a run file, which `ogive init` lists")
+    return checked(content, caller, fix="use the names of a run file, which `ogive init --full` lists")
 
 
 def _make_absolute(text: str) -> Any:

@@ -234,7 +234,7 @@ def _pairs_used(cell: xr.Dataset) -> str:
     n, left, rejected = (int(cell[name]) for name in ("n_pairs", "n_screened", "n_rejected"))
     text = f"Of {format_count(n, 'valid pair')} {left} were screened out and {rejected} rejected as outliers"
     if n > left and rejected > MANY * (n - left):
-        text += f" ({100 * rejected / (n - left):.0f} % of those let in)"
+        text += f" ({100 * rejected / (n - left):.0f} % after screening)"
     if "dt_max" in cell and np.isfinite(cell["dt_max"]):
         text += f"; pairs above {float(cell['dt_max']):.0f} d have lost the surface and are left out"
     doubts = _doubts(cell)
@@ -245,7 +245,7 @@ def _doubts(cell: xr.Dataset) -> list[str]:
     """What the fit itself says against a value."""
     entered = int(cell["n_pairs"]) - int(cell["n_screened"])
     few = entered < ENOUGH and np.isfinite(cell["vx"].values).any()
-    doubts = [f"below {ENOUGH} pairs errors rest on the stated ones, and are wide"] if few else []
+    doubts = [f"below {ENOUGH} pairs errors are wide, based on each pair's error"] if few else []
     if "residual" in cell and float(cell["residual"]) > DOUBTFUL:
         doubts.append(f"residuals are {float(cell['residual']):.1f} times the given errors")
     if "kappa" in cell and float(cell["kappa"]) >= SURGE:
