@@ -17,38 +17,47 @@ extra_css: [site.css]
 hooks: [.ci/site.py]
 nav:
   - Start: README.md
-  - Your glacier: tutorial.md
-  - Guides:
+  - Tutorial:
+      - Installing: install.md
+      - A first map and series: first-map.md
+      - Your glacier: tutorial.md
+      - Gallery: gallery.md
+  - How-to:
       - Recipes: recipes.md
-      - The explorer: explore.md
-      - Figures and exports: plots.md
       - Runs from a file: running.md
-      - A whole range: regions.md
+      - The explorer: explore.md
       - Scenes and archives: reading.md
       - Your own images: own-images.md
       - Radar: radar.md
       - Velocities of others: others.md
-      - Areas and changes: areas.md
+      - Figures and exports: plots.md
+      - Areas and change: areas.md
+      - A whole range: regions.md
       - From speed to mass: elevation.md
       - What the ice does: structure.md
       - Worked examples: examples.md
-  - Methods:
+      - Clusters: operators.md
+      - Troubleshooting: faq.md
+      - Deployment: deploy/README.md
+  - Explanation:
       - Feature tracking: tracking.md
       - Narrow glaciers: narrow.md
       - Optical flow: flow.md
+      - Corrections and filters: corrections.md
       - Time series: inversion.md
       - Errors: errors.md
+      - Accuracy and speed: accuracy.md
   - Reference:
-      - Functions: api.md
+      - Run file and commands: run-file.md
+      - Arguments, dates and units: arguments.md
       - Stores and variables: stores.md
+      - Functions: api.md
+      - Coming from other software: other-software.md
+      - Glossary: glossary.md
+      - Changes: CHANGELOG.md
+      - Security: SECURITY.md
       - Architecture: ARCHITECTURE.md
       - Contributing: CONTRIBUTING.md
-      - Changes: CHANGELOG.md
-  - For operators:
-      - Clusters and scale: operators.md
-      - Deployment: deploy/README.md
-      - Security: SECURITY.md
-  - Questions: faq.md
 markdown_extensions:
   - admonition
   - attr_list

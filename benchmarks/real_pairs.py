@@ -3,6 +3,14 @@
 OGIVE_DATA       the folder of real data (default ../shared/data)
 AUTORIFT_PYTHON  a Python with conda-forge's autorift: micromamba create -p DIR -c conda-forge autorift, then
                  DIR/bin/python. Without it the peer's columns are left out.
+
+Shares are per cent of the cells of an area, on each tracker's own grid. These pairs have no ground truth. A vector is
+right within 1.5 px + 15 % of a reference, wrong beyond that, and neither where the reference has a gap. The reference
+is the local median of an orientation correlation that shares no code with either tracker. At Perito Moreno it is the
+flow of one clear pair of 20 days, taken as steady, and each pair's offset is removed for all trackers. In Berlin a
+vector is right within 1 px of the median. Every vector on the fjord is wrong. Scatter is the normalised median absolute
+deviation on rock; it flatters a tracker that locks to whole pixels. Closure is the median of |AB + BC - AC| over three
+clear images; it cannot see the offset of an image.
 """
 
 import argparse

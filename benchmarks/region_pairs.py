@@ -36,7 +36,7 @@ report.FORMATS.update(
 
 
 def tables(quick: bool) -> Iterator[Table]:
-    """Yield the tables of docs/regions.md."""
+    """Yield the figures of docs/accuracy.md."""
     if TIBET.exists():
         yield from score_real_pairs((2017, 2018, 2019))
         yield from score_real_pairs((2021, 2022, 2023))

@@ -11,7 +11,7 @@ from ogive.track.blocks import BATCH, Blocks
 
 SPANS = {"5-100 d": (5.0, 100.0), "5-400 d": (5.0, 400.0)}
 KERNEL = og.NCC(chip=(16, 32, 64), search=8, step=8)
-"""That of the whole chain in docs/tracking.md."""
+"""That of the whole chain which `make bench` times."""
 
 
 @dataclass(frozen=True)

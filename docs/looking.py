@@ -1,4 +1,4 @@
-"""The figures of docs/explore.md, from a synthetic glacier whose motion is known: `python docs/looking.py`."""
+"""The figures of docs/gallery.md, from a synthetic glacier whose motion is known: `python docs/looking.py`."""
 
 from pathlib import Path
 

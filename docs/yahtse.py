@@ -1,4 +1,4 @@
-"""Write the tables of examples.md from a finished run: `python docs/yahtse.py yahtse/result`.
+"""Write the tables of accuracy.md from a finished run: `python docs/yahtse.py yahtse/result`.
 
 The results there are never typed; the test of the page makes the same tables again and compares.
 """
@@ -15,7 +15,7 @@ from ogive.flags import first_reason
 from ogive.run import summary
 from ogive.run.report import to_markdown
 
-PAGE = Path(__file__).with_name("examples.md")
+PAGE = Path(__file__).with_name("accuracy.md")
 EVERY = 1000.0
 """Distance between the rows of the profile [m]."""
 

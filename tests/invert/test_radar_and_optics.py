@@ -1,4 +1,4 @@
-"""One series from radar and optics. With `-s` the tests print the figures of docs/others.md."""
+"""One series from radar and optics. With `-s` the tests print the figures of docs/accuracy.md."""
 
 import numpy as np
 import pytest

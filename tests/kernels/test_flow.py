@@ -251,7 +251,7 @@ def errors(kernel: Any, pair: FlowPair) -> tuple[NDArray[Any], NDArray[Any], NDA
     return both[0] - truth, both[1], ice
 
 
-# Measured over eight seeds: .06, .18, .28; docs/flow.md.
+# Measured over eight seeds: .06, .18, .28; docs/accuracy.md.
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "rmse"), [("easy", 0.07), ("glacier", 0.2), ("annual", 0.3)])
 def test_error_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
@@ -353,7 +353,7 @@ def test_the_tables_of_the_page_are_those_of_the_kept_run(monkeypatch, capsys) -
     monkeypatch.syspath_prepend(kept.parent)
     with pytest.raises(SystemExit, match=r"^0$"):
         runpy.run_path(str(kept.with_suffix(".py")), run_name="__main__")
-    page = (ROOT / "docs/flow.md").read_text()
+    page = (ROOT / "docs/accuracy.md").read_text()
     parts = [part for part in capsys.readouterr().out.split("\n\n") if part.startswith("|")]
     assert len(parts) == 7
     excerpts = [part.splitlines() for part in page.split("\n\n") if part.startswith("|  |")]

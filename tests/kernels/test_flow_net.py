@@ -61,7 +61,7 @@ def test_shear_and_stretch() -> None:
     assert np.hypot(found["dy"] - dy, found["dx"] - dx)[inner].mean() < 0.03
 
 
-# Measured over eight seeds: docs/flow.md.
+# Measured over eight seeds: docs/accuracy.md.
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), *long(("easy", 0.06), ("annual", 0.25))])
 def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:

@@ -194,7 +194,7 @@ def test_translation(step) -> None:
         np.testing.assert_allclose(found["dx"][inner], -2.62, atol=most)
 
 
-# Measured over eight seeds of 256 px: docs/flow.md.
+# Measured over eight seeds of 256 px: docs/accuracy.md.
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), *long(("easy", 0.25, 0.1))])
 def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:

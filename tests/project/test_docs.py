@@ -148,10 +148,9 @@ def test_every_page_can_be_reached_from_the_readme() -> None:
     assert not set(PAGES) - seen
 
 
-def test_the_readme_has_five_links_and_the_questions_list_every_page() -> None:
-    assert len([target for page, target in links() if page == "README.md" and not target.endswith(".png")]) <= 5
-    listed = {target for page, target in links() if page == "docs/faq.md"}
-    assert {page.name for page in PAGES} - listed == {"README.md", "faq.md"}
+def test_the_readme_lists_every_page() -> None:
+    table = (ROOT / "README.md").read_text(encoding="utf-8").partition("## The manual")[2]
+    assert sorted(re.findall(r"\]\(docs/([\w-]+\.md)\)", table)) == [page.name for page in PAGES[1:]]
 
 
 def test_examples_give_the_area_to_open_cube() -> None:
@@ -185,7 +184,7 @@ def test_pages_named_in_the_source_exist() -> None:
 
 
 def test_the_table_of_flags_is_complete() -> None:
-    rows = re.findall(r"^\| (\d+) \| `(\w+)` \|", (ROOT / "docs" / "tracking.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| (\d+) \| `(\w+)` \|", (ROOT / "docs" / "stores.md").read_text(), re.MULTILINE)
     assert {int(bit): name for bit, name in rows} == flags.MEANINGS
 
 
@@ -206,11 +205,12 @@ def test_file_and_function_names_in_the_texts_exist() -> None:
     assert {(page, name) for page, name in named if not (ROOT / name).exists()} == set()
 
 
-def test_extras_that_the_readme_installs_exist() -> None:
+def test_extras_that_the_manual_installs_exist() -> None:
     extras = set(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"])
     asked = {
         e.strip()
-        for m in re.findall(r'pip install "\.\[([^\]]+)\]"', (ROOT / "README.md").read_text())
+        for page in PAGES
+        for m in re.findall(r'pip install "\.\[([^\]]+)\]"', page.read_text())
         for e in m.split(",")
     }
     assert asked

@@ -62,7 +62,8 @@ def test_kept_with_pictures_and_nothing_of_the_machine(name: str) -> None:
 def test_they_are_numbered_as_the_pages_list_them() -> None:
     assert [path.name.partition("_")[0] for path in NOTEBOOKS] == [str(k) for k in range(1, len(NOTEBOOKS) + 1)]
     onward = nbformat.read(NOTEBOOKS[0], as_version=4).cells[-1]
-    assert re.findall(r"\]\(\.\./notebooks/(\w+\.ipynb)\)", PAGE.read_text()) == [p.name for p in NOTEBOOKS]
+    gallery = PAGE.with_name("gallery.md").read_text()
+    assert re.findall(r"\]\(\.\./notebooks/(\w+\.ipynb)\)", gallery) == [p.name for p in NOTEBOOKS]
     assert re.findall(r"\]\((\w+\.ipynb)\)", onward.source) == [p.name for p in NOTEBOOKS[1:]]
 
 

@@ -130,7 +130,7 @@ def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
 def test_pages_and_notebooks_beside_the_folder_are_there(site: Path, pages: dict[str, Page]) -> None:
     assert {"ARCHITECTURE/index.html", "SECURITY/index.html", "deploy/index.html"} <= set(pages)
     assert (ROOT / "README.md").read_text().splitlines()[-1] in pages["index.html"].text
-    linked = {link.rpartition("/")[2] for link in pages["tutorial/index.html"].links if link.endswith(".ipynb")}
+    linked = {link.rpartition("/")[2] for link in pages["gallery/index.html"].links if link.endswith(".ipynb")}
     assert linked == {path.name for path in (ROOT / "notebooks").glob("*.ipynb")}
     for name in linked:
         assert (site / "notebooks" / name).read_bytes() == (ROOT / "notebooks" / name).read_bytes()

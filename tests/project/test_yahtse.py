@@ -2,6 +2,7 @@
 
 import importlib.util
 import re
+import runpy
 import shutil
 from pathlib import Path
 from types import ModuleType
@@ -185,8 +186,19 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
 
 
 @pytest.mark.slow
+def test_the_tutorial_shows_what_its_code_gives(data: Path, tmp_path: Path) -> None:
+    names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](data, tmp_path)
+    text = (DOCS / "first-map.md").read_text(encoding="utf-8")
+    (shown,) = re.findall(r"```text\n(.*?)```", text, re.DOTALL)
+    for line in shown.splitlines():
+        assert " ".join(line.split()) in " ".join(str(names["result"]).split())
+    assert {path.name for path in tmp_path.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
+    assert names["series"]["v"].notnull().all()
+
+
+@pytest.mark.slow
 def test_every_table_of_the_page_is_that_of_the_run(page: ModuleType, finished: run.RunResult) -> None:
-    text = (DOCS / "examples.md").read_text()
+    text = (DOCS / "accuracy.md").read_text()
     tables = page.tables(finished.report.parent)
     assert set(tables) == {"ground", "cells", "profile", "speeds"}
     for name, table in tables.items():

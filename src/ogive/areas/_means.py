@@ -92,6 +92,27 @@ def mean(
     MaskError
         The places cannot be read, or none lies on the grid.
 
+    Notes
+    -----
+    A series states one error for each cell. Its motion across the flow shows how much of that varies between cells. The
+    rest, such as smoothing in time, counts as common to the whole place. With only one window, the whole error counts
+    as common.
+
+    Gaps that move are filled with the place's own pattern of flow, scaled to the cells that are valid at that time. A
+    cloud over the fast part therefore does not slow the glacier down. The error grows with the misfit of that pattern.
+    Cells that are never or rarely valid are left out. The error then assumes that the speed keeps its slope into the
+    gap, and differs by at least a quarter beyond one chip. This part is the same at all times, so test a change with
+    `change_table`, not by comparing two error bars.
+
+    The mean speed sums vectors over straight ice, so noise averages out first. It averages the speeds of separate parts
+    only where their directions differ by more than the noise explains. On stagnant ice it stays about half its error
+    above zero.
+
+    Some sources, such as ITS_LIVE cubes, do not state their correlation. ogive cautiously assumes that three quarters
+    of their variance is correlated over 16 chips. A mosaic states no errors, so they come from the scatter of its
+    pairs, as common to all cells. In both cases a warning and the attribute `error_note` say so, and written tables get
+    a column of that name.
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

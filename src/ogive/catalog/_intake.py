@@ -92,6 +92,31 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
     ParameterError
         The catalog has no such parameter, or it has another type.
 
+    Notes
+    -----
+    Only local catalogs with known readers are accepted. In a catalog of your own:
+
+    * `aliases` are the names, which must be unique. `data` says where things are, and `entries` how to read them.
+    * The readers are `Velocity`, `Mosaic`, `StacItems`, `StacCube`, `RegionItems`, `RegionMosaic` and `RegionGlaciers`
+      in `ogive.catalog`, and `intake.readers.readers:GeoPandasReader` for outlines. `StacCube` takes the arguments of
+      `open_cube` under `load:`.
+    * A parameter must have the type of its default. Restrict it with `metadata: {user_parameters: {year: {from: 2015,
+      to: 2024}}}` or `one_of`.
+    * `metadata: {collections: [...]}` in an archive's `data` tells `--check` which collections to try.
+
+    `og.catalog(region_output="alps")["region"].read()` returns the items of the run in the folder `alps`; a bucket's
+    URL works too. Pass them to `odc.stac.load`, or to `stackstac.stack` with `epsg=` and `resolution=`.
+    `.read(collection="units")` returns an item for each tile or path and row instead, with its status and its store of
+    matches. Other STAC tools open `alps/stac/catalog.json`. Its links are relative, so the output can be copied.
+
+    A sheet has at most 4096 x 4096 cells. Its files are `cogs/2021_r00c01_v.tif` and so on, or `cogs/2021_v.tif` if the
+    mosaic fits on one sheet.
+
+    Empty cells are NaN, but 0 in `count` and `months`, and 255 in `quality`.
+
+    Overviews are for viewing: they include the rim around the outlines, and average `v` itself rather than its
+    components.
+
     Examples
     --------
     >>> sorted(open_catalog("products"))

@@ -113,6 +113,18 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     ParameterError
         The velocity has no pairs with errors.
 
+    Notes
+    -----
+    The offsets are fitted robustly to a sample of cells, together with one pattern of flow. The shorter half of the
+    pairs gives their size, because a slow change of the pattern fakes larger ones in long pairs. A pair whose offset
+    exceeds three times the usual one gets its own as the error. The nominal errors between two images are:
+
+    * Sentinel-2: 4.9 m; 2.0 m from 23 August 2021 (ESA's 12 m and 5 m at 95 %, before and since geometric refinement).
+    * Landsat 4 to 7: 5.6 m (Tier 1: 12 m at 90 %).
+    * Landsat 8 and 9: 3 m (Assumed: a fifth of a panchromatic pixel).
+    * Radar: 0.2 px (Assumed).
+    * Other images: 0.5 px (Assumed).
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

@@ -108,6 +108,46 @@ def open_cube(
         Scenes in several coordinate systems, or an AOI outside every scene.
     ParameterError
         Unknown loader or signer, a resolution that is not positive, or bands that are no names or named twice.
+
+    Notes
+    -----
+    * Duplicates. If an archive holds an acquisition twice, `search` keeps the highest processing baseline or tier.
+      `replaced` in `scene_table` counts the others. Two halves of a tile both stay. An update does not repeat pairs of
+      Landsat's real-time scenes when the final ones arrive.
+    * Grids. `proj:transform` may be in the order of STAC or of GDAL.
+    * Zeros. In Sentinel-2 and Landsat, 0 is no data. In your own images, 0 is no data only if the file says so or zeros
+      fill a corner.
+    * Reflectance. From baseline 04.00 on, Sentinel-2 reflectance is (DN - 1000) / 10000, unless the item says the
+      offset is applied already. ogive ignores the item's `raster:bands`, which one provider states wrongly. Landsat
+      uses the scale and offset of the item, or else of the product.
+    * Resampling. Scenes on the cube's grid are copied. Others are resampled (cubic), even if less than 0.05 px off, and
+      marked `resampled`.
+    * Overviews. Tracking always reads full resolution, because overviews can be shifted by half of their pixel. Only
+      thumbnails and cover estimates use them.
+    * Loaders. `odc` and `stackstac` give the same pixels, except for resampled windows smaller than any kernel uses.
+
+    Slices, bursts and frames of one radar pass become one scene, and are resampled in linear power. Their zeros are no
+    data, and so are 5 px beside an area without data.
+
+    Failed reads are repeated as `Options` specifies:
+
+    * A busy service (429, 502, 503, 504, or any error that states a wait) is asked again for `patience` (300 s). ogive
+      logs the wait, and keeps to `Retry-After` or "Try again in 23 seconds", except for `s3://` addresses. A stated
+      wait beyond the patience fails at once. After giving up on a host, ogive waits only briefly for it during the next
+      minute.
+    * Other failures get `attempts` (4), with a pause that doubles from `backoff` (0.5 s); `attempts=1` turns all
+      retries off. As a last resort ogive downloads the whole file, to tell a bad connection from a bad file. On S3 that
+      needs the extra `s3`.
+    * A silent server gets 15 s at first, then `timeout` (60 s); pixels that keep arriving may take ten times as long.
+
+    Leave the `rasterio` logger at `WARNING` or below: only its warnings reveal a header that arrived in part. Without
+    them, GDAL also repeats each request itself.
+
+    A header or a window that takes three times as long as the host's recent ones is requested a second time, and the
+    first answer counts. ogive waits at least 1 s for that, and 5 s before it has timed the host. Each process may send
+    a host two second requests, and one more for every 20 answers, so a slow server or line gets about 5 % more
+    requests. Reads that queue behind a stalled one do not count towards this limit. No second request is sent during
+    the pause after a refusal (429, 5xx), or to an archive with a rate limit (`cdse`).
     """
     # 1. List the files of each scene, and choose the grid.
     band = _normalize_bands(band)

@@ -92,6 +92,13 @@ def read_places(
     ParameterError
         `names` is no column, or `crs` is no coordinate system.
 
+    Notes
+    -----
+    Several layers of one type are merged, with a warning. A table needs `x` and `y`, or `lon` and `lat`; a column `crs`
+    or `epsg` names its system, and rows that share a `name` form one line. GeoJSON in metres is in `crs`, or else in
+    the system of the map. A gate that is listed twice under one name counts once. In outlines of GLIMS, rock islands
+    become holes; debris, lakes and basins are left out, and surveys of all dates are kept.
+
     Examples
     --------
     >>> places = read_places({"tongue": (8.0, 46.4, 8.1, 46.5), "gate": [(8.0, 46.45), (8.1, 46.45)]})

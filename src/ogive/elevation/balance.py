@@ -91,6 +91,15 @@ def mass_balance(
         The velocity or the rates have no errors or no unit, or they are of different years.
     GridError
         The maps do not overlap.
+
+    Notes
+    -----
+    The smoothing is a diffusion that conserves mass and crosses no margin. In `mean_balance`, a glacier gets no mean if
+    over 1 % of it has a rejected dh/dt.
+
+    The error includes the detail that smoothing removes. It is cautious: errors of thickness are taken to be correlated
+    over the worst length, and those of dh/dt never to average out. Firn compaction is not modelled. A block that is all
+    ice takes 0.8 GB.
     """
     check_number("smoothing", smoothing, 0, 50, "give it in ice thicknesses, such as smoothing=4")
     factor, velocity = read_depth_factor(depth_factor, depth_factor_error), check_velocity(velocity)

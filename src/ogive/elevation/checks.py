@@ -79,6 +79,11 @@ def check_trend(
     ------
     ParameterError
         `rates` is no trend; only one of the two datums is known; or no point has a time and lies on the map.
+
+    Notes
+    -----
+    Noise that the map does not state passes for relief, so read the RMSE too. Snow is in the differences, but not in
+    their errors.
     """
     rates = open_result(rates)
     if not isinstance(rates, xr.Dataset) or not set(_MAPS) <= set(rates) or "reference_time" not in rates.attrs:

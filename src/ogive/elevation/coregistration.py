@@ -109,6 +109,17 @@ def coregister(
         No DEM can be aligned to the reference.
     GridError
         The grid is in degrees.
+
+    Notes
+    -----
+    Each fit uses a seeded sample of up to 64 windows of 96 x 96 pixels, however large the area is. xDEM's `NuthKaab`
+    finds the shift; a robust linear fit refines it, and its scatter between regions gives the errors. The DEMs are
+    moved lazily, by cubic interpolation; a file that is resampled to the grid anyway is shifted in that same step.
+
+    A DEM is left out if it is in feet, shows other terrain, has fewer than 100 stable pixels or 10 points, does not
+    converge, or exceeds `max_shift=` or `max_offset=`. On flat, uniform or noisy ground, or with fewer than 50 points,
+    it moves only vertically; in a straight valley, also across it. Its horizontal errors are then NaN, and `trend`
+    counts them as a pixel, at least 5 m. If the datum is unknown, an offset of 10 m or more gets a note.
     """
     dems = open_result(dems)
     ice, stable, water = (_attach_coordinates(mask, dems) for mask in (ice, stable, water))

@@ -109,6 +109,27 @@ def open_dems(
         The grid or the AOI is outside all DEMs.
     ParameterError
         An invalid argument, or a geoid grid that is needed is not at hand.
+
+    Notes
+    -----
+    ArcticDEM, REMA and EarthDEM are above the ellipsoid, Copernicus DEM above EGM2008, and 3DEP above NAVD88. SRTM,
+    NASADEM and ASTER GDEM are above EGM96. SRTM and NASADEM are dated 16 February 2000.
+
+    * Strips. `_dem_10m.tif` takes `_bitmask_10m.tif`, or else `_bitmask.tif`. Of a strip's copies in a folder, the
+      finest is read.
+    * A year or a month alone (`map_1954.tif`, `"1954-03"`) stands for its middle, with a `time_error` of 0.29 or 0.024
+      years. `trend` adds its effect to `dhdt_shared_error`, so means keep it: 4 % of the rate for two such years a
+      decade apart. Files of one year are tiles only if they have one size, and names that differ only in numbers.
+    * Datums. Different ones are converted to `to_datum` (default: the ellipsoid if any DEM has it). That needs PROJ's
+      geoid grid on this machine, or `geoid="grid.tif"`; nothing is downloaded, and workers need no grid. Debian's
+      `proj-data` has EGM96; EGM2008 is `us_nga_egm08_25.tif` at cdn.proj.org. An unknown datum beside a known one is
+      refused: name it with `datum=`, or keep all heights as they are with `to_datum="unknown"`.
+    * Feet are converted if the file or `units=` declares them. Otherwise 64 places are sampled, and a DEM is refused if
+      it is 3.28 times as high as the others, or above 9,000 m. This misses a stack that is all in feet and below 9,000
+      ft, and a DEM that hardly overlaps the others. One value that recurs 500 m below the rest of the sample, such as
+      0, gets a warning: pass it as `nodata=`.
+
+    Only heights are converted: an offset between reference frames, such as NAD83 and WGS84, is left to `coregister`.
     """
     check_arguments("elevation", band, None, resampling)
     check_grid_arguments(grid, aoi, buffer, resolution)

@@ -118,6 +118,29 @@ def discharge(
     GridError
         Thickness and velocity do not overlap.
 
+    Notes
+    -----
+    These flags leave no value:
+
+    * `off_grid`: the gate misses the grid, or leaves it in fast ice.
+    * `too_few_velocities`: `cover` is below `min_cover=0.5`, or gaps at all dates may hide too much (see below).
+    * `no_thickness`, `no_rate`: over 10 % of the motion has no thickness, or over half the flux no dh/dt.
+    * `along_flow`: the ice crosses at less than 20°.
+
+    These keep the value:
+
+    * `gaps_filled`: clouds are filled from other dates, and narrow gaps along the gate.
+    * `thickness_gaps`, `rate_extrapolated`: smaller holes in the thickness; dh/dt beyond its place or period.
+    * `ends_in_fast_ice`, `no_clear_flow`: the gate spans only a part of the glacier; the speed is within its error.
+
+    `uncorrected` warns that the error lacks the offsets of the images, and `thickness_error_assumed` that it rests on
+    an assumed 50 % of the thickness.
+
+    A gap at all dates may hide the fast core. The gate gets no value if wide gaps hold over 10 % of its section. Amid
+    the fastest ice, a gap is wide if it exceeds both a chip and the thickness. The gate also gets none if the speed
+    rises so steeply towards its gaps that they may hide another 10 % of the flux; less than that enters the error. A
+    core narrower than a chip can still go unnoticed.
+
     Examples
     --------
     >>> from ogive.testing.mass import GlacierMass

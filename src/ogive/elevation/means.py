@@ -76,6 +76,10 @@ def mean_change(
         The rates have no errors or another unit, or an argument is invalid.
     MaskError
         The outlines cannot be read, are no polygons, or are all beyond the map.
+
+    Notes
+    -----
+    A void in all DEMs takes the nearest elevation, which can hide unmeasured heights.
     """
     _check_rates(rates)
     check_options(band, min_cover)

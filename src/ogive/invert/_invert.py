@@ -100,6 +100,28 @@ def invert(
         Unknown method, no errors, no pair, image 2 not later than image 1, windows that make no sense, a guide of
         another grid.
 
+    Notes
+    -----
+    Months, quarters and years begin on their first day, and weeks on Monday; `every="YS-OCT"` gives years from 1
+    October. In a window that is cut to the images, a cell needs pairs on three quarters of the days. Acquisitions of
+    one satellite within two minutes count as one image, and pairs of the same two images are averaged.
+
+    On nearly stagnant ice the seasonal drift itself sets the direction, so there all motion counts as error. A cell is
+    stagnant if its mean speed is below 30 m/yr and below 1.5 standard deviations of its months: it comes to rest or
+    turns back.
+
+    Screening tests each baseline. Where pairs of one baseline match less than half as often as shorter ones, they must
+    lie within 20 % of the shorter pairs' median, plus its uncertainty and one pixel. Three agreeing long pairs may
+    differ by 50 %. Where ten or more pairs have failed and at most eight vectors are left, a second pair must agree.
+    Masked cells are no failures, and products without reasons in `flag` are not tested. Filter first, because raw
+    chance matches confirm each other.
+
+    Open water. On water, a matcher returns any displacement in its search window. ogive compares the three shortest
+    pairs of each image with their neighbours in time. A period counts as water if its pairs keep scattering by more
+    than about 2.5 times their error, and by more than a pixel. It stays ice if its triplets close (misregistered
+    images), if enough pairs agree among the outliers, or if the pairs point along the flow (a surge, or understated
+    errors).
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

@@ -56,6 +56,13 @@ class FlowNet(Learned):
     ParameterError
         A value out of range, or weights that do not exist.
 
+    Notes
+    -----
+    The network has 250 000 weights. Rotating or mirroring a pair rotates or mirrors its result (Cohen and Welling 2016,
+    arXiv:1602.07576). Another processor may round the sixth digit differently. The stated resolution is that of
+    `HornSchunck`; its own has not been measured. A model card holds the recipe, seeds, scores and checksums of the
+    weights, and every store records the checksums. Training uses synthetic glaciers that move up to 5.5 px.
+
     Examples
     --------
     >>> rng = np.random.default_rng(0)

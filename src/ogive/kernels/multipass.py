@@ -71,6 +71,12 @@ class Multipass(KernelBase):
     current estimate and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each
     other. With `track(ice=)`, as in runs, a last pass matches margins and narrow glaciers in strips along the flow.
 
+    Larger chips are tried below a correlation of 0.4. Their errors are multiplied by 1.3, since haze and shadow do not
+    average out as noise does. The error includes 30 % of the displacement that the second match finds. At a sharp
+    margin a cell takes the chip that lies 16 px further on its own side, and a cell that the margin runs through stays
+    empty. Chips under 20 px have no half chip. A `step` beyond half a chip saves little time, because patches need
+    overlapping chips.
+
     Examples
     --------
     >>> kernel = Multipass()

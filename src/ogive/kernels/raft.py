@@ -68,6 +68,9 @@ class Raft(Learned):
     -----
     Teed & Deng (2020), doi:10.1007/978-3-030-58536-5_24.
 
+    It differs from the original in working at a quarter of the resolution, computing correlations on demand, sharing
+    the symmetry of `FlowNet`, and estimating its error. Its 290 000 weights come from a short training of 1000 steps.
+
     Examples
     --------
     >>> rng = np.random.default_rng(0)

@@ -40,6 +40,16 @@ class Speckle(NCC):
         Width of the square chip [px]; of several, the smallest that passes. Below 32 px, speckle gives false peaks.
     search : int
         Largest displacement searched, in each direction [px]. 12 covers 9 m a day in 12 days at pixels of 10 m.
+
+    Notes
+    -----
+    No speckle filter is applied, because speckle that lasts is the best signal. On radar scenes, the kernel `ncc` of a
+    run file means this one. Runs leave out pairs whose backscatter changes by over 3 dB (`max_backscatter_change`), and
+    give the median filters a `noise` of 2 m. Pairs keep to one satellite, because two may place their images pixels
+    apart; `same_sensor=False` allows pairs of 6 days. The first and last stack may hold fewer pairs.
+
+    A target that moves by dy away from the radar and dz upwards appears moved by (dy - dz / tan(incidence)) / (1 -
+    tan(slope) / tan(incidence)). That equals dy for flow along the surface.
     """
 
     chip: int | tuple[int, ...] = (32, 64)

@@ -173,6 +173,12 @@ def finetune(
         The cube is too small.
     OgiveError
         The output exists, or was begun with other scenes, weights or parameters.
+
+    Notes
+    -----
+    The census loss follows Zabih and Woodfill (1994, doi:10.1007/BFb0028345) and Meister et al. (2018,
+    arXiv:1711.07837). The weights with the best median closure are kept, unless the RMS closure grows, or the bias on
+    synthetic pairs grows by over 1 % or newly exceeds 3 %. An existing network is never overwritten.
     """
     torch.set_num_threads(1)
     tuning, stem, about = tuning or Tuning(), Path(output), card(weights, "flow_net")

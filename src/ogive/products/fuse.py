@@ -92,6 +92,9 @@ def fuse(
     -----
     Same grid and `lengths`: the values of the input, bit by bit, but for copies.
 
+    The result holds all pairs on all cells, so this suits a few tiles; for a mountain range use `measure_region`. Pairs
+    that name no satellite are copies only if they name the same two images. `invert` does not remove copies itself.
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

@@ -98,6 +98,44 @@ def local_items(
         The folder does not exist or has no usable image; the message gives the first reason.
     ItemError
         The folder has no usable image, and only one file was skipped.
+
+    Notes
+    -----
+    In names, ogive recognises `2021-07-01`, `20210701`, `01.07.2021`, `1Jul2021` and `2021182` (day of the year), each
+    with an optional time such as `T101559`, `_08-30` or ` 8.30 PM`. It leaves out a file with only a year, or with an
+    ambiguous date such as `01-07-2021`, and shows both readings. Table cells and metadata are read whole, like all
+    dates.
+
+    * Bands taken at the same time form one scene, whether they are in one file or several. So do adjacent tiles.
+    * Bands are named by their descriptions in the file, else by the maker's order, else by the TIFF's colours. So the
+      first band of Planet's `AnalyticMS` is blue, even where the TIFF calls it red.
+    * A single band without a name is `pan`. Beside named bands of the same place, it is `pan` only if its pixels are
+      finer.
+    * SPOT and Pléiades take their bands from the DIMAP document. SPOT 1 to 5 have `green`, `red`, `nir` and, from SPOT
+      4 on, `swir16`. The `RGB` and `NED` files of Pléiades Neo form one scene, with `nir`, `rededge` and `coastal`
+      (deep blue).
+    * Planet's frames of one pass form one scene. Snow in `udm2` is matched: the cloud bit of its eighth band is
+      ignored, because Planet sets it on snow too.
+    * 8-bit, 16-bit and floating-point values are used as they are.
+    * Missing pixels come from the file's no-data value, mask or alpha band. Without these, 0, -9999 or the largest
+      value of the data type counts as missing if it fills a corner.
+    * Pictures with `--pixel-size` or a world file (`.jgw`, `.pgw`, `.tfw`) get a local grid in metres. If the world
+      file has real map coordinates, name the system: `--crs EPSG:31254`. On a local grid, x points to the right and y
+      up in the picture; the report gives no north and no latitudes.
+    * Products that are projected without an elevation model (SPOT 2A, Airbus `PROJECTED`, WorldView OR2A) are taken,
+      but in mountains their pairs show parallax.
+
+    `SCL`, `QA_PIXEL`, Planet's `udm2` and OPERA's `mask` are read as the scene's mask. The makers' other layers are
+    passed over, including HLS's `Fmask` and HyP3's `ls_map`.
+
+    A maker's layer is listed as left out only if no image of its product was taken. Other files are left out and listed
+    if their name has a word such as `dem`, `dsm`, `dtm`, `hillshade`, `cloud_mask` or `incidence_angle`, or ends in
+    `mask`. Only whole words count: `Demmagletscher` is an image. Words that can name a place (`angle`, `slope`,
+    `height`), and the name of the folder, count only beside an image of the same place and time that lacks them.
+
+    Images in raw sensor geometry (levels 1A, 1B and `SENSOR`, or with only RPCs or control points) are left out:
+    orthorectify them, and add `_ortho` to their names. Sentinel-1 needs satellite and time in its name, as in
+    `S1A_20230318T053012_VV.tif`. Adjacent files need the same bands, and no two may show one place at one time.
     """
     items = read_folder(folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs)
     if left_out := items.extra_fields.get(LEFT_OUT):

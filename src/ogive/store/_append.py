@@ -95,6 +95,12 @@ def append(
         store then remains as it was.
     ClusterError
         As in `write`.
+
+    Notes
+    -----
+    Duplicate pairs are refused, and so is any change of band, cloud mask, grid, alignment, ice, units, kernel, filters
+    or flags. Give `align` the `reference` of the old pairs. If `tile`, `batch` or `offset` do not fit, the error gives
+    the right values.
     """
     if any(v.ndim > 1 and v.chunks is not None for v in ds.data_vars.values()):
         # A variable with one value per layer is no part of the blocks of maps, even if it was chunked.

@@ -71,6 +71,43 @@ def open_store(
     StoreError
         There is no store, its schema is newer, or it is unfinished (see `partial`).
 
+    Notes
+    -----
+    Besides `provenance`, the global attributes are `kind` (such as `velocity`), `status`, `schema_version`,
+    `Conventions`, `year_length_days`, `lengths`, `labels` (the variables that ogive treats as coordinates),
+    `projection` (the EPSG code of the map along whose axes `vx` and `vy` point), `author` and `url`.
+
+    Corrected pairs and their series state the correlation of their errors in `error_correlation_chip` [m],
+    `error_correlation_share` and `error_correlation_range` [m], where there was enough ground or ice to fit it.
+
+    Series, mosaics and exported files have the attribute `uncorrected_pairs`, such as `3 of 20`: the pairs that stable
+    ground has not corrected. In a GeoTIFF it is a tag. A table with such pairs gets a last column, `correction`.
+    Products of others have neither. `ogive.provenance.correction(dataset)` gives the count for any velocity, series or
+    mosaic.
+
+    Each block is one file per variable. From 2 MB on, the file is a shard with chunks of 32 x 32 cells, which makes
+    time series at a point cheap to read. The ledger holds `plan.json` (with the `tiles` that exist, if some were left
+    out), `computation.txt`, a copy of the metadata in `template.zip`, and one JSON file per block. Where an area of a
+    block's matches has failed, its file lists up to three pairs as `suspects`, with cells at which `write` checks the
+    search range. If `write` warned that the ice has left that range, `search.txt` holds the warning, and
+    `ogive.store.search_warning(path)` returns it.
+
+    ogive opens and continues stores with an older `schema_version`, and refuses a newer one. Other programs may fail on
+    a store of version 2, which has variable-length text, shards throughout and no `v_error`. Convert it with
+    `og.write(og.open_velocity("old.zarr"), "new.zarr")`.
+
+    Readers of CF may show these symptoms:
+
+    * "`mid_date` must be strictly monotonic": Export `velocity.sortby("mid_date")`. That helps unless two pairs share a
+      middle date.
+    * Iris converts 365 m/yr to 0.9993 m/day: Its year has 365.2422 days. Set `cube.units = "meter/common_year"` first.
+    * Iris: "Not all file objects were parsed": Ignore it. The cause is the global attribute `coordinates`, which xarray
+      needs.
+    * CDO skips acquisition dates and image names: It supports one time axis and no text. The velocities are right.
+
+    The encoding differs from ITS_LIVE's. Velocities are float32, because slow ice needs steps below 1 m/yr. Dates are
+    int64 microseconds, which are exact. Empty blocks are written too, so a missing file always means damage.
+
     Examples
     --------
     >>> import tempfile
@@ -137,6 +174,39 @@ def open_velocity(
         A file without a coordinate system.
     ParameterError
         One of the last five arguments is given for a store of ogive, which declares all of that itself.
+
+    Notes
+    -----
+    PROMICE's "easting" and ESA CCI's "east" mean the x axis of the grid. Components with the standard names
+    `eastward_land_ice_velocity` and `northward_land_ice_velocity` point to true east and north, and are turned onto the
+    axes. Grids of latitude and longitude are refused.
+
+    A file that you have reprojected opens on its new map, but its vectors still point along the old axes. If it has
+    kept the attribute `projection`, as ITS_LIVE cubes do, steps that need directions refuse it. Use `og.regrid` on the
+    original, which turns the vectors. With `crs=` you state that both cells and vectors are on that map.
+
+    A saved velocity needs both `vx` and `vy`, the image dates for pairs, and the coordinate system for maps. Select
+    variables with `og.open_velocity(store)[["vx", "vy"]]`; the same selection on `xr.open_zarr(store)` drops the dates.
+
+    In a file without a no-data value, -9999, -32767, -32768 and -99999 count as missing. Radar pairs also have `vr` and
+    `va`, the velocity away from the radar and along its flight, which no filter or correction changes.
+
+    Of NISAR GOFF, ogive reads HH, or VV where there is no HH, and does this in each cell:
+
+    1. It drops layers whose correlation could be chance (below 4.5 divided by the chip size in pixels) and samples
+       outside the swaths. It ignores the water mask, because glacier fronts move.
+    2. It moves the layers of larger chips to their place. Up to release P05023 all chips share their first pixel, so a
+       chip of 128 px lies about 200 m from one of 64 px. Later releases are taken as centred. Files processed outside
+       the mission are moved up to ISCE3 0.25; of later versions, and of files without pixel spacings, only the smallest
+       chip is used.
+    3. It averages the layers that agree, weighted by their variances. Two layers that agree outvote the third. If none
+       agree, it takes the smallest chip.
+    4. It converts the offsets to `vx` and `vy` with the file's look vectors, assuming that the ice flows parallel to
+       the surface of `dem`. Cells in or near layover, on slopes in shadow, or without an elevation get the flag
+       `NO_DATA`.
+
+    ISCE3 on a CPU leaves the range variance at 0. A layer without variances is left out with a warning; a file with no
+    other is refused.
     """
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
     # A store keeps the unit that it was written in.

@@ -103,6 +103,23 @@ def write(
     If an area of matches has failed, a few of its chips are searched again over a wide range. If the surface there
     moves as one, and farther than the kernel has searched, a warning names a sufficient range; `search_warning` returns
     it later.
+
+    Your own functions are compared by their code and the values that they use. Arrays above 1 GB and large image files
+    are sampled, so a small edit can go unnoticed. Remote files are compared by name alone. A store that you have
+    appended to counts as another computation.
+
+    Azure also accepts `abfs://container/...`, `abfss://container@account.dfs.core.windows.net/...` and
+    `https://account.blob.core.windows.net/container/...`. Put a SAS token in the variable, not in the URL. It must
+    allow read, create, write, delete and list. For a public container, set `AZURE_SKIP_SIGNATURE=true`.
+
+    An `https://` address of Amazon S3 is read as public, unless AWS keys are in the environment;
+    `AWS_SKIP_SIGNATURE=true` or `false` overrides that. ITS_LIVE's bucket is always read without keys. Name private
+    buckets by `s3://`.
+
+    * Only programs that support Icechunk (1 or 2) can read a repository. It holds one store, cannot live in memory, and
+      cannot change from pairs to a series.
+    * ogive locks a repository that you give by name. If you pass an open one on a local disk, make sure that there is
+      only one writer.
     """
     check_directions(ds, "dataset")
     ds = attach_definition(apply_fill_values(ds))

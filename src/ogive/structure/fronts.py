@@ -89,6 +89,12 @@ def find_fronts(
         The centreline is not one line, misses the image or the velocity, or runs against the flow; or the box has too
         few pixels.
 
+    Notes
+    -----
+    A line is also empty if it runs along the flow, lies in scattered pieces, or has a close rival. Its error grows with
+    the spread of the evidence, with its jumps, and with its distance beyond the matches. An edge is refused if two
+    neighbouring dates imply an advance of over 1.5 times the flow, which is 46 m a day without a velocity.
+
     Examples
     --------
     >>> from ogive.testing.calving import Fjord

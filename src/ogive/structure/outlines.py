@@ -111,6 +111,13 @@ def map_ice(
         The cube has no red or no shortwave band, or no scene in the months; or an argument is invalid.
     GridError
         The grid is in degrees, or the velocity lies elsewhere.
+
+    Notes
+    -----
+    A debris tongue narrower than a chip is lost, and a nunatak narrower than a chip can pass for debris.
+
+    * A stack of many years shows about the smallest extent in that time.
+    * Level 1 of Landsat 4 to 7 holds digital numbers, and is flagged `not_reflectance`: use Level 2.
     """
     _check_arguments(threshold, quantile, min_scenes, tile)
     stack = select_stack(cube, months)

@@ -122,6 +122,15 @@ def track_rift(
     GridError
         The image or the velocity is not on a map.
 
+    Notes
+    -----
+    Any clear dark line at the start counts as a rift, even a flow stripe or a crevasse.
+
+    - A hairline beyond the visible tip makes the rift too short. A sunlit wall makes the opening too small.
+    - A rift that is nowhere 2.2 px wide has no opening. Raise `max_opening=` for one wider than 2 km.
+    - A cloud that the mask misses is noticed only if an earlier scene showed a longer rift, or if it leaves a blunt
+      end.
+
     Examples
     --------
     >>> from ogive.testing.fractures import Rift

@@ -82,6 +82,11 @@ def strain_rates(
     GridError
         The grid is in degrees.
 
+    Notes
+    -----
+    The errors omit false matches, and the registration error, which cancels. A pair gives the gradient of its
+    displacement, which is a rate only while the ice strains by a few percent between the images.
+
     Examples
     --------
     >>> from ogive.testing.correlated import Bend

@@ -88,6 +88,10 @@ def crevassing(
     ParameterError, GridError
         As in `strain_rates`.
 
+    Notes
+    -----
+    The default strength is that of Grinsted and others (2024), 265 ± 73 kPa.
+
     Examples
     --------
     >>> from ogive.testing.correlated import Bend

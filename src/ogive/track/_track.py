@@ -116,6 +116,27 @@ def track(
     MaskError
         `where` is not a mask of the result's grid, or is False everywhere; `ice` does not lie on the cube.
 
+    Notes
+    -----
+    Each process works through a group of neighbouring blocks in time order and caches the pixels that later pairs need.
+    The cache takes at most 1.5 GB and less than half of the spare memory. For up to 100 scenes it shrinks to keep a
+    single-threaded process within 2 GB, but not below 0.75 GB.
+
+    Blocks are up to 1024 px wide. On large areas NCC takes 1536 px for up to four pairs, and 1920 px for one. A store
+    keeps the block size that it started with. If that is smaller than the default, pass it as `tile` when you resume,
+    or the run takes several times as long.
+
+    The bound on the memory of a block omits what a `Custom` function allocates and the pixels of a cube in Dask chunks.
+
+    On a GPU:
+
+    * A block holds up to 512 pairs, so that each scene is uploaded once. Such blocks are shards. To resume a store that
+      has smaller blocks, pass the `batch` that it was written with.
+    * Four threads use the card at once, with up to 512 MB each; scenes take up to half of its memory. If that fills up,
+      ogive retries with smaller tiles.
+    * Without a usable card, `cupy` fails before writing and `auto` uses the CPU. After a fatal CUDA error, Dask's nanny
+      restarts the worker; without a nanny, restart it yourself.
+
     Examples
     --------
     >>> stack_rows(pd.DataFrame({"t1": pd.to_datetime(["2020-01-08", "2020-01-13", "2020-03-01"]),

@@ -162,6 +162,15 @@ def make_pairs(
     ParameterError
         A rule is out of range or unknown.
 
+    Notes
+    -----
+    Unknown orbits count as different, and a Landsat scene whose MTL says that it looked sideways has an orbit of its
+    own. A scene at exactly midnight UTC counts as having no time of day; beside scenes that have one, it takes the time
+    of its track or tile. A pair bridges a gap if 30 of its days, or all, lie in no other pair.
+
+    Sentinel-2 changed its elevation model on 23 August 2021, and in mainland Europe and Africa on 30 March 2021.
+    Reprocessed scenes have the new model. Scenes whose model is in doubt form geometries of their own.
+
     Examples
     --------
     >>> dates = pd.to_datetime(["2021-07-01", "2021-07-11", "2022-07-06"])

@@ -138,6 +138,20 @@ def read_stakes(table: str | Path | pd.DataFrame, crs: str) -> pd.DataFrame:
     ParameterError
         A column is missing or holds something that is no number or date.
 
+    Notes
+    -----
+    A value with two readings is refused. A table may have these forms:
+
+    * Units: `v [m/day]`, `speed (cm/d)`, `x [km]`, `error [%]`, `lon, °W`, or a row of units under the headings.
+    * Dates: `2021-06-03`, `3 Jun 2021`, `3. Juni 2021`, `03.06.2021`, `44350` (Excel), `2018.455`; the time of day in a
+      column `time`.
+    * Ambiguous dates: Add `(dd/mm/yyyy)` to the heading if all look like `03/06/2021`, or `(decimal year)` if all look
+      like `2018.12`.
+    * Numbers: `8,0312`, `1.204,5`, `1,204.5`; `1,204` only if the table shows its decimal sign elsewhere.
+    * Station names: Any text: `NA`, `None`, `01` and `1` are four stations.
+    * Files: UTF-8, UTF-16 or code page 1252; commas, semicolons, tabs or blanks; `sep=;`. Titles, empty rows and totals
+      are skipped.
+
     Examples
     --------
     >>> row = {"Stake": "A1", "lon": 9.0, "lat": 45.0, "date1": "2020-06-01", "date2": "2020-09-01", "v": 120}

@@ -54,6 +54,13 @@ def parallax(velocity: xr.Dataset) -> xr.Dataset:
     ParameterError
         The velocity has no errors.
 
+    Notes
+    -----
+    Match the pairs of `cross_orbit_pairs` together with those of `ladder_pairs`. At least three pairs must agree on an
+    offset. A season is a year that begins when images are rarest, and the offset is taken as constant within it, even
+    if melt lowers the surface. A pair across two seasons gets the mean of their offsets, and half their difference as
+    an error.
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube
