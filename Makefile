@@ -66,7 +66,7 @@ $(VENV)/.torch: $(STAMP)
 demo: $(VENV)/.installed  ## a full run on a synthetic glacier: takes a few minutes
 	$(BIN)/ogive demo ogive-demo
 
-yahtse: $(VENV)/.installed  ## a real pair of Landsat 8 scenes, and the tables of docs/examples.md; needs OGIVE_DATA
+yahtse: $(VENV)/.installed  ## a real pair of Landsat 8 scenes, and the tables of docs/accuracy.md; needs OGIVE_DATA
 	mkdir -p yahtse
 	cp -f $(OGIVE_DATA)/imagery/yahtse_landsat8_2016/* yahtse
 	cp -f $(OGIVE_DATA)/outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt yahtse/rock.gmt
