@@ -22,7 +22,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.testing.fakes.readers import FakeReader
-from support import DATA, once, programs
+from support import DATA, LONG, once, programs
 from support.items import GRID, make_item
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
@@ -45,11 +45,14 @@ dask.config.refresh()
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")]))
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Where the real data are, the tests of them run; where they are not, they are skipped by name.
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave the tests marked `long` to `make long`, and skip the tests of real data where there are none.
 
     Files of hardly any but slow tests come first: browsers, hubs and installers wait a lot, while others compute.
     """
+    if not LONG:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
+        items[:] = [item for item in items if not item.get_closest_marker("long")]
     quick = Counter(item.path for item in items if not item.get_closest_marker("slow"))
     items.sort(key=lambda item: quick[item.path] > 3)
     if DATA.is_dir():
