@@ -129,6 +129,7 @@ def estimate_drift(vx: NDArray[Any], vy: NDArray[Any], ex: NDArray[Any], ey: NDA
     excess = np.maximum(excess, 0.0)
     total_excess = 0.5 * (x * x + y * y - ex2 - ey2).sum(axis=0) / np.maximum(count, 1)
     excess += _stagnation(east * x + north * y, valid) * np.maximum(total_excess - excess, 0.0)
+    # The variance of Student's t is nu / (nu - 2), with nu = count - 1.
     spread = (count - 1) / np.maximum(count - 3, 1)
     return np.where(count >= MIN_WINDOWS, np.sqrt(excess * np.maximum(spread, 0.0)), 0.0)
 

@@ -333,6 +333,7 @@ def _test_same_interval(pairs: Any, flow: Any, short: Any, rules: Rules, scratch
     if pair_ids.size and pair_ids[0] >= 0:
         for j in range(pair_ids.size):
             scratch[pair_ids[j]] = 0.0
+    # `scratch` first marks the distinct pairs, and then holds each long pair's excess over its lower bound.
     for sweep in range(2):
         for j in range(first_day.size):
             start = first_day[j] - first
@@ -469,6 +470,7 @@ def _compare_groups(data: Arrays, pixel: Any, rules: Rules, reasons: Any) -> Any
                 along[g, b] += (vx[j, pixel] * mean[g, 0] + vy[j, pixel] * mean[g, 1]) / length
                 counts[g, b] += 1
     for g in range(n_groups):
+        # Differences within a bin keep a sensor that saw other seasons or years from seeming slower.
         n_common, total, sum_squares = 0, 0.0, 0.0
         for b in range(bins):
             if counts[g, b] >= _MIN_PAIRS_PER_BIN and counts[reference, b] >= _MIN_PAIRS_PER_BIN:

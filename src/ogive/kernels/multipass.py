@@ -56,8 +56,8 @@ class Multipass(KernelBase):
     enhance : str
         Pre-filter, a name in `ogive.enhance.FILTERS`.
     backend : {"auto", "numba", "cupy", "reference"}
-        Device and code for the search of integer offsets; "auto" takes the GPU where one works. The other steps run on
-        the CPU.
+        Device and code for the search of integer offsets; "auto" takes a GPU that passes a self-test. The other steps
+        run on the CPU. "cupy" has never run on a GPU.
 
     Raises
     ------

@@ -85,7 +85,8 @@ class NCC(KernelBase):
     max_peak_ratio : float
         Second peak / first peak above which a match is AMBIGUOUS [1].
     backend : {"auto", "numba", "cupy", "reference"}
-        "auto" takes the GPU where one works and suits chip and step. All give the same result up to rounding.
+        "auto" takes a GPU that passes a self-test, if it suits chip and step. "numba" and "reference" agree up to
+        rounding. "cupy" has never run on a GPU: its source is tested on the CPU only.
 
     Raises
     ------

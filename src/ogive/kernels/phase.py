@@ -292,6 +292,7 @@ def _row_sums(re: Any, im: Any, co: Any, si: Any, cy: Any, sy: Any, last: Any) -
     """Along one row of frequencies: sums of odd, kx odd, even, kx even, kx kx even for 0 < kx <= last."""
     s0 = s1 = h0 = h1 = h2 = np.float32(0)
     for i in range(np.uint64(1), np.uint64(last + 1)):
+        # exp(i k . d) is a product of its factors along x and y, so this loop needs no sine or cosine.
         c, s = co[i] * cy - si[i] * sy, si[i] * cy + co[i] * sy
         even, odd = re[i] * c - im[i] * s, re[i] * s + im[i] * c
         kx = np.float32(i)
@@ -321,6 +322,7 @@ def _sums(re: Any, im: Any, dy: Any, dx: Any, sums: Any) -> None:
         cy, sy = np.float32(np.cos(unit * ky * dy)), np.float32(np.sin(unit * ky * dy))
         last = int(np.sqrt(radius * radius - ky * ky))
         s0, s1, h0, h1, h2 = _row_sums(re[j], im[j], co, si, cy, sy, last)
+        # The axis kx = 0 holds each frequency and its conjugate, so it counts half.
         s0 += np.float32(0.5) * (re[j, 0] * sy + im[j, 0] * cy)
         h0 += np.float32(0.5) * (re[j, 0] * cy - im[j, 0] * sy)
         sums[0] += ky * s0
@@ -342,6 +344,8 @@ def _fit(a: Any, b: Any, fraction: Any, fitted: Any) -> None:
             _cross(a[n, j], b[n, j], re[j], im[j])
         for _ in range(_STEPS):
             _sums(re, im, fraction[n, 0], fraction[n, 1], s)
+            # Maximising sum |C| cos(phase + k . d) fits the plane without unwrapping the phase. k is in whole waves, so
+            # slope over curvature still lacks a factor 1 / unit.
             determinant = unit * (s[2] * s[3] - s[4] * s[4])
             dy, dx = (s[3] * s[0] - s[4] * s[1]) / determinant, (s[2] * s[1] - s[4] * s[0]) / determinant
             if not (s[3] > 0.0 and determinant > 0.0 and abs(dy) < 1.0 and abs(dx) < 1.0):

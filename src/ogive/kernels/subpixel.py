@@ -29,6 +29,8 @@ def quadric(r: Any, centre: Any, row: Any) -> Any:
     `(dy, dx, ok)`: the offset of the maximum from the whole-pixel peak [px]; `ok` is False, with a zero offset, where
     the quadric has no maximum within one pixel.
     """
+    # On 3 x 3 points, i, j, i j, i² - 2/3 and j² - 2/3 are orthogonal, so each coefficient is one sum, divided by 6, 6,
+    # 4, 2 and 2. hxx and hyy are twice their coefficients, so they need no division.
     gx = gy = hxx = hyy = hxy = 0.0
     for j in range(-1, 2):
         for i in range(-1, 2):

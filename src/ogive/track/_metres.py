@@ -95,6 +95,7 @@ def _stretch(cells: GeoBox, tile: int, block_id: tuple[int, ...]) -> Float:
 
 def _along(right: Float, down: Float, scale: Float, per_pixel: Float, *, axis: int) -> Float:
     """Return the velocity along x (axis 0) or y (axis 1); rows grow downwards, y grows upwards."""
+    # `scale` holds xx, xy and yy of a symmetric matrix, so its row for an axis begins at that index.
     velocity: Float = scale[axis] * right
     velocity -= scale[axis + 1] * down
     velocity *= per_pixel

@@ -128,7 +128,7 @@ def track(
 
     The bound on the memory of a block omits what a `Custom` function allocates and the pixels of a cube in Dask chunks.
 
-    On a GPU:
+    The GPU code has never run on a GPU. It is designed as follows:
 
     * A block holds up to 512 pairs, so that each scene is uploaded once. Such blocks are shards. To resume a store that
       has smaller blocks, pass the `batch` that it was written with.

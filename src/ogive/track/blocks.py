@@ -77,7 +77,7 @@ OUTPUTS: dict[str, Any] = {
 BATCH = 32
 """Pairs in a block. More would save reads, fewer would save memory; 32 pairs of 1024 px take about 0.2 GB."""
 GPU_BATCH = 512
-"""Pairs in a block on a GPU, where matching a pair is faster than uploading a scene; about 0.9 GB of outputs."""
+"""Pairs in a block on a GPU, so that many pairs share the upload of a scene; about 0.9 GB of outputs."""
 _TILE_PIXELS = 1024
 """Pixels along a tile's side: read amplification 1.2 with a halo of 50, a few seconds of matching."""
 _WIDE_TILE_PIXELS = {1: 1920, 4: 1536}

@@ -178,6 +178,7 @@ def _least_squares(v: Any, e: Any, chosen: Any, dates: Dates, p: Any) -> Any:
                     band[a * stride + b - a] += weight * row[a] * row[b]
         row[begin : end + 1] = 0.0
     for k in range(size):
+        # A year without a pair has an empty row, which would make the matrix singular.
         if band[k * stride] == 0.0:
             band[k * stride] = 1.0
     if np.isnan(factorise(band, size, size, stride, band)):
@@ -220,6 +221,7 @@ def _line(mean: Any, error: Any, years: Years, climate: Any) -> Any:
     if count == 0:
         return
     climate[0] = sy / s
+    # The line is never extrapolated: with years on one side of the intercept only, their mean stays.
     if before and after:
         climate[2] = (s * sxy - sx * sy) / (s * sxx - sx * sx)
         climate[0] = (sy - climate[2] * sx) / s
@@ -246,11 +248,13 @@ def _season(v: Any, e: Any, chosen: Any, dates: Dates, years: Any, climate: Any)
                     r -= _overlap(dates, j, m) * p[m]
                 s, sr, srr, st = s + w, sr + w * r, srr + w * r * r, st + w * span
         if s > 0.0:
+            # The year's weighted variance of displacement residuals, turned into velocity by its mean baseline.
             squares += max(srr / s - (sr / s) ** 2, 0.0) / (st / s) ** 2
             seen_years += 1
     climate[3] = np.hypot(p[years], p[years + 1])
     if seen_years > 1:
         climate[4] = np.sqrt(squares) / (seen_years - 1)
+    # a sin x + b cos x = A sin(x + atan2(b, a)), which peaks where its argument is a quarter turn.
     climate[5] = JULIAN_YEAR * ((0.25 - np.arctan2(p[years + 1], p[years]) / (2 * np.pi)) % 1.0)
     return used
 
@@ -274,6 +278,7 @@ def _magnitudes(annual: Any, climate: Any) -> Any:
     climate[2, 2] = climate[2, 0] * ux + climate[2, 1] * uy
     for q in (1, 4):
         climate[q, 2] = climate[q, 0] * abs(ux) + climate[q, 1] * abs(uy)
+    # The components peak on different days, so their cycles are projected onto the flow as phasors.
     turn_x, turn_y = 2 * np.pi * climate[5, 0] / JULIAN_YEAR, 2 * np.pi * climate[5, 1] / JULIAN_YEAR
     cosine = climate[3, 0] * ux * np.cos(turn_x) + climate[3, 1] * uy * np.cos(turn_y)
     sine = climate[3, 0] * ux * np.sin(turn_x) + climate[3, 1] * uy * np.sin(turn_y)

@@ -189,9 +189,12 @@ def _line(picked: Any, covariance: Any, since: Any, annual: Any, climate: Any) -
         return
     weighted = given.copy()
     solve(matrix, count, count, stride, weighted.ravel(), FOUR)
+    # X^T C^-1 X for the columns 1, t, vx, vy holds both the normal equations and the sums for the misfit.
     products = weighted[:count].T @ given[:count]
     s, m, q = products[0, 0], products[0, 1], products[1, 1]
+    # About the weighted mean time, mean and slope are uncorrelated, with the variances 1 / s and 1 / spread.
     centre, spread = m / s, q - m * m / s
+    # The line is not extrapolated: an intercept outside the years gets their mean.
     between = given[:count, 1].min() <= 0.0 <= given[:count, 1].max()
     misfit, variance = 0.0, 1.0 / s
     for c in range(2):
@@ -226,6 +229,7 @@ def _season(means: Any, covariance: Any, flow: Any, climate: Any) -> Any:
         else:
             cosine, sine = means[0, 0] * x + means[0, 1] * y, means[1, 0] * x + means[1, 1] * y
         size = np.hypot(sine, cosine)
+        # To first order, the amplitude's error is that of (cosine, sine) along its own direction.
         variance = cosine**2 * covariance[0, 0] + 2 * sine * cosine * covariance[0, 1] + sine**2 * covariance[1, 1]
         climate[3, c], climate[4, c] = size, np.sqrt(variance) / size
         climate[5, c] = np.arctan2(sine, cosine) / OMEGA % JULIAN_YEAR

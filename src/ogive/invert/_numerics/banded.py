@@ -90,6 +90,7 @@ def _triangle(band: Any, a: Any, down: Any, right: Any) -> Any:
 def _factor_of(rows: Any) -> Any:
     """The factor of the first four columns of four rows, as `_triangle` gives it; not finite if there is none."""
     a, b, c, d = rows
+    # Cholesky, unrolled. The diagonal is kept as its inverse, so that substitutions need no division.
     aa = 1.0 / np.sqrt(lane(a, 0))
     ab, ac, ad = aa * lane(a, 1), aa * lane(a, 2), aa * lane(a, 3)
     bb = 1.0 / np.sqrt(lane(b, 1) - ab * ab)
@@ -135,6 +136,7 @@ def factorise(matrix: Any, n: Any, width: Any, stride: Any, band: Any) -> Any:
             sums = less_products(sums, band, (top * skew + i, 1, skew), band, (top * skew + j, skew), i - top, EIGHT)
             if j == i:
                 triangle = _factor_of(sums)
+                # A pivot that is not positive spoils all later ones, so testing the last is enough.
                 if not triangle[9] < np.inf:
                     return np.nan
             _substitute(sums, triangle, band, i * skew + j, skew)
@@ -142,6 +144,7 @@ def factorise(matrix: Any, n: Any, width: Any, stride: Any, band: Any) -> Any:
         band[a], band[b], band[c], band[d] = triangle[0], triangle[4], triangle[7], triangle[9]
         # Left of the diagonal lies the padding of the row above.
         band[b - 1] = band[c - 1] = band[c - 2] = band[d - 1] = band[d - 2] = band[d - 3] = 0.0
+        # det H is the squared product of R's diagonal, whose inverses are stored.
         log_det -= 2.0 * np.log(triangle[0] * triangle[4] * triangle[7] * triangle[9])
     return log_det
 

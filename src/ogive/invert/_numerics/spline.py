@@ -28,13 +28,16 @@ def factorise_spline(x: Any, spline: Any) -> Any:
     for i in range(n - 1):
         slope[i] = 6.0 / (x[i + 1] - x[i])
     for i in range(1, n - 1):
+        # Continuous slopes require h0 m[i - 1] + 2 (h0 + h1) m[i] + h1 m[i + 1] = 6 (change of the chords' slope).
         before, after = x[i] - x[i - 1], x[i + 1] - x[i]
         lower[i], inverse[i], upper[i] = before, 2.0 * (before + after), after
     q, r = _end_ratios(x)
+    # Substituting m[0] and m[n - 1] keeps the system tridiagonal.
     inverse[1] += (1.0 + q) * lower[1]
     upper[1] -= q * lower[1]
     inverse[n - 2] += (1.0 + r) * upper[n - 2]
     lower[n - 2] -= r * upper[n - 2]
+    # It is diagonally dominant, so the elimination needs no pivoting.
     inverse[1] = 1.0 / inverse[1]
     for i in range(2, n - 1):
         lower[i] *= inverse[i - 1]
@@ -87,6 +90,8 @@ def row_of_window(spline: Any, window: Any, z: Any, g: Any) -> Any:
     x, (lower, inverse, upper, slope) = spline
     n = x.size
     z[:], g[:] = 0.0, 0.0
+    # The displacement is g . P + z . m, and m is linear in P. Applying the steps of `bends` to z, transposed and in
+    # reverse order, gives all coefficients with one solution instead of one for each node.
     for side in range(2):
         sign = 2.0 * side - 1.0
         i = np.searchsorted(x[1:-1], window[side], "right")
@@ -96,16 +101,19 @@ def row_of_window(spline: Any, window: Any, z: Any, g: Any) -> Any:
         z[i] += sign * c
         z[i + 1] += sign * d
     q, r = _end_ratios(x)
+    # 1. The end conditions.
     z[1] += (1.0 + q) * z[0]
     z[2] -= q * z[0]
     z[n - 2] += (1.0 + r) * z[n - 1]
     z[n - 3] -= r * z[n - 1]
+    # 2. The factors: U^T forwards, then L^T backwards.
     z[1] *= inverse[1]
     for i in range(2, n - 1):
         z[i] = (z[i] - upper[i - 1] * z[i - 1]) * inverse[i]
     for back in range(3, n):
         i = n - back
         z[i] -= lower[i + 1] * z[i + 1]
+    # 3. The second differences.
     z[0] = z[n - 1] = 0.0
     for i in range(n - 1):
         bend = slope[i] * (z[i + 1] - z[i])

@@ -71,10 +71,13 @@ def share(cell: Cell, network: Network, scale: Any) -> Any:
         response = at_image(cell, rhs, i)
         add_to(at, VECTOR * i, response)
         absorbed += response * load(sums, VECTOR * i, EIGHT)
+    # For random signs z, the mean of z^T M z is the trace of M. Two probes thus estimate the trace of the hat matrix.
     freedom = 0.5 * (lane(absorbed, 0) + lane(absorbed, 1))
     noise, shared, _ = _excess(cell, network)
     if not shared > 0.0:
         return 0.0, freedom
+    # Method of moments: subtract the products that the fit induces in independent errors, and divide by those that
+    # image errors of share 1 would leave.
     return min(max((seen - scale**2 * (noise - by_chance)) / shared, 0.0), LARGEST_SHARE * scale**2), freedom
 
 
@@ -113,6 +116,7 @@ def _excess(cell: Cell, network: Network) -> Any:
     for i in range(typical.size):
         if cell.sums[4 * i + 2] > 1.0:  # of one pair only rounding would be left
             spread, own = cell.sums[4 * i] + PRIOR_PAIRS / typical[i], load(sums, VECTOR * i, EIGHT)
+            # (sum)² - sum of squares gives the products of all different pairs of an image, without a double loop.
             total += 1.0 / (typical[i] * spread * spread) * (own * own - load(squares, VECTOR * i, EIGHT))
     return lane(total, 0) + lane(total, 1), lane(total, 2) + lane(total, 3), lane(total, 4) + lane(total, 5)
 

@@ -205,6 +205,7 @@ def _loosen(cell: Cell, uniform: Any, kappa: Any, unit: Any) -> Any:
         for c in range(2):
             at = 2 * k + c
             size += (p[at] - 2.0 * p[at + 2] + p[at + 4]) ** 2
+        # The reweighting for Student's t is (nu + p) / (nu + z²), with p = 2 components.
         unit[k] = uniform * (TAILS + 2.0) / (TAILS + size * uniform / kappa**2)
 
 
@@ -305,6 +306,8 @@ def assemble(cell: Cell) -> Any:
             weighted = w * lanes_of((cell.dx[j], cell.dy[j], 1.0, 0.0))
             leaving += weighted
             add_to(sums, 4 * k, weighted)
+            # A pair's row is u2 - u1, where u interpolates an image between two knots. Of w (u2 - u1)(u2 - u1)^T, only
+            # the cross term -w u1 u2^T has to be added pair by pair.
             at, late = a * stride + knot[k] - a, w * fraction[k]
             normal[at] -= (1.0 - f) * (w - late)
             normal[at + stride - 1] -= f * (w - late)
@@ -318,6 +321,7 @@ def assemble(cell: Cell) -> Any:
         store(cell.diagonals, 4 * row, load(normal, at, FOUR) + transposed)
         normal[at + stride - 1] = 0.0
     for i in range(knot.size):
+        # The terms w u u^T and the right-hand sides need only the sums over the pairs of each image.
         a, f, w, moved = knot[i], fraction[i], sums[4 * i + 2], load(sums, 4 * i, TWO)
         cell.diagonals[a, 0] += w * (1.0 - f) * (1.0 - f)
         cell.diagonals[a, 1] += w * f * (1.0 - f)
@@ -337,6 +341,8 @@ def factorise_walk(cell: Cell, unit: Any, strength: Any) -> Any:
     ending, middle = 0.0, 0.0
     for k in range(n + 1):
         beginning = strength * unit[k] if k < n - 1 else 0.0
+        # A row of D^T S D for the stencil (1, -2, 1). It is added to the saved diagonals, so that another strength can
+        # be tried without assembling the pairs again.
         prior = lanes_of((ending + 4.0 * middle + beginning, -2.0 * (middle + beginning), beginning, 0.0))
         store(cell.normal, k * stride, load(cell.diagonals, 4 * k, FOUR) + prior)
         ending, middle = middle, beginning
@@ -408,4 +414,5 @@ def _evidence(cell: Cell, variance: Any, unit: Any, strength: Any, power: Any) -
     misfit = power
     for k in range(2, 2 * (cell.n + 1)):
         misfit -= cell.rhs[k] * cell.p[k]
+    # Each of the two components contributes half of log_det.
     return -misfit / (2.0 * variance) - log_det

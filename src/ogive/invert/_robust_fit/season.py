@@ -47,6 +47,7 @@ def harmonic(knots: Float, begin: float = -np.inf, end: float = np.inf) -> Float
     rows = root * np.stack([cosine, sine, np.ones_like(middle), middle - middle.mean()], 1)
     weights = np.zeros((2, knots.size - 1))
     weights[:, used] = np.linalg.pinv(rows)[:2] * root[:, 0] / np.diff(knots)[used]
+    # The weights apply to the differences of P; summing by parts moves them onto P itself.
     functional = np.zeros((2, knots.size))
     functional[:, 1:] += weights
     functional[:, :-1] -= weights
@@ -160,6 +161,7 @@ def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covarian
             store(at, VECTOR * i, at_image(cell, rhs, i) + integrals[i, 0] * cosine + integrals[i, 1] * sine)
             for f in range(start, stop):
                 response[f, i] = at[VECTOR * i + f - start]
+        # The covariance is scale² times the inverse of the system, plus the image errors seen through both responses.
         correlate(cell, fitted)
         for g in range(stop):
             total = beta[g, 0] * cosine + beta[g, 1] * sine
@@ -182,6 +184,8 @@ def _bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power
         store(rhs, 4 * k, load(columns, VECTOR * k, FOUR))
     store(rhs, 0, lanes_of(FOUR))
     solve(cell.band, cell.n, cell.width, cell.stride, rhs[4:], FOUR)
+    # The system is [[H, B], [B^T, S^T W S]], where B couples walk and sinusoid. Eliminating the walk by Z = H^-1 B
+    # keeps H banded, and leaves the 2 x 2 Schur complement K = S^T W S - B^T Z for beta.
     (cosine, sine), misfit = s, power
     for row in range(VECTOR, VECTOR * (cell.n + 1), VECTOR):
         solved = load(rhs, row // 2, FOUR)
@@ -196,4 +200,5 @@ def _bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power
         model[1 + c, 0], model[1 + c, 1] = (ss * a - cs * b) / det, (cc * b - sc * a) / det
         misfit -= model[1 + c, 0] * a + model[1 + c, 1] * b
     model[0, 0], model[0, 1], model[3, 0], model[3, 1] = cc, cs, sc, ss
+    # The determinant of the whole system is det H det K.
     return -misfit / (2.0 * variance) - log_det - np.log(det)

@@ -277,9 +277,12 @@ def _solve(d: Any, between: Any, weight: Any, matrices: Any, rows: Any) -> Any:
                 if k + a > 0:
                     rhs[k + a - 1] += strength * step[k] * row[a]
     for k in range(d.size):
+        # The weights multiply the rows of the system, so the normal equations get their squares.
         w = weight[k] * weight[k]
         if w == 0.0:
             continue
+        # In cumulative displacements a pair is P[b] - P[a], so it adds at most three entries, however long it is. P[0]
+        # = 0 is no unknown, hence the indices less one.
         a, b = between[0, k], between[1, k]
         band[(b - 1) * stride] += w
         rhs[b - 1] += w * d[k]
@@ -354,6 +357,8 @@ def _read_windows(windows: Any, observed: Any, solution: Any, settings: Settings
         for c in range(2):
             for k in range(use.size):
                 r = d[c, k] - (p[c, between[1, k]] - p[c, between[0, k]])
+                # The middle of the sandwich H^-1 A^T W² C W² A H^-1. C is the stated variance or the squared residual,
+                # whichever is larger.
                 noise[c, k] = weight[c, k] ** 4 * max(e[c, k] * e[c, k], r * r)
         _errors(edges, good[:valid], (x, spline), (bands, width, between, noise), answers[4:6])
 

@@ -91,11 +91,13 @@ def _search(
             here = wanted[y : y + rows, x : x + points]
             if not here.any():
                 continue
+            # 1. Copy the tile into buffers padded with zeros, so that the vector loops need no case for the edges.
             _cut(a, start + y, start + x, columns, skip, tile1)
             _cut(b, start - radius + y, start - radius + x, length, skip, tile2)
             for k in range(2):
                 _cut(points1[k], y, x, points, NONE, level1[k * rows * points : (k + 1) * rows * points])
                 _cut(tables2[k], y, x, reach, NONE, level2[k * high * reach : (k + 1) * high * reach])
+            # 2. Only the sum of products is new for each displacement; means and deviations come from the tables.
             for d in range(size * size):
                 dy, dx = d // size, d % size
                 _sums(tile1, tile2, U(dy * length + dx), U(length), chip, U(deep), U(columns), work, sums)
@@ -113,6 +115,7 @@ def _search(
                     U(d * points),
                     U(size * size * points),
                 )
+            # 3. `c` is laid out as (row, displacement, point), so each lane finds the peak of one point.
             for row in range(here.shape[0]):
                 for i in range(0, here.shape[1], WIDTH):
                     place = (row * size * size * points + i, points)

@@ -123,6 +123,7 @@ def _sum_runs(values: Any, source: Any, target: Any, distance: Any, chip: Any, c
     bit, parts = 0, source
     while chip >> bit > 1:
         bit += 1
+    # Read the width's binary digits from the top: each doubles the run, and a 1 adds one value. Two zeros share a pass.
     while bit:
         gap = (chip >> bit) * distance
         fourfold = bit > 1 and chip >> (bit - 2) & 3 == 0
@@ -141,6 +142,7 @@ def _sum_runs(values: Any, source: Any, target: Any, distance: Any, chip: Any, c
 @njit(**LEAN, forceinline=True)
 def normalise(sums: Any, squares: Any, chip: Any) -> Any:
     """Return the moments of chips in float32, from the sums of their pixels and squares in float64."""
+    # Dividing by chip = sqrt(n) makes the product of two such means the term sum(a) sum(b) / n of the covariance.
     mean = sums * (1.0 / chip)
     spread = single(squares - mean * mean)
     return single(mean), where(spread > FLAT * single(squares), 1 / root(spread), 0)

@@ -116,9 +116,12 @@ def multiply_block(pair: Any, product: Any, block: Any, window: Any, room: Any, 
     if holes == high * wide:
         store(out, to, like(out, 0))
         return False
+    # Two shortcuts: a full mask of image 2 gives the same sum at every displacement, and a full mask of image 1 makes
+    # the product a box sum, whose rows can be added first.
     varies, is_box = power_2 > 0 or masked > 0, power_1 == 0 and power_2 > 0 and holes == 0
     if not varies:
         rows = columns = 1
+    # Split the rows of displacements evenly into the fewest bands.
     band = -(-rows // -(-rows // _MAX_BAND))
     for y in range(top, top + high, _PART_ROWS):
         for x in range(left, left + wide, _PART_COLUMNS):
@@ -133,6 +136,7 @@ def multiply_block(pair: Any, product: Any, block: Any, window: Any, room: Any, 
                 for oy in range(0, rows, band):
                     count, at = min(band, rows - oy), to + oy * pitch + ox
                     gaps = count_masked(second.invalid, v + oy, u + ox, count + height - 1, across) if masked else 0
+                    # Skip the products where image 2 is all masked, or where only its mask counts and has no gap.
                     if gaps == (count + height - 1) * across or not (gaps or power_2):
                         same = like(out, 0) if gaps else plain
                         for k in range(count):

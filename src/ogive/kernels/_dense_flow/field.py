@@ -40,6 +40,7 @@ def doubled(flow: Any) -> Any:
     _, h, w = flow.shape
     h, w = h - 2 * RIM, w - 2 * RIM
     out = np.empty((2, 2 * h + 2 * RIM, 2 * w + 2 * RIM), np.float32)
+    # A fine pixel's centre lies a quarter of a coarse pixel from the nearest coarse centre.
     far, near = F(0.25), F(0.75)
     for c in range(2):
         for y in range(2 * h):

@@ -65,6 +65,7 @@ def windows(planes: Any, first: Any, step: Any, width: Any, block: Any, shape: A
                                 total += planes[c, v, u]
                         sums[c] = total
                         out[c, i, j] += total
+                    # Squaring sums of blocks, not single pixels, keeps the correlation within a block in the variance.
                     out[PLANES, i, j] += sums[PLANES - 2] * sums[PLANES - 2]
                     out[PLANES + 1, i, j] += sums[PLANES - 2] * sums[PLANES - 1]
                     out[PLANES + 2, i, j] += sums[PLANES - 1] * sums[PLANES - 1]

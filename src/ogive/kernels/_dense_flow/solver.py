@@ -108,6 +108,9 @@ def linearise(
             v, u = flow[0, y + RIM, x + RIM], flow[1, y + RIM, x + RIM]
             v, u = min(max(v, -limit), limit), min(max(u, -limit), limit)
             _, _, rr, (yy, yx, xx), (yr, xr) = agreement(one, rise, known, two, seen, y, x, v, u)
+            # With slopes g and residual r at the present flow d0, each pixel solves (w g g^T + 4 alpha I) d = w g (g .
+            # d0 - r) + alpha (sum of its four neighbours). The robust weight w stays fixed during `relax`, so the 2 x 2
+            # matrix is inverted only here.
             weight = F(1) / np.sqrt(F(1) + rr * softness)
             yy, yx, xx = weight * yy, weight * yx, weight * xx
             by, bx = yy * v + yx * u - weight * yr, yx * v + xx * u - weight * xr

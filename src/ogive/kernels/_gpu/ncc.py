@@ -1,7 +1,8 @@
 """The steps of a match on a GPU, as `_ncc_cpu` has them: between the scenes and the answers nothing leaves the card.
 
 The window is searched in tiles of points, which bounds the memory; as every sum belongs to its own chip, any tiling
-gives the same bits. The answers agree with those of the CPU to rounding, not to the bit.
+should give the same bits. This code has never run on a GPU. Compiled for the CPU, its source agrees with `_ncc_cpu` to
+rounding, not to the bit.
 """
 
 import logging
@@ -34,12 +35,12 @@ SHARED_FLOATS = 12288
 APART = 1024
 """Larger chips that are refined at a time."""
 MOST_BLOCKS = 16
-"""Along a chip. A card adds up the blocks of each chip anew, which a CPU does not: with more it gains little."""
+"""Along a chip. A card adds up the blocks of each chip anew, which a CPU does not. The limit is not measured."""
 _TRYING = threading.Lock()
 
 
 def suits(geometry: Geometry) -> bool:
-    """Whether a GPU is worth it for these chips and this step."""
+    """Whether a GPU is expected to pay off for these chips and this step."""
     return bool(geometry.counts[-1] <= MOST_BLOCKS)
 
 

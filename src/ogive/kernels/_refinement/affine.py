@@ -90,6 +90,7 @@ def icgn_affine(images: Any, about: Any, chip: Any, dy: Any, dx: Any, work: Any,
     for i in range(6):
         for j in range(i + 1):
             h[i, j] = dot(work, BASIS[i], BASIS[j])
+    # The normal matrix depends only on image 1, so one factorisation serves all steps.
     for _ in range(ITERATIONS if factorise(h) else 0):
         if not icgn.fits(images.second.shape, chip, dy, dx, e):
             break
@@ -111,6 +112,7 @@ def icgn_affine(images: Any, about: Any, chip: Any, dy: Any, dx: Any, work: Any,
         if not icgn.holds(corr, dy - start_y, dx - start_x) & (ry <= STRETCH) & (rx <= STRETCH):
             break
         if r[0] * r[0] + r[3] * r[3] < TOLERANCE:
+            # A pure translation has the variances xx / det and yy / det, per unit of noise.
             det = about.yy * about.xx - about.yx * about.yx
             growth = variance(np.int64(0), h, r) * det / about.xx, variance(np.int64(3), h, r) * det / about.yy
             return dy, dx, e, corr, growth

@@ -82,6 +82,7 @@ def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
             at, to = (i + k * space) * planes.shape[2] + j + m * space, (k * side + m) * WIDTH
             dy, dx = double(0), double(0)
             for element in range(4):
+                # The gradient at the neighbour is that of the centre, plus the second derivatives times its offset.
                 second = (4 + element // 2 * 3 + element % 2) * WIDTH
                 e = fused(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
                 e = fused(load(surface, second), (m - HALF) * distance, e)
@@ -123,8 +124,10 @@ def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) 
 def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
     """Gradient and second derivatives of a vector of cells."""
     n, sk, sm, skk, skm, smm = _moments(neighbours, np.int64(0))
+    # The normal equations of a plane, centred on the valid neighbours and multiplied by n to avoid a division.
     kk, km, mm = n * skk - sk * sk, n * skm - sk * sm, n * smm - sm * sm
     det = kk * mm - km * km
+    # det / trace is a lower bound of the smaller eigenvalue, so this rejects neighbours that lie along a line.
     enough, every = (n >= MIN_NEIGHBOURS) & (det >= MIN_SPREAD * n * (kk + mm)), n == 25
     slope, curve = 1 / (det * distance), 1 / (distance * distance)
     for c in range(2):
@@ -133,6 +136,7 @@ def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
         store(surface, 2 * c * WIDTH, where(enough, (kk * um - km * uk) * slope, unknown))
         store(surface, (2 * c + 1) * WIDTH, where(enough, (mm * uk - km * um) * slope, unknown))
         # Over all 25, k² - 2, m² - 2 and k m are orthogonal to planes and to each other.
+        # Their squares sum to 70, 70 and 100. A pure second derivative is twice its coefficient, hence 35.
         store(surface, (4 + 3 * c) * WIDTH, where(every, (u[5] - 2 * u[0]) * (curve / 35), unknown))
         store(surface, (5 + 3 * c) * WIDTH, where(every, u[4] * (curve / 100), unknown))
         store(surface, (6 + 3 * c) * WIDTH, where(every, (u[3] - 2 * u[0]) * (curve / 35), unknown))
@@ -159,4 +163,5 @@ def _scatter(cells: Any, surfaces: Any, half: Any, surface: Any, neighbours: Any
                     off -= u * (load(surface, e) + 0.5 * u * load(surface, bend) + v * load(surface, bend + WIDTH))
                     off -= v * (load(surface, e + WIDTH) + 0.5 * v * load(surface, bend + 2 * WIDTH))
                     summed, squares = summed + off, squares + off * off
+            # The surface has no constant term, so the mean of the misfits is removed here.
             store(out, (1 - c) * gap + here, (squares - summed * summed / count) / free)

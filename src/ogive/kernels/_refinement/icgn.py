@@ -165,6 +165,7 @@ def warp(images: Any, chip: Any, dy: Any, dx: Any, e: Any, plane: Any, work: Any
     """
     (y0, x0, width), second, line, (_, gap) = chip, images.second, images.second.shape[1], extent(work)
     up, down, left, right = passed(width, dy, dx, e, 0.0)
+    # Subtracting a level keeps float32 digits on bright snow; the fit ignores an offset.
     level = single(second[y0 + int(dy) + width // 2, x0 + int(dx) + width // 2])
     for i in range(0, width, WIDTH):
         x = load(work, X * gap + i)
@@ -248,6 +249,7 @@ def sample(second: Any, chip: Any, dy: Any, dx: Any, work: Any) -> Any:
     level = single(second[y0 + oy + width // 2, x0 + ox + width // 2])
     for i in range(0, width, WIDTH):
         at = (y0 + oy - 1) * line + x0 + ox - 1 + i
+        # The spline is separable, and all pixels share their taps, so each row is interpolated along x only once.
         a, b = _along(second, at, tx, level), _along(second, at + line, tx, level)
         c = _along(second, at + 2 * line, tx, level)
         for j in range(width):
@@ -286,6 +288,8 @@ def step(about: Any, sums: Any) -> Any:
     # A variance at the level of rounding is none.
     if not ((spread > 1e-6 * ss) & (about.yy * about.xx > about.yx * about.yx) & (about.tt > 0)):
         return 0.0, 0.0, -2.0
+    # With image 2 scaled to the template's contrast, the step is H⁻¹ sum grad T (scale G - T). H holds only gradients
+    # of image 1, so it is not rebuilt. They have zero mean, so the mean of G drops out.
     scale = math.sqrt(about.tt / spread)
     py, px = solved(about, scale * sy - about.ty, scale * sx - about.tx)
     return py, px, st * scale / about.tt
@@ -348,6 +352,7 @@ def icgn_fixed(images: Any, about: Any, chip: Any, dy: Any, dx: Any, e: Any, rou
         warp(images, chip, dy, dx, e, np.int64(G), work)
         sums = products(work)
         py, px, corr = step(about, sums)
+        # The step was measured in image 1; the matrix 1 + e carries it into image 2.
         dy -= e[2] * px + (1.0 + e[3]) * py
         dx -= (1.0 + e[0]) * px + e[1] * py
         if not holds(corr, dy - start_y, dx - start_x):
@@ -398,6 +403,7 @@ def leverage(about: Any, work: Any) -> Any:
         x, y = load(work, X * gap + i), 0.5 * (width + 1)
         yyx, yxx, xxx, yx, xx = yyx + x * a, yxx + x * b, xxx + x * c, yx + x * d, xx + x * e
         yyy, yxy, xxy, yy, xy = yyy + y * a, yxy + y * b, xxy + y * c, yy + y * d, xy + y * e
+    # The planes hold centred gradients, but strain acts on the full ones, so their means are added back.
     my, mx = about.mean_y, about.mean_x
     return (
         solved(about, total(yxx + mx * yx), total(xxx + mx * xx)),

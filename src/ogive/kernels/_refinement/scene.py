@@ -15,6 +15,7 @@ STENCIL = 3
 """Reach of the gradients [px]."""
 TAPS = 8
 """Reach of the spline's prefilter [px]; what is cut off is 3e-5 of the value."""
+# The inverse of (1, 4, 1) / 6 decays by this root of z² + 4 z + 1. Its cut taps are scaled to sum to 1.
 _POLE = 3**0.5 - 2
 PREFILTER = tuple(float(w) for w in _POLE ** np.arange(TAPS + 1) / (2 * (_POLE ** np.arange(TAPS + 1)).sum() - 1))
 
@@ -115,6 +116,7 @@ def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
     height, width = out.shape
     for y in range(height):
         for start in range(0, width, WIDTH):
+            # The last vector overlaps the one before, so that it does not read beyond the row.
             x = min(start, width - WIDTH)
             summed = PREFILTER[0] * load(image, y * width + x)
             for k in range(1, TAPS + 1):

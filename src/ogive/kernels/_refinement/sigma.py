@@ -102,6 +102,8 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
             yy += where(inside, load(columns, at + i), 0)
             yx += where(inside, load(columns, at + gap + i), 0)
             xx += where(inside, load(columns, at + 2 * gap + i), 0)
+        # Each chip has its own mean gradient, so the shared sums are centred only here. The chip's mean stands in for
+        # the means of the two shifted parts.
         lags[k, 0] = pixels = (width - ky) * wide
         lags[k, 1] = total(yy) - pixels * about.mean_y * about.mean_y
         lags[k, 2] = total(yx) - 2 * pixels * about.mean_y * about.mean_x
@@ -179,6 +181,7 @@ def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) ->
 
     That is gradient times way, and ways do not depend on the texture; less the `shift` that the chip has followed.
     """
+    # The variance of a pixel's offset from the centre, along one axis [px²].
     way = (chip * chip - 1) / 12.0
     yy, yx, xx = e[2] * e[2] + e[3] * e[3], e[0] * e[2] + e[1] * e[3], e[0] * e[0] + e[1] * e[1]
     yy, yx, xx = way * yy - shift[0] * shift[0], way * yx - shift[0] * shift[1], way * xx - shift[1] * shift[1]
@@ -202,6 +205,8 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
     det = hyy * hxx - hyx * hyx
     if not (count > FITTED and det > 0):
         return np.nan, np.nan
+    # The covariance is s² H⁻¹ J H⁻¹. J sums the lagged products of the gradients, each times the residual's
+    # autocorrelation rho; for a white residual J = H.
     s2 = energy / (count - FITTED)
     jyy, jyx, jxx = hyy, hyx, hxx
     fy = fx = NOISE[0]
@@ -210,8 +215,10 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
         pixels, yy, yx, xx = lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3]
         if not (pixels > 0 and s2 > 0):
             continue
+        # The hat matrix of mean and displacement, summed over this lag: the correlation that the fit has removed.
         removed = pixels * (1 / count) + (hxx * yy + hyy * xx - hyx * yx) * (1 / det)
         rho = (seen[2 + k] * (1 / s2) + removed) / pixels
+        # Each lag also stands for its mirror image; yx holds both orders already.
         jyy += 2.0 * rho * yy
         jyx += rho * yx
         jxx += 2.0 * rho * xx
@@ -219,12 +226,14 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
             fy += NOISE[ky] * rho
         if ky == 0:
             fx += NOISE[kx] * rho
+    # The residual holds the noise of both images, and half of it is assigned to image 1.
     noise = 0.5 * s2 * count
     # The noise of image 1 times its own derivative sums up to nothing: half of the noise in the gradients is harmless.
     # It counts where the residual is: twice where one half of a chip is cloud, which ice does not resemble at all.
     # That is the kurtosis, 1 for a normal distribution.
     harmless = 0.5 * noise * (quartic / energy * count / (3.0 * energy)) if s2 > 0 else 0.0
     jyy, jxx = jyy - min(harmless * fy, 0.5 * jyy), jxx - min(harmless * fx, 0.5 * jxx)
+    # Noise inflates H without constraining the match, so it is subtracted. The limits keep H positive definite.
     hyy, hxx = max(hyy - noise * fy, LEAST_SHARE * hyy), max(hxx - noise * fx, LEAST_SHARE * hxx)
     most = WHOLLY_ALIGNED * math.sqrt(hyy * hxx)
     hyx = min(max(hyx, -most), most)

@@ -124,6 +124,8 @@ def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any
     start, half, scale = int(strip[0]) * line + int(strip[1]), strip[0] % 1, sign * major / half_width
     for u in range(math.ceil(half - half_length * abs(major)), math.ceil(half + half_length * abs(major))):
         a = (u - half) / major
+        # The centre line leaves its tangent by curvature * a² / 2, which is 1 / major times as far along the image
+        # axis.
         middle = half + a * minor + sign * strip[5 if a > 0 else 4] * a * a / (2 * major)
         for pair in range(0, image.size, images[6]):
             for v in range(math.ceil(middle - 1 / abs(scale)), math.ceil(middle + 1 / abs(scale))):
@@ -132,6 +134,7 @@ def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any
                 at[p], table[OWN, p] = q, image.flat[q]
                 table[OWN_ALONG, p], table[OWN_ACROSS, p] = ty * down + tx * right, ty * right - tx * down
                 table[BASIS + 1, p], table[BASIS + 3, p] = (v - middle) * scale, a / half_length
+                # No branch: a pixel of the other side is overwritten by the next one.
                 count += side.flat[q] == own_side
     return count
 
@@ -154,10 +157,12 @@ def _search(image: Any, work: Any, used: Any, trial: Any, shear_y: Any, shear_x:
     """Return the highest sum of products with the sheared template, the second peak, and dy, dx of the first."""
     line, reach, surface, shifted = image.shape[1], int(trial[3]), work.surface, work.at[2]
     for p in range(np.uint64(used)):
+        # The shear is rounded to whole pixels, so the search needs no interpolation.
         dy, dx = trial[0] + shear_y * work.table[TEMPLATE_N, p], trial[1] + shear_x * work.table[TEMPLATE_N, p]
         shifted[p] = work.at[1, p] + (math.floor(dy + 0.5) - reach) * line + math.floor(dx + 0.5) - reach
     for top in range(0, 2 * reach, 4):
         for left in range(0, 2 * reach, WIDTH):
+            # Each load of a template pixel serves four rows of displacements.
             a = b = c = d = single(0)
             for p in range(np.uint64(used)):
                 own, q = single(work.table[TEMPLATE, p]), shifted[p] + top * line + left
@@ -172,11 +177,13 @@ def _search(image: Any, work: Any, used: Any, trial: Any, shear_y: Any, shear_x:
                 peak, y, x = surface[i, j], i, j
     for i in range(2 * reach):
         for j in range(2 * reach):
+            # The peak's own flanks are no rival.
             if surface[i, j] > rival and (i - y) ** 2 + (j - x) ** 2 > 5:
                 rival = surface[i, j]
     above, below, before, after = surface[y - 1, x], surface[y + 1, x], surface[y, x - 1], surface[y, x + 1]
     if max(above, below, before, after) >= peak:  # on the rim of the search
         return 0.0, 0.0, 0.0, 0.0
+    # The vertex of a parabola along each axis is enough as a start for `_refine`.
     down, right = (below - above) / (2 * peak - above - below), (after - before) / (2 * peak - before - after)
     return peak, rival, trial[0] + y - reach + down / 2, trial[1] + x - reach + right / 2
 
@@ -269,6 +276,7 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
             for i in range(TERMS):
                 basis = load(table[BASIS + i], p)
                 along, across = along + basis * values[i], across + basis * values[TERMS + i]
+            # Rotate to the image axes, in fixed point: the high bits give the pixel, and the low bits select the taps.
             store(table[DOWN], p, floor((along * ty - across * tx + out[DY]) * _PHASES + 0.5))
             store(table[RIGHT], p, floor((along * tx + across * ty + out[DX]) * _PHASES + 0.5))
         _sample(spline, value_taps, value_taps, table, at, count, moved)
@@ -285,10 +293,13 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
                 step += work.inverse[i, j] * work.pull[j]
             values[i] += step
             change, extent = max(change, abs(step) * (0.25 if i % TERMS else 1.0)), extent + abs(values[i])
+        # No basis function exceeds 1, so `extent` bounds every pixel's motion. This keeps `_sample`, which checks no
+        # bounds, within `REACH`; NaN fails too.
         if not extent < REACH - RANGE - 3:
             return
         if change < CONVERGED_PX:
             break
+    # In the middle of the strip only the two constant terms remain.
     out[DY] += values[0] * ty - values[TERMS] * tx
     out[DX] += values[0] * tx + values[TERMS] * ty
     out[VARIANCE_ALONG], out[VARIANCE_ACROSS] = work.inverse[0, 0], work.inverse[TERMS, TERMS]
@@ -297,6 +308,7 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
     a, b = table[OWN_ALONG], table[OWN_ACROSS]
     determinant = _dot(weight, a, a, count) * _dot(weight, b, b, count) - _dot(weight, a, b, count) ** 2
     out[FINENESS] = math.sqrt(determinant) / energy
+    # The derivative of image 2 along the strip. Stripes along the flow match at any speed, but vanish in it.
     _sample(spline, slope_taps, value_taps, table, at, count, moved)
     _sample(spline, value_taps, slope_taps, table, at, count, residual)
     for p in range(0, count, WIDTH):

@@ -96,6 +96,7 @@ def _find_mouth(strip: Floats, along: Floats, side: int, strength: float) -> tup
 def _measure_darkness(strip: Floats, half: float) -> Floats:
     """Return how much darker each place of a strip is than its sides; for a thin line this grows with the width."""
     across = np.arange(-round(2.5 * half + 1), round(2.5 * half + 1) + 1) / (half + 0.3)
+    # The second derivative of a Gaussian. Less its mean, it ignores even brightness and a linear ramp.
     weights = (across**2 - 1) * np.exp(-(across**2) / 2)
     return np.asarray(ndimage.correlate1d(strip, weights - weights.mean(), axis=1, mode="constant", cval=np.nan))
 
@@ -103,11 +104,13 @@ def _measure_darkness(strip: Floats, half: float) -> Floats:
 def _describe_noise(beside: Floats, along: Floats, least: float) -> Floats:
     """Return the covariance of the darkness at places along a line, from that of the ice beside the line."""
     # Other rifts may run there. They spare the low quantiles, and the changes along the line if they are parallel.
+    # For a standard normal z, the 0.4 quantile of |z| is 0.524.
     spread, change, far = (
         np.nanquantile(np.abs(values), 0.4) / 0.524
         for values in (beside, beside[2:] - beside[:-2], beside[6:] - beside[:-6])
     )
     spread = max(min(spread, far), least, 1e-30)
+    # var(x[i + 2] - x[i]) = 2 spread² (1 - rho), solved for the share of the noise that decays as exp(-lag / 3).
     drifts = np.clip((1 - 0.5 * (change / spread) ** 2) / np.exp(-2 / 3), 0.2, 0.9)
     apart = np.abs(along - along[:, None])
     # Beyond its end the line runs straight, and misses a rift that bends there and is too faint to be followed.
@@ -126,10 +129,13 @@ def _fit_tip(along: Floats, darkness: Floats, noise: Floats) -> tuple[float, flo
     models = (distances ** _POWERS[:, None, None, None]) @ np.array([0.25, 0.5, 0.25])
     whiten = linalg.solve_triangular(np.linalg.cholesky(covariance), np.eye(len(along)), lower=True)
     data, models = whiten @ darkness, models @ whiten.T
+    # After whitening, the best amplitude of each model is a projection; a rift's darkness cannot be negative.
     misfits = data @ data - np.maximum(models @ data, 0) ** 2 / (models**2).sum(-1)
+    # If even the best model misfits by more than the noise, the noise is scaled up, which widens the error.
     misfits /= max(misfits.min() / len(along), 1.0)
     odds = _POWER_ODDS[:, None] * np.exp(-0.5 * (misfits - misfits.min()))
     odds /= odds.sum()
+    # Summing over the powers puts the unknown shape of the tip into its error.
     tip = tips[np.searchsorted(odds.sum(0).cumsum(), 0.5)]
     return float(tip), float(np.sqrt(odds.sum(0) @ (tips - tip) ** 2 + 0.5**2)), float(odds[_POWERS <= 0.7].sum())
 

@@ -49,6 +49,7 @@ def fit_band(scene: Scene, line: Places, distance: float, scale: int, widest: Ba
 
     def misfit(values: Floats, noise: float) -> Floats:
         middle, width, dark, blur, level, slope = values
+        # A box blurred by a Gaussian is the difference of two normal distribution functions.
         band = ndtr((across - middle + width / 2) / blur) - ndtr((across - middle - width / 2) / blur)
         priors = [(blur - _BLUR[0]) / _BLUR[1], 0.0 if widest is None else (dark * depth / widest.depth - 1) / 0.12]
         return np.append((dark * band + level + slope * across - darkness) / noise, priors)
@@ -59,6 +60,7 @@ def fit_band(scene: Scene, line: Places, distance: float, scale: int, widest: Ba
     for _ in range(2):
         fit = optimize.least_squares(misfit, values, bounds=bounds, args=(noise,), ftol=1e-4)
         values, noise = fit.x, max(noise * float(np.sqrt(3 * np.mean(fit.fun[:-2] ** 2))), 0.01)
+    # The residuals are in units of their noise, so (J^T J)^-1 is the covariance.
     jacobian = np.asarray(fit.jac, np.float64)
     width, error = values[1], np.sqrt(np.linalg.pinv(jacobian.T @ jacobian)[1, 1])
     # A sunlit wall or a floor beside a shadow belongs to the rift, but not to the band.

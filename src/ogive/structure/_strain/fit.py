@@ -103,6 +103,7 @@ def _weigh_noise(flow: Float, noise: Real, state: Codes, with_roughness: bool) -
             planes[HAS_ERROR, y, x] = 1.0 if is_known else 0.0
             planes[VARIANCE_U, y, x] = of_u if is_known else 0.0
             planes[VARIANCE_V, y, x] = of_v if is_known else 0.0
+    # Second differences vanish for uniform strain, so they show noise and curvature alone.
     for y in range(1, rows - 1 if with_roughness else 0):
         for left in range(columns - 2):
             x, right = left + 1, left + 2

@@ -73,6 +73,7 @@ def solve_row(
     work: Float,
 ) -> None:
     """Write the rates and flags of a row; the arguments are those of `fit_map`, and `WORK_SIZE` numbers."""
+    # The sums of a window without gaps. Only one side of the weights is stored, and the centre's 1 counts once.
     weight_y, weight_x = 2 * window.along_y[0].sum() - 1, 2 * window.along_x[0].sum() - 1
     spread_y, spread_x = 2 * window.along_y[2].sum() / weight_y, 2 * window.along_x[2].sum() / weight_x
     min_weight = min(_MIN_WEIGHT, _MIN_SHARE * weight_y * weight_x)
@@ -95,6 +96,7 @@ def solve_row(
                 for plane in range(rates.shape[0]):
                     rates[plane, row, x] = np.nan
                 continue
+            # An axis repeats after 180 degrees, so Mohr's circle gives twice its angle.
             twice = math.atan2(rates[DIRECTION, row, x], np.float32(work[_COS * _RUN + x - start]))
             direction = np.float32(90 / math.pi * twice + (180 if twice < 0 else 0))
             rates[DIRECTION, row, x] = direction if direction < 180 else 0.0
@@ -120,6 +122,7 @@ def _solve_run(
         xx, yy = work[WXX * _RUN + x] - east * sum_x, work[WYY * _RUN + x] - north * sum_y
         xy = work[WXY * _RUN + x] - east * sum_y
         area = xx * yy - xy * xy
+        # area / max(xx, yy) is within a factor of two of the smaller eigenvalue, and needs no root.
         is_solved = (weight >= min_weight) & (area > min_leverage * max(xx, yy, min_leverage))
         per_area = 1 / area
         a, b, c = yy * per_area, -xy * per_area, xx * per_area
@@ -182,6 +185,7 @@ def _derive_rates(
     # Noise across the radius can only lengthen it.
     bias = bias_share * of_turn
     unbiased = max(squared - (bias if bias > 0 else 0.0), 0.0)
+    # Ice is incompressible, so e3 = -(e1 + e2), and (e1² + e2² + e3²) / 2 = 3 centre² + radius².
     radius, effective_squared = math.sqrt(unbiased), 3 * centre * centre + unbiased
     of_effective = 9 * centre * centre * of_centre + 6 * centre * radius * of_both + unbiased * of_radius
     of_effective = of_effective / effective_squared if effective_squared > 0 else of_radius
@@ -195,6 +199,7 @@ def _derive_rates(
         _root(of_effective),
         _root((of_u * yy + of_v * xx) / 4),
     )
+    # centre² / of_centre + squared / of_radius < chi², multiplied out because a variance may be 0.
     is_noise = centre * centre * of_radius + squared * of_centre < _NOISE_CHI_SQUARED * of_centre * of_radius
     return values, errors, cos, is_noise
 

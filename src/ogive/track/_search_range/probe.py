@@ -98,6 +98,8 @@ def _match(first: NDArray[np.float32], padded: NDArray[np.float32], radius: int,
         return None
     window = padded[row : row + CHIP_PX + 2 * radius, column : column + CHIP_PX + 2 * radius]
     shape = 2 * [fft.next_fast_len(CHIP_PX + 2 * radius, real=True)]
+    # Both textures have an even contrast, so plain products stand in for NCC. The FFT's correlation is circular, but
+    # the displacements that are kept do not wrap around.
     surface = fft.irfft2(fft.rfft2(window, shape) * fft.rfft2(chip, shape).conj(), shape)
     surface = surface[: 2 * radius + 1, : 2 * radius + 1]
     y, x = divmod(int(np.argmax(surface)), surface.shape[1])
