@@ -152,7 +152,7 @@ class Place:
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
         self._series = Vectors(self._cover > 0, *layers)
-        self._squares = Squares(self._cells, self._source.correlation, self._side)
+        self._squares = Squares(self._cells, self._source.correlation.covariance, self._side)
         if np.count_nonzero(self._cover) > _ALIKE:
             self._squares.straighten(flow / total, np.sqrt(_ALIKE * flow_noise) / total)
 

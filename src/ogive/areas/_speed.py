@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ..clean._correlation import Correlation
+from ..core._covariance import Covariance
 from ._footprint import Footprint, z_order
 
 Float = NDArray[np.float64]
@@ -32,19 +32,21 @@ class Squares:
     ----------
     cells : Footprint
         With weights whose sum is 1.
-    correlation : Correlation
+    covariance : Covariance
     cell : float
         Side of a cell [m].
 
     Examples
     --------
     >>> cells = Footprint(np.array([0, 0]), np.array([0, 1]), np.array([0.5, 0.5]), None)
-    >>> squares, opposed = Squares(cells, Correlation(1.0, 0.0, 1.0), 1.0), np.array([[[10.0, -10.0]], [[0.0, 0.0]]])
+    >>> from ogive.core._covariance import Overlap
+    >>> squares = Squares(cells, Covariance((Overlap(1.0, 1.0),)), 1.0)
+    >>> opposed = np.array([[[10.0, -10.0]], [[0.0, 0.0]]])
     >>> [squares.speed(opposed, np.full((1, 2), noise))[0].round(1).tolist() for noise in (0.1, 10.0)]
     [[10.0], [0.0]]
     """
 
-    def __init__(self, cells: Footprint, correlation: Correlation, cell: float) -> None:
+    def __init__(self, cells: Footprint, covariance: Covariance, cell: float) -> None:
         self._weights = cells.weights
         self._turn: NDArray[np.complex128] | None = None
         self._nesting: list[tuple[NDArray[np.int64], NDArray[np.bool_], Float]] = []
@@ -55,7 +57,7 @@ class Squares:
             if len(starts) < len(keys):
                 alone = np.append(starts[1:], len(keys)) - starts == 1
                 keys, count = keys[starts], np.add.reduceat(count, starts)
-                self._nesting.append((starts, alone, _within_square(np.sqrt(count), correlation, cell)))
+                self._nesting.append((starts, alone, covariance.average_patch(count, cell)))
 
     def straighten(self, pattern: Float, noise: Float) -> None:
         """Take the bends of a pattern (2, n) out of all later fields: a mean over time shows them best."""
@@ -104,13 +106,6 @@ class Squares:
             doubt = np.where(bent | alone, doubt, np.maximum(quarters - whole, 0.0))
             levels.append(_Level(starts, sums[:2], bent))
         return speeds, doubt, levels
-
-
-def _within_square(side: Float, correlation: Correlation, cell: float) -> Float:
-    """Mean correlation between the cells of a square of `side` cells, to a few percent."""
-    chip, extent = max(correlation.chip / cell, 1.0), (side - 1) * cell / correlation.range
-    overlap = np.where(side <= chip, 1 - (side**2 - 1) / (3 * side * chip), chip / side - (chip**2 - 1) / (3 * side**2))
-    return (1 - correlation.share) * overlap**2 + correlation.share / (1 + 0.52 * extent + extent**2 / (2 * np.pi))
 
 
 def without_noise(speed: Any, variance: Any) -> Float:

@@ -1,10 +1,9 @@
-"""The variance of a weighted mean of cells whose errors are correlated in space."""
+"""The variance of the mean of a place with gaps and unequal errors, and the part that all its cells share."""
 
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy import fft
 
 from ..clean._correlation import Correlation
 from ._footprint import Footprint
@@ -16,8 +15,6 @@ _FEWEST = 4.0
 """Independent values from which the noise of a series is measured."""
 _SMOOTHED = 0.25
 """Share of the variance of a smoothing spline that is its smoothing, where data are dense."""
-_DIRECT = 2**14
-"""Couples of cells up to which a sum over all of them is quicker than Fourier transforms."""
 
 
 class Coupling(NamedTuple):
@@ -33,17 +30,15 @@ class Coupling(NamedTuple):
         Weighted mean correlation of the long range between all cells.
     share : float
         Of the long range in the variance.
+    mean : float
+        Mean correlation between all cells.
     """
 
     weights: Float
     overlap: Float
     decay: float
     share: float
-
-    @property
-    def mean(self) -> float:
-        """Mean correlation between all cells."""
-        return (1 - self.share) * float(self.weights @ self.overlap) + self.share * self.decay
+    mean: float
 
     def variance(self, sigma: Float, cover: Float) -> Float:
         """Of the mean of the valid cells, from their errors (..., T, n), 0 in gaps, and their weight (T,).
@@ -66,24 +61,8 @@ def coupling_of(cells: Footprint, correlation: Correlation, cell: tuple[float, f
     >>> coupling_of(cells, Correlation(200.0, 0.0, 1000.0), (100.0, 100.0)).mean
     0.75
     """
-    rows, columns, weights = cells.rows - cells.rows.min(), cells.columns - cells.columns.min(), cells.weights
-    shape = (fft.next_fast_len(2 * int(rows.max()) + 1, True), fft.next_fast_len(2 * int(columns.max()) + 1, True))
-    if len(weights) ** 2 <= max(_DIRECT, 2 * shape[0] * shape[1]):
-        overlap, decay = np.empty((2, len(weights)))
-        step = max(1, 2**20 // len(weights))
-        for part in (slice(start, start + step) for start in range(0, len(weights), step)):
-            dy, dx = cell[0] * (rows[part, None] - rows), cell[1] * (columns[part, None] - columns)
-            overlap[part], decay[part] = correlation.overlap(dy, dx) @ weights, correlation.decay(dy, dx) @ weights
-    else:
-        dy, dx = (size * np.minimum(np.arange(n), np.arange(n, 0, -1)) for size, n in zip(cell, shape, strict=True))
-        raster = np.zeros(shape)
-        raster[rows, columns] = weights
-        spectrum = fft.rfft2(raster)
-        overlap, decay = (
-            fft.irfft2(spectrum * fft.rfft2(kernel(dy[:, None], dx)), shape)[rows, columns]
-            for kernel in (correlation.overlap, correlation.decay)
-        )
-    return Coupling(weights, overlap, min(float(decay @ weights), 1.0), correlation.share)
+    mean, (overlap, decay) = correlation.covariance.average_cells(cells.rows, cells.columns, cells.weights, cell)
+    return Coupling(cells.weights, overlap, min(float(decay @ cells.weights), 1.0), correlation.share, mean)
 
 
 def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> tuple[Float, Float]:

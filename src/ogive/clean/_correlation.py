@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.spatial import KDTree
 
+from ..core._covariance import Covariance, Exponential, Overlap
 from ..core._statistics import nmad
 
 Float = NDArray[np.float64]
@@ -37,7 +38,7 @@ _CLIP_SIGMAS = 4.0
 
 
 class Correlation(NamedTuple):
-    """Correlation of the errors of matching between two cells.
+    """The three numbers that a dataset stores of the covariance of its matching errors.
 
     Attributes
     ----------
@@ -58,17 +59,14 @@ class Correlation(NamedTuple):
     share: float
     range: float
 
-    def overlap(self, dy: Float, dx: Float) -> Float:
-        """Return the fraction of their pixels that two chips have in common, at offsets [m]."""
-        return np.maximum(1 - np.abs(dy) / self.chip, 0.0) * np.maximum(1 - np.abs(dx) / self.chip, 0.0)
-
-    def decay(self, dy: Float, dx: Float) -> Float:
-        """Return the correlation of the long-range part at offsets [m]."""
-        return np.exp(-np.hypot(dy, dx) / self.range)
+    @property
+    def covariance(self) -> Covariance:
+        """The model: the overlap of the chips, then the long range."""
+        return Covariance((Overlap(1 - self.share, self.chip), Exponential(self.share, self.range)))
 
     def at(self, dy: Float, dx: Float) -> Float:
         """Return the correlation at offsets [m]."""
-        return (1 - self.share) * self.overlap(dy, dx) + self.share * self.decay(dy, dx)
+        return self.covariance.at(dy, dx)
 
     def attributes(self) -> dict[str, float]:
         """Return the fields as global attributes of a dataset."""
@@ -203,8 +201,8 @@ def _fit_semivariogram(
     if not (measured > 0).all():
         return None
     shares, ranges = np.linspace(0.0, 1.0, 101), np.geomspace(chip, extent / 2, 24)
-    overlap = np.array([Correlation(chip, 0.0, chip).overlap(*offsets.T).mean() for offsets, _ in bins])
-    decay = np.array([[Correlation(chip, 1.0, r).decay(*offsets.T).mean() for offsets, _ in bins] for r in ranges])
+    overlap = np.array([Overlap(1.0, chip).correlate(*offsets.T).mean() for offsets, _ in bins])
+    decay = np.array([[Exponential(1.0, r).correlate(*offsets.T).mean() for offsets, _ in bins] for r in ranges])
     model = 1 - (1 - shares[:, None, None]) * overlap - shares[:, None, None] * decay
     # In logarithms the sill is an offset, and every bin counts by its relative misfit.
     misfit = np.log(measured / model).var(axis=-1)

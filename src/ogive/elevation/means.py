@@ -13,7 +13,7 @@ from ..core._datasets import standard_input
 from ..core._tables.units import same_unit, unit_of
 from ..errors import ParameterError, listed
 from ._trend.bands import REJECTED_NOTE, band_table, check_options, read_outlines
-from ._trend.correlation import Correlation, measure_correlation
+from ._trend.correlation import Variogram, measure_correlation
 
 __all__ = ["mean_change"]
 
@@ -87,10 +87,12 @@ def mean_change(
         rule, value = "must be 100 to 1000 kg/m3, with a smaller error", f"{density} +- {density_error}"
         raise ParameterError("density", rule=rule, value=value, fix="pass density=850 and density_error=60")
     places = read_outlines(outlines, grids.geobox_of(rates), names)
-    correlation = measure_correlation(rates, places)
-    if correlation.note:
-        log.warning("mean_change: %s", correlation.note)
-    table = band_table(rates, outlines, "dhdt", band=band, names=names, min_cover=min_cover, correlation=correlation)
+    variogram = measure_correlation(rates, places)
+    if variogram.note:
+        log.warning("mean_change: %s", variogram.note)
+    table = band_table(
+        rates, outlines, "dhdt", band=band, names=names, min_cover=min_cover, covariance=variogram.covariance
+    )
     if len(doubtful := table["name"][table["note"].str.contains(REJECTED_NOTE)].unique()):
         log.warning("mean_change: a part of %s %s, which may bias the mean: see note", listed(doubtful), REJECTED_NOTE)
     # A square kilometre that thins by a metre loses 0.001 km3, and a km3 of water weighs a gigatonne.
@@ -104,7 +106,7 @@ def mean_change(
         mass_change_error=specific_error * km3_per_m,
         specific_mass_change=specific,
         specific_mass_change_error=specific_error,
-        note=[_extend_note(row, correlation) for row in table.itertuples()],
+        note=[_extend_note(row, variogram) for row in table.itertuples()],
     )
     last = ["dhdt_measured", "note", "geometry"]
     table = table[[*table.columns.drop(last), *last]]
@@ -112,7 +114,7 @@ def mean_change(
     table.attrs = {
         "units": {"area": "km2", **_UNITS, **error_units, "dhdt_measured": "m/yr"},
         "density": density,
-        "variogram": {"ranges_m": correlation.ranges_m, "sills": correlation.sills, "constant": correlation.constant},
+        "variogram": {"ranges_m": variogram.ranges_m, "sills": variogram.sills, "constant": variogram.constant},
         **{name: rates.attrs[name] for name in _INHERITED if name in rates.attrs},
     }
     return table
@@ -127,10 +129,10 @@ def _check_rates(rates: xr.Dataset) -> None:
             raise ParameterError(name, rule="must have the attribute units='m/yr'", value=repr(unit), fix=fix)
 
 
-def _extend_note(row: Any, correlation: Correlation) -> str:
+def _extend_note(row: Any, variogram: Variogram) -> str:
     """Add to the note of a row what its error assumes."""
     if math.isnan(row.dhdt):
         return str(row.note)
-    is_wider = math.sqrt(row.area * 1e6 / math.pi) > correlation.longest_lag_m
-    short = f"stable ground shows the correlation only up to {correlation.longest_lag_m:.0f} m: the error may be larger"
-    return "; ".join(filter(None, (row.note, correlation.note, short if is_wider else "")))
+    is_wider = math.sqrt(row.area * 1e6 / math.pi) > variogram.longest_lag_m
+    short = f"stable ground shows the correlation only up to {variogram.longest_lag_m:.0f} m: the error may be larger"
+    return "; ".join(filter(None, (row.note, variogram.note, short if is_wider else "")))

@@ -17,6 +17,7 @@ from scipy.ndimage import uniform_filter
 from ..clean._correlation import Correlation
 from ..core import grid
 from ..core._attrs import map_attributes
+from ..core._covariance import Exponential
 from .glacier import season_integral
 
 Float = NDArray[np.float64]
@@ -118,7 +119,7 @@ class Bend:
         """Fields (2, count, y, x) of variance 1 with `CORRELATION`, cut from periodic ones twice as large."""
         height, width = self.shape
         dy, dx = (CELL * np.minimum(np.arange(2 * n), np.arange(2 * n, 0, -1)) for n in self.shape)
-        spectrum = np.sqrt(np.fft.rfft2(CORRELATION.decay(dy[:, None], dx)).real.clip(0))
+        spectrum = np.sqrt(np.fft.rfft2(Exponential(1.0, CORRELATION.range).correlate(dy[:, None], dx)).real.clip(0))
         white = rng.standard_normal((2, count, 2 * height, 2 * width), np.float32)
         far = np.fft.irfft2(spectrum.astype(np.float32) * np.fft.rfft2(white))[..., :height, :width]
         near = 4 * uniform_filter(rng.normal(size=(2, count, height + 4, width + 4)), (1, 1, 4, 4))[..., 2:-2, 2:-2]

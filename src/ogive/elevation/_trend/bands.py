@@ -1,7 +1,6 @@
 """Means of a map by outline and elevation band. Voids are filled (see `voids`), and add to the error."""
 
 import math
-from collections.abc import Callable
 from typing import Any
 
 import geopandas as gpd
@@ -13,6 +12,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core import grid as grids
 from ...core import ground
+from ...core._covariance import Covariance
 from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
 from .cells import NO_HEIGHT, list_tiles, sum_bands
@@ -68,7 +68,7 @@ def band_table(
     names: str | None = None,
     min_cover: float = 0.2,
     max_rejected: float = 1.0,
-    correlation: Callable[[float], float] | None = None,
+    covariance: Covariance | None = None,
 ) -> gpd.GeoDataFrame:
     """Average a map over each outline, or over each of its elevation bands.
 
@@ -88,8 +88,8 @@ def band_table(
     min_cover, max_rejected : float
         An outline with a smaller measured fraction, or a larger rejected one, gets no values. If most of its
         height range is unmeasured, only its covered bands get one.
-    correlation : callable, optional
-        The variance of the mean over an area [m2], in units of that of one cell. Default: errors add up in full.
+    covariance : Covariance, optional
+        Of the errors that are not shared. Default: errors add up in full.
 
     Returns
     -------
@@ -120,7 +120,7 @@ def band_table(
             low = math.nan if band is None or number == NO_HEIGHT else number // steps * band
             area, measured = part["area"].sum(), part["measured"].sum()
             reason = refusal or ("" if part["is_covered"].all() else short_range)
-            mean, error = (math.nan, math.nan) if reason else _average(part, filled, correlation)
+            mean, error = (math.nan, math.nan) if reason else _average(part, filled, covariance)
             row = {"name": name} | ({} if band is None else {"band_low": low, "band_high": low + band})
             row |= {"area": area / 1e6, "cover": measured / area if area else 0.0}
             remarks = (reason,) if reason else (_describe_voids(part), _describe_rejected(part, mean, error))
@@ -167,9 +167,7 @@ def _explain_short_range(filled: pd.DataFrame) -> str:
     return ""
 
 
-def _average(
-    part: pd.DataFrame, whole: pd.DataFrame, correlation: Callable[[float], float] | None
-) -> tuple[float, float]:
+def _average(part: pd.DataFrame, whole: pd.DataFrame, covariance: Covariance | None) -> tuple[float, float]:
     """Return the mean of some filled bands of an outline, and its error."""
     area, voids = part["area"].sum(), part["area"] - part["measured"]
     # A covered band's cells stand for all of it; another band has the errors of the whole outline.
@@ -178,7 +176,9 @@ def _average(
     noise, shared = ((weights * measured[name]).sum() for name in ("noise", "shared"))
     effective_m2 = 1 / (weights**2 * measured["measured"]).sum()
     filling = (voids * part["fill_error"]).sum() / area
-    variance = noise**2 * (correlation(effective_m2) if correlation else 1.0) + shared**2 + filling**2
+    variance = (
+        noise**2 * (1.0 if covariance is None else covariance.average_patch(effective_m2)) + shared**2 + filling**2
+    )
     mean = (part["value"] + voids * part["fill"]).sum() / area
     return float(mean), math.sqrt(variance + _measure_rejected(part) ** 2)
 

@@ -2,12 +2,11 @@
 
 The variogram takes every pair of pixels along rows and columns, tile by tile. A random sample of points would be too
 noisy to show a long range that holds a few percent of the variance, and that range decides the error of a mean. xDEM
-fits the model and counts the effective samples of a disk (Rolstad et al. 2009, Hugonnet et al. 2022).
+fits the model (Hugonnet et al. 2022).
 """
 
 import math
 import warnings
-from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 import geopandas as gpd
@@ -19,6 +18,7 @@ from numpy.typing import NDArray
 
 from ...core import grid as grids
 from ...core import ground
+from ...core._covariance import Covariance, Spherical
 from ...core._runtime.extras import assert_installed
 from ...core._statistics import nmad
 from .cells import list_tiles, split_errors
@@ -33,11 +33,10 @@ _MIN_SILL = 0.5
 _FULL = "the errors of all pixels are taken as fully correlated, which is cautious"
 
 
-@dataclass(frozen=True)
-class Correlation:
-    """The correlation of errors in space. Variances are in units of that of one pixel.
+class Variogram(NamedTuple):
+    """The fit to stable ground, as a table reports it. Variances are in units of that of one pixel.
 
-    Parameters
+    Attributes
     ----------
     ranges_m, sills : tuple of float
         The spherical models of the variogram.
@@ -55,14 +54,10 @@ class Correlation:
     longest_lag_m: float = math.inf
     note: str = ""
 
-    def __call__(self, area_m2: float) -> float:
-        """Return the variance of the mean over a disk of this area."""
-        if not self.sills:
-            return self.constant
-        from xdem.spatialstats import neff_circular_approx_theoretical
-
-        models = pd.DataFrame({"model": "spherical", "range": self.ranges_m, "psill": self.sills})
-        return self.constant + sum(self.sills) / float(neff_circular_approx_theoretical(area_m2, models))
+    @property
+    def covariance(self) -> Covariance:
+        """The model."""
+        return Covariance(tuple(map(Spherical, self.sills, self.ranges_m)), self.constant)
 
 
 class _Tile(NamedTuple):
@@ -75,28 +70,29 @@ class _Tile(NamedTuple):
     pairs: NDArray[np.int64]
 
 
-def measure_correlation(rates: xr.Dataset, outlines: gpd.GeoDataFrame) -> Correlation:
+def measure_correlation(rates: xr.Dataset, outlines: gpd.GeoDataFrame) -> Variogram:
     """Measure the correlation of the errors of a trend on the stable ground of a few tiles near the outlines."""
     tiles = _sample_tiles(rates, outlines) if "stable" in rates else []
     if not tiles:
-        return Correlation(note=f"no stable ground near the outlines: {_FULL}")
+        return Variogram(note=f"no stable ground near the outlines: {_FULL}")
     pairs, pixels = np.sum([tile.pairs for tile in tiles], axis=0), sum(tile.pixels for tile in tiles)
     is_measured = pairs >= np.maximum(_MIN_PAIRS, 0.05 * pairs[0])
     variance = sum(tile.squares for tile in tiles) / pixels
     if is_measured.sum() < _MIN_LAGS or variance == 0:
-        return Correlation(note=f"too little stable ground for a variogram: {_FULL}")
+        return Variogram(note=f"too little stable ground for a variogram: {_FULL}")
     # From covariances, because these do not depend on the noise of the pixels that happen to have a partner.
     covariance = np.sum([tile.products for tile in tiles], axis=0)[is_measured] / pairs[is_measured]
     lags, pixel_m = _LAGS_PX[is_measured], ground.pixel_size(grids.geobox_of(rates))
     try:
         ranges, sills = _fit_models(lags.astype(np.float64), 1 - covariance / variance)
     except RuntimeError:
-        return Correlation(note=f"no model fits the variogram of stable ground: {_FULL}")
+        return Variogram(note=f"no model fits the variogram of stable ground: {_FULL}")
     sills *= max(variance, _MIN_SILL)
-    within = Correlation(tuple((ranges * pixel_m).tolist()), tuple(sills.tolist()), 0.0, float(lags[-1] * pixel_m))
+    within = Variogram(tuple((ranges * pixel_m).tolist()), tuple(sills.tolist()), 0.0, float(lags[-1] * pixel_m))
     # Ranges beyond a tile show as offsets of whole tiles.
-    excess = sum(tile.pixels * (tile.mean**2 - within(tile.pixels * pixel_m**2)) for tile in tiles) / pixels
-    return replace(within, constant=max(excess, 0.0))
+    expected = within.covariance.average_patch
+    excess = sum(tile.pixels * (tile.mean**2 - float(expected(tile.pixels, pixel_m))) for tile in tiles) / pixels
+    return within._replace(constant=max(excess, 0.0))
 
 
 def _sample_tiles(rates: xr.Dataset, outlines: gpd.GeoDataFrame) -> list[_Tile]:
