@@ -18,7 +18,7 @@ from ..core import grid
 from ..core._attrs import map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
-from ..core._statistics import MAD_TO_SIGMA
+from ..core._statistics import MAD_TO_SIGMA, nmad
 from ..core._velocity.median_map import median_valid
 from ..core.provenance import record
 from ..errors import GridError, MaskError
@@ -236,9 +236,7 @@ def fit_drift(vx: Float, vy: Float, climb: Float, years: Float, images: NDArray[
         if dof < 1:
             return unknown._replace(reason=TOO_FEW)
         residuals, count, design = residuals[enough], count[enough, None], climb[enough]
-        scatter = np.maximum(
-            MAD_TO_SIGMA * median_valid(np.abs(residuals - median_valid(residuals)[:, None])), MIN_SCATTER_M
-        )[:, None]
+        scatter = np.maximum(nmad(residuals, median_valid), MIN_SCATTER_M)[:, None]
         # The vectors of a pair have correlated errors: each pair is one observation of the two components.
         weight = 1 / np.maximum(np.abs(residuals) / (HUBER_SIGMAS * scatter), 1) / scatter**2 / count
         weight, residuals = np.where(np.isfinite(residuals), weight, 0.0), np.nan_to_num(residuals)

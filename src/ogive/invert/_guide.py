@@ -15,6 +15,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._statistics import weighted_median
 from ..errors import ParameterError
 from ._robust_fit.season import OMEGA
 
@@ -101,11 +102,8 @@ def smoothness(kappa: NDArray[Any]) -> Float:
     [0.25, 0.25, 0.25, nan, 0.25]
     """
     log_kappa = np.log2(_neighbours(kappa, kappa))
-    order = np.argsort(log_kappa, axis=0)
     weights = np.where(np.isfinite(log_kappa), WEIGHTS[:, None, None], 0)
-    sums = np.cumsum(np.take_along_axis(weights, order, 0), axis=0)
-    median_rank = np.argmax(2 * sums >= sums[-1], axis=0)[None]
-    median = np.take_along_axis(log_kappa, np.take_along_axis(order, median_rank, 0), 0)[0]
+    median = weighted_median(log_kappa, weights, axis=0)
     weights = np.where(np.abs(log_kappa - median) <= np.log2(MAX_KAPPA_RATIO), weights, 0)
     with np.errstate(invalid="ignore"):
         mean: Float = np.exp2(sum_in_order(weights * np.nan_to_num(log_kappa)) / sum_in_order(weights))

@@ -18,7 +18,7 @@ from ..core._attrs import RATE, map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
-from ..core._statistics import MAD_TO_SIGMA
+from ..core._statistics import nmad
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import total_error
@@ -214,5 +214,4 @@ def _spread(values: NDArray[np.float64], count: NDArray[np.int64]) -> tuple[NDAr
     mean = np.nansum(values, -1) / np.maximum(count, 1)
     squares = np.nansum((values - mean[..., None]) ** 2, -1)
     std = np.where(several, np.sqrt(squares / np.maximum(count - 1, 1)), np.nan)
-    robust = MAD_TO_SIGMA * median_valid(np.abs(values - median_valid(values)[..., None]))
-    return std, np.where(several, robust, np.nan)
+    return std, np.where(several, nmad(values, median_valid), np.nan)

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
-from ..core._statistics import nmad
+from ..core._statistics import nmad, quick_median
 from ..errors import GridError, ParameterError
 from ..invert._pairs import read_pair_fields, to_epoch_days
 from ._why import why
@@ -338,7 +338,7 @@ def triangle_statistics(moved: NDArray[Any], triangles: NDArray[np.int64]) -> di
         out["count"][k] = left.shape[1]
         if left.shape[1]:
             out["x_median"][k], out["y_median"][k] = np.median(left, 1)
-            out["x_nmad"][k], out["y_nmad"][k] = nmad(left, axis=1)
+            out["x_nmad"][k], out["y_nmad"][k] = (nmad(part, quick_median) for part in left)
     return out
 
 

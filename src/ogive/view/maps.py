@@ -16,7 +16,7 @@ from .. import areas
 from ..core import grid, provenance
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import match_lengths
-from ..core._statistics import MAD_TO_SIGMA
+from ..core._statistics import nmad, quick_median
 from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
 from ..errors import GridError, ParameterError
@@ -319,7 +319,7 @@ def _difference_title(
     if difference is not None and title != "":
         valid = difference[np.isfinite(difference)]
         middle = float(np.median(valid)) if valid.size else np.nan
-        spread = MAD_TO_SIGMA * float(np.median(np.abs(valid - middle))) if valid.size else np.nan
+        spread = float(nmad(valid, quick_median)) if valid.size else np.nan
         lines.append(f"median {middle:+.3g} {style.SPEED_UNIT}, NMAD {spread:.3g} {style.SPEED_UNIT}, n = {valid.size}")
     for which, dataset in (("first", first), ("second", second)):
         if label := provenance.correction(dataset, when).label:

@@ -16,6 +16,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
+from ...core._statistics import weighted_median
 from ...core.grid import YEAR_DAYS
 from ...errors import ParameterError
 from ...track import _orbits as orbits
@@ -177,7 +178,7 @@ def _estimate_velocity(given: tuple[Single, ...], within: pd.DataFrame, day: flo
     near = within[change.groupby(within["track1"]).rank(method="dense") <= REFERENCE_PAIRS]
     velocity, noise = _read_vectors(given, near)
     votes = _count_votes(near, velocity)
-    median = _weighted_median(velocity, votes)
+    median = weighted_median(velocity, votes, axis=0)
     drift = _speed(median) * _expected_change(near, day)[:, None, None]
     variance = noise**2 + drift**2
     good = _select_agreeing(velocity - median, variance, votes, orbits.MIN_REFERENCE_PAIRS)
@@ -197,7 +198,7 @@ def _estimate_offset(
     lever = (part["sign"] * part["years"]).to_numpy()[:, None, None]
     samples, noise, leak = (velocity - reference) * lever, noise * np.abs(lever), reference_error * lever
     votes, variance = _count_votes(part, samples), noise**2 + leak**2
-    good = _select_agreeing(samples - _weighted_median(samples, votes), variance, votes, orbits.MIN_OFFSET_PAIRS)
+    good = _select_agreeing(samples - weighted_median(samples, votes, axis=0), variance, votes, orbits.MIN_OFFSET_PAIRS)
     weight, samples, noise, leak = (np.where(good, a, 0.0) for a in (1 / variance, samples, noise, leak))
     # 2. Fit it together with a common error of the reference, which has the opposite sign in the two orders.
     share = weight * (1 - leak * _add(weight * leak) / (1 + _add(weight * leak**2)))
@@ -211,7 +212,7 @@ def _estimate_offset(
     variance = _add(a**2 for a in by_image.values()) / 2 + _add(share * leak) ** 2 + _add((share * leak) ** 2)
     misfit = _add(weight * (samples - offset) ** 2) / _positive(good.sum(axis=0) - 1.0)
     variance *= np.maximum(misfit.mean(axis=0), 1.0)
-    typical = _weighted_median(noise**2, votes * good)
+    typical = weighted_median(noise**2, votes * good, axis=0)
     precise = variance.sum(axis=0) <= (MAX_ERROR_RATIO**2 - 1) * typical.sum(axis=0)
     return Estimate(np.where(precise, offset, np.nan), np.where(precise, np.sqrt(variance), np.nan))
 
@@ -238,14 +239,6 @@ def _count_votes(part: pd.DataFrame, values: Float) -> Float:
     """Return the weight of each vector in a median, (pairs, 1, cells). Long pairs count less: fast ice decorrelates."""
     days = np.maximum(np.abs(part["years"].to_numpy()) * YEAR_DAYS, REFERENCE_STEP_DAYS)
     return np.where(np.isfinite(values[:, :1]), 1 / np.sqrt(days)[:, None, None], 0.0)
-
-
-def _weighted_median(values: Float, votes: Float) -> Float:
-    """Return the weighted median over the pairs; NaN has no votes."""
-    order = np.argsort(values, axis=0, kind="stable")
-    below = np.cumsum(np.take_along_axis(votes, order, axis=0), axis=0)
-    middle = (below < below[-1] / 2).sum(axis=0, keepdims=True)
-    return np.asarray(np.take_along_axis(values, np.take_along_axis(order, middle, axis=0), axis=0)[0])
 
 
 def _select_agreeing(residuals: Float, variance: Float, votes: Float, min_pairs: int) -> NDArray[np.bool_]:

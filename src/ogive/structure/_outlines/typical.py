@@ -14,7 +14,7 @@ from ... import flags
 from ...core import grid as grids
 from ...core import provenance
 from ...core._chunks import merge_time_chunks
-from ...core._statistics import MAD_TO_SIGMA
+from ...core._statistics import MAD_TO_SIGMA, weighted_median
 from ...core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ...core._velocity.median_map import time_dimension
 from ...core._velocity.vector_errors import total_error
@@ -191,20 +191,11 @@ def median_with_error(
         weights = np.where(is_valid, 1 / np.where(is_valid, sigma, 1.0) ** 2, 0.0)
         part, count = np.where(is_valid, part, np.nan), is_valid.sum(-1)
         total = np.where(count > 0, weights.sum(-1), np.nan)
-        median[row] = middle = _weighted_median(part, weights)
+        median[row] = middle = weighted_median(part, weights, axis=-1, tie=1e-9)
         # The scatter in units of the stated errors can only raise them.
-        scatter = MAD_TO_SIGMA * _weighted_median(np.abs(part - middle[..., None]) * np.sqrt(weights), weights)
+        deviations = np.abs(part - middle[..., None]) * np.sqrt(weights)
+        scatter = MAD_TO_SIGMA * weighted_median(deviations, weights, axis=-1, tie=1e-9)
         scale = np.fmax(np.where(count >= MIN_SCATTER_COUNT, scatter, np.nan), 1.0 if weighted else np.nan)
         sharing = np.maximum(count / independent, 1.0)
         error[row] = scale * np.where(count > 2, MEDIAN_EFFICIENCY, 1.0) * np.sqrt(sharing / total)
     return median, error
-
-
-def _weighted_median(values: NDArray[np.float64], weights: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the weighted median along the last axis; NaN must have the weight 0."""
-    order = np.argsort(values, -1, kind="stable")
-    ordered, cumulated = np.take_along_axis(values, order, -1), np.take_along_axis(weights, order, -1).cumsum(-1)
-    half = cumulated[..., -1:] / 2
-    # The two differ where the weights are in balance.
-    low, high = ((cumulated >= half * factor).argmax(-1)[..., None] for factor in (1 - 1e-9, 1 + 1e-9))
-    return np.asarray((np.take_along_axis(ordered, low, -1) + np.take_along_axis(ordered, high, -1))[..., 0] / 2)
