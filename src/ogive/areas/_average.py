@@ -236,6 +236,7 @@ class Place:
         # The cells gain from the mean over time as much as the place does.
         alone = (shares @ np.hypot(series.noise, series.registration)) ** 2
         noise *= np.sqrt(average.variance.sum() / max(alone.sum(), 1e-300))
+        # A gap may recur or not: take the mean of the variances for independent and for fully correlated fills.
         filling = shares**2 @ self._filling[:, at] + (shares @ np.sqrt(self._filling[:, at])) ** 2
         cover = self._share * float(average.seen[0] * (shares @ self._cover[at, 0]))
         return _PeriodMean(average, field, noise, filling / 2, cover)

@@ -196,6 +196,7 @@ def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], mi
         errors, cover = change_errors(before, after), np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
         variances = np.array([mean_errors(m).noise.sum(axis=0) for m in (before, after)])
         speeds = without_noise(np.array([np.hypot(*m.values) for m in (before, after)]), variances)
+        # To first order, only the error along the flow changes a speed. The tiny term weighs x and y alike at rest.
         squares = before.values**2 + after.values**2 + 1e-100
         along = errors.along(squares[0] / squares.sum(axis=0)) * widening(speeds, variances)
         sigmas = np.stack([along, *errors.components()])

@@ -81,6 +81,7 @@ def z_order(rows: Index, columns: Index) -> Index:
     [0, 1, 2, 3, 4]
     """
     bits = np.stack([rows - rows.min(), columns - columns.min()])
+    # Spread the bits to every second place, so that those of row and column can interleave.
     for shift, mask in (
         (16, 0x0000FFFF0000FFFF),
         (8, 0x00FF00FF00FF00FF),
@@ -120,6 +121,7 @@ def _of_polygon(cell: Index, middle: Float, run: Float, area: float) -> Footprin
     width, height = cell.max(axis=0) - corner + (2, 1)
     at = (cell[:, 1] - corner[1]) * width + cell[:, 0] - corner[0]
     left = middle[:, 0] - cell[:, 0]
+    # A piece covers a part of its own cell and all of the later ones: two steps, which a running sum carries on.
     steps = np.bincount(at, run[:, 1] * (1 - left), height * width)
     steps += np.bincount(at + 1, run[:, 1] * left, height * width)
     shares = np.abs(np.cumsum(steps.reshape(height, width), axis=1)[:, :-1])

@@ -55,6 +55,7 @@ def fit_pace(vectors: Vectors, weights: Float) -> Pace:
     variance = np.maximum(variance + 1e-3 * size, 1e-12)
     pace = Pace(np.ones(len(cover)), np.where(used.any(axis=1), 1 / variance, 0.0))
     weighted = used * vectors.values
+    # Pace times pattern is linear in either one, so least squares alternate between them. An SVD allows no gaps.
     for _ in range(_ROUNDS):
         pattern = pace.weight * pace.factor @ vectors.values / (pace.weight * pace.factor**2 @ vectors.valid + 1e-300)
         # Where the pattern is lost in noise, the pace stays near 1.
@@ -62,6 +63,7 @@ def fit_pace(vectors: Vectors, weights: Float) -> Pace:
         factor = (np.einsum("ctn,cn->t", weighted, pattern) + prior) / (
             used @ (pattern**2).sum(axis=0) + prior + 1e-300
         )
+        # Only the product is determined, so the scale of the pace is fixed.
         factor /= max(np.sqrt((pace.weight * factor**2).sum() / max(pace.weight.sum(), 1e-300)), 1e-300)
         change, pace = np.abs(factor - pace.factor)[pace.weight > 0].max(initial=0.0), pace._replace(factor=factor)
         if change < _TOLERANCE:
@@ -149,6 +151,7 @@ class Unseen(NamedTuple):
         """What they may change in the mean of `values` (..., n), whose cells have the variance `noise` (...)."""
         spread = np.maximum(values**2 @ weights - (values @ weights) ** 2 - noise, 0.0)
         size = np.maximum(values**2 @ weights - noise, 0.0) if sizes is None else sizes
+        # A far cell is like another draw from the place, and two draws differ by twice the variance of one.
         variance: Float = (values @ self.shift) ** 2 + self.far**2 * (2 * spread + UNSEEN**2 * size)
         return variance
 

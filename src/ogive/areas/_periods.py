@@ -227,6 +227,7 @@ class Period:
         months : (12, n) float, optional
             Weight of a day in each calendar month, from `match_months`. Default: 1.
         """
+        # The members that cover a day share its weight, so a season with many pairs counts no more than another.
         days = self._pieces / np.maximum(self._covers.T @ vectors.valid, 1.0)
         weights: Any = vectors.valid * (self._covers @ (days if months is None else days * months[self._month]))
         seen = weights.sum(axis=0) / self._length
@@ -284,6 +285,8 @@ class Period:
 
 def _alike(days: float, memory: Float) -> Float:
     """Variance of the way in so many days, where a smoothing spline has a velocity of variance 1 [day^2]."""
+    # The spline's covariance, exp(-u) (cos u + sin u), integrated over both times. The numerator cancels as the span
+    # goes to 0, hence the floor.
     spans = np.maximum(days / (np.sqrt(2) * np.maximum(memory, 1e-3)), 1e-3)
     variance: Float = days**2 * (1 - np.exp(-spans) * (np.cos(spans) + np.sin(spans))) / spans**2
     return variance
@@ -292,6 +295,7 @@ def _alike(days: float, memory: Float) -> Float:
 def _wave(spans: Float) -> NDArray[np.complex128]:
     """Mean of a yearly wave over each span."""
     waves: NDArray[np.complex128] = np.exp(1j * _OMEGA * spans.mean(axis=1))
+    # A mean over a span keeps the phase of its middle and damps the wave: to 0 for whole years.
     return waves * np.sinc(_OMEGA * (spans[:, 1] - spans[:, 0]) / (2 * np.pi))
 
 
@@ -335,6 +339,7 @@ def change_errors(before: Average, after: Average) -> Errors:
     # A series that is smoothed across both periods errs alike in both. But it has smoothed its season away as well,
     # and that error repeats only in the same part of another year.
     (a, b), (c, d), memory = before.span, after.span, np.minimum(before.memory, after.memory)
+    # The covariance of two displacements follows from the variances of those between their four ends.
     shared = (_alike(d - a, memory) + _alike(c - b, memory) - _alike(c - a, memory) - _alike(d - b, memory)) / 2
     correlation = shared / np.sqrt(_alike(b - a, memory) * _alike(d - c, memory))
     years = max(round((c - a) / _YEAR), 1) * _YEAR

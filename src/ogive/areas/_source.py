@@ -130,6 +130,7 @@ class Times:
             total, registration = (np.sqrt(np.maximum(part**2 - jump**2, 0.0)) for part in (total, registration))
         registration = np.minimum(registration, total)
         days, since = np.diff(self.spans[times]), self.since[times, None]
+        # The stated error holds all parts in quadrature. They average out differently, so they are taken apart.
         noise = np.sqrt(
             np.maximum(total**2 - registration**2 - smoothing**2 - (drift_fraction(days) * drift) ** 2, 0.0)
         )

@@ -52,6 +52,7 @@ class Squares:
         self._nesting: list[tuple[NDArray[np.int64], NDArray[np.bool_], Float]] = []
         keys, count = z_order(cells.rows, cells.columns), np.ones(len(cells.rows))
         while len(keys) > 1:
+            # In Z order, the four quarters of a square differ only in their last two bits.
             keys = keys >> 2
             starts = np.flatnonzero(np.append(True, keys[1:] != keys[:-1]))
             if len(starts) < len(keys):

@@ -46,7 +46,10 @@ class Coupling(NamedTuple):
         Exact for equal errors without gaps. Gaps are taken to be in one piece, which leaves the rest most correlated.
         """
         common = (sigma @ self.weights / cover) ** 2
+        # The mean of two variances stands for the product of their sigmas, which saves a sum over pairs at each time.
+        # That errs upwards, so full correlation caps it.
         near = np.minimum(sigma**2 @ (self.weights * self.overlap) / cover**2, common)
+        # The place holds 1 / decay independent values. All but the first go in proportion to the cover.
         far = common * self.decay / (self.decay + (1 - self.decay) * cover)
         variance: Float = (1 - self.share) * near + self.share * far
         return variance
@@ -99,9 +102,11 @@ def split_series(vectors: Vectors, weights: Float, mean_correlation: float) -> t
     right = np.einsum("ctn,tn->tc", design, used * scores)
     explained = (right * np.linalg.solve(normal, right[..., None])[..., 0]).sum(axis=1)
     correlated = mean_correlation / (mean_correlation + (1 - mean_correlation) * cover)
+    # The offset of a window uses up one of its independent values.
     independent = np.where(cover > 0, 1 / correlated - 1, 0.0)
     if independent.sum() < _FEWEST:
         return np.zeros(len(cover)), np.ones(len(cover))
+    # The offset also took the mean of the noise with it, so the scatter around it is too small by that share.
     local = ((used * scores**2).sum(axis=1) - explained) / np.maximum(1 - correlated, 1e-9)
     pooled = float(independent @ local / independent.sum())
     # A window with days that were not seen has a large error, of which little is noise.

@@ -234,6 +234,7 @@ def _solve(differences: Differences, directions: Float, slack: float, rules: Rul
     values = differences.values
     centre, spread = find_main_cluster(values, min_spread)
     steepness = np.minimum(np.hypot(*differences.guide), np.hypot(*differences.smooth))
+    # A remaining shift shows most on steep slopes, which must not be rejected for it: they determine the shift.
     sigma = np.hypot(spread, slack * steepness)
     # At the rim of a cloud, one DEM has a cliff that would dominate the fit.
     mismatch = np.hypot(*(differences.guide - differences.smooth))
@@ -247,8 +248,10 @@ def _solve(differences: Differences, directions: Float, slack: float, rules: Rul
         if not round_number:
             directions = _select_directions(differences, weights > 0, directions, rules)
             instruments, design = _build_design(differences, directions, rules.tilt)
+        # Instrumental variables: with plain least squares, the noise of the slopes would shorten the step.
         unknowns = np.linalg.lstsq((instruments * weights) @ design.T, (instruments * weights) @ values)[0]
         residuals = values - unknowns @ design
+    # With c = 1 - u^2, the biweight's influence u c^2 has the derivative c (5 c - 4).
     stiffness = float((closeness * (5 * closeness - 4) / sigma**2).sum() / weights.sum())
     step = Move(*(_to_move(differences, directions, rules.tilt) @ unknowns))
     return _Solution(step, differences, weights, residuals, directions, max(stiffness, 0.3))
@@ -259,6 +262,7 @@ def _select_directions(differences: Differences, inliers: NDArray[np.bool_], all
     if not len(allowed):
         return allowed
     covariance = np.cov(np.vstack([differences.guide[:, inliers], differences.slopes[:, inliers]]))
+    # Noise varies in every direction, so only the variance that the slopes of both DEMs share counts as relief.
     shared = (covariance[:2, 2:] + covariance[2:, :2]) / 2
     variances, axes = np.linalg.eigh(allowed @ shared @ allowed.T)
     directions = axes.T @ allowed

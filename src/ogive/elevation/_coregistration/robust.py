@@ -33,6 +33,7 @@ def find_main_cluster(values: NDArray[Any], min_spread: float = MIN_SPREAD_M) ->
     values = np.sort(values[:: 1 + len(values) // _MAX_SORTED]).astype(np.float64)
     # Among a few values, a quarter is dense by chance.
     span = min(max(len(values) // 4, 12), len(values) - 1)
+    # Start from the densest quarter: where clouds are the majority, the median lies among them.
     widths = values[span:] - values[: len(values) - span]
     start = int(widths.argmin())
     centre, spread = float(values[start + span // 2]), max(float(widths[start]) / _QUARTER_IN_SIGMA, min_spread)
@@ -78,6 +79,7 @@ def estimate_covariances(instruments: Float, design: Float, residuals: Float, pl
 
     Errors of neighbouring pixels are alike, so regions count, not pixels (a cluster-robust estimate). Few regions tell
     their scatter poorly, so each estimate is widened by Student's t, until 1.96 sigma are its 95 % interval.
+    Unlike `core._covariance`, this needs no model of the correlation.
 
     Parameters
     ----------

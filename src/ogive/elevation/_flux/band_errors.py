@@ -39,6 +39,7 @@ def sum_errors(balance: xr.Dataset, table: gpd.GeoDataFrame, band: float | None)
     shapes, extent = table.geometry.to_numpy(), shapely.box(*grid.geobox_of(balance).boundingbox)
     for row in np.flatnonzero(table["balance"].notna()):
         means = sums[outline[row]].div(sums[outline[row]]["count"], axis=0)
+        # The error of a mean cannot exceed the mean error of its cells, which is the tighter limit in a narrow band.
         by_flux = np.minimum(np.hypot(means["entering"], means["leaving"]), means["flux_divergence_error"])
         by_band = np.sqrt(by_flux**2 + means["dhdt_error"] ** 2 + means["smoothing_bias"] ** 2)
         # A band without any value is interpolated, and no better than the worst.
@@ -49,6 +50,7 @@ def sum_errors(balance: xr.Dataset, table: gpd.GeoDataFrame, band: float | None)
         if band is None and whole["gaps"] > 0 and shapes[row].difference(extent).area <= 1e-3 * shapes[row].area:
             # All ice that may cross the outline within a gap counts as error.
             unseen = whole["into_gaps"] + whole["open_sides"] * whole["flux"]
+            # The means are per valid cell, but the outflow drains the gaps too.
             outflow[row] = whole["outflow"] / (1 + whole["gaps"])
             budget[row] = np.hypot(whole["dhdt_error"], np.hypot(whole["outflow_error"], unseen) / (1 + whole["gaps"]))
     return pd.DataFrame({"error": errors, "filled": filled, "outflow": outflow, "budget_error": budget}, table.index)

@@ -44,6 +44,7 @@ class Column(NamedTuple):
         """Return the error of the thickness that does not come from the bed [m]."""
         is_floating = self.flag & bits.FLOATING != 0
         variance = surface_error**2 + self.datum_error**2 + is_floating * _FIRN_AIR_M**2
+        # Most of floating ice is under water, so an error of its freeboard is multiplied.
         error: xr.DataArray = variance**0.5 * (1 + is_floating * (THICKNESS_PER_FREEBOARD - 1))
         return error
 

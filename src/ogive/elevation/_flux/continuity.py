@@ -187,6 +187,7 @@ def _fill_gaps(smoother: Smoother, maps: Float) -> tuple[Float, Mask]:
 
 def _find_sea(flux: Float, ice: Mask, is_rock: Mask, cell: tuple[float, float]) -> Mask:
     """Find the cells without ice that lie before a calving front: much ice flows straight at them."""
+    # The raw mask is a staircase; smoothed, its gradient is the normal of the margin.
     down, right = np.gradient(ndimage.gaussian_filter(ice.astype(np.float64), 1.5, mode="nearest"))
     outward = (flux[1] * down - flux[0] * right) / np.maximum(np.hypot(down, right), 1e-9)
     is_front = (outward > 0.5 * np.hypot(*flux)) & (outward > _MAX_MELT * min(cell))

@@ -275,6 +275,7 @@ def _measure_dates(
     job: Job, stencil: Stencil, block: NDArray[Any], weights: Float, pattern: Float
 ) -> tuple[dict[str, Float], Float]:
     """Return the flux (T,) [m³/yr] with its errors, and the cover, from the weights of the cells (2, n) [m²]."""
+    # The flux is a weighted mean of the normal velocity, so `Place` can fill its gaps and correlate its errors.
     sizes = np.hypot(*weights)
     used, total = sizes > 0, sizes.sum()
     cells = stencil.cells._replace(weights=sizes / total, normals=weights / np.where(used, sizes, 1.0)).select(used)

@@ -45,6 +45,7 @@ class Smoother:
         rows, columns = np.nonzero(ice)
         self._by_column = np.lexsort((rows, columns))
         self._by_row = np.argsort(self._by_column)
+        # Each step of diffusion adds twice its diffusivity to the variance of the kernel.
         squares, order = length[ice] ** 2 / (2 * _STEPS), self._by_column
         self._along_x = _factorise(rows, columns, squares / cell[1] ** 2)
         self._along_y = _factorise(columns[order], rows[order], squares[order] / cell[0] ** 2)
@@ -52,6 +53,7 @@ class Smoother:
     def __call__(self, maps: Any) -> Float:
         """Smooth maps (k, y, x) that are finite on the ice; the result is 0 off the ice."""
         values = np.asarray(maps, np.float64)[:, self._ice]
+        # Implicit steps are stable for any length, and along one axis at a time they are tridiagonal.
         for _ in range(_STEPS if values.shape[1] > 1 else 0):
             values = lapack.dpttrs(*self._along_x, values.T)[0].T.take(self._by_column, axis=1)
             values = lapack.dpttrs(*self._along_y, values.T)[0].T.take(self._by_row, axis=1)
@@ -70,6 +72,7 @@ def _factorise(lines: NDArray[Any], positions: NDArray[Any], diffusivity: Float)
     if len(lines) < 2:
         return ()
     is_neighbour = (np.diff(lines) == 0) & (np.diff(positions) == 1)
+    # Both cells of a face use the same diffusivity, which conserves the sum and makes the matrix symmetric.
     coupling = is_neighbour * (diffusivity[1:] + diffusivity[:-1]) / 2
     diagonal = 1 + np.append(coupling, 0.0) + np.append(0.0, coupling)
     return tuple(lapack.dpttrf(diagonal, -coupling)[:2])

@@ -174,6 +174,7 @@ def _average(part: pd.DataFrame, whole: pd.DataFrame, covariance: Covariance | N
     measured = part[part["is_covered"]] if part["is_covered"].any() else whole[whole["is_covered"]]
     weights = measured["area"] / measured["measured"] / measured["area"].sum()
     noise, shared = ((weights * measured[name]).sum() for name in ("noise", "shared"))
+    # Unequal weights average less noise out, as a smaller area would (Kish's effective sample size).
     effective_m2 = 1 / (weights**2 * measured["measured"]).sum()
     filling = (voids * part["fill_error"]).sum() / area
     variance = (

@@ -21,6 +21,7 @@ def fit_line(pixel: Pixel, count: int) -> Line:
     total = year_sum = height_sum = 0.0
     for k in range(np.uint64(count)):
         total += weight[k]
+        # Counted from the first date, so that equal dates have a spread of exactly 0.
         year_sum += weight[k] * (years[k] - years[0])
         height_sum += weight[k] * height[k]
     mean_year, mean_height = years[0] + year_sum / total, height_sum / total
@@ -70,6 +71,7 @@ def find_consensus(pixel: Pixel, count: int) -> tuple[int, int]:
             cost = 1e-3 * max(-rate, _THICKENING_COST * rate)
             for k in range(np.uint64(count)):
                 above = height[k] - height[first] - rate * (years[k] - years[first])
+                # The cost of a height is capped, so a high cloud pulls no more than a low one.
                 cost += min(weight[k] * above * above, SIGMAS**2 * (1.0 if above > 0 else _BELOW_COST))
             if cost < best:
                 best, best_pair = cost, (first, second)

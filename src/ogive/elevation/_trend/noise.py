@@ -62,6 +62,7 @@ def estimate_noise(sample: Sample, years: Float) -> float:
         with np.errstate(invalid="ignore", divide="ignore"):
             part = (times[1:-1] - times[:-2]) / (times[2:] - times[:-2])
             departure = series[1:-1] - (1 - part) * series[:-2] - part * series[2:]
+            # A departure holds the noise of three heights; this scales it to that of one.
             departures.append((departure / np.sqrt(1 + part**2 + (1 - part) ** 2)).ravel())
             differences.append((series[1] - series[0]) / np.sqrt(2))
     departure, difference = (values[np.isfinite(values)] for values in map(np.concatenate, (departures, differences)))

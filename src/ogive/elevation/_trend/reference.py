@@ -39,6 +39,7 @@ def fit_lines(years: Float, heights: NDArray[np.floating], errors: Float, offset
         solver = np.linalg.pinv(design / error[:, None]) / error
         line = solver @ height
         misfit = (((height - design @ line) / error) ** 2).sum()
+        # A few heights may lie on a line by chance, so their misfit can only raise the errors.
         inflation = max(1.0, misfit / (height.size - 2)) if height.size > 2 else 1.0
         out[:2, y, x] = line
         out[2:, y, x] = np.sqrt(solver**2 @ (inflation * error**2 + offsets[seen] ** 2))

@@ -132,10 +132,12 @@ def describe_unknown_days(dates: Dates) -> str:
 def describe_seasons(dates: Dates) -> str:
     """Return a warning if the DEMs are of different seasons, with the bias that this can cause; else ""."""
     days = np.sort(dates.years % 1) * DAYS_PER_YEAR
+    # The year is a circle: the dates span all of it but their largest gap.
     spread = DAYS_PER_YEAR - np.diff(days, append=days[0] + DAYS_PER_YEAR).max()
     if spread <= _SAME_SEASON_DAYS:
         return ""
     lever = dates.years - np.average(dates.years, weights=1 / dates.variance)
+    # The rate that the fit finds in a yearly wave of 1 m. Its modulus is that for the worst phase.
     bias = abs((lever / dates.variance * np.exp(2j * np.pi * dates.years)).sum()) / (lever**2 / dates.variance).sum()
     return (
         f"the DEMs are of different seasons ({spread:.0f} days of the year apart): each metre of the yearly cycle of "
