@@ -112,10 +112,7 @@ class Covariance(NamedTuple):
 
     def at(self, dy: Float, dx: Float) -> Float:
         """Return the covariance at offsets [m]."""
-        covariance = np.full(np.broadcast(dy, dx).shape, self.constant, np.float64)
-        for term in self.terms:
-            covariance += term.sill * term.correlate(dy, dx)
-        return covariance
+        return np.asarray(sum((term.sill * term.correlate(dy, dx) for term in self.terms if term.sill), self.constant))
 
     def average_patch(self, count: Any, cell: float = 1.0) -> Any:
         """Return roughly the variance of the mean over compact patches of `count` cells of this side [m].
