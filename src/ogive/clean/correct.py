@@ -26,12 +26,12 @@ from ..errors import MaskError, ParameterError
 from ._correlation import Correlation
 from ._geometry import add_geometry_error
 from ._ground.calibration import scale as scale
-from ._ground.doubt import Ground, warn_of_drift, warn_of_ground
+from ._ground.doubt import warn_of_drift, warn_of_ground
 from ._ground.find import find_stable_ground as find_stable_ground
+from ._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
+from ._ground.register import PAIRS_AT_ONCE as PAIRS_AT_ONCE
 from ._ground.rigid import largest_offsets
 from ._ground.statistics import CLIP as CLIP
-from ._ground.statistics import COLUMNS, tabulate
-from ._ground.statistics import PAIRS_AT_ONCE as PAIRS_AT_ONCE
 from ._ground.statistics import ROUNDS as ROUNDS
 from ._ground.statistics import stable_statistics as stable_statistics
 from ._masks import read_mask
@@ -74,7 +74,7 @@ def stable_ground(
     velocity: xr.Dataset,
     mask: Any,
     *,
-    min_count: int = 50,
+    min_count: int = MIN_COUNT,
     max_count: int = 20_000,
     floor: float | None = None,
     max_offset: float | None = None,
@@ -160,20 +160,21 @@ def stable_ground(
     velocity = restore_kernel_errors(velocity)
     # 1. Estimate the shift of each pair, and test whether its ground is stable.
     vectors, area = _select_stable_vectors(velocity, mask, max_count)
-    pixel, n_pairs = masks.image_pixel(velocity), velocity.sizes["mid_date"]
+    pixel = masks.image_pixel(velocity)
+    cells = GroundCells((vectors["y"].values, vectors["x"].values), area, pixel)
     # Recorded separately, so that stores whose provenance has the default of 10 m pixels can be extended.
     floor, floor_scale = (FLOOR_M, pixel / masks.REFERENCE_PIXEL) if floor is None else (floor, 1.0)
-    limits = largest_offsets(velocity, pixel) if max_offset is None else np.full(n_pairs, max_offset / pixel)
+    limits = largest_offsets(velocity, pixel, max_offset)
     days, sampled_pairs = grid.pair_days(velocity).values, select_evenly(date_order(velocity), 2 * CORRELATION_PAIRS)
     not_ice = mask.values if ignore is None else mask.values | ignore.values
     table, vectors, ice = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
-        tabulate(vectors, days, limits, area=area, floor=floor * floor_scale, pixel=pixel),
+        register_in_blocks(vectors, days, limits, cells=cells, floor=floor * floor_scale, min_count=min_count),
         vectors.isel(mid_date=sampled_pairs),
         sample_ice(velocity, not_ice) if has_matcher_errors(velocity) else None,
     )
     statistics = {name: xr.Variable("mid_date", column) for name, column in zip(COLUMNS, table.T, strict=True)}
     enough = statistics["count"] >= min_count
-    stationary = enough & (statistics["ground"] < Ground.TOO_FAR)
+    stationary = statistics["stationary"] > 0
     warn_of_ground(statistics["ground"].values.astype(int), enough.values, limits * pixel, min_count)
     # 2. Subtract it, and add the uncertainty of the registration to the errors.
     out = _subtract_shifts(velocity, statistics, stationary)

@@ -5,8 +5,9 @@ import pandas as pd
 import pyproj
 import pytest
 
+from ogive.clean._ground.register import fit_tilt
 from ogive.products.regional._registration.fallback import _borrow, _move_planes
-from ogive.products.regional._registration.rock import _measure_drift, fit_tilt
+from ogive.products.regional._registration.rock import _measure_drift
 from ogive.products.regional._registration.table import COVARIANCE, GRADIENT, Source, evaluate_planes
 from ogive.products.regional.ownership import UnitArea
 

@@ -6,6 +6,7 @@ independently, so that its correction does not change when others are added.
 
 import logging
 from enum import IntEnum
+from typing import Any
 
 import numpy as np
 import xarray as xr
@@ -136,18 +137,26 @@ def warn_of_ground(
             log.warning("%d of %s %s: %s", pairs.sum(), format_count(pairs.size, "pair"), problem, fix)
 
 
-def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:
-    """Log if the shifts that were subtracted grow with the baseline: the entire mask is then on ice.
+def measure_drift(
+    shifts: Complex, first: NDArray[Any], second: NDArray[Any], days: NDArray[Any], pixel: float
+) -> float:
+    """Return the speed of ground whose offsets grow with the baseline, else 0; it and the shifts are in meter/year.
 
     It takes more than a pixel in the longest pair, because shadows wander by a fraction of one through a season.
     """
+    if not shifts.size:
+        return 0.0
+    drift = fit_drift(shifts * days / grid.YEAR_DAYS / pixel, first, second, days)
+    moves = drift.speed > drift.margin and drift.speed * days.max() > MOTION_THRESHOLD_PX
+    return drift.speed * pixel * grid.YEAR_DAYS if moves else 0.0
+
+
+def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:
+    """Log if the shifts that were subtracted grow with the baseline: the entire mask is then on ice."""
     used = corrected["stable_shift_flag"].values == 1
-    if not used.any():
-        return
     days = grid.pair_days(corrected).values[used]
     rates = corrected["vx_stable_shift"].values[used] + 1j * corrected["vy_stable_shift"].values[used]
     first, second = (corrected[f"acquisition_date_img{k}"].values[used] for k in (1, 2))
-    drift = fit_drift(rates * days / grid.YEAR_DAYS / pixel, first, second, days)
-    if drift.speed > drift.margin and drift.speed * days.max() > MOTION_THRESHOLD_PX:
+    if speed := measure_drift(rates, first, second, days, pixel):
         message = "the stable ground moves steadily at %.3g m/yr, which the correction takes from all velocities: %s"
-        log.warning(message, drift.speed * pixel * grid.YEAR_DAYS, _MASK_ADVICE)
+        log.warning(message, speed, _MASK_ADVICE)

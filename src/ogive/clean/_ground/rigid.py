@@ -83,8 +83,10 @@ def find_populations(vectors: Complex, min_fraction: float) -> list[Population]:
     return sorted(populations, key=lambda group: abs(group.centre))
 
 
-def largest_offsets(velocity: xr.Dataset, pixel: float) -> NDArray[np.float64]:
-    """Return the largest plausible offset of each pair [px]; infinite unless both scenes are well georeferenced."""
+def largest_offsets(velocity: xr.Dataset, pixel: float, max_offset: float | None = None) -> NDArray[np.float64]:
+    """Return the largest offset of each pair [px]: `max_offset` [m], or infinite unless it is well georeferenced."""
+    if max_offset is not None:
+        return np.full(velocity.sizes["mid_date"], max_offset / pixel)
     well_georeferenced = {
         platform.codes[:2]
         for sensor in sensors.sensors().values()

@@ -1,11 +1,6 @@
 """Statistics of each pair's stable vectors: its shift, the state of its ground, and its errors."""
 
-from functools import partial
-from typing import Any
-
-import dask.array as da
 import numpy as np
-import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid
@@ -21,8 +16,6 @@ MISMATCH_SIGMAS = 6.0
 """Vectors beyond this many robust sigmas, and beyond a pixel, are left out of the calibration: filters remove them."""
 ROUNDS = 10
 """Maximum number of clipping rounds; two or three are enough where the mask is right."""
-PAIRS_AT_ONCE = 64
-"""Pairs whose stable vectors are in memory together: 64 x 20 000 x 5 x 4 B = 26 MB."""
 COLUMNS = (
     *(f"{name}_{what}" for name in ("vx", "vy") for what in ("shift", "shift_error", "error")),
     *("count", "vx_scale", "vy_scale", "ground", "vx_floor", "vy_floor"),
@@ -99,36 +92,7 @@ def _row_medians(rows: Float) -> Float:
     return np.array([quick_median(row) for row in rows])
 
 
-def tabulate(vectors: xr.Dataset, days: Float, limits: Float, *, area: float, floor: float, pixel: float) -> Any:
-    """Compute the `COLUMNS` of each pair, (M, 12), from its stable vectors; lazy if they are.
-
-    Parameters
-    ----------
-    vectors : xr.Dataset
-        dims (mid_date, cell), from `select_cells`.
-    days, limits : (M,)
-        Baselines, and the largest offset of each pair [px].
-    area, floor
-        As in `stable_statistics`.
-    pixel : float
-        Pixel size of the images [m].
-    """
-    missing = xr.full_like(vectors["vx"], np.nan)
-    names = ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width")
-    arrays = [vectors.get(name, missing) for name in names]
-    positions = vectors["y"].values, vectors["x"].values
-    tabulate_block = partial(_tabulate_block, positions=positions, area=area, floor=floor, pixel=pixel)
-    if all(a.chunks is None for a in arrays):
-        return tabulate_block(*(a.values for a in arrays), days, limits)
-    operands = [o for a in arrays for o in (a.chunk({"mid_date": PAIRS_AT_ONCE, "cell": -1}).data, "mn")]
-    operands += [o for a in (days, limits) for o in (da.from_array(a, PAIRS_AT_ONCE), "m")]
-    columns = {"k": len(COLUMNS)}
-    return da.blockwise(
-        tabulate_block, "mk", *operands, concatenate=True, new_axes=columns, dtype=float, meta=np.empty((0, 0))
-    )
-
-
-def _tabulate_block(*arrays: Float, positions: tuple[Float, Float], area: float, floor: float, pixel: float) -> Float:
+def tabulate(*arrays: Float, positions: tuple[Float, Float], area: float, floor: float, pixel: float) -> Float:
     """Compute the `COLUMNS` for a block of pairs: `stable_statistics` without moving vectors, `Ground`, calibration."""
     vx, vy, error_x, error_y, chip, days, limits = arrays
     table = np.zeros((len(vx), len(COLUMNS)))

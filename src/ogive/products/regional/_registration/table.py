@@ -24,6 +24,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ....clean._geometry import label_geometries
+from ....clean._ground.register import COVARIANCE as COVARIANCE
+from ....clean._ground.register import GRADIENT as GRADIENT
 from ....core._storage._ledger import digest
 from ....core._storage.objects import Storage
 from ....core.provenance import record
@@ -33,8 +35,6 @@ from .._tasks import put_if_changed
 COMPONENTS = ("vx", "vy")
 ROCK, REGISTRATION = "rock.csv", "registration.csv"
 """Files of a unit: what its own stable ground shows, and the final table."""
-GRADIENT = ["dvx_dx", "dvx_dy", "dvy_dx", "dvy_dy"]
-COVARIANCE = ["tilt_xx", "tilt_xy", "tilt_yy"]
 _TEXT_COLUMNS = ("platform1", "platform2", "epoch1", "epoch2")
 
 
