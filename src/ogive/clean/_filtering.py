@@ -54,8 +54,11 @@ class Plan(NamedTuple):
     @property
     def halo(self) -> int:
         """Radius within which other vectors affect the flags of a vector [cells]."""
-        strides = max(sum(step.half for step in self.steps), RIDGE) if self.steps else 0
-        return patch_halo(self.scales.max_chip, self.area) + strides * self.stride
+        return self.measure_halo(sum(step.half for step in self.steps))
+
+    def measure_halo(self, strides: int) -> int:
+        """Return the halo of the patch test, and of steps that together look so many strides far."""
+        return patch_halo(self.scales.max_chip, self.area) + (max(strides, RIDGE) * self.stride if strides else 0)
 
 
 def plan_filter(

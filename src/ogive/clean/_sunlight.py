@@ -8,6 +8,8 @@ flow is known as well.
 """
 
 import zlib
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -68,6 +70,17 @@ class Drift(NamedTuple):
     reason: str = ""
 
 
+class SunShifts(NamedTuple):
+    """The correction of M pairs."""
+
+    shift: Float
+    """(2, M), subtracted on ice [meter/year]."""
+    drift_error: Float
+    """(M,) [meter/year]."""
+    sensors: dict[str, dict[str, Any]]
+    """The fit of each sensor, for the provenance."""
+
+
 @standard_input(directions="warn", velocity="pairs")
 def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     """Subtract from every pair the apparent motion of ice that the change in the sun's height causes.
@@ -121,7 +134,26 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     grid.assert_mask(ice, velocity, "ice", true_on="ice", made_by="ogive.masks.ice(outlines, velocity)")
     if not ice.any():
         raise MaskError("ice", rule="must hold some ice", value=f"0 of {ice.size} cells", fix="use other outlines")
-    latitude = geobox.extent.to_crs("EPSG:4326").centroid.coords[0][1]
+    shifts = fit_sun_shifts(velocity, ice.values, partial(_read_vectors, velocity))
+    if shifts.sensors and all(fit.get("reason") == NO_MOTION for fit in shifts.sensors.values()):
+        raise _no_motion_error()
+    return subtract_sun_shifts(velocity, shifts, ice.values)
+
+
+def fit_sun_shifts(velocity: xr.Dataset, ice: NDArray[np.bool_], read: Callable[..., tuple[Float, Float]]) -> SunShifts:
+    """Fit the drift of each sensor to an even sample of pairs and cells.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Only its grid, dates and sensors are used.
+    ice : (y, x) bool
+        At least one cell.
+    read : callable
+        `read(pairs, rows, columns)` returns `vx` and `vy`, each (pairs, cells).
+    """
+    rows, columns = (index[:: -(-index.size // MAX_CELLS)] for index in np.nonzero(ice))
+    latitude = grid.geobox_of(velocity).extent.to_crs("EPSG:4326").centroid.coords[0][1]
     climb = np.stack([_climb(velocity, latitude, delay) for delay in (0 * QUARTER_YEAR, QUARTER_YEAR)], axis=1)
     years = grid.pair_days(velocity).values / grid.YEAR_DAYS
     sensors = _sensor_families(velocity)
@@ -131,7 +163,8 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     by_sensor = dict[str, dict[str, Any]]()
     for sensor in sorted(set(sensors) - {"S1", "N1"}):
         pairs = np.flatnonzero(sensors == sensor)
-        sampled, vx, vy = _sample_vectors(velocity, ice, pairs)
+        sampled = pairs[:: -(-pairs.size * rows.size // MAX_VECTORS)]
+        vx, vy = read(sampled, rows, columns)
         # Less than a year cannot distinguish a delay from a slower or faster sun.
         n_delays = 2 if _span_years(velocity, pairs) >= 1 else 1
         vectors, errors, reason = fit_drift(vx, vy, climb[sampled, :n_delays], years[sampled], images[sampled])
@@ -142,10 +175,14 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
         results = {"metres_per_degree": vectors, "error": errors, "subtracted": shrinkage}
         summary = {name: a.round(4).tolist() for name, a in results.items()}
         by_sensor[sensor or "all"] = summary | ({"reason": reason} if reason else {})
-    if by_sensor and all(fit.get("reason") == NO_MOTION for fit in by_sensor.values()):
-        raise _no_motion_error()
+    return SunShifts(shift, drift_error, by_sensor)
+
+
+def subtract_sun_shifts(velocity: xr.Dataset, shifts: SunShifts, ice: NDArray[np.bool_]) -> xr.Dataset:
+    """Subtract the shifts on the ice (y, x), and record them; lazy if the input is."""
+    shift, drift_error, by_sensor = shifts
     out = velocity.copy()
-    on_ice = xr.DataArray(ice.values, dims=("y", "x"))
+    on_ice = xr.DataArray(ice, dims=("y", "x"))
     for name, values in zip(("vx", "vy"), shift.astype(np.float32), strict=True):
         long_name = f"shift subtracted from {name} on ice: change of the sun's height between the images"
         out[f"{name}_sun_shift"] = ("mid_date", values, {"units": "meter/year", "long_name": long_name})
@@ -161,7 +198,7 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     out["v"] = with_attrs(
         np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
     )
-    crc = zlib.crc32(np.ascontiguousarray(ice.values).tobytes())
+    crc = zlib.crc32(np.ascontiguousarray(ice).tobytes())
     return record(out, "correct.sunlight", sensors=by_sensor, ice_cells=int(ice.sum()), mask_crc=crc)
 
 
@@ -316,13 +353,8 @@ def _sensor_families(velocity: xr.Dataset) -> NDArray[np.str_]:
     return np.array([m if m == "L" else f"{m}{s}"[:2] for m, s in zip(mission, satellite, strict=True)])
 
 
-def _sample_vectors(
-    velocity: xr.Dataset, ice: xr.DataArray, pairs: NDArray[np.int64]
-) -> tuple[NDArray[np.int64], Float, Float]:
-    """Sample pairs and ice cells evenly, the same for any chunks; return the pairs' indices and `vx`, `vy` (N, M)."""
-    iy, ix = np.nonzero(ice.values)
-    step = -(-iy.size // MAX_CELLS)
-    cells = {name: xr.DataArray(i[::step], dims="cell") for name, i in (("y", iy), ("x", ix))}
-    sampled = pairs[:: -(-pairs.size * cells["y"].size // MAX_VECTORS)]
-    sample = velocity[["vx", "vy"]].isel(mid_date=sampled).isel(cells).transpose("mid_date", "cell").compute()
-    return sampled, sample["vx"].values.astype(np.float64), sample["vy"].values.astype(np.float64)
+def _read_vectors(velocity: xr.Dataset, pairs: Any, rows: Any, columns: Any) -> tuple[Float, Float]:
+    """Read `vx` and `vy` of some pairs at some cells, each (pairs, cells)."""
+    cells = {"y": xr.DataArray(rows, dims="cell"), "x": xr.DataArray(columns, dims="cell")}
+    sample = velocity[["vx", "vy"]].isel(mid_date=pairs).isel(cells).transpose("mid_date", "cell").compute()
+    return sample["vx"].values.astype(np.float64), sample["vy"].values.astype(np.float64)

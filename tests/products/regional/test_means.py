@@ -7,7 +7,7 @@ import pytest
 from ogive import flags
 from ogive.products.regional import _sides, _table
 from ogive.products.regional._means import estimate_means
-from ogive.products.regional._vectors import FIELDS, Vectors
+from ogive.products.regional._vectors import FIELDS, SUN_ERROR, Vectors
 from ogive.products.regional.layout import Quality, describe_months
 
 SUMMER = np.array([0, 10, 20, 35, 55, 70])
@@ -136,3 +136,10 @@ def test_the_jump_between_two_geometries_does_not_average_out():
     values |= {name: np.hypot(values[name], jump) for name in ("vx_error", "vy_error")} | {"vx": values["vx"] + jump}
     means = estimate_means([Vectors(pairs, values)], (2021,))
     np.testing.assert_allclose((means["vx"] - 20) / means["vx_error"], 1, atol=0.2)
+
+
+def test_a_season_has_the_error_of_the_correction_for_sunlight():
+    vectors = make_vectors(SUMMER, 20.0)
+    plain = estimate_means([vectors], (2021,))["vx_error"].item()
+    vectors.pairs[SUN_ERROR] = 3.0
+    assert estimate_means([vectors], (2021,))["vx_error"].item() == pytest.approx(np.hypot(plain, 3), rel=1e-5)

@@ -22,8 +22,10 @@ from ogive.core import grid as grids
 from ogive.errors import GridError, OgiveError
 from ogive.products.regional.outlines import Outlines
 from ogive.products.regional.ownership import find_owners
+from ogive.run._steps.unit_series import wants_series
 from ogive.run.region._grid import choose_crs
 from ogive.run.region._ice import add_ice_pixels, select_shapes
+from ogive.run.region._settings import resolve_windows
 from ogive.scenes._remote.signing import SIGNER_PROPERTY
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import lattice
@@ -240,7 +242,15 @@ def test_a_map_with_heights_counts_as_its_plane():
         ({"resolution": 0.1}, "region.resolution: must be in metres, between a pixel .10 m"),
         *long(({"resolution": 1e5}, "region.resolution: must be in metres")),
         ({"aoi": (6, 45, 7, 46)}, "search.aoi: does not apply"),
-        ({"invert": {"every": "30D"}}, "invert: does not apply"),
+        ({"invert": {"every": "often"}}, "every: "),
+        ({"filters": {"local_median": {"window": 4}}}, "window: must be odd"),
+        ({"filters": {"fill": {"where": "ice.gpkg"}}}, "filters.fill.where: does not apply"),
+        *long(
+            ({"invert": {"method": "best"}}, "method: must be one of"),
+            ({"invert": {"every": "900D"}}, "no window fits"),
+            ({"filters": ["best"]}, "filters: are"),
+            ({"filters": {"fill": {"max_distance": 5}}}, "max_distance: must be 1 to 50 cells"),
+        ),
         ({"sensor": "sentinel-1"}, "must be optical"),
         ({"cube": {"band": "ultraviolet"}}, "without the band to match"),
         ({"pairs": {"days": [400, 500]}}, "32TLR: no pair of its scenes"),
@@ -341,3 +351,18 @@ def test_slivers_and_unmapped_ice_are_no_margin(plan, tmp_path):
     rows = ice[ice.any(1)]
     assert (np.diff(rows).sum(1) == 2).all()
     assert rows.sum(1).mean() == pytest.approx(91.5, abs=1)
+
+
+@pytest.mark.parametrize(
+    ("invert", "wanted"),
+    [
+        (None, False),
+        ({"method": "adaptive", "every": None}, False),
+        ({"method": "adaptive"}, True),
+        ({"every": "MS"}, True),
+    ],
+)
+def test_a_series_is_made_on_request_and_by_every_update(invert, wanted):
+    config = resolve_windows(og.run.RunConfig(invert=invert))
+    saved = resolve_windows(og.run.RunConfig.model_validate_json(config.model_dump_json()))
+    assert wants_series(config) == wants_series(saved) == wanted

@@ -12,10 +12,15 @@ from typer.testing import CliRunner
 
 import ogive as og
 from ogive import cli, flags
+from ogive.core._storage import storage_of
 from ogive.errors import ParameterError, StoreError
+from ogive.products.regional._block import compute_block
 from ogive.products.regional._table import FAILED
+from ogive.products.regional._vectors import UnitState
 from ogive.products.regional.layout import Quality
+from ogive.products.regional.outlines import Outlines
 from ogive.run.region import read_status
+from ogive.run.region._units import load_unit
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import RangeSpec, make_range
 
@@ -234,3 +239,49 @@ def test_other_settings_are_refused_but_another_map_needs_no_matching(project, c
     assert polar.open_mosaic().odc.crs.epsg == 3031
     np.testing.assert_allclose(polar.glaciers["v_median"], utm.glaciers["v_median"], rtol=0.03)
     assert all(time == project.times()[name] for name, time in before.items() if "matches.zarr" in name)
+
+
+def test_filters_sunlight_and_invert_renew_just_what_depends_on_them(project, clean):
+    shutil.copytree(clean.output, project.output)
+    run_file, parts = project.folder / "run.yaml", ("matches", "rock", "registration", "sunlight", "mosaic", "series")
+    text = run_file.read_text()
+
+    def rerun(settings):
+        run_file.write_text(text + settings)
+        before, result = project.times(), project.run()
+        changed = [name for name, time in project.times().items() if before.get(name) != time]
+        return result, {part for part in parts for name in changed if f"{part}." in name and "stac/" not in name}
+
+    settings = "filters: {correlation: {minimum: 0.3}, speed_limit: {maximum: 120}, fill: , median: {window: 3}}\n"
+    result, changed = rerun(settings)
+    mosaic = result.open_mosaic().compute()
+    assert changed == {"mosaic"}
+    assert 50 < mosaic["v"].max() < 125 < 200 < og.open_store(clean.output / "mosaic.zarr")["v"].max()
+    assert "120" in (project.output / "methods.txt").read_text(encoding="utf-8")
+    units = [
+        UnitState(load_unit(storage_of(result.output), name).area, "1", "1", cleaning=result.cleaning)
+        for name in (WEST, EAST)
+    ]
+    shapes = Outlines(project.config.region.outlines, None).project(np.arange(6), str(mosaic.odc.crs))
+    block = compute_block(result.output, mosaic.odc.geobox[30:150, 50:250], (2021,), shapes, units, 10_000)
+    assert np.isfinite(block["v"]).sum() > 1000
+    for name, values in block.items():
+        np.testing.assert_array_equal(values, mosaic[name].values[:, 30:150, 50:250], name)
+
+    result, changed = rerun(settings := settings + "invert: {every: 20D}\n")
+    series = og.open_store(project.output / "units" / WEST / "series.zarr")
+    assert changed == {"series"}
+    assert series["v"].count() > 100
+    np.testing.assert_array_equal(series["v"], og.invert(result.open_unit(WEST).compute(), every="20D")["v"])
+
+    result, changed = rerun(settings := settings + "correct: sunlight\n")
+    assert changed == {"sunlight", "mosaic", "series"}
+    assert "0 of 2 units" in result.notes["Sunlight"]  # three images cannot show it
+    assert rerun(settings)[1] == set()
+
+    result, changed = rerun(settings.replace("20D", "300D"))
+    assert changed == {"series"}
+    assert "0 of 2 units" in result.notes["Series"]
+
+    rerun("")
+    assert_same({name: data for name, data in project.products().items() if "sunlight" not in name}, clean.products())

@@ -1,6 +1,6 @@
 """Read a unit's matches inside a task: batch by batch, whole objects at a time, without Dask."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from itertools import product
 from typing import Any
@@ -20,7 +20,7 @@ from ...store._template import decode_block
 UNITS, MATCHES = "units", "matches.zarr"
 """A unit's matches are `<output>/units/<name>/matches.zarr`."""
 NAMES = ("vx", "vy", "vx_error_px", "vy_error_px", "chip_size_width", "flag")
-"""The variables that corrections and filters need."""
+"""The variables that corrections and filters need; only the filter `correlation` needs `corr` too."""
 _FILL = {"chip_size_width": 0, "flag": flags.NOT_COMPUTED}
 
 
@@ -39,7 +39,7 @@ class Matches:
     def __init__(self, path: str) -> None:
         ledger, self._plan = opened(path)
         self._storage, stored = ledger.target, open_store(path)
-        self._attrs = {name: (stored[name].dtype, stored[name].attrs) for name in NAMES}
+        self._attrs = {name: (stored[name].dtype, stored[name].attrs) for name in (*NAMES, "corr")}
         self.pairs = stored.drop_vars([name for name, variable in stored.data_vars.items() if variable.ndim == 3])
         self.grid = grids.geobox_of(stored)
         self.has_strips = "ice" in provenance.without_versions(stored.attrs).get("provenance", {})
@@ -51,36 +51,38 @@ class Matches:
         for number, (start, stop) in enumerate(zip(self._edges[0], self._edges[0][1:], strict=False)):
             yield number, slice(int(start), int(stop))
 
-    def read_window(self, batch: int, rows: slice, columns: slice) -> xr.Dataset:
+    def read_window(self, batch: int, rows: slice, columns: slice, names: Sequence[str] = NAMES) -> xr.Dataset:
         """Read a window of one batch as a velocity in memory."""
         pairs = slice(*self._edges[0][batch : batch + 2])
-        out = self._make_empty(pairs.stop - pairs.start, rows.stop - rows.start, columns.stop - columns.start)
+        out = self._make_empty(names, pairs.stop - pairs.start, rows.stop - rows.start, columns.stop - columns.start)
         for tile in sorted(self._tiles):
             top, left = (max(span.start, edges[k]) for span, edges, k in zip((rows, columns), self._edges[1:], tile))
             bottom, right = (min(s.stop, edges[k + 1]) for s, edges, k in zip((rows, columns), self._edges[1:], tile))
             if top < bottom and left < right:
                 at = slice(top - rows.start, bottom - rows.start), slice(left - columns.start, right - columns.start)
-                for name, values in self._read(batch, tile, [top, bottom], [left, right]).items():
+                for name, values in self._read(names, batch, tile, [top, bottom], [left, right]).items():
                     out[name][:, *at] = values
         maps = {name: (("mid_date", "y", "x"), values, self._attrs[name][1]) for name, values in out.items()}
         return self.pairs.isel(mid_date=pairs, y=rows, x=columns).assign(maps)
 
     def read_cells(self, batch: int, rows: NDArray[Any], columns: NDArray[Any]) -> dict[str, NDArray[Any]]:
         """Read scattered cells of one batch; each variable is (pairs, cells)."""
-        out = self._make_empty(int(np.diff(self._edges[0])[batch]), rows.size)
+        out = self._make_empty(NAMES, int(np.diff(self._edges[0])[batch]), rows.size)
         tile_rows, tile_columns = (np.searchsorted(e, k, "right") - 1 for e, k in zip(self._edges[1:], (rows, columns)))
         for tile in sorted(self._tiles):
             if (cells := np.flatnonzero((tile_rows == tile[0]) & (tile_columns == tile[1]))).size:
                 y, x = ([int(k[cells].min()), int(k[cells].max()) + 1] for k in (rows, columns))
-                for name, values in self._read(batch, tile, y, x).items():
+                for name, values in self._read(NAMES, batch, tile, y, x).items():
                     out[name][:, cells] = values[:, rows[cells] - y[0], columns[cells] - x[0]]
         return out
 
-    def _make_empty(self, *shape: int) -> dict[str, NDArray[Any]]:
-        return {name: np.full(shape, _FILL.get(name, np.nan), dtype) for name, (dtype, _) in self._attrs.items()}
+    def _make_empty(self, names: Sequence[str], *shape: int) -> dict[str, NDArray[Any]]:
+        return {name: np.full(shape, _FILL.get(name, np.nan), self._attrs[name][0]) for name in names}
 
-    def _read(self, batch: int, tile: tuple[int, ...], y: list[Any], x: list[Any]) -> dict[str, NDArray[Any]]:
-        keys = [f"{name}/c/{batch}/{tile[0]}/{tile[1]}" for name in NAMES]
+    def _read(
+        self, names: Sequence[str], batch: int, tile: tuple[int, ...], y: list[Any], x: list[Any]
+    ) -> dict[str, NDArray[Any]]:
+        keys = [f"{name}/c/{batch}/{tile[0]}/{tile[1]}" for name in names]
         objects = dict(zip(keys, map_keys(self._storage.get, keys, self._storage), strict=True))
         spans: dict[str, Any] = {"mid_date": self._edges[0][batch : batch + 2], "y": y, "x": x}
         return decode_block(self._plan.metadata, objects, {dim: list(map(int, span)) for dim, span in spans.items()})

@@ -24,7 +24,7 @@ from ...invert._end_windows import quiet_windows
 from ...invert._smoothing import without_smoothing
 from ...invert.annual import AnnualOptions
 from ._registration.table import COMPONENTS, Source
-from ._vectors import Vectors
+from ._vectors import SUN_ERROR, Vectors
 from .layout import Quality, Values, make_empty
 
 Float = NDArray[np.float64]
@@ -112,6 +112,8 @@ def _invert_years(pairs: pd.DataFrame, values: dict[str, NDArray[Any]], years: t
         {"provenance": json.dumps({"cube": {"pixel_size": float(pairs["pixel"].min())}})},
     )
     velocity = mark_geometry_error(velocity)  # the errors of the vectors include it
+    if SUN_ERROR in pairs:
+        velocity[SUN_ERROR] = "mid_date", pairs[SUN_ERROR].to_numpy()
     windows = np.array([[str(year), str(year + 1)] for year in years], "M8[ns]")
     with quiet_windows():
         series = invert(velocity, method="annual", every=windows, options=AnnualOptions(partial=True))
@@ -172,4 +174,7 @@ def _average_season(
         scatter = add(weights**2 * (component - mean[name]) ** 2) * count / np.maximum(count - 1, 1)
         of_jumps = add(np.asarray(jumps @ weights) ** 2)
         mean[f"{name}_error"] = np.hypot(np.sqrt(np.maximum(of_mean, scatter) + of_jumps), add(weights * smoothed))
+        if SUN_ERROR in pairs:  # one fit corrects all pairs, so its error does not average out
+            of_sun = add(weights * pairs[SUN_ERROR].to_numpy()[rows, None])
+            mean[f"{name}_error"] = np.hypot(mean[f"{name}_error"], of_sun)
     return mean, used

@@ -1,7 +1,7 @@
 """The vectors of one unit at cells of the mosaic: registered, filtered, interpolated, and turned to its axes."""
 
+import dataclasses
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -11,12 +11,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
-from ...clean import filters
-from ...clean._filtering import Plan, Step
-from ...clean._geometry import add_geometry_error
 from ...clean._parallax.offsets import remove_parallax
-from ...clean._scales import scales_of
-from ...clean._smoothing import add_smoothing_error
 from ...core import grid as grids
 from ...core._attrs import GEOMETRIES
 from ...core._crs import get_transformer
@@ -24,11 +19,11 @@ from ...core._storage import storage_of
 from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
-from ...kernels import _neighbours
 from ...track._geometries import describe_mixed
 from ._margins import judge_margins, measure_exposure, measure_radius
 from ._matches import open_matches
-from ._registration.table import COMPONENTS, REGISTRATION, apply_table, label_pairs, read_table
+from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning, read_sunlight
+from ._registration.table import COMPONENTS, REGISTRATION, label_pairs, read_table
 from ._sides import list_neighbours, sample_own_side
 from .ownership import UnitArea
 
@@ -37,11 +32,12 @@ Real = NDArray[np.float32]
 
 FIELDS = ("", "_error", "_smoothing_error", "_smoothing_estimate")
 """Suffixes of what a vector has for each component."""
+SUN_ERROR = "v_sun_drift_error"
+"""Column of pairs that are corrected for sunlight; see `correct.sunlight`."""
 _LABELS = [f"{name}_img{k}" for name in ("mission", "satellite", "orbit", "geometry") for k in (1, 2)]
-_MEDIAN_WINDOW_CELLS, _MEDIAN_STRIDE_CELLS = 5, 4
 
 
-@dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True)
 class UnitState:
     """A unit as the mosaic sees it.
 
@@ -52,12 +48,18 @@ class UnitState:
         Checksums of its store and of its table; "" if it has none.
     has_failed : bool
         It lacks some or all of its pairs.
+    cleaning : Cleaning
     """
 
     area: UnitArea
     matches: str = ""
     registration: str = ""
     has_failed: bool = False
+    cleaning: Cleaning = dataclasses.field(default=DEFAULT_CLEANING, repr=False)
+
+    def __str__(self) -> str:
+        """The text that checksums take. Stored ones were made without the default `cleaning`."""
+        return repr(self) + (repr(self.cleaning) if self.cleaning != DEFAULT_CLEANING else "")
 
 
 class Vectors(NamedTuple):
@@ -80,6 +82,8 @@ def list_pairs(output: str, unit: UnitState) -> pd.DataFrame:
     pairs = label_pairs(open_matches(output, unit.area.name, unit.matches).pairs, table)
     labels = {name: pairs[name].values for name in (*_LABELS, "image_id1", "image_id2")}
     dates = {f"t{k}": pairs[f"acquisition_date_img{k}"].values for k in (1, 2)}
+    if unit.cleaning.sunlight:
+        table[SUN_ERROR] = read_sunlight(output, unit.area.name)[0].drift_error
     return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=masks.image_pixel(pairs))
 
 
@@ -88,13 +92,6 @@ def describe_mixed_pairs(output: str, units: Sequence[UnitState]) -> str:
     ids = ["image_id1", "image_id2"]
     pairs = pd.concat([list_pairs(output, unit)[[*GEOMETRIES, *ids, "days"]] for unit in units if unit.matches])
     return describe_mixed(pairs[list(GEOMETRIES)].to_numpy().T, pairs[ids].to_numpy().T, pairs["days"].to_numpy())
-
-
-def clean_matches(raw: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
-    """Register and filter raw matches, and add the errors of smoothing and geometry; lazy if they are."""
-    registered = apply_table(raw, table)
-    filtered = filters.local_median(registered, window=_MEDIAN_WINDOW_CELLS, max_stride=_MEDIAN_STRIDE_CELLS)
-    return add_geometry_error(label_pairs(add_smoothing_error(filtered), table), warn=False)
 
 
 class Points(NamedTuple):
@@ -119,7 +116,8 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
     x, y = points.x, points.y
     if points.crs != unit.area.crs:
         x, y = get_transformer(points.crs, unit.area.crs).transform(x, y)
-    affine, halo = matches.grid.affine, _measure_halo(matches.read_window(0, slice(0, 2), slice(0, 2)))
+    cleaner = Cleaner(output, unit.area.name, table, unit.cleaning)
+    affine, halo = matches.grid.affine, cleaner.measure_halo(matches) + measure_radius(matches.pairs)
     positions = (y - affine.f) / affine.e - 0.5, (x - affine.c) / affine.a - 0.5
     positions = tuple(np.clip(k, 0, n - 1) for k, n in zip(positions, matches.grid.shape, strict=True))  # type: ignore[assignment]
     rows, columns = (
@@ -139,7 +137,7 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
         is_own = is_on_own_side(*list_neighbours(row, column))
         exposure = measure_exposure(matches.pairs, row, column, is_on_own_side)
     for number, pairs in matches.batches():
-        velocity = clean_matches(matches.read_window(number, rows, columns), table.iloc[pairs])
+        velocity = cleaner.read_window(matches, number, rows, columns)
         in_window = positions[0] - rows.start, positions[1] - columns.start
         maps = _collect_maps(velocity)
         sampled, at_edge = _interpolate(maps, *in_window), (in_window[0][edge], in_window[1][edge])
@@ -161,17 +159,6 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
             for name, (a, b) in zip(COMPONENTS, points.turn, strict=True):
                 values[f"{name}{field}"][pairs] = np.hypot(a * u, b * v) if field.endswith("error") else a * u + b * v
     return Vectors(table, values | {"flag": flag})
-
-
-def _measure_halo(velocity: xr.Dataset) -> int:
-    """Return the cells around a vector on which `clean_matches` depends."""
-    scales = scales_of(velocity)
-    median = Step(_neighbours.normalised_median, flags.OUTLIER, _MEDIAN_WINDOW_CELLS // 2)
-    return (
-        Plan(scales, scales.links(), [median], _MEDIAN_STRIDE_CELLS).halo
-        + 2 * int(scales.min_chip + 1)
-        + measure_radius(velocity)
-    )
 
 
 def _collect_maps(velocity: xr.Dataset) -> dict[str, NDArray[Any]]:

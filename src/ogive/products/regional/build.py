@@ -22,12 +22,13 @@ from ...core._storage.objects import Storage
 from ._block import CONTEXT_M, compute_block
 from ._matches import UNITS
 from ._pyramid import forget_pyramid, renew_pyramid
+from ._registration.cleaning import SUNLIGHT, measure_sunlight
 from ._registration.fallback import register_unit
 from ._registration.rock import Cells, measure_rock
 from ._registration.table import REGISTRATION, ROCK
 from ._store import MosaicStore
 from ._table import renew_table
-from ._tasks import Executor, Failure, hash_values, try_to_renew
+from ._tasks import Executor, Failure, hash_values, renew, try_to_renew
 from ._vectors import UnitState
 from .layout import BLOCK_CELLS, MOSAIC, RIM_M, Tile
 from .outlines import Outlines, enclose
@@ -127,6 +128,33 @@ def register_units(
             state = UnitState(unit.area, unit.matches, result["checksum"], bool(unit.problem))
             outcomes[name] = Registered(state, unit.problem, result["sources"], measured[name]["drift"])
     return outcomes
+
+
+def hash_pairs(unit: UnitState) -> str:
+    """Return a checksum of all that the cleaned pairs of a unit depend on."""
+    return hash_values(_METHOD, version("ogive"), unit.matches, unit.registration, unit.cleaning)
+
+
+def renew_sunlight(
+    output: Storage, units: Sequence[UnitState], find_ice: Callable[[str], tuple[Any, Any]], executor: Executor
+) -> dict[str, str]:
+    """Fit the drift of shading in the units whose pairs have changed; return why each stays uncorrected, or "".
+
+    `find_ice` returns two masks of a unit's cells: those inside the outlines, and those that it matched as ice.
+
+    Raises
+    ------
+    StoreError
+        Tasks failed.
+    """
+    begin_step("fitting the drift of shading")
+    by_name = {unit.area.name: unit for unit in units if unit.matches}
+
+    def arguments(name: str) -> tuple[Any, ...]:
+        return output.name, name, by_name[name].matches, by_name[name].cleaning.filters, *find_ice(name)
+
+    inputs = {name: hash_pairs(unit) for name, unit in by_name.items()}
+    return renew(output, "sunlight", inputs, measure_sunlight, arguments, executor, f"{UNITS}/{{}}/{SUNLIGHT}")
 
 
 def _sample(mask: NDArray[np.bool_]) -> Cells:

@@ -38,6 +38,15 @@ def select_shapes(unit: Unit, outlines: Outlines) -> NDArray[Any] | None:
     """Return the outlines for `add_ice_pixels`; None if the unit needs none."""
     if unit.ice_pixels or not unit.strips:
         return None
+    return _project_outlines(unit, outlines)
+
+
+def rasterize_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.bool_]:
+    """Return the mask of the unit's cells that lie inside the outlines."""
+    return rasterize_shapes(_project_outlines(unit, outlines), unit.cells)
+
+
+def _project_outlines(unit: Unit, outlines: Outlines) -> NDArray[Any]:
     return outlines.project(outlines.find_near(unit.grid.extent.geom, unit.area.crs), unit.area.crs)
 
 

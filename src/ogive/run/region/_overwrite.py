@@ -5,10 +5,12 @@ from ...core._storage import storage_of
 from ...core._storage.objects import Storage
 from ...errors import StoreError
 from ...products.regional._matches import MATCHES, UNITS
+from ...products.regional._registration.cleaning import SUNLIGHT
 from ...products.regional._registration.table import REGISTRATION, ROCK
 from ...products.regional._table import CSV, PARQUET
 from ...products.regional._tasks import STATE, read_state
 from ...products.regional.layout import MOSAIC
+from .._steps.unit_series import remove_outdated_series
 from ._settings import SETTINGS, find_changes, list_fixed_settings
 from ._units import RECORD, Unit, load_unit
 from .plan import UNIT_NAMES, RegionPlan
@@ -22,6 +24,7 @@ def clear_region(plan: RegionPlan, output: Storage) -> None:
     for name in ("report.html", "map.png", CSV, PARQUET):
         output.delete(name)
     store.remove(storage_of(f"{output.name}/{MOSAIC}"))
+    remove_outdated_series(output, {})
     for key in storage_of(f"{output.name}/{STATE}").objects():
         name = key.removesuffix(".json")
         if name not in (UNIT_NAMES, SETTINGS) and read_state(output, name):
@@ -30,7 +33,7 @@ def clear_region(plan: RegionPlan, output: Storage) -> None:
     for name in names:
         if has_other_settings or not _has_same_cells(output, plan.members.get(name)):
             store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{MATCHES}"))
-        for file in (ROCK, REGISTRATION, RECORD):
+        for file in (ROCK, REGISTRATION, SUNLIGHT, RECORD):
             output.delete(f"{UNITS}/{name}/{file}")
 
 

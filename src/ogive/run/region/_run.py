@@ -1,7 +1,8 @@
 """The steps of a region's run. Each inspects the output first, so the same call resumes a run and updates it."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from importlib.metadata import version
 from typing import Any
 
@@ -20,25 +21,29 @@ from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
 from ...errors import StoreError, command, listed
 from ...products.regional._cogs import renew_cogs
+from ...products.regional._registration.cleaning import DEFAULT_CLEANING
 from ...products.regional._registration.table import Source
 from ...products.regional._stac import write_catalog
 from ...products.regional._store import MosaicStore
 from ...products.regional._tasks import STATE, Executor, has_object, hash_values, read_state, write_state
-from ...products.regional._vectors import describe_mixed_pairs
-from ...products.regional.build import MatchedUnit, Registered, build_mosaic, register_units
+from ...products.regional._vectors import UnitState, describe_mixed_pairs
+from ...products.regional.build import MatchedUnit, Registered, build_mosaic, register_units, renew_sunlight
 from ...scenes import sensors
 from ...scenes._antimeridian import project_to_lonlat
 from ...scenes._remote.kept import keep_searches
 from .._advice import RUN_FILE
 from .._paper import FILES, describe_region
+from .._paper.phrases import name_with_parameters
 from .._run import client_of
 from .._schema.region import RUN
+from .._steps.unit_series import renew_series
 from ..config import RunConfig
+from ._ice import rasterize_outlines
 from ._logs import only_new_warnings
 from ._matching import Outcome, Watch, identify_matches, match_units
 from ._overwrite import clear_region
 from ._report import write_report
-from ._settings import SETTINGS, list_fixed_settings, open_output, save_settings
+from ._settings import SETTINGS, list_fixed_settings, open_output, read_cleaning, save_settings
 from ._units import Unit, save_unit
 from .plan import UNIT_NAMES, RegionPlan, make_plan
 from .result import OUTCOMES, RegionResult
@@ -110,32 +115,68 @@ def _run_plan(plan: RegionPlan, client: Any, watch: Watch | None, *, overwrite: 
             registered = register_units(output, matched, config.stable.max_offset, executor)
             _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
             _assert_any_matches(output, registered)
-            states, years = [outcome.state for outcome in registered.values()], config.region.list_years()
+            cleaning, years = read_cleaning(config), config.region.list_years()
+            states = [replace(outcome.state, cleaning=cleaning) for outcome in registered.values()]
+            sunlight = _fit_sunlight(plan, output, states, executor) if cleaning.sunlight else {}
             mosaic, glaciers = build_mosaic(
                 output, plan.grid, years, plan.outlines, states, executor, strips=plan.strips
             )
-            begin_step("writing COGs, catalog and report")
             units = _tabulate_units(plan, output, registered)
-            notes = _list_notes(plan, outcomes, registered, glaciers)
+            notes = _list_notes(plan, outcomes, registered, glaciers) | sunlight
+            if cleaning.filters != DEFAULT_CLEANING.filters:
+                filters = (name_with_parameters(*entry) for entry in config.filters.items())
+                notes["Filters"] = f"{', '.join(filters) or 'None'}."
             if mixed := describe_mixed_pairs(output.name, states):
                 notes["Geometry"] = f"{mixed}."
+            result = RegionResult(output.name, units, glaciers, notes, cleaning)
+            result.notes.update(_write_series(plan, result, states, executor))
+            begin_step("writing COGs, catalog and report")
             write_catalog(output, mosaic, renew_cogs(output, mosaic, executor), units, config.title)
-            _renew_report(output, mosaic, glaciers, units, config.title, notes)
+            _renew_report(output, mosaic, result, config.title)
     for topic in ("Geometry", "Incomplete"):
         if topic in notes:
             log.warning("%s", notes[topic])
-    return RegionResult(output.name, units, glaciers, notes)
+    return result
 
 
-def _renew_report(
-    output: Storage, mosaic: MosaicStore, glaciers: Any, units: Any, title: str, notes: dict[str, str]
-) -> None:
+def _fit_sunlight(plan: RegionPlan, output: Storage, states: Sequence[UnitState], executor: Executor) -> dict[str, str]:
+    """Fit the correction for sunlight of each unit, and return the note on it."""
+
+    def find_ice(name: str) -> tuple[Any, Any]:
+        return rasterize_outlines(plan.members[name], plan.outlines), plan.members[name].unpack_masks()[1]
+
+    return {"Sunlight": _describe_step("Corrected", renew_sunlight(output, states, find_ice, executor))}
+
+
+def _write_series(
+    plan: RegionPlan, result: RegionResult, states: Sequence[UnitState], executor: Executor
+) -> dict[str, str]:
+    """Renew the series of the units, and return the note on them if the run file asks for any."""
+
+    def open_unit(name: str) -> tuple[Any, Any]:
+        return result.open_unit(name), plan.members[name].unpack_masks()[1]
+
+    with only_new_warnings():
+        reasons = renew_series(plan.config, states, open_unit, executor)
+    return {"Series": _describe_step("Written as series.zarr", reasons)} if reasons else {}
+
+
+def _describe_step(done: str, reasons: Mapping[str, str]) -> str:
+    """Count the units in which a step was done, and name the others by their reason."""
+    text = f"{done} in {list(reasons.values()).count('')} of {format_count(len(reasons), 'unit')}."
+    for reason in sorted(set(reasons.values()) - {""}):
+        text += f" Not in {listed([name for name in reasons if reasons[name] == reason])}: {reason.rstrip('.')}."
+    return text
+
+
+def _renew_report(output: Storage, mosaic: MosaicStore, result: RegionResult, title: str) -> None:
     """Draw maps and report, unless they would show the same as those in the output."""
+    units, glaciers, notes = result.units, result.glaciers, result.notes
     tables = [pd.util.hash_pandas_object(table.drop(columns="geometry")).sum() for table in (glaciers, units)]
     state = {"inputs": hash_values(version("ogive"), sorted(mosaic.versions.items()), tables, title, notes)}
     files = ("report.html", "map.png", *FILES)
     if read_state(output, _REPORT) != state or not all(has_object(output, key) for key in files):
-        result, done = RegionResult(output.name, units, glaciers, notes), units[units["on_rock"].notna()]
+        done = units[units["on_rock"].notna()]
         pairs = [result.open_unit(name) for name in done["unit"]]
         methods = describe_region(pairs, glaciers["id"].tolist(), across_orbits=bool(done["cross_orbit_pairs"].any()))
         write_report(output, mosaic, glaciers, units, title, notes, methods)

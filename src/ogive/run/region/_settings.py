@@ -1,18 +1,30 @@
 """The settings of a region's run: those that do not apply to regions, and those that cannot change between runs."""
 
 import json
+from collections.abc import Iterable
 from typing import Any
 
+import dask.array as da
+import numpy as np
+import xarray as xr
+from odc.geo.geobox import GeoBox
+
+from ...clean._sequence import apply_named_filters
+from ...core import grid as grids
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Folder, Storage
 from ...errors import ParameterError, StoreError, listed
+from ...invert import METHODS
+from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
 from ...products.regional._tasks import put_if_changed, read_state
 from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
 from ...track import described
 from .._schema.region import RUN, is_region, read_saved_run
-from ..config import ANALYSES, RunConfig, pair_rules
+from .._steps.series import plan_series
+from .._steps.unit_series import wants_series
+from ..config import ANALYSES, InvertSection, RunConfig, pair_rules
 
 SETTINGS = "settings"
 """The record of what the matches depend on."""
@@ -25,9 +37,6 @@ _NOT_FOR_REGIONS = {
     "cube.buffer": "the run finds the stable ground that it needs",
     "stack": "a region matches single pairs",
     "stable.find": "stable ground is what lies outside the outlines, or stable.rock",
-    "filters": "a region filters by the local median",
-    "correct": "apply it to a unit, from RegionResult.open_unit",
-    "invert": "a region gives annual means; for a series, invert a unit, from RegionResult.open_unit",
     **dict.fromkeys(("areas", "change"), "use ogive areas or ogive change on the mosaic"),
     **dict.fromkeys(ANALYSES, "make an ordinary run of each glacier that needs it"),
     **dict.fromkeys(("points", "profile", "background"), "use ogive explore on the output"),
@@ -49,6 +58,8 @@ def check_settings(config: RunConfig) -> None:
         value, default = ((part[section][name] if name else part.get(section)) for part in (given, defaults))
         if value != default:
             raise ParameterError(field, rule="does not apply to a region", fix=f"leave it out: {advice}")
+    if config.filters.get("fill", {}).get("where") is not None:
+        raise ParameterError("filters.fill.where", rule="does not apply to a region", fix="leave it out")
     if (sensor := config.search.sensor) and any(
         known.radar and sensor in (known.name, *(product.name for product in known.products))
         for known in sensors().values()
@@ -57,6 +68,42 @@ def check_settings(config: RunConfig) -> None:
         raise ParameterError("search.sensor", rule=rule, value=sensor, fix=fix)
     config.make_kernel()
     pair_rules(config.pairs)
+
+
+def resolve_windows(config: RunConfig) -> RunConfig:
+    """Give the default method its windows if `invert` names it alone, so that `run.json` too asks for a series."""
+    section = config.invert
+    if section is None or wants_series(config) or section.model_fields_set != {"method"}:
+        return config
+    return config.model_copy(update={"invert": InvertSection(every=METHODS[section.method].every)})
+
+
+def read_cleaning(config: RunConfig) -> Cleaning:
+    """Return the sections `filters` and `correct` as tasks take them."""
+    return Cleaning(json.dumps(config.filters, default=str), config.correct.sunlight)
+
+
+def check_later_steps(config: RunConfig, cells: Iterable[GeoBox]) -> None:
+    """Try filters and inversion lazily on the units' grids, so that a wrong one fails now and not hours later.
+
+    Raises
+    ------
+    ParameterError
+    """
+    if read_cleaning(config) == DEFAULT_CLEANING and not wants_series(config):
+        return
+    years, dims = config.region.list_years(), ("mid_date", "y", "x")
+    first, last = np.array([[str(years[0])], [str(years[-1] + 1)]], "M8[ns]")
+    dates = {"mid_date": first + (last - first) / 2, "acquisition_date_img1": first, "acquisition_date_img2": last}
+    for grid in {(str(grid.crs), grid.resolution.x): grid for grid in cells}.values():
+        ones = da.ones((1, *grid.shape), dtype=np.float32, chunks=-1)
+        pair = xr.Dataset(
+            dict.fromkeys(("vx", "vy", "v", "vx_error", "vy_error"), (dims, ones, {"units": "meter/year"})),
+            {**{name: ("mid_date", values) for name, values in dates.items()}, **grids.georeference(grid)},
+        ).assign(corr=(dims, ones), flag=(dims, (0 * ones).astype(np.uint16)))
+        apply_named_filters(pair, config.filters)
+        if wants_series(config):
+            plan_series(config, pair)
 
 
 def open_output(config: RunConfig) -> Storage:

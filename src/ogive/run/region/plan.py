@@ -34,7 +34,15 @@ from ._ice import add_ice_pixels, fit_cells, select_shapes
 from ._logs import only_new_warnings
 from ._pairs import choose_pairs, list_candidates, select_scenes_on_ice
 from ._scenes import ADRIFT, UNPAID, Found, UnitScenes, find_scenes
-from ._settings import check_settings, find_changes, list_fixed_settings, make_change_error, open_output
+from ._settings import (
+    check_later_steps,
+    check_settings,
+    find_changes,
+    list_fixed_settings,
+    make_change_error,
+    open_output,
+    resolve_windows,
+)
 from ._units import Unit, load_unit, outline_unit
 from .price import MATCHING_FRACTION, RATES, Work, estimate_work
 
@@ -160,6 +168,7 @@ def make_plan(config: RunConfig, *, outlines: Any = None, source: Any = None, ov
         settings.
     """
     check_settings(config)
+    config = resolve_windows(config)
     output = open_output(config)
     begin_step("reading the outlines")
     glaciers = Outlines(config.region.outlines if outlines is None else outlines, config.region.ids)
@@ -178,6 +187,7 @@ def make_plan(config: RunConfig, *, outlines: Any = None, source: Any = None, ov
         causes = (f"{listed(names)}: {problem}" for problem, names in units.groupby("problem")["unit"])
         value = "; ".join(causes) or "the scenes show none of the ice"
         raise PairError("region", rule="no unit has a pair of scenes", value=value, fix="add years, or relax the pairs")
+    check_later_steps(config, (unit.cells for unit in members.values()))
     grid, grid_error = _lay_grid(glaciers, list(members.values()), config)
     uncovered, cut = (glaciers.table["id"][mask].tolist() for mask in (cover == 0, (cover > 0) & (cover < 1)))
     warnings = _list_warnings(units, uncovered, cut, found, config) + ([str(grid_error)] if grid_error else [])

@@ -18,10 +18,10 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...errors import ParameterError, StoreError, listed
 from ...products.regional._matches import MATCHES, UNITS
+from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
 from ...products.regional._registration.table import REGISTRATION, read_table
 from ...products.regional._table import CSV
 from ...products.regional._tasks import read_state
-from ...products.regional._vectors import clean_matches
 from ...products.regional.layout import MOSAIC
 from ...products.regional.ownership import find_owners
 from ._units import load_unit
@@ -46,12 +46,15 @@ class RegionResult:
         One row for each glacier and year, as in `glaciers.parquet`.
     notes : dict of str to str
         What is missing, and how the pairs were registered.
+    cleaning : tuple, optional
+        The filters and corrections that `open_unit` applies.
     """
 
     output: str
     units: gpd.GeoDataFrame
     glaciers: gpd.GeoDataFrame
     notes: dict[str, str]
+    cleaning: Cleaning = DEFAULT_CLEANING
 
     @property
     def files(self) -> dict[str, str]:
@@ -76,7 +79,7 @@ class RegionResult:
         return store.open_store(self.files["mosaic"])
 
     def open_unit(self, name: str) -> xr.Dataset:
-        """Lazily open the pairs of a unit, registered and filtered, for a time series of one of its glaciers.
+        """Lazily open the pairs of a unit, corrected and filtered, for a time series of one of its glaciers.
 
         Pairs across orbits still hold their parallax: pass a selection of the cells to `ogive.correct.parallax`.
 
@@ -90,7 +93,8 @@ class RegionResult:
                 "name", rule="must be a unit with matches", value=repr(name), fix=f"one of {listed(names)}"
             )
         raw = store.open_store(f"{self.output}/{UNITS}/{name}/{MATCHES}")
-        return clean_matches(raw, read_table(storage_of(self.output), name, REGISTRATION))
+        table = read_table(storage_of(self.output), name, REGISTRATION)
+        return Cleaner(self.output, name, table, self.cleaning).clean(raw)
 
     def find_owners(self, x: Any, y: Any, crs: Any) -> dict[str, NDArray[np.bool_]]:
         """Return for each unit which of some points take their velocity from it; Landsat paths add to Sentinel-2."""

@@ -1,0 +1,70 @@
+"""The section `filters` of a run file: filters by name, one after another, and how far they reach together."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import xarray as xr
+
+from ..core import provenance
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.wrong_types import ArgumentError
+from ..errors import ParameterError
+from . import filters
+from ._filtering import Plan
+from ._holes import radius_in_cells
+from ._scales import scales_of
+
+FILTERS = (
+    "outliers",
+    "local_median",
+    "agreement",
+    "vector_median",
+    "correlation",
+    "speed_limit",
+    "patches",
+    "fill",
+    "median",
+)
+"""The filters that a run file can name."""
+VALUE_FILTERS = ("fill", "median")
+"""Those that change values; the others only flag."""
+
+
+def apply_named_filters(velocity: xr.Dataset, named: Mapping[str, Mapping[str, Any]]) -> xr.Dataset:
+    """Apply filters with their parameters, in order; lazy if the input is.
+
+    Raises
+    ------
+    ParameterError
+        A filter or parameter is unknown, or a value is out of range.
+    """
+    for name, parameters in named.items():
+        if name not in FILTERS:
+            raise ParameterError("filters", rule=f"are {', '.join(FILTERS)}", value=repr(name))
+        with wrap_parse_errors(f"filter {name}", ParameterError):
+            try:
+                velocity = getattr(filters, name)(velocity, **parameters)
+            except ArgumentError as error:
+                error.reword(what=f"filter {name}" + f", {error.what}" * (error.what != name))
+                raise
+    return velocity
+
+
+def measure_filter_halo(filtered: xr.Dataset) -> int:
+    """Return the cells around a vector on which the filters in a velocity's provenance depend."""
+    scales, halo = scales_of(filtered), 0
+    for step in provenance.read(filtered).get("steps", []):
+        plan = Plan(scales, scales.links(), max_stride=step.get("max_stride", 1))
+        match step["step"].removeprefix("filters."):
+            case "patches":
+                halo += plan._replace(area=step["chips"]).halo
+            case "local_median" | "vector_median":
+                halo += plan.measure_halo(step["window"] // 2)
+            case "agreement" | "outliers":
+                # Each round looks two strides far, and `outliers` has five.
+                halo += plan.measure_halo(2 * step.get("rounds", 5))
+            case "median":
+                halo += step["window"] // 2
+            case "fill":
+                halo += int(radius_in_cells(filtered, step["max_distance"])) if "max_distance" in step else 1
+    return halo
