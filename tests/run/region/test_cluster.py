@@ -26,7 +26,7 @@ from support import LONG, long
 from support.buckets import bucket_server
 from support.programs import Program
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 SPECS = {
     "tiny": RangeSpec.small(

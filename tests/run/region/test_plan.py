@@ -86,6 +86,7 @@ def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(plan, names
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [3, *long(10)])
+@pytest.mark.long
 def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, count):
     items, outlines = lattice.make_lattice(count, glaciers=20 * count, scenes=4)
     together = plan(outlines, source=items)
@@ -97,6 +98,7 @@ def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, cou
 
 @pytest.mark.real
 @pytest.mark.slow
+@pytest.mark.long
 def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(plan):
     outlines = frame(box(-68.2, -68, -67.8, -67.9), box(-67.5, -68.2, -67.3, -68.1), box(-60, -68, -59.9, -67.9))
     options = {"years": 2023, "cube": {"sign": "aws-requester-pays"}}
@@ -138,6 +140,7 @@ def test_packed_items_keep_what_reading_needs(plan, name, signer, assets):
 
 @pytest.mark.real
 @pytest.mark.slow
+@pytest.mark.long
 def test_landsat_is_left_out_where_its_reader_pays_or_it_has_left_its_track(plan):
     landsat, lhonak = og.search(None, "2023", source=LANDSAT_ITEMS, max_cloud=30), frame(box(89.9, 28, 90, 28.05))
     result = plan(lhonak, 2023, landsat)
@@ -185,6 +188,7 @@ def test_a_range_across_180_degrees_is_shared_by_two_zones(plan, shape):
         *long((shapely.Point(0, 0).buffer(2e6), 3031, (100, -76))),
     ],
 )
+@pytest.mark.long
 def test_a_tile_on_an_ice_sheet_is_all_ice(plan, shape, crs, place):
     result = plan(frame(shape, crs=crs), source=tiles(place))
     assert result.totals()["ice_km2"] == pytest.approx(109.8**2, rel=0.01)
@@ -206,6 +210,7 @@ def test_the_map_suits_the_range(places, crs):
     assert choose_crs(Outlines(frame(*shapely.buffer(shapely.points(places), 0.05)))).startswith(crs)
 
 
+@pytest.mark.long
 def test_the_world_is_priced_but_not_run(plan, tmp_path):
     world = frame(GLACIER, box(-73, -50, -72.9, -49.9))
     result = plan(world)
@@ -282,6 +287,7 @@ def test_own_images_may_lie_in_two_zones_but_not_a_continent_apart(plan, tmp_pat
         plan(frame(west, east, write_images(tmp_path, "c", 32638, 300_000, 4.7e6)), source=tmp_path)
 
 
+@pytest.mark.long
 def test_a_map_in_full_words_gets_its_code(plan):
     items = tiles("32TLR")
     for item in items:
@@ -325,7 +331,7 @@ def valley(width, west=340_000):
     )
 
 
-@pytest.mark.parametrize(("width", "step"), [(150, 4), (250, 4), (340, 8), (800, 8)])
+@pytest.mark.parametrize(("width", "step"), [(250, 4), (340, 8), *long((150, 4), (800, 8))])
 def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     result = plan(outlines := frame(valley(width), crs=32632))
     (unit,) = result.members.values()
@@ -343,6 +349,7 @@ def test_a_given_step_or_kernel_is_kept(plan, kernel, strips):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_slivers_and_unmapped_ice_are_no_margin(plan, tmp_path):
     frame(valley(300, 340_615), crs=32632).to_file(other := tmp_path / "other.gpkg")
     result = plan(frame(valley(300), valley(300, 340_315), crs=32632), stable={"ice": str(other)})

@@ -3,10 +3,12 @@
 import importlib
 
 import pandas as pd
+import pytest
 
 from support import ROOT
 
 
+@pytest.mark.long
 def test_three_tiles_in_three_zones_take_three_times_the_work_of_one(monkeypatch) -> None:
     monkeypatch.syspath_prepend(ROOT / "benchmarks")
     benchmark = importlib.import_module("region_plan")

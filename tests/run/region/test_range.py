@@ -167,6 +167,7 @@ def test_a_unit_opens_for_a_time_series(mapped):
         result.open_unit("32TLR")
 
 
+@pytest.mark.long
 def test_units_without_rock_take_their_shift_from_a_neighbour_or_slow_ice(tmp_path):
     truth = make_range(tmp_path / "sheet", RangeSpec.ice_sheet(years=(2021,)))
     result = og.measure_region(truth.glaciers, 2021, source=truth.items, output=tmp_path / "out", progress=False)

@@ -24,7 +24,7 @@ from ogive.run.region._units import load_unit
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import RangeSpec, make_range
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 WEST, EAST = "18GYS", "19GBM"
 SPEC = RangeSpec.small(years=(2021,), sensors=("sentinel-2",), orbits=1, clouds=0.0, speeds=(40.0, 200.0), overpasses=3)
 

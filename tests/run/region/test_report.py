@@ -34,6 +34,7 @@ def test_the_map_has_the_year_and_the_state_of_each_cell(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_small_glacier_shows_in_a_wide_range(tmp_path):
     speeds = {(3, 100): 10, (20, 200): None}
     _, store, glaciers = prepare(tmp_path, speeds, make_grid((9000, 30_000), "EPSG:3413", (-900_000, -900_000)))
@@ -90,6 +91,7 @@ def test_the_page_begins_with_what_is_incomplete_and_is_written_once(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_region_across_180_degrees_without_any_value(tmp_path):
     grid = make_grid(crs="EPSG:32601", corner=(355_000, 7_350_000))
     output, store, glaciers = prepare(tmp_path, {(0, 0): None, (1, 2): None}, grid)

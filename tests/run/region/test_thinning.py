@@ -54,6 +54,7 @@ def test_a_dense_archive_plans_a_third_of_its_pairs_in_both_orbits(dense):
 
 
 @pytest.mark.parametrize(("dates", "rules"), [(DATES[DATES.month == 7], {}), (DATES[35:70], {"days": [5, 40]})])
+@pytest.mark.long
 def test_sparse_archives_and_specified_pairs_stay_whole(tmp_path, dates, rules):
     plan, arguments = plan_tile(tmp_path, dates, pairs=rules)
     assert plan.totals()["pairs"] == len(list_candidates(*arguments))
@@ -96,6 +97,7 @@ def test_choices_without_match_rates_are_read():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_survey_finds_the_snow_and_the_slow_ice_under_it(tmp_path, monkeypatch):
     spec = RangeSpec.snowy(glaciers=1, speeds=(30.0, 30.0), tile_size=1980.0, overlap=0.0, orbits=1, clouds=0.0)
     truth = make_range(tmp_path / "range", replace(spec, years=(2023, 2024), overpasses=16))

@@ -10,7 +10,7 @@ from ogive.products.regional._table import UNRESOLVED
 from ogive.testing.ranges import RangeSpec, make_range, scores
 from support import DATA
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
 
 
 def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
