@@ -15,15 +15,14 @@ import pystac
 import xarray as xr
 
 from .. import store
-from ..clean import correct, filters
+from ..clean import correct
+from ..clean._sequence import apply_named_filters
 from ..cluster import assert_room, connect
 from ..core import provenance
 from ..core._advice import advise_in
 from ..core._files import write_file
 from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
-from ..core._inputs.wrong_types import ArgumentError
 from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
@@ -480,13 +479,4 @@ def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     ParameterError
         A filter or parameter is unknown, or a value is out of range.
     """
-    for name, parameters in config.filters.items():
-        if name not in summary.FILTERS:
-            raise ParameterError("filters", rule=f"are {', '.join(summary.FILTERS)}", value=repr(name))
-        with wrap_parse_errors(f"filter {name}", ParameterError):
-            try:
-                velocity = getattr(filters, name)(velocity, **parameters)
-            except ArgumentError as error:
-                error.reword(what=f"filter {name}" + f", {error.what}" * (error.what != name))
-                raise
-    return velocity
+    return apply_named_filters(velocity, config.filters)

@@ -11,6 +11,7 @@ import pandas as pd
 import xarray as xr
 
 from .. import flags, validate
+from ..clean._sequence import FILTERS as FILTERS
 from ..core import grid, ground
 from ..core import grid as grids
 from ..core._chunks import slice_along_time
@@ -30,18 +31,6 @@ from .result import CHANGED_OUTLINES, CHECK, FAILED_CHECK, NARROW
 if TYPE_CHECKING:
     from .config import RunConfig
 
-FILTERS = (
-    "outliers",
-    "local_median",
-    "agreement",
-    "vector_median",
-    "correlation",
-    "speed_limit",
-    "patches",
-    "fill",
-    "median",
-)
-"""Filters that a run file may name."""
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
