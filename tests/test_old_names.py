@@ -1,20 +1,26 @@
 """Programs, tasks and unfinished stores of earlier releases go on with this one."""
 
 import importlib
+import inspect
+import json
 import pickle
 import runpy
+import shutil
 import subprocess
 import sys
 import zipfile
 from pathlib import Path
+from pkgutil import resolve_name
 
+import dask
 import numpy as np
 import pytest
 import xarray as xr
 
 import ogive as og
+from ogive._compat import hook
 from ogive.core._attrs import OPTIONAL_LABELS
-from ogive.cube._io import read
+from ogive.cube._io.loaders import OdcReader
 from ogive.errors import StoreError
 from ogive.testing.fakes.readers import FakeReader
 from support import GOLDEN
@@ -25,11 +31,76 @@ from support.runs import READER
 @pytest.mark.parametrize("listing", sorted(GOLDEN.glob("names-*.txt")), ids=lambda path: path.stem)
 def test_all_modules_and_their_names_are_found(listing: Path) -> None:
     released = dict(line.split(":") for line in listing.read_text(encoding="utf-8").splitlines())
-    assert len(released) > 200
+    assert sum(len(names.split()) for names in released.values()) > 300
     # Two modules that replaced parts of numba's compiler are gone. They defined nothing for programs or tasks.
     modules = {name: importlib.import_module(name) for name in released.keys() - {"ogive._linked", "ogive._lowering"}}
     names = [(name, part) for name in modules for part in released[name].split()]
     assert [f"{name}.{part}" for name, part in names if not hasattr(modules[name], part)] == []
+
+
+@pytest.mark.slow
+def test_every_row_leads_to_the_same_object_as_the_new_name() -> None:
+    for old, new in hook.MODULES.items():
+        module = importlib.import_module(old)
+        assert module is importlib.import_module(new), old
+        assert module.__spec__.name == module.__name__ != old
+    assert all(map(inspect.isfunction, (og.search, og.track, og.mosaic)))
+    for name, rows in hook.ATTRIBUTES.items():
+        for old, new in rows.items():
+            owner, dot, _ = old.rpartition(".")
+            expected = resolve_name(new if ":" in new else f"{name}:{owner}{dot}{new}")
+            assert resolve_name(f"{name}:{old}") == expected, (name, old)
+
+
+def test_a_row_is_all_that_an_old_name_needs(tmp_path: Path) -> None:
+    """In a fresh process, with a small package and tables of its own."""
+    files = {
+        "__init__.py": """
+from ogive.core._runtime.lazy_imports import LazyExports
+from . import hook
+__getattr__ = LazyExports(__name__, {".ice.flow": "measure"}).load
+hook.install()
+""",
+        "ice/__init__.py": "",
+        "ice/flow.py": """
+def measure(): ...
+class Chip:
+    def shift(self): return 1
+class Wide(Chip):
+    def shift(self): return 2
+""",
+        "modules.json": json.dumps({"toy.old": "toy.ice", "toy.old.flow": "toy.flow", "toy.flow": "toy.ice.flow"}),
+        "attributes.json": json.dumps(
+            {
+                "toy": {"measured": "measure"},
+                "toy.ice": {"moved": "toy.ice.flow:measure"},
+                "toy.flow": {"measured": "measure"},
+                "toy.ice.flow": {"Window": "Chip", "Window.shifted": "shift"},
+            }
+        ),
+    }
+    program = r"""
+import pickle, sys, toy, toy.old
+assert "toy.ice.flow" not in sys.modules
+from toy.old.flow import Wide, Window, measured
+assert measured is toy.measured is toy.measure is toy.old.moved is pickle.loads(b"ctoy.flow\nmeasured\n.")
+assert (Window().shifted(), Wide().shifted()) == (1, 2)
+assert pickle.loads(b"\x80\x04ctoy.flow\nWindow.shifted\n.") is toy.ice.flow.Chip.shift
+assert not hasattr(toy, "other") and not hasattr(toy.ice.flow, "other")
+"""
+    (tmp_path / "toy" / "ice").mkdir(parents=True)
+    shutil.copy(hook.__file__, tmp_path / "toy")
+    for name, text in files.items():
+        (tmp_path / "toy" / name).write_text(text, encoding="utf-8")
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)
+
+
+@pytest.mark.slow
+def test_a_release_freezes_only_what_is_public(make) -> None:
+    signatures = make["describe_interface"]()["signatures"]
+    assert {"ogive:track", "ogive.filters:fill", "ogive.areas:mean"} <= signatures.keys()
+    assert not [name for name in signatures if name.startswith("ogive.view.style:")]
+    assert "._" not in make["names"]()
 
 
 @pytest.mark.slow
@@ -42,6 +113,7 @@ def test_a_moved_module_still_runs_as_a_program() -> None:
     assert old.count(b"\n|") > 10
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_importing_an_old_name_neither_loads_twice_nor_hides_a_function() -> None:
     program = """
@@ -63,36 +135,53 @@ assert len(files) == len(set(files))
     subprocess.run([sys.executable, "-W", "ignore", "-c", program], check=True)
 
 
-@pytest.mark.slow
-def test_pickled_tasks_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A cube, its matches and their series, as a scheduler would keep them."""
-    # The pixels come from here, as the scenes were files of that day.
-    monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)  # there are no files to take them from
-    with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
-        kept = pickle.loads(archive.read("tasks.pickle"))
-    matches = runpy.run_path(str(GOLDEN / "make.py"))["matches"]
-    # Velocities of that day had no orbits.
-    xr.testing.assert_equal(kept["velocity"]["vx"].compute(), matches()["vx"].drop_vars(OPTIONAL_LABELS).compute())
-    assert np.isfinite(kept["series"]["vx"].compute()).mean() > 0.3
+@pytest.fixture(scope="module")
+def make():
+    """The functions that made the golden files."""
+    return runpy.run_path(str(GOLDEN / "make.py"))
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory):
-    """The folder that the release of schema 3 left, and the functions that made it."""
-    folder = tmp_path_factory.mktemp("release")
+def matches(make) -> xr.Dataset:
+    return make["matches"]().compute()
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder that the release of schema 3 left."""
+    path = tmp_path_factory.mktemp("release")
     with zipfile.ZipFile(GOLDEN / "release-3.zip") as archive:
-        archive.extractall(folder)
-    return folder, runpy.run_path(str(GOLDEN / "make.py"))
+        archive.extractall(path)
+    return path
+
+
+@pytest.fixture(scope="module")
+def steps(folder: Path, make) -> dict[str, xr.Dataset]:
+    return {"matches": make["matches"](), **make["later_steps"](og.open_velocity(folder / "velocity.zarr"))}
+
+
+@pytest.fixture
+def fake_pixels(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The scenes of pickled tasks were files of that day."""
+    monkeypatch.setattr(OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
+    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)
 
 
 @pytest.mark.slow
-def test_pickled_tasks_of_every_step_run(release, monkeypatch: pytest.MonkeyPatch) -> None:
-    folder, make = release
-    monkeypatch.setattr(read.OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)
+def test_pickled_tasks_run(matches: xr.Dataset, fake_pixels: None) -> None:
+    """A cube, its matches and their series, as a scheduler would keep them."""
+    with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
+        kept = pickle.loads(archive.read("tasks.pickle"))
+    velocity, series = dask.compute(kept["velocity"]["vx"], kept["series"]["vx"])
+    # Velocities of that day had no orbits.
+    xr.testing.assert_equal(velocity, matches["vx"].drop_vars(OPTIONAL_LABELS))
+    assert np.isfinite(series).mean() > 0.3
+
+
+@pytest.mark.slow
+def test_pickled_tasks_of_every_step_run(folder: Path, make, matches: xr.Dataset, fake_pixels: None) -> None:
     pickled = pickle.loads((folder / "tasks.pickle").read_bytes())
-    current = make["tasks"](make["matches"]().compute().chunk({"mid_date": 20, "y": 8, "x": 8}))
+    current = make["tasks"](matches.chunk()) | {"matches": matches}
     assert pickled.keys() == current.keys()
     for name, lazy in pickled.items():
         result, expected = lazy.compute()["vx"].values, current[name]["vx"].values
@@ -103,11 +192,9 @@ def test_pickled_tasks_of_every_step_run(release, monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", ["matches", "filtered", "mosaic"])
-def test_unfinished_stores_are_finished(release, step: str) -> None:
-    folder, make = release
+def test_unfinished_stores_are_finished(folder: Path, steps, step: str) -> None:
     path = folder / f"{step}.zarr"
     assert 0 < og.status(path)["done"] < og.status(path)["blocks"]
-    steps = {"matches": make["matches"](), **make["later_steps"](og.open_velocity(folder / "velocity.zarr"))}
     og.write(steps[step], path, progress=False)
     assert og.status(path)["done"] == og.status(path)["blocks"]
     assert og.verify(path).empty
@@ -115,9 +202,8 @@ def test_unfinished_stores_are_finished(release, step: str) -> None:
 
 
 @pytest.mark.slow
-def test_an_unfinished_series_opens_but_is_not_mixed_with_other_errors(release) -> None:
-    folder, make = release
-    path, series = folder / "series.zarr", make["later_steps"](og.open_velocity(folder / "velocity.zarr"))["series"]
+def test_an_unfinished_series_opens_but_is_not_mixed_with_other_errors(folder: Path, steps) -> None:
+    path, series = folder / "series.zarr", steps["series"]
     with pytest.raises(StoreError, match=r"vx_smoothing_error.*overwrite=True"):
         og.write(series, path, progress=False)
     assert np.isfinite(xr.open_zarr(path)["vx"]).any()

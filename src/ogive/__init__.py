@@ -10,7 +10,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from .core import _old_names
+from ._compat import hook as _hook
 from .core._inputs import urls as _urls  # noqa: F401  # installs the log filters that hide secrets
 from .core._runtime.lazy_imports import LazyExports, tidy_completion
 
@@ -132,7 +132,7 @@ if not TYPE_CHECKING:
     __dir__ = _exports.list_names
 
 sys.modules[__name__].__class__ = _Package
-_old_names.register()
+_hook.install()
 
 _ALSO_PUBLIC = (
     *("aoi", "enhance", "errors", "explore", "flags", "grid", "ground", "kernels", "limits", "options", "pairs"),

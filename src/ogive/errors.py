@@ -128,9 +128,6 @@ def _restore_error(error_class: "type[OgiveError]", message: str) -> "OgiveError
     return error
 
 
-_again = _restore_error  # the name in pickles of earlier releases
-
-
 MEMORY = "a smaller area, fewer scenes or fewer workers; what is finished stays, and the same call goes on"
 """The fix for running out of memory."""
 

@@ -2,7 +2,7 @@
 
 A zip file holds two stores with their ledgers and, beside them, the values that went into them, as plain NumPy arrays.
 `unfinished-*.zip`, made by `python tests/golden/make.py unfinished`, holds the first one as a killed run leaves it.
-`python tests/golden/make.py release`, run with a release on the path, writes the names that it defines, its pickled
+`python tests/golden/make.py release`, run with a release on the path, writes its public names, its pickled
 tasks, and stores that it left unfinished at each later step.
 `PYTHONPATH=RELEASE/src:tests python tests/golden/make.py freeze COMMIT` writes the names and interface of a release,
 and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs.
@@ -10,13 +10,14 @@ What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_
 or finish, it with every later ogive.
 """
 
-import ast
 import inspect
 import json
 import pkgutil
+import re
 import sys
 import tempfile
 import zipfile
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager, nullcontext, suppress
 from dataclasses import fields
@@ -131,18 +132,16 @@ def tasks(velocity: xr.Dataset) -> dict[str, xr.Dataset]:
 
 
 def names() -> str:
-    """Every module of the package, and the public names that the public ones define."""
-    package, lines = Path(og.__file__).parent, []
-    for file in sorted(package.rglob("*.py")):
-        parts = [part for part in file.relative_to(package.parent).with_suffix("").parts if part != "__init__"]
-        defined = set()
-        for node in [] if any(part.startswith("_") for part in parts) else ast.parse(file.read_text()).body:
-            targets = [getattr(node, "target", None), *getattr(node, "targets", ())]
-            words = {word.id for t in filter(None, targets) for word in ast.walk(t) if isinstance(word, ast.Name)}
-            defined |= set(ast.literal_eval(node.value)) if "__all__" in words else {getattr(node, "name", "_"), *words}
-        public = sorted(name for name in defined if not name.startswith("_") and name != "log")
-        lines.append(" ".join([".".join(parts) + ":", *public]) + "\n")
-    return "".join(lines)
+    """List what is public, by module: the names in `__all__` of public modules, and the entries of `docs/api.md`."""
+    package, public = Path(og.__file__).parent, defaultdict(set)
+    for file in package.rglob("*.py"):
+        module = ".".join(file.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
+        if "._" not in module and b"\n__all__" in file.read_bytes():
+            public[module].update(pkgutil.resolve_name(f"{module}:__all__"))
+    reference = (package.parents[1] / "docs" / "api.md").read_text(encoding="utf-8")
+    for module, name in re.findall(r"^::: (\S+)\.(\w+)$", reference, re.MULTILINE):
+        public[module].add(name)
+    return "".join(f"{module}: {' '.join(sorted(public[module]))}\n" for module in sorted(public))
 
 
 def release(target: Path) -> None:

@@ -17,7 +17,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from shapely.geometry import box
 
-from ogive.cube._io import read as _read
+from ogive.cube._io.assets import Asset
+from ogive.cube._io.loaders import READERS
 from ogive.invert._invert import _block
 from ogive.run import summary
 from ogive.scenes.local import write_items
@@ -53,7 +54,7 @@ def counted_run() -> Iterator[None]:
     READER.reads.clear()
     INVERTED.clear()
     with ExitStack() as stack:
-        stack.enter_context(mock.patch.dict(_read.READERS, {"odc": _Reader}))
+        stack.enter_context(mock.patch.dict(READERS, {"odc": _Reader}))
         stack.enter_context(mock.patch.object(blocks, "_TILE_PIXELS", 128))
         stack.enter_context(mock.patch.object(blocks, "BATCH", 8))
         stack.enter_context(mock.patch.object(sys.modules["ogive.invert._invert"], "_block", _counted))
@@ -131,7 +132,7 @@ def _item(scene: str) -> pystac.Item:
 class _Reader:
     """What the name of a loader stands for: always the one reader that counts."""
 
-    def read(self, asset: _read.Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
+    def read(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         return READER.read(asset, window, resampling)
 
 

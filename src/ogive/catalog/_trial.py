@@ -13,7 +13,6 @@ import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +26,8 @@ from ..core import options
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..cube import open_cube
-from ..cube._io.read import Asset, OdcReader
+from ..cube._io.assets import Asset
+from ..cube._io.loaders import OdcReader
 from ..cube._unreadable import unwrap_lazy
 from ..scenes import sensors
 from ..scenes._remote.payment import pays
@@ -148,8 +148,10 @@ def main() -> None:
     """Do the tasks on standard input, all at once, and tell each when it is done."""
     job = json.load(sys.stdin)
     tasks, limit = job["tasks"], job["limit"]
-    for slow in ("odc.stac", "pystac_client"):
-        import_module(slow)  # here, and not in the time of an archive
+    # These imports are slow, and must not count as the time of an archive.
+    import odc.stac  # noqa: F401
+    import pystac_client  # noqa: F401
+
     _tell("begun", [])
     with Path(os.devnull).open("w", encoding="utf-8") as nothing:
         faulthandler.dump_traceback_later(limit, exit=True, file=nothing)

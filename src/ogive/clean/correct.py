@@ -17,7 +17,6 @@ from numpy.typing import NDArray
 from ..core import grid, ground
 from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
-from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.pair_error import modelled_error as modelled_error
 from ..core._velocity.vector_errors import has_matcher_errors
 from ..core.provenance import record
@@ -29,11 +28,7 @@ from ._ground.calibration import scale as scale
 from ._ground.doubt import warn_of_drift, warn_of_ground
 from ._ground.find import find_stable_ground as find_stable_ground
 from ._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
-from ._ground.register import PAIRS_AT_ONCE as PAIRS_AT_ONCE
 from ._ground.rigid import largest_offsets
-from ._ground.statistics import CLIP as CLIP
-from ._ground.statistics import ROUNDS as ROUNDS
-from ._ground.statistics import stable_statistics as stable_statistics
 from ._masks import read_mask
 from ._parallax.step import parallax as parallax
 from ._registration import (
@@ -53,9 +48,6 @@ from ._registration import (
 from ._registration import add_registration_error as add_registration_error
 from ._smoothing import add_smoothing_error
 from ._sunlight import sunlight as sunlight
-
-NMAD = MAD_TO_SIGMA
-"""The name of this constant in earlier releases."""
 
 Float = NDArray[np.float64]
 

@@ -62,10 +62,6 @@ def run_capturing_warnings(function: Callable[..., Any], *arguments: Any) -> tup
         _warnings.reset(token)
 
 
-heard = run_capturing_warnings
-"""The name in tasks that an earlier release has pickled."""
-
-
 def _capture_warning(record: logging.LogRecord) -> bool:
     """Record a warning of this thread's task; as a logging filter, it lets every record pass."""
     warnings = None if send_wait(record) else _warnings.get()

@@ -7,10 +7,11 @@ import inspect
 import re
 import sys
 from dataclasses import MISSING, dataclass, fields, is_dataclass
-from importlib import import_module
 from typing import Any, get_type_hints
 
 from pydantic import BaseModel
+
+from . import registry
 
 
 @dataclass(frozen=True)
@@ -124,9 +125,9 @@ def _build_parameter(name: str, default: Any, annotation: Any, type_text: str, h
 
 
 def _parse_choices(type_text: str, help_text: str) -> tuple[str, ...]:
-    """Return the names in braces, or the keys of the registry that the help points to."""
+    """Return the names in braces, or the keys of the registered table that the help points to."""
     braces = re.search(r"\{([^}]*)\}", type_text)
     if braces:
         return tuple(part.strip().strip("\"'") for part in braces[1].split(","))
-    registry = re.search(r"a name in `(ogive[\w.]*)\.(\w+)`", help_text)
-    return tuple(getattr(import_module(registry[1]), registry[2])) if registry else ()
+    table = re.search(r"a name in `([\w.]+)`", help_text)
+    return tuple(registry.load("tables", table[1])) if table and table[1] in registry.ENTRIES["tables"] else ()

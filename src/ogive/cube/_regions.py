@@ -13,8 +13,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core.blocks import Regions
+from ._io.loaders import OdcReader
 from ._io.rasters import OwnReader
-from ._io.read import OdcReader
 from ._io.tile_cache import CACHE_TILE_PX
 from ._window_reader import Blocks, Windows, read_bytes, stack_behind
 

@@ -4,11 +4,11 @@ import html
 import json
 import os
 from collections.abc import Iterator, Mapping
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
+from ..core import registry
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.extras import assert_installed
@@ -19,23 +19,22 @@ if TYPE_CHECKING:
 
 
 class _Step(NamedTuple):
-    kind: str
     title: str
     task: str
     needs: tuple[str, ...] = ()
 
 
 _STEPS = {
-    "where": _Step("Where", "Where", "Choose a glacier or an area."),
-    "scenes": _Step("Scenes", "Scenes", "Enter a period and press Search.", ("where", "pairs")),
-    "pairs": _Step("Pairs", "Pairs", "Pairs need scenes: search in step 2.", ("where",)),
-    "parameters": _Step("Parameters", "Parameters", "Check the parameters.", ("pairs",)),
-    "running": _Step("Running", "Run", "Check the estimate, choose a folder and press Run.", ("parameters",)),
-    "look": _Step("Look", "Look", "There is no result yet: run step 5."),
-    "regions": _Step("Areas", "Areas", "Means over polygons and lines, and the change between periods.", ("look",)),
-    "takeaway": _Step("TakeAway", "Take away", "Each button downloads a file.", ("look",)),
+    "where": _Step("Where", "Choose a glacier or an area."),
+    "scenes": _Step("Scenes", "Enter a period and press Search.", ("where", "pairs")),
+    "pairs": _Step("Pairs", "Pairs need scenes: search in step 2.", ("where",)),
+    "parameters": _Step("Parameters", "Check the parameters.", ("pairs",)),
+    "running": _Step("Run", "Check the estimate, choose a folder and press Run.", ("parameters",)),
+    "look": _Step("Look", "There is no result yet: run step 5."),
+    "regions": _Step("Areas", "Means over polygons and lines, and the change between periods.", ("look",)),
+    "takeaway": _Step("Take away", "Each button downloads a file.", ("look",)),
 }
-"""By module: class, title, what to do first, and the steps that must follow the session while this one is used."""
+"""By name: title, what to do first, and the steps that must follow the session while this one is used."""
 _SIGNS = {"open": "", "done": " ✓", "outdated": " (outdated)"}
 _LONGEST_AREA = 2000
 """Characters of an area that an address still holds."""
@@ -51,7 +50,7 @@ class _Steps(Mapping[str, Any]):
         if name not in self._built:
             for needed in _STEPS[name].needs:
                 self[needed]
-            kind = getattr(import_module(f".{name}", __package__), _STEPS[name].kind)
+            kind = registry.load("explorer", name)
             self._built[name] = kind(self._session, **self._options.get(name, {}))
         return self._built[name]
 

@@ -28,9 +28,7 @@ from ..view import maps, style
 from ..view.layers import Layer, difference, layer
 from . import _backdrop, _bookmark, _results
 from ._further import FurtherLayer, FurtherMap
-from ._look_controls import FIGURES as FIGURES
 from ._look_controls import NO_DIFFERENCE
-from ._look_places import HERE as HERE
 from ._look_places import Places
 from ._session import Session
 from ._source import Source

@@ -15,7 +15,7 @@ import xarray as xr
 from matplotlib.figure import Figure
 
 from .. import areas
-from ..core._files import write_file
+from ..core._files import replacing, write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_size
 from ..errors import ParameterError
@@ -188,7 +188,7 @@ class TakeAway:
 
     def _map(self, path: Path) -> None:
         view, source = self._shown()
-        with export.replacing(path, overwrite=self.replace.value) as part:
+        with replacing(path, overwrite=self.replace.value) as part:
             self._draw_map(view, source.full).savefig(part, dpi=style.DPI, bbox_inches="tight")
 
     def _draw_map(self, view: View, velocity: xr.Dataset) -> Figure:

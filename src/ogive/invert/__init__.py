@@ -6,8 +6,6 @@ One estimator call per block fills all variables.
 """
 
 from ._invert import METHODS, invert, memory
-from ._invert import _block as _block  # in pickled tasks of earlier releases
-from ._invert import _pick as _pick
 from ._observations import Estimator, Method, Observations, Screening, Variable
 from ._screen import screen
 from ._windows import season, windows

@@ -370,6 +370,3 @@ def _map_blocks(job: InversionJob, arrays: list[xr.DataArray]) -> dict[str, da.A
         )
         for name, (dims, dtype, _) in job.setup.method.variables.items()
     }
-
-
-_pick = get_output  # in pickled tasks of earlier releases

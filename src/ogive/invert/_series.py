@@ -1,11 +1,8 @@
 """Variables that every series has."""
 
-from typing import Any
-
 import numpy as np
 
 from .. import flags
-from ..core._velocity.speed import _speed_error as _speed_error  # pickled tasks of releases name it here
 from ._observations import Variable
 
 
@@ -34,8 +31,3 @@ COMMON: dict[str, Variable] = {
     "dt_max": pixel_variable("day", "longest baseline let in; inf = any"),
 }
 """The output variables that all methods share."""
-
-
-def _best_speed_error(vx: Any, vy: Any, own_x: Any, pair_x: Any, own_y: Any, pair_y: Any) -> Any:
-    """Return the speed's error from the errors of each vector, else of its pair. Only pickled tasks call this."""
-    return _speed_error(vx, vy, np.where(np.isnan(own_x), pair_x, own_x), np.where(np.isnan(own_y), pair_y, own_y))

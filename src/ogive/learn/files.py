@@ -16,7 +16,6 @@ from ..core._files import replacing
 from ..core._runtime.extras import assert_installed
 from ..kernels._networks.cost_volume import CHANNELS
 from ..kernels._networks.layers import FlowNetwork, Network, answer
-from ..kernels._networks.torch_net import read as read
 from ..kernels._networks.weights import SUFFIXES
 
 OPSET, IR = 17, 8

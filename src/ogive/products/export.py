@@ -26,13 +26,11 @@ from ..core._crs import get_transformer
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import lengths_attribute
 from ..core._files import expand_home
-from ..core._files import replacing as replacing
 from ..core._runtime.words import format_count
 from ..core._storage.saving import saving
 from ..core._tables.table import escape_formula
 from ..core._velocity.median_map import locate as locate
 from ..core._velocity.median_map import map_at as map_at
-from ..core._velocity.median_map import median_valid as median_valid
 from ..core._velocity.median_map import time_dimension as time_dimension
 from ..cube.places import name_points
 from ..errors import ParameterError

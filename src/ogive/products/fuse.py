@@ -28,14 +28,13 @@ from ..core._velocity.vector_errors import error_parts, registration_error, tota
 from ..errors import ParameterError
 from ..invert._pairs import read_pair_fields
 from ..invert._radar import RADARS
-from . import _copies, _extent, _regridding
+from . import _copies, _extent
 from ._regridding import AXES, Weights, in_blocks, jacobian, turn_errors, turn_vectors
 
 __all__ = ["Weights", "fuse", "jacobian", "regrid"]
 
 log = logging.getLogger("ogive")
 
-_gathered, _nothing = _regridding._gathered, _regridding._nothing  # the names in pickled tasks of earlier releases
 _OF_VECTORS = ("error_px", "smoothing_error", "smoothing_estimate")
 _BLOCK_BYTES = 64 * 2**20
 """One velocity component of a block."""

@@ -28,7 +28,7 @@ from ..core._jit.cache import njit
 from ..core._storage import opened, storage_of
 from ..core._storage._ledger import Ledger, is_store
 from ..core._storage.objects import is_url
-from ..core.blocks import get_output, pick
+from ..core.blocks import pick
 from ..errors import ParameterError, StoreError
 from ..store import fingerprint, open_store, write
 from ._levels import is_mosaic, read_overview
@@ -44,8 +44,6 @@ _DEFAULT_SIDE_CELLS = 512
 _MAX_BLOCK_BYTES = 160 * 2**20
 """Larger maps are split into several chunks."""
 _TWO_BIT_REASONS = (flags.UNREADABLE, flags.BEYOND_FRONT, flags.TOO_NARROW)
-_pick = get_output
-"""Its name in tasks that earlier releases have pickled."""
 
 
 @accepts_text

@@ -73,7 +73,6 @@ from ._steps.quiet import suppress_log
 from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.series import plan_series
-from ._steps.series_update import SERIES_NEXT as SERIES_NEXT
 from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
 from ._steps.stored_pairs import (
     exclude_matched_cells,

@@ -20,11 +20,9 @@ from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import SearchError
 from ._antimeridian import cut_at_antimeridian, project_to_lonlat
 from ._places.features import is_name, parse_box, read_features
-from ._places.files import layers_of as layers_of
 from ._places.files import read_vector as read_vector
 from ._places.inventory import find_inventory as find_inventory
 from ._places.inventory import find_rgi_outline, is_rgi_id
-from ._places.systems import CRS_FIX as CRS_FIX
 from ._places.systems import check_degrees
 from .gazetteer import whereabouts
 

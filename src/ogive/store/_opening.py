@@ -302,10 +302,6 @@ class _PreloadedBucket(_Preloaded, ObjectStore):  # type: ignore[type-arg]
     pass
 
 
-# Their names in tasks that earlier releases have pickled.
-_KnowingFolder, _KnowingBucket = _PreloadedFolder, _PreloadedBucket
-
-
 def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | None:
     """Open a store of ogive; return None if it has no ledger, like a copy that xarray saved.
 

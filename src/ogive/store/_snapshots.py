@@ -193,10 +193,6 @@ def copy_to_fork(row: dict[str, Any], *, earlier: Snapshot, draft: bytes) -> tup
     return row, cloudpickle.dumps(target.session)
 
 
-# Their names in tasks that earlier releases have pickled.
-computed, carried = compute_in_fork, copy_to_fork
-
-
 def reopen(main: Snapshot, plan: Plan, bad_blocks: set[str]) -> None:
     """Save the intact blocks of main as if its run had been killed, so that the same `write` recomputes the rest."""
     with wrap_errors(main.name):

@@ -4,8 +4,7 @@ import math
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import xarray as xr
 from dask.highlevelgraph import HighLevelGraph
@@ -355,14 +354,3 @@ def _estimate_seconds(context: JobContext) -> float:
     start = time.perf_counter()
     get_sync(graph, keys)
     return float((time.perf_counter() - start) * factor)
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        """Find the names of an earlier release that belong to `track` and `invert` now."""
-        if name == "inversion":
-            return import_module("ogive.invert")
-        if name in ("blocks_of", "compile_kernel", "kernel_of"):
-            return getattr(import_module("ogive.track.blocks"), name)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -34,9 +34,8 @@ from ..core.blocks import (
     Regions,
     ResultCheck,
     find_jobs,
-    get_output,
 )
-from ..core.blocks import pick as pick_output
+from ..core.blocks import pick as pick_output  # `pick` here is an old name, with other arguments
 from ..cube import quality
 from ..cube._overlap import split_with_halo
 from ..cube._regions import cache_bytes, count_cached_scenes, pixels_read, plan_regions
@@ -231,13 +230,6 @@ def map_overlapping(
         meta=np.empty((0, 0, 0), object),
     )
     return {name: pick_output(matches, name, dtype) for name, dtype in outputs(kernel).items()}
-
-
-def pick(base: Any = None, name: str = "", dtype: Any = None, *, blocks: Any = None) -> da.Array:
-    """Return one array from blocks that are dicts of arrays; releases have called these `base` and `blocks`."""
-    if (base is None) == (blocks is None) or not name:
-        raise TypeError("pick() takes base, name and dtype")
-    return pick_output(blocks if base is None else base, name, dtype)
 
 
 def outputs(kernel: Kernel) -> dict[str, Any]:
@@ -520,11 +512,3 @@ def blocks_of(ds: xr.Dataset) -> Blocks | None:
 def kernel_of(ds: xr.Dataset) -> Kernel | None:
     """Return the kernel of the matching behind a lazy dataset; None if nothing is matched."""
     return next((context.job.kernel for context in find_jobs(ds) if isinstance(context.job, MatchJob)), None)
-
-
-def _block(*inputs: Any, **fields: Any) -> dict[str, NDArray[Any]]:
-    """Run a task that an earlier release has pickled."""
-    return MatchJob(**fields)(*inputs)
-
-
-_get = get_output  # in pickled tasks, too

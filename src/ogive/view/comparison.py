@@ -23,6 +23,7 @@ from ..validate import map_scores
 from . import maps as single
 from . import style
 from ._background import read_background
+from ._draw import draw_invalid
 from ._paths import opens_paths
 from ._titles import period_text
 
@@ -97,7 +98,7 @@ def comparison_map(
         score = map_scores(first, velocity, where)
         speed = np.where(where, velocity["v"].values, np.nan)
         speeds.append(speed)
-        ground = single.draw_invalid(ax, box, np.isfinite(speed))
+        ground = draw_invalid(ax, box, np.isfinite(speed))
         picture = single.draw(ax, speed, box, cmap=style.SPEED_COLOURS, norm=norm)
         ax.set_title(single.title_text(maps[name], None, name), fontsize=10)
         if velocity is not first:

@@ -22,15 +22,10 @@ from ..core._velocity.speed import with_speed_error
 from ..errors import GridError, ParameterError
 from . import style
 from ._areas import change_limit, change_maps, change_title
-from ._arrows import ARROWS_ACROSS as ARROWS_ACROSS
-from ._arrows import Arrows as Arrows
 from ._arrows import arrows_on as arrows_on
-from ._arrows import flow_arrows as flow_arrows
-from ._draw import assert_same_crs as assert_same_crs
 from ._draw import colour_bar as colour_bar
 from ._draw import draw as draw
 from ._draw import draw_grey as draw_grey
-from ._draw import draw_invalid as draw_invalid
 from ._draw import draw_outlines as draw_outlines
 from ._draw import draw_places as draw_places
 from ._draw import finish_map

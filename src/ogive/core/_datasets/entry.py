@@ -3,7 +3,6 @@
 import inspect
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
-from importlib import import_module
 from os import PathLike
 from typing import Any, Literal, ParamSpec, TypeVar
 
@@ -11,6 +10,7 @@ import numpy as np
 import xarray as xr
 
 from ...errors import ParameterError
+from .. import registry
 from .._inputs.arguments import accepts_text
 from .axes import (
     Positions,
@@ -126,7 +126,7 @@ def _shape_of_map(value: Any) -> tuple[int, int] | None:
 def _read_dataset(value: Any, name: str) -> Any:
     """Open a dataset that is given as a path, and refuse the common substitutes for one."""
     if isinstance(value, str | PathLike) and name != "cube":
-        return import_module("ogive").open_velocity(value)  # by name: the readers are a layer above this one
+        return registry.load("readers", "velocity")(value)
     if hasattr(value, "open_velocity"):
         fix = "pass result.open_series(), or result.open_velocity() for the pairs"
         raise ParameterError(name, rule="must be an xarray.Dataset", value=type(value).__name__, fix=fix)

@@ -57,10 +57,6 @@ class SnapshotLedger:
         return sorted(self.files)
 
 
-Papers = SnapshotLedger
-"""The name in tasks that an earlier release has pickled."""
-
-
 class Snapshot(Storage):
     """Storage in a session of a repository: an existing snapshot, or one that is being written."""
 

@@ -203,9 +203,6 @@ def _adjusted_median(
     return medians
 
 
-_paced_median = _adjusted_median  # the name in pickled tasks of earlier releases
-
-
 def _time_last(values: xr.DataArray, time: str) -> xr.DataArray:
     """Make all times of a cell contiguous in memory, where sorting is fastest."""
     return merge_time_chunks(values.transpose(..., time), time)

@@ -52,9 +52,6 @@ class TileCachePolicy:
         vars(self).update({name: value for name, value in renamed.items() if name in self.__dataclass_fields__})
 
 
-Kept = TileCachePolicy
-"""The name of the class in pickled tasks of earlier releases."""
-
 _NO_CACHE = TileCachePolicy()
 _FRESH_FOR_S = 300.0
 """A run assumes for this long that a file has not changed."""

@@ -26,11 +26,7 @@ from . import cache_policy
 from .assets import Asset, Reader, touches
 from .download import download
 from .environment import read_environment
-from .loaders import READERS, OdcReader, StackstacReader
 from .refusals import HTTP_MISSING, detect_refusal, list_causes
-
-# Pickled tasks of earlier releases look for the classes in this module.
-__all__ = ["READERS", "Asset", "OdcReader", "Reader", "StackstacReader", "read", "requester_pays_error"]
 
 log = logging.getLogger("ogive")
 

@@ -10,7 +10,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib import import_module
+
+from ...core import registry
 
 
 @contextmanager
@@ -43,14 +44,15 @@ def connect(process: "subprocess.Popen[bytes]", connection_file: str, environmen
 
 def _main(step: str) -> None:
     with quick_imports():
-        import_module(f"ogive.explore.{step}")
+        registry.load("explorer", step)
         order = sys.stdin.read()
         if not order:  # the server has ended before a page was opened
             return
         connection_file, environment = json.loads(order)
         os.environ.update(environment)
-        kernel = import_module("ipykernel.kernelapp").IPKernelApp
-    kernel.launch_instance(["-f", connection_file, "--HistoryManager.enabled=False", "--IPKernelApp.ignore_cwd=True"])
+        from ipykernel.kernelapp import IPKernelApp
+    arguments = ["-f", connection_file, "--HistoryManager.enabled=False", "--IPKernelApp.ignore_cwd=True"]
+    IPKernelApp.launch_instance(arguments)
 
 
 if __name__ == "__main__":

@@ -10,19 +10,16 @@ provenance that are named in `may_differ` are not compared.
 
 import inspect
 import json
-import sys
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, fields
-from importlib import import_module
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyproj
 import xarray as xr
 
-from ...core import ground, provenance
+from ...core import ground, provenance, registry
 from ...core._datasets.lengths import declared_lengths
-from ...core._old_names import MOVED
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY
 from ...cube import _bands
@@ -40,8 +37,6 @@ _FLAG_ATTRIBUTES = ("flag_masks", "flag_values")
 _MEANINGFUL_ATTRIBUTES = ("units", *_VARIABLE_ATTRIBUTES, *_FLAG_ATTRIBUTES, "flag_meanings")
 _OPTIONAL_ENTRIES = dict.fromkeys(("bands", "ice", "prior_crc", "stack"), "none")
 """Entries of the provenance that exist only if a run uses them. Any other missing entry is newer than the store."""
-_STEP_MODULES = ("correct", "filters")
-"""The former names of the modules whose functions record themselves with their parameters."""
 _CUBE_DEFAULTS = {"cloud_mask": "on"}
 """Settings that a cube records only if they differ from the default."""
 _MAX_DETAIL_CHARACTERS = 300
@@ -227,6 +222,7 @@ def step_changes(new: list[Settings], stored: list[Settings]) -> Changes:
     return {
         f"{name} {parameter}": pair
         for name, step, stored_step in zip(names, new, stored, strict=True)
+        if step != stored_step
         for parameter, pair in _setting_changes(step, stored_step, _default_parameters(name)).items()
     }
 
@@ -255,9 +251,7 @@ def _setting_changes(new: Settings, stored: Settings, defaults: Settings) -> Cha
 def _default_parameters(step: str) -> Settings:
     """Return the default arguments of a step of the provenance, such as "filters.fill"."""
     prefix, _, function_name = step.rpartition(".")
-    # The name may come from an untrusted store, so only modules on the package's own list are imported.
-    recorded = f"ogive.{prefix}"
-    module = import_module(MOVED[recorded]) if prefix in _STEP_MODULES else sys.modules.get(recorded)
+    module = registry.load("steps", prefix) if prefix in registry.ENTRIES["steps"] else None
     function = getattr(module, function_name, None)
     if not inspect.isfunction(function):  # a step of an earlier or later version
         return {}
@@ -266,8 +260,8 @@ def _default_parameters(step: str) -> Settings:
 
 
 def _default_kernel_parameters(name: str) -> Settings:
-    """Return the defaults of a kernel that the provenance names. Like a step, it belongs to a higher layer."""
-    kernel = import_module("ogive.kernels").KERNELS.get(name)
+    """Return the defaults of a kernel that the provenance names."""
+    kernel = registry.load("tables", "ogive.kernels.KERNELS").get(name)
     return {} if kernel is None else {f.name: f.default for f in fields(kernel) if f.default is not MISSING}
 
 

@@ -16,7 +16,7 @@ import xarray as xr
 
 from ...core import provenance
 from ...core._inputs.urls import is_url, local_path, normalise_href
-from ...cube._io.read import Asset
+from ...cube._io.assets import Asset
 from ...cube._unreadable import unwrap_lazy
 from ...errors import OgiveError, listed
 from ...scenes._files.product_names import parse_xml

@@ -16,8 +16,9 @@ import xarray as xr
 from ...core import options
 from ...core._inputs.urls import is_url
 from ...core._runtime.retries import BUSY_FIX
+from ...cube._io.assets import Asset, Reader
 from ...cube._io.environment import SHORT_TIMEOUT_S
-from ...cube._io.read import Asset, Reader, read, requester_pays_error
+from ...cube._io.read import read, requester_pays_error
 from ...errors import ReadError, StoreError
 from ...scenes._remote.signing import Sign, needs_payment_consent
 from .shared_files import find_scene_files

@@ -23,7 +23,7 @@ from ...core._storage.icechunk import Snapshot, Versions
 from ...core._storage.objects import Folder, Storage
 from ...core.blocks import find_jobs
 from ...cube import Scene, SceneStack
-from ...cube._io.read import Asset
+from ...cube._io.assets import Asset
 from ...cube._unreadable import is_absent_error, is_readable, list_local_files, unwrap_lazy
 from ...cube._window_reader import variables_of
 from ...errors import ReadError, StoreError

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ...cube._io.read import Asset
+from ...cube._io.assets import Asset
 
 
 @dataclass
