@@ -58,9 +58,21 @@ def quoted(value: Any) -> str:
         left, right = "[]" if isinstance(value, list) else "()" if isinstance(value, tuple) else "{}"
         more = f" and {len(value) - ENTRIES:,} more"
         return _shorten(f"{left}{', '.join(first)}{right}", QUOTED - len(more)) + more
-    text = _short_repr.repr(value) if isinstance(value, list | tuple | set | frozenset | dict) else str(value)
+    text = _short_repr.repr(value) if isinstance(value, list | tuple | set | frozenset | dict) else get_message(value)
     # An ogive message is already shortened, and must not lose the fix at its end.
     return _shorten(text, _MAX_NESTED_CHARS if _FIX_SEPARATOR in text[:_MAX_NESTED_CHARS] else QUOTED)
+
+
+def get_message(error: object) -> str:
+    """Return `str(error)`, with the marks by which the command line or the explorer translates its fix.
+
+    Examples
+    --------
+    >>> get_message(OgiveError("chip", fix="use 32"))
+    'chip. Fix: use 32'
+    """
+    marked = error._format_message() if isinstance(error, OgiveError) else error
+    return marked if isinstance(marked, Quoted) and marked == str(error) else str(error)
 
 
 def diagnosis(text: str) -> str:
@@ -166,23 +178,24 @@ class OgiveError(Exception):
         self.rule = _shorten(rule, _MAX_RULE_CHARS)
         self.value = None if value is None else quoted(value)
         self.fix = fix
-        super().__init__(self._format_message())
+        super().__init__(str(self._format_message()))
 
     @property
     def problem(self) -> str:
         """The message without its fix."""
         rule = f": {self.rule}" if self.rule else ""
-        value = "" if self.value is None else f" (found {self.value})"
-        return f"{self.what}{rule}{value}"
+        value = "" if self.value is None else " (found " + get_message(self.value) + ")"
+        return f"{self.what}{rule}" + value
 
     def reword(self, *, what: str | None = None, fix: str | None = None) -> None:
         """Replace parts of the message, for a caller whose user knows the thing or the fix by another name."""
         self.what = self.what if what is None else what
         self.fix = self.fix if fix is None else fix
-        self.args = (self._format_message(),)
+        self.args = (str(self._format_message()),)
 
     def _format_message(self) -> str:
-        return f"{self.problem}{_FIX_SEPARATOR}{self.fix}" if self.fix else self.problem
+        # Unlike an f-string, `+` keeps the marks of `core/_advice.py`.
+        return self.problem + _FIX_SEPARATOR + get_message(self.fix) if self.fix else self.problem
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle the finished message and its parts, so that an error from a Dask worker is not shortened twice."""

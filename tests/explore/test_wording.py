@@ -1,6 +1,5 @@
 """Every text of the explorer is free of source code, and its advice names controls that exist."""
 
-import ast
 import html
 import re
 from pathlib import Path
@@ -10,9 +9,11 @@ from urllib.parse import unquote
 import pytest
 
 import ogive as og
+from ogive.core._advice import advise
 from ogive.explore._widgets.wording import CONTROLS, translate
 from ogive.kernels import KERNELS
 from ogive.testing.velocity_cubes import velocity_cube
+from support.advice import list_fixes
 from support.images import valley, write_images
 
 CODE = re.compile(r"\b[A-Za-z]+_[A-Za-z]+|`|\bogive\.\w|\[1\]|\w=|pandas|halo|minus nothing|[Pp]rice|\bNaN\b|\bNone\b")
@@ -69,17 +70,11 @@ def test_every_control_that_advice_can_name_is_in_its_step(texts: dict[int, set[
 
 
 def test_no_fix_offers_a_keyword_as_if_it_could_be_typed() -> None:
-    fixes = [
-        node.value.value
-        for path in SOURCE.rglob("*.py")
-        if "fix=" in (text := path.read_text(encoding="utf-8"))
-        for node in ast.walk(ast.parse(text))
-        if isinstance(node, ast.keyword) and node.arg == "fix" and isinstance(node.value, ast.Constant)
-    ]
+    fixes = [fix.text for fix in list_fixes()]
     assert len(fixes) > 100
-    shown = [translate(f"x. Fix: {fix}").partition("in Python")[0] for fix in fixes]
+    shown = [translate("x. Fix: " + fix).partition("in Python")[0] for fix in fixes]
     assert [text for text in shown if re.search(r"(?<= )[a-z_]+=", re.sub("'.*?'", "", text))] == []
-    assert translate("x. Fix: set pixel_size=<metres>") == "x. Fix: set “Pixel size” in step 1"
+    assert translate("x. Fix: " + advise("set {pixel_size=<metres>}")) == "x. Fix: set “Pixel size” in step 1"
 
 
 def test_a_folder_opens_on_its_images(tmp_path: Path) -> None:

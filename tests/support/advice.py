@@ -12,13 +12,15 @@ import typer
 
 import ogive
 from ogive import cli
-from ogive.core._advice import find_fixes, find_mentions, is_python
+from ogive.core._advice import Advice, Mention, Step, advise
 from ogive.run._advice import KEYS, list_fields
 
 PACKAGE = Path(ogive.__file__).parent
 COMMANDS = cast(Any, typer.main.get_command(cli.app)).commands
 UNKNOWN = "0"
 """Stands for a value that is filled into a message."""
+_PYTHON = re.compile(r"(?<!\S)(?:[a-z_]+=|ogive\.\w|[\w.]+\((?:\)|[^)]*(?:=|\.\.\.))|\w+\.[\w.]+\()")
+_QUOTED = re.compile(r"""(?<!\w)(?:'[^']*'|"[^"]*"|`[^`]*`)""")
 
 
 class Fix(NamedTuple):
@@ -32,9 +34,16 @@ def parse_modules() -> dict[str, ast.Module]:
     return {path.relative_to(PACKAGE).as_posix(): ast.parse(path.read_bytes()) for path in paths}
 
 
+def is_call(node: ast.AST, function: str) -> bool:
+    return isinstance(node, ast.Call) and getattr(node.func, "id", "") == function
+
+
 def read_texts(node: ast.AST) -> Iterator[str]:
-    """Yield the texts of an expression or a module, without docstrings."""
-    if isinstance(node, ast.JoinedStr):
+    """Yield the texts of an expression or a module, without docstrings; a call of `advise` is one, with its marks."""
+    if isinstance(node, ast.Call) and is_call(node, "advise"):
+        options = [str(option.value) if isinstance(option, ast.Constant) else UNKNOWN for option in node.args]
+        yield advise(*options, **{str(keyword.arg): UNKNOWN for keyword in node.keywords})
+    elif isinstance(node, ast.JoinedStr):
         yield "".join(str(part.value) if isinstance(part, ast.Constant) else UNKNOWN for part in node.values)
     elif isinstance(node, ast.Constant) and isinstance(node.value, str):
         yield re.sub(r"%[.\d]*[sdfg]", UNKNOWN, node.value)
@@ -45,7 +54,7 @@ def read_texts(node: ast.AST) -> Iterator[str]:
 
 @cache
 def list_fixes() -> list[Fix]:
-    """List the texts of `fix=`, of variables that are called a fix, of the limits, and after "Fix: "."""
+    """List the texts of `advise` and `fix=`, of variables that are called a fix, of the limits, and after "Fix: "."""
     fixes = [Fix("core/limits.py", limit.fix) for limit in ogive.limits.LIMITS]
     for module, tree in parse_modules().items():
         for node in ast.walk(tree):
@@ -54,8 +63,29 @@ def list_fixes() -> list[Fix]:
             )
             if is_named or (isinstance(node, ast.keyword) and node.arg == "fix"):
                 fixes += [Fix(module, text) for text in read_texts(cast(ast.keyword, node).value)]
-        fixes += [Fix(module, text[start:end]) for text in read_texts(tree) for start, end in find_fixes(text)]
-    return sorted({fix for fix in fixes if not fix.module.endswith("_advice.py")})
+        for text in read_texts(tree):
+            fixes += [Fix(module, fix) for fix in ([text] if isinstance(text, Advice) else text.split("Fix: ")[1:])]
+    return [fix for fix in fixes if not fix.module.endswith("_advice.py")]
+
+
+def list_words(text: str) -> list[str | Mention]:
+    """List the marks of a fix and the texts between them."""
+    steps = [part.options if isinstance(part, Step) else [[part]] for part in Advice(text).parts]
+    return [word for options in steps for option in options for word in option]
+
+
+def find_mentions(text: str) -> list[Mention]:
+    return [word for word in list_words(text) if isinstance(word, Mention)]
+
+
+def find_unmarked(fix: str) -> list[str]:
+    """List the arguments, calls and keys of a run file that stand outside the marks."""
+    text = " ".join(word for word in list_words(fix) if isinstance(word, str))
+    return find_python(text) + [word for word in _find_dotted(text) if word in KEYS]
+
+
+def _find_dotted(text: str) -> list[str]:
+    return re.findall(r"(?<!\S)[a-z_]+(?:\.[a-z_]\w*)+(?![\w(/\\-]|\.\w)", _QUOTED.sub("''", text))
 
 
 @cache
@@ -95,7 +125,7 @@ def find_missing_options(text: str, command: str | None = None) -> list[str]:
 
 def find_missing_keys(text: str) -> list[str]:
     """List the words that begin with a section of a run file and are no key of it."""
-    words = [mention.name for mention in find_mentions(text) if not is_python(mention)]
+    words = _find_dotted(text)
     return [
         word for word in words if word.partition(".")[0] in list_fields() and word not in KEYS and not resolve(word)
     ]
@@ -103,11 +133,11 @@ def find_missing_keys(text: str) -> list[str]:
 
 def find_python(fix: str) -> list[str]:
     """List the Python names of a fix, except in the steps that say "in Python"."""
-    return [mention.name for mention in find_mentions(fix.partition("in Python, ")[0]) if is_python(mention)]
+    return _PYTHON.findall(_QUOTED.sub("''", fix.partition("in Python, ")[0]))
 
 
 def assert_can_be_followed(message: str, command: str) -> None:
     """Check the fixes of a message that a command has printed."""
-    for fix in (message[start:end] for start, end in find_fixes(message)):
+    for fix in message.split("Fix: ")[1:]:
         assert "in Python" not in fix
         assert find_python(fix) + find_missing_options(fix, command) + find_missing_keys(fix) == [], fix

@@ -15,6 +15,7 @@ from ..clean._geometry import GEOMETRY_ERROR, add_geometry_error
 from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
+from ..core._advice import advise
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
@@ -190,7 +191,7 @@ def with_time(dataset: xr.Dataset) -> xr.Dataset:
     ParameterError
         It is no dataset with `vx` and `vy` on a grid.
     """
-    fix = "pass pairs, a series or a mosaic, as ogive.open_velocity gives them"
+    fix = advise("pass pairs, a series or a mosaic, as {ogive.open_velocity} gives them")
     if not isinstance(cast(object, dataset), xr.Dataset):
         raise ParameterError("dataset", rule="must be an xarray.Dataset", value=type(dataset).__name__, fix=fix)
     time = time_dimension(dataset)

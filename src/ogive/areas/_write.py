@@ -7,6 +7,7 @@ import geopandas as gpd
 import pandas as pd
 import pyogrio
 
+from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._storage.saving import saving
 from ..core._tables.table import escape_formula
@@ -55,7 +56,7 @@ def write_table(table: pd.DataFrame, path: str | Path, *, overwrite: bool | None
     if suffix not in TABLE_SUFFIXES:
         raise ParameterError("path", rule=f"must end in {', '.join(TABLE_SUFFIXES)}", value=str(path))
     if not isinstance(table, pd.DataFrame if suffix == ".csv" else gpd.GeoDataFrame):
-        fix = "pass what ogive.areas.table or change_table returns"
+        fix = advise("pass what {ogive.areas.table} or change_table returns")
         raise ParameterError("table", rule="must be a GeoDataFrame", value=type(table).__name__, fix=fix)
     if target.is_dir():
         raise StoreError(str(target), rule="is a folder", fix="choose another path")

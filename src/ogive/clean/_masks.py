@@ -5,6 +5,7 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
+from ..core._advice import advise
 from ..cube import masks
 from ..errors import GridError, MaskError
 
@@ -17,7 +18,7 @@ def read_mask(source: Any, velocity: xr.Dataset, name: str) -> xr.DataArray:
     is_rows = isinstance(source, list) and bool(source) and isinstance(source[0], list)
     if isinstance(source, np.ndarray) or (is_rows and all(isinstance(cell, bool) for cell in source[0])):
         if name != "where":
-            fix = "use ogive.masks.ice or ogive.masks.stable"
+            fix = advise("use {ogive.masks.ice} or {ogive.masks.stable}")
             raise MaskError(name, rule="must be an xarray.DataArray or outlines", value="a plain array", fix=fix)
         source, shape = np.asarray(source), (velocity.sizes["y"], velocity.sizes["x"])
         if source.shape != shape:

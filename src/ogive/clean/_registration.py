@@ -12,6 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
@@ -134,7 +135,7 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     """
     missing = [name for name in ("mid_date", "vx_error", "vy_error") if name not in velocity.variables]
     if missing:
-        fix = "pass pairs as ogive.open_velocity gives them, before the inversion"
+        fix = advise("pass pairs as {ogive.open_velocity} gives them, before the inversion")
         raise ParameterError("velocity", rule=f"needs {missing[0]!r}", fix=fix)
     if "vx_registration_error" in velocity:
         return add_geometry_error(velocity)

@@ -17,6 +17,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._attrs import map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
@@ -131,7 +132,7 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
         if not ice.any():
             raise _no_motion_error()
     ice = read_mask(ice, velocity, "ice")
-    grid.assert_mask(ice, velocity, "ice", true_on="ice", made_by="ogive.masks.ice(outlines, velocity)")
+    grid.assert_mask(ice, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice(outlines, velocity)}"))
     if not ice.any():
         raise MaskError("ice", rule="must hold some ice", value=f"0 of {ice.size} cells", fix="use other outlines")
     shifts = fit_sun_shifts(velocity, ice.values, partial(_read_vectors, velocity))
@@ -203,7 +204,7 @@ def subtract_sun_shifts(velocity: xr.Dataset, shifts: SunShifts, ice: NDArray[np
 
 
 def _no_motion_error() -> MaskError:
-    fix = "use more pairs, or pass the mask of the glacier: ogive.masks.ice"
+    fix = advise("use more pairs", "pass the mask of the glacier: {ogive.masks.ice}")
     return MaskError("ice", rule="some of it must move beyond its errors", value="no cell does", fix=fix)
 
 

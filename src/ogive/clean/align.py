@@ -22,6 +22,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground
+from ..core._advice import advise
 from ..core._affine import compose_affine
 from ..core._crs import get_transformer
 from ..core._inputs.arguments import accepts_text
@@ -103,7 +104,7 @@ def align(
     """
     ordered = in_date_order(drop_scenes_without_band(items, band))
     if ice is None and rock is None:
-        fix = "give ice=<outlines> or rock=<polygons>"
+        fix = advise("give {ice=<outlines>} or {rock=<polygons>}")
         raise ParameterError("align", rule="needs stable ground, to distinguish a shift from motion", fix=fix)
     if not 0 < reach < math.inf:
         raise ParameterError("reach", rule="must be positive [m]", value=reach)

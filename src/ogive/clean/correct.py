@@ -15,6 +15,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
 from ..core._velocity.pair_error import modelled_error as modelled_error
@@ -148,7 +149,9 @@ def stable_ground(
     mask = read_mask(mask, velocity, "mask")
     if ignore is not None:
         ignore = read_mask(ignore, velocity, "ignore")
-        grid.assert_mask(ignore, velocity, "ignore", true_on="cells to ignore", made_by="ogive.masks.outlines")
+        grid.assert_mask(
+            ignore, velocity, "ignore", true_on="cells to ignore", made_by=advise("{ogive.masks.outlines}")
+        )
     velocity = restore_kernel_errors(velocity)
     # 1. Estimate the shift of each pair, and test whether its ground is stable.
     vectors, area = _select_stable_vectors(velocity, mask, max_count)
@@ -239,10 +242,12 @@ def _correlation_on_rock(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp
 
 def _select_stable_vectors(velocity: xr.Dataset, mask: xr.DataArray, max_count: int) -> tuple[xr.Dataset, float]:
     """Select stable vectors lazily, the same for any chunks; return them and the area per vector [m2]."""
-    grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by="ogive.masks.stable(velocity)")
+    grid.assert_mask(mask, velocity, "mask", true_on="stable ground", made_by=advise("{ogive.masks.stable(velocity)}"))
     iy, ix = np.nonzero(mask.values)
     if iy.size == 0 and "reason" in mask.attrs:
-        fix = "give outlines to ogive.masks.stable, or call correct.add_registration_error where not mask.any()"
+        fix = advise(
+            "give outlines to {ogive.masks.stable}", "call correct.add_registration_error where not {mask.any()}"
+        )
         raise MaskError("mask", rule="must hold stable ground", value=mask.attrs["reason"], fix=fix)
     if iy.size == 0:
         rule = "a mask that covers everything leaves no stable ground"

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core.provenance import record
 from ..errors import ParameterError
@@ -421,7 +422,7 @@ def fill(
     is_hole, source = is_hole & ~flags.has(velocity["flag"], flags.TOO_NARROW), velocity
     if where is not None:
         mask = read_mask(where, velocity, "where")
-        grid.assert_mask(mask, velocity, "where", true_on="the cells to fill", made_by="ogive.masks.ice")
+        grid.assert_mask(mask, velocity, "where", true_on="the cells to fill", made_by=advise("{ogive.masks.ice}"))
         source = velocity.assign({name: velocity[name].where(mask.variable) for name in ("vx", "vy")})
         is_hole, settings["cells"] = is_hole & mask.variable, int(mask.sum())
     out = record(velocity, "filters.fill", min_neighbours=min_neighbours, **settings)

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 import dask
 
+from ..core._advice import advise
 from ..core._runtime.words import format_count, format_size
 from ..errors import ClusterError, ParameterError
 
@@ -220,7 +221,7 @@ def assert_room(client: Any, cost: "Cost", *, timeout: float = 60.0) -> None:
         "cluster",
         rule=f"must have workers with room for a block, {format_size(_IMPORTS_GB + cost.block_gigabytes)}",
         value=format_size(worker_gb),
-        fix="start workers with more memory, or make smaller blocks: track(tile=...)",
+        fix=advise("start workers with more memory", "make smaller blocks: {track(tile=...)}"),
     )
 
 

@@ -18,6 +18,7 @@ import cloudpickle
 import dask
 from distributed import Client
 
+from ..core._advice import advise
 from ..core._runtime.extras import assert_installed
 from ..errors import ClusterError
 
@@ -140,7 +141,10 @@ async def _start_cluster(
         gateway = Gateway(**server, asynchronous=True)
     except ValueError as error:
         raise ClusterError(
-            "gateway", rule="must be configured", value=error, fix="set DASK_GATEWAY__ADDRESS, or pass address=..."
+            "gateway",
+            rule="must be configured",
+            value=error,
+            fix=advise("set DASK_GATEWAY__ADDRESS", "pass {address=...}"),
         ) from error
     is_new, keeper = name is None, None
     min_workers, max_workers = workers
@@ -215,11 +219,11 @@ def _run_in_thread(task: Coroutine[Any, Any, Any]) -> Any:
 
 def _gateway_error(what: str, error: Exception) -> ClusterError:
     if getattr(error, "status", None) in (401, 403):
-        fix = "check user and password or token: DASK_GATEWAY__AUTH__*, or auth=..."
+        fix = advise("check user and password or token: DASK_GATEWAY__AUTH__*", "{auth=...}")
     elif isinstance(error, OSError):
-        fix = "check that it runs, and its address: DASK_GATEWAY__ADDRESS, or address=..."
+        fix = advise("check that it runs, and its address: DASK_GATEWAY__ADDRESS", "{address=...}")
     else:
-        fix = "check the options; dask_gateway.Gateway().cluster_options() lists what it offers"
+        fix = "check the options; " + advise("{dask_gateway.Gateway().cluster_options()} lists what it offers")
     return ClusterError(
         what, rule="must let us have a cluster in time", value=f"{type(error).__name__}: {error}", fix=fix
     )

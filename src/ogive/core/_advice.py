@@ -1,35 +1,24 @@
 """The fixes of errors and warnings, in the words of the place where the user stands.
 
 A fix is written once, for Python. Run files, commands and the explorer each have a `Vocabulary`, and translate the
-fixes that pass through them, as does the function that a program has called. So that they can, a fix keeps to three
-rules, which `tests/test_advice.py` checks:
-
-* It names an argument as `crs=` or `crs='EPSG:32607'`, one of another function as `open_cube(sign=...)`, and a
-  function as `ogive.regrid`.
-* ", or " separates alternatives, and "; " separates steps. An alternative that does not exist for the user is dropped.
-  A step without any other alternative stays, and says where it can be taken.
-* The user's own text stands in quotes, where nothing is changed.
+fixes that pass through them, as does the function that a program has called. Only the names that a fix has marked
+with `advise` are translated; any other string is text. `tests/test_advice.py` finds names that lack their mark.
 """
 
 import ast
-import json
 import logging
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from enum import Enum
+from string import Template
 from typing import Any, NamedTuple
 
-from ..errors import OgiveError
+from ..errors import OgiveError, Quoted, get_message
 
-_QUOTED = re.compile(r"""(?<!\w)(?:'[^']*'|"[^"]*"|“[^”]*”|`[^`]*`|<[^<>]*>)+""")
-_NAME = re.compile(r"(?<![^\s(])[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*(?![\w/\\-]|\.\w)")
-_VALUE = re.compile(r"""['"<]\0*['">]|\.\.\.|-?\w+(?:\.\w+)*(?:[(]\0*[)])?|[(\[{]\0*[)\]}]|""")
-_KEY_VALUE = re.compile(r""": ("\0*"|\[\0*\]|-?\d+(?:\.\d+)?(?!\w)|true\b|false\b|null\b)""")
-_FIX = re.compile(r"\bFix: ")
-_END_OF_FIX = re.compile(r"\)|\n|(?<!\.)\. |$")
+_MARK = re.compile(r"\{((?:[^{}]|\{[^{}]*\})*)\}")  # its value may be a dict
 
 
 class Form(Enum):
@@ -37,22 +26,115 @@ class Form(Enum):
 
     KEYWORD = "crs="
     FUNCTION = "ogive.regrid, or open_cube(sign=...)"
-    DOTTED = "stable.crs, or any other word with a dot"
+    KEY = "stable.crs, or other words that a vocabulary may replace"
 
 
 class Mention(NamedTuple):
-    """A name in a fix, its value (`...` without one), and its place. The argument of a call is `function.argument`."""
+    """A marked name, its value (`...` without one), and its words. The argument of a call is `function.argument`."""
 
     name: str
     value: Any
     form: Form
-    start: int
-    end: int
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
 
 
 def is_python(mention: Mention) -> bool:
     """Return True if only a program can use the name."""
-    return mention.form is not Form.DOTTED
+    return mention.form is not Form.KEY
+
+
+class Step(NamedTuple):
+    """One thing to do: its alternatives, and the place where it can be done, if that is elsewhere."""
+
+    options: list[list[str | Mention]]
+    place: str = ""
+
+    def __str__(self) -> str:
+        return self.place + ", or ".join("".join(map(str, option)) for option in self.options)
+
+
+class Advice(Quoted):
+    """A string that knows the steps in it. `+` and pickling keep them; f-strings and `str` give plain text."""
+
+    parts: list[str | Step]
+
+    def __new__(cls, *parts: str | Step) -> "Advice":
+        advice = super().__new__(cls, "".join(map(str, parts)))
+        advice.parts = [inner for part in parts for inner in (part.parts if isinstance(part, Advice) else [part])]
+        return advice
+
+    def __add__(self, other: str) -> "Advice":
+        return Advice(self, other)
+
+    def __radd__(self, other: str) -> "Advice":
+        return Advice(other, self)
+
+
+def advise(*options: str, **values: object) -> str:
+    """Make one step of a fix; join further steps and other text to it with `+`.
+
+    The options are alternatives, as literals or as other advice. Braces mark an argument, `{crs='EPSG:32607'}` or
+    `{crs=}`, one of another function, `{open_cube(items, sign=...)}`, a function, `{ogive.regrid}`, or a key,
+    `{cube.buffer: 0}`. An alternative that the user cannot follow is dropped; if none is left, all stay and say where
+    they apply. The values replace each `$name` after the marks are read, so they may come from the user.
+
+    Examples
+    --------
+    >>> "close it; " + advise("rename $file", "pass {overwrite=True}", file="{a}.tif")
+    'close it; rename {a}.tif, or pass overwrite=True'
+    """
+    step = Step([])
+    for option in options:
+        step.options.append([])
+        for word in option.parts if isinstance(option, Advice) else _read_template(option, values):
+            first, *others = word.options if isinstance(word, Step) else [[word]]
+            step.options[-1].extend(first)
+            step.options.extend(map(list, others))
+    return Advice(step)
+
+
+def _read_template(template: str, values: Mapping[str, object]) -> Iterator[str | Mention]:
+    for k, text in enumerate(_MARK.split(template)):  # text and marks take turns
+        yield _read_mark(text, values) if k % 2 else _fill(text, values)
+
+
+def _fill(template: str, values: Mapping[str, object]) -> str:
+    return Template(template).safe_substitute(values) if values else template
+
+
+def _read_mark(mark: str, values: Mapping[str, object]) -> Mention:
+    """Read what stands in the braces. A call with a single keyword stands for that argument."""
+    name, sign, value = [*re.split(r"([(=]|: )", mark, maxsplit=1), "", ""][:3]
+    name = _fill(name, values)
+    form = Form.KEYWORD if sign == "=" and name.isidentifier() else Form.KEY
+    if sign == "(" or name.startswith("ogive."):
+        form, name = Form.FUNCTION, name.removeprefix("ogive.")
+        _, *keyword = re.split(r"(\w+)=", value.removesuffix(")"))
+        name, value = (f"{name}.{keyword[0]}", keyword[1]) if len(keyword) == 2 else (f"{name}()", "")
+    literal: Any = {"true": True, "false": False, "null": None}.get(value, ...)
+    with suppress(ValueError, SyntaxError, TypeError):  # no value, or a placeholder such as <outlines>
+        literal = ast.literal_eval(_fill(value, values))
+    return Mention(name, literal, form, _fill(mark, values))
+
+
+_STORED: list[str] = []
+
+
+def register_stored(fix: str) -> str:
+    """Register a constant fix that ledgers or attributes hold as plain text, so that it gets its marks back."""
+    _STORED.append(fix)
+    return fix
+
+
+def _restore_marks(text: str) -> str:
+    for fix in _STORED:
+        before, label, after = text.partition(f"Fix: {fix}")
+        if label and after[:1] in ("", ".", ";", ")"):
+            return Advice(_restore_marks(before), "Fix: ", fix, _restore_marks(after))
+    return text
 
 
 @dataclass(frozen=True)
@@ -65,22 +147,22 @@ class Vocabulary:
         Its own name for an argument (`sign`), the argument of one function (`open_cube.sign`), a function
         (`make_pairs()`), or the key of a run file (`cube.sign`).
     spell : callable
-        Its own name and a value, or `...` for none -> the words.
+        Its own name and a value, or `...` for none -> the words, which are a mark for the next vocabulary.
     lacks : callable
         A mention that is not in `names` -> True if the user cannot follow it.
     verb : str
         The word for "pass".
     then : str
-        A further step, for fixes in which a name was replaced.
+        A further step, after one in which a name was replaced.
     in_python : bool
         The user writes Python already, so no step says "in Python".
 
     Examples
     --------
     >>> shell = Vocabulary({"crs": "--crs"}, lambda flag, value: f"{flag} {value}", is_python)
-    >>> shell.translate_fix("pass crs='EPSG:32607', or pass grid=, or rename 'a crs=b'")
-    "pass --crs EPSG:32607, or rename 'a crs=b'"
-    >>> shell.translate("2 scenes are left out. Fix: use ogive.regrid")
+    >>> shell.translate(advise("pass {crs='EPSG:32607'}", "pass {grid=}"))
+    'pass --crs EPSG:32607'
+    >>> shell.translate("2 scenes are left out. Fix: " + advise("use {ogive.regrid}"))
     '2 scenes are left out. Fix: in Python, use ogive.regrid'
     """
 
@@ -92,131 +174,38 @@ class Vocabulary:
     in_python: bool = False
 
     def translate(self, text: str) -> str:
-        """Translate each fix in a message, and leave the rest as it is."""
-        parts, position = [], 0
-        for start, end in find_fixes(text):
-            parts += [text[position:start], self.translate_fix(text[start:end])]
-            position = end
-        return "".join([*parts, text[position:]])
-
-    def translate_fix(self, fix: str) -> str:
-        """Translate the text that follows "Fix: "."""
-        translated = "; ".join(map(self._translate_step, _split(fix, "; ")))
-        return f"{translated}; {self.then}" if self.then and translated != fix else translated
+        """Translate the steps in a fix or a message, and leave the rest as it is."""
+        parts = Advice(*(part if isinstance(part, Step) else _restore_marks(part) for part in Advice(text).parts)).parts
+        if not any(isinstance(part, Step) for part in parts):
+            return text
+        return Advice(*(self._translate_step(part) if isinstance(part, Step) else part for part in parts))
 
     def translate_error(self, error: OgiveError) -> None:
         """Translate the fix of an error, and that of another error which it quotes."""
-        fix, value = self.translate_fix(error.fix), error.value and self.translate(error.value)
+        fix, value = self.translate(error.fix), error.value and self.translate(error.value)
         if (fix, value) != (error.fix, error.value):
             error.value = value
             error.reword(fix=fix)
 
-    def _translate_step(self, step: str) -> str:
-        if step.startswith(("in Python, ", "in a run file, ")) and self._find_lacking(step):
+    def _translate_step(self, step: Step) -> str | Step:
+        mentions = [word for option in step.options for word in option if isinstance(word, Mention)]
+        lacking = [mention for mention in mentions if mention.name not in self.names and self.lacks(mention)]
+        possible = [option for option in step.options if not any(word in lacking for word in option)]
+        if (lacking and step.place) or (not possible and self.in_python):
             return step
-        if possible := [option for option in _split(step, ", or ") if not self._find_lacking(option)]:
-            return ", or ".join(map(self._rename, possible))
-        if self.in_python:
-            return step
-        if any(map(is_python, lacking := self._find_lacking(step))):
-            return f"in Python, {step}"
-        return f"in a run file, {step}" if lacking else step
+        if not possible:
+            return Step(step.options, "in Python, " if any(map(is_python, lacking)) else "in a run file, ")
+        renamed = Step([self._rename(option) for option in possible], step.place)
+        return Advice(renamed, f"; {self.then}") if self.then and renamed != step else renamed
 
-    def _find_lacking(self, text: str) -> list[Mention]:
-        return [mention for mention in find_mentions(text) if mention.name not in self.names and self.lacks(mention)]
-
-    def _rename(self, text: str) -> str:
-        for mention in reversed(find_mentions(text)):
-            if mention.name in self.names:
-                before = re.sub(r"\bpass $", f"{self.verb} ", text[: mention.start])
-                text = before + self.spell(self.names[mention.name], mention.value) + text[mention.end :]
-        return text
-
-
-def find_fixes(text: str) -> list[tuple[int, int]]:
-    """Return the start and the end of each fix in a message, which may quote other messages."""
-    spans: list[tuple[int, int]] = []
-    for label in _FIX.finditer(text):
-        if not spans or label.start() >= spans[-1][1]:
-            end = _END_OF_FIX.search(re.sub(r"\(\0*\)", lambda pair: "\0" * len(pair[0]), _hide(text[label.end() :])))
-            spans.append((label.end(), label.end() + (end.start() if end else 0)))
-    return spans
-
-
-def find_mentions(fix: str) -> list[Mention]:
-    """List the arguments, functions and dotted words of a fix.
-
-    Examples
-    --------
-    >>> [mention[:2] for mention in find_mentions("set search=8, open_cube(items, sign='aws') or cube.buffer: 0")]
-    [('search', 8), ('open_cube.sign', 'aws'), ('cube.buffer', 0)]
-    """
-    visible, mentions = _hide(fix), list[Mention]()
-    for word in _NAME.finditer(visible):
-        name, (start, end) = word[0], word.span()
-        if mentions and start < mentions[-1].end:
-            continue
-        if visible[end : end + 1] == "=" and name.islower() and "." not in name:
-            stop = value.end() if (value := _VALUE.match(visible, end + 1)) else end + 1
-            if visible[stop : stop + 1] not in ("/", "\\"):  # a folder such as year=2020/
-                mentions.append(Mention(name, _read_value(fix[end + 1 : stop]), Form.KEYWORD, start, stop))
-        elif arguments := re.match(r"\(\0*\)", visible[end:]):
-            mentions += _read_call(name, fix[end : end + arguments.end()], start)
-        elif name.startswith("ogive."):
-            mentions.append(Mention(f"{name.removeprefix('ogive.')}()", ..., Form.FUNCTION, start, end))
-        elif "." in name and (value := _KEY_VALUE.match(visible, end)):
-            mentions.append(
-                Mention(name, _read_json(fix[value.start(1) : value.end()]), Form.DOTTED, start, value.end())
-            )
-        elif "." in name:
-            mentions.append(Mention(name, ..., Form.DOTTED, start, end))
-    return mentions
-
-
-def _read_call(function: str, arguments: str, start: int) -> list[Mention]:
-    """Read a call; one with a single keyword stands for that argument. A word such as `speed(m/yr)` is no call."""
-    end, name = start + len(function) + len(arguments), function.removeprefix("ogive.")
-    if not ("." in function or re.search(r"=|\.\.\.|^\(\)$", arguments)):
-        return []
-    keywords = [mention for mention in find_mentions(arguments[1:-1]) if mention.form is Form.KEYWORD]
-    if len(keywords) == 1:
-        return [Mention(f"{name}.{keywords[0].name}", keywords[0].value, Form.FUNCTION, start, end)]
-    return [Mention(f"{name}()", ..., Form.FUNCTION, start, end)]
-
-
-def _read_value(text: str) -> Any:
-    try:
-        return ast.literal_eval(text)
-    except (ValueError, SyntaxError, TypeError):  # a placeholder
-        return ...
-
-
-def _read_json(text: str) -> Any:
-    try:
-        return json.loads(text)
-    except ValueError:
-        return ...
-
-
-def _hide(text: str) -> str:
-    """Blank out the inside of quotes and brackets, and keep all positions."""
-    letters = list(_QUOTED.sub(lambda quote: quote[0][0] + "\0" * (len(quote[0]) - 2) + quote[0][-1], text))
-    opened = []
-    for position, letter in enumerate(letters):
-        if letter in "([{":
-            opened.append(position)
-        elif letter in ")]}" and opened:
-            first = opened.pop() + 1
-            letters[first:position] = "\0" * (position - first)
-    return "".join(letters)
-
-
-def _split(text: str, separator: str) -> list[str]:
-    """Split a text, except within quotes and brackets."""
-    cuts = [match.start() for match in re.finditer(separator, _hide(text))]
-    return [
-        text[start + len(separator) : end] for start, end in zip([-len(separator), *cuts], [*cuts, None], strict=True)
-    ]
+    def _rename(self, option: list[str | Mention]) -> list[str | Mention]:
+        words = list(option)
+        for k, word in enumerate(option):
+            if isinstance(word, Mention) and word.name in self.names:
+                words[k] = _read_mark(self.spell(self.names[word.name], word.value), {})
+                if f" {words[k - 1]}".endswith(" pass "):
+                    words[k - 1] = str(words[k - 1]).removesuffix("pass ") + f"{self.verb} "
+        return words
 
 
 _in_use: ContextVar[tuple[Vocabulary, ...]] = ContextVar("ogive_vocabularies", default=())
@@ -247,10 +236,10 @@ def advise_caller(parameters: Collection[str]) -> Iterator[None]:
     Examples
     --------
     >>> with advise_caller(["velocity", "clip"]):
-    ...     raise OgiveError("clip", fix="give crs=, or use another file; open it with partial=True")
+    ...     raise OgiveError("clip", fix=advise("give {crs=}", "open it with {partial=True}"))
     Traceback (most recent call last):
         ...
-    ogive.errors.OgiveError: clip. Fix: use another file; open it with ogive.open_velocity(..., partial=True)
+    ogive.errors.OgiveError: clip. Fix: open it with ogive.open_velocity(..., partial=True)
     """
     is_outermost = not (_is_in_call.get() or _in_use.get())
     token = _is_in_call.set(True)
@@ -287,9 +276,12 @@ def translate(text: str) -> str:
 
 
 def _translate_record(record: logging.LogRecord) -> bool:
-    if _in_use.get() and (text := translate(message := record.getMessage())) != message:
-        record.msg, record.args = text, ()
+    if _in_use.get() and isinstance(record.args, tuple):
+        record.args = tuple(
+            translate(get_message(arg)) if isinstance(arg, str | OgiveError) else arg for arg in record.args
+        )
     return True
 
 
-logging.getLogger("ogive").addFilter(_translate_record)
+# Warnings pass their advice as an argument. This filter comes first, because others join the arguments into plain text.
+logging.getLogger("ogive").filters.insert(0, _translate_record)

@@ -17,6 +17,7 @@ from typing import TypeVar, cast
 from uuid import uuid4
 
 from ..errors import OgiveError, StoreError, WriteError
+from ._advice import advise
 
 T = TypeVar("T")
 
@@ -84,7 +85,9 @@ def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
     if not target.parent.is_dir():
         raise WriteError(f"{target}", rule="its folder must exist", fix=f"create {target.parent}")
     if target.exists() and not overwrite:
-        raise StoreError(f"{target}", rule="must not exist yet", fix="choose another path or pass overwrite=True")
+        raise StoreError(
+            f"{target}", rule="must not exist yet", fix=advise("choose another path or pass {overwrite=True}")
+        )
     if target.exists() and not (target.is_file() or target.is_dir()):  # a pipe or a device must not be replaced
         yield target
         return

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..errors import GridError, MaskError
+from ._advice import Advice, advise
 from ._affine import compose_affine
 from ._crs import get_transformer
 
@@ -61,7 +62,10 @@ def assert_mask(mask: xr.DataArray, velocity: xr.Dataset, name: str, *, true_on:
     ):
         sizes = f"{dict(mask.sizes)} against y {velocity.sizes['y']}, x {velocity.sizes['x']}"
         raise GridError(
-            name, rule="must lie on the (y, x) grid of the velocity", value=sizes, fix=f"make it with {made_by}"
+            name,
+            rule="must lie on the (y, x) grid of the velocity",
+            value=sizes,
+            fix=advise(Advice("make it with ", made_by)),
         )
     if mask.dtype != bool:
         raise MaskError(name, rule=f"must be boolean, True on {true_on}", value=mask.dtype, fix="compare it first")
@@ -76,7 +80,7 @@ def read_cell_mask(mask: Any, cells: GeoBox | xr.Dataset, name: str) -> NDArray[
         It is not boolean, has another shape or other coordinates, or selects no cell.
     """
     axes = coordinates(cells) if isinstance(cells, GeoBox) else {dim: cells[dim].variable for dim in ("y", "x")}
-    shape, fix = (axes["y"].size, axes["x"].size), "make it on that grid, with ogive.masks.outlines"
+    shape, fix = (axes["y"].size, axes["x"].size), advise("make it on that grid, with {ogive.masks.outlines}")
     is_labelled = isinstance(mask, xr.DataArray) and set(mask.dims) == {"y", "x"}
     values = np.asarray(mask.transpose("y", "x") if is_labelled else mask)
     if values.dtype != np.bool_ or values.shape != shape:
@@ -169,19 +173,26 @@ def geobox_of(obj: object) -> GeoBox:
     if isinstance(obj, GeoBox):
         return obj
     if not isinstance(obj, xr.Dataset | xr.DataArray):
-        rule, fix = "must be a dataset, an array or a GeoBox", "pass what ogive.open_velocity or ogive.open_cube gives"
+        rule, fix = (
+            "must be a dataset, an array or a GeoBox",
+            advise("pass what {ogive.open_velocity} or {ogive.open_cube} gives"),
+        )
         raise GridError("grid", rule=rule, value=type(obj).__name__, fix=fix)
     coords = obj.coords.variables
     for name in ("y", "x"):
         if name not in coords or coords[name].dims not in ((name,), ()) or coords[name].size < 1:
-            raise GridError("dataset", rule=f"needs a coordinate {name!r}", fix="open it with ogive.open_velocity")
+            raise GridError(
+                "dataset", rule=f"needs a coordinate {name!r}", fix=advise("open it with {ogive.open_velocity}")
+            )
     # 1. The coordinate system; the mapping may be a coordinate or, in files of other software, a data variable.
     groups = (coords, obj.variables if isinstance(obj, xr.Dataset) else {})
     attrs = next((group[n].attrs for group in groups for n in ("mapping", "spatial_ref") if n in group), {})
     # Prefer `spatial_ref`, which is identical in stores of every version.
     wkt = attrs.get("spatial_ref") or attrs.get("crs_wkt")
     if not wkt:
-        raise GridError("dataset", rule="needs a grid mapping variable with crs_wkt", fix="add ogive.grid.mapping(...)")
+        raise GridError(
+            "dataset", rule="needs a grid mapping variable with crs_wkt", fix=advise("add {ogive.grid.mapping(...)}")
+        )
     epsg = attrs.get("spatial_epsg")
     crs = f"EPSG:{int(epsg)}" if epsg else wkt
     # 2. Pixel sizes and corner, from the pixel centres; GeoTransform wins where the two differ only by rounding.

@@ -23,6 +23,7 @@ from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
 
 from ..errors import GridError
+from ._advice import advise
 from ._affine import apply_affine
 from ._crs import get_transformer
 from .grid import coordinates
@@ -261,8 +262,11 @@ def assert_map(geobox: GeoBox) -> None:
         "grid",
         rule="must lie on a map in metres or feet, because degrees are no lengths",
         value=geobox.crs,
-        fix=f"reproject the images (gdalwarp -t_srs {crs} -r cubic), or have them resampled: "
-        f'open_cube(items, grid=ogive.grid.geobox_of(cube).to_crs("{crs}"))',
+        fix=advise(
+            "reproject the images (gdalwarp -t_srs $crs -r cubic)",
+            'have them resampled: {open_cube(items, grid=ogive.grid.geobox_of(cube).to_crs("$crs"))}',
+            crs=crs,
+        ),
     )
 
 
@@ -280,7 +284,9 @@ def assert_nearly_true(geobox: GeoBox) -> None:
             "grid",
             rule="velocities in metres of the map are wrong where these are no metres on the ground",
             value=f"{geobox.crs}, on which one is {scale:.3f} m",
-            fix="match again, into another folder or with overwrite=True: velocities then are metres on the ground",
+            fix=advise(
+                "match again, into another folder or with {overwrite=True}: velocities then are metres on the ground"
+            ),
         )
 
 

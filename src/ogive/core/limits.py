@@ -8,6 +8,7 @@ import sys
 from dataclasses import dataclass, field
 
 from ..errors import MaskError, OgiveError, PairError, ParameterError, SearchError, StoreError
+from ._advice import advise
 
 
 @dataclass(frozen=True)
@@ -90,7 +91,9 @@ PAIRS = Limit(
     "Pairs of scenes", 2_000_000, "pairs", "shorten days, set max_per_scene, or make pairs of each area", PairError
 )
 FOLDER = Limit("Folder of scenes", 500_000, "files", "name the folder that the scenes are in", SearchError)
-DOCUMENT = Limit("Metadata beside images, a file", 100_000_000, "bytes", "leave it out, and pass dates=", SearchError)
+DOCUMENT = Limit(
+    "Metadata beside images, a file", 100_000_000, "bytes", advise("leave it out, and pass {dates=}"), SearchError
+)
 ELEVATIONS = Limit(
     "Elevations below a grid",
     5_000_000_000,

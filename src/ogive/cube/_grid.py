@@ -13,6 +13,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ..core import ground
+from ..core._advice import advise
 from ..core._runtime.words import format_count
 from ..errors import GridError, ParameterError
 from ..scenes import sensors
@@ -54,7 +55,7 @@ def choose_grid(
         left, bottom = boxes[:, :2].max(0)
         right, top = boxes[:, 2:].min(0)
         if left >= right or bottom >= top:
-            raise GridError("scenes", rule="must share an area when no AOI is given", fix="pass aoi=")
+            raise GridError("scenes", rule="must share an area when no AOI is given", fix=advise("pass {aoi=}"))
     else:
         margin = ground.on_map(buffer, reference) if buffer else 0.0
         left, bottom, right, top = aoi_bounds(aoi, reference.crs, margin)
@@ -91,7 +92,9 @@ def _grids_in_one_crs(scenes: Sequence[Scene]) -> list[GeoBox]:
             "scenes",
             rule="must share one coordinate system",
             value=", ".join(f"{crs}: {format_count(n, 'scene')}" for crs, n in sorted(systems.items())),
-            fix=f"search one tile or path-row, or pass grid= to resample all of them to one grid; {REGION_FIX}",
+            fix=advise("search one tile or path-row", "pass {grid=} to resample all of them to one grid")
+            + "; "
+            + REGION_FIX,
         )
     common = next(asset.geobox for asset in assets if str(asset.geobox.crs) == systems.most_common(1)[0][0])
     crs: Any = common.crs

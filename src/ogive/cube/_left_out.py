@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
+from ..core._advice import advise
 from ..errors import listed
 from ..scenes._footprints import reproject_shapes
 from ..scenes.aoi import resolve_aoi
@@ -18,7 +19,9 @@ from ._clip import aoi_parts
 
 log = logging.getLogger("ogive")
 
-REGION_FIX = "use ogive.measure_region, or map outlines across tiles and zones with the section `region` of a run file"
+REGION_FIX = advise(
+    "use {ogive.measure_region}", "map outlines across tiles and zones with the section `region` of a run file"
+)
 _SLIVER_FRACTION, _SLIVER_KM2 = 0.01, 1.0
 """A cut below both is not worth a warning; the second holds for ice caps, and for outlines that were united."""
 _RIM_PIXELS = 2
@@ -63,8 +66,9 @@ def warn_if_not_shared(searched: Sequence[float], footprints: Iterable[str], gri
     if share > _SLIVER_FRACTION:
         log.warning(
             "open_cube: without aoi the cube covers only the ground that all scenes share; %.3g %% of what they show "
-            "of the searched area is left out. Fix: pass the area as aoi=",
+            "of the searched area is left out. Fix: %s",
             100 * share,
+            advise("pass the area as {aoi=}"),
         )
 
 

@@ -17,6 +17,7 @@ from xarray.core import indexing
 
 from ..core import grid as grids
 from ..core import ground
+from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.progress import count_parts
@@ -335,7 +336,8 @@ def _warn_of_area(aoi: Any, items: Iterable[pystac.Item], footprints: Sequence[s
         warn_if_beyond_scenes(aoi, footprints, grid)
         if max(grid.shape) == 1:
             log.warning(
-                "open_cube: the area is a point, so the cube has one pixel. Fix: give an outline, or buffer=5000"
+                "open_cube: the area is a point, so the cube has one pixel. Fix: %s",
+                advise("give an outline", "{buffer=5000}"),
             )
     elif box is not None and ground.is_map(grid):
         with wrap_parse_errors(f"items, field {SEARCHED}"):
@@ -353,11 +355,11 @@ def _warn_if_oversized(grid: GeoBox, box: Sequence[float]) -> None:
         area = tuple(round(degrees, 4) for degrees in box) if min(width, height) > 0.1 else "your_area"
         log.warning(
             "open_cube: opens whole scenes, %d x %d px, but the search was for %.1f x %.1f km: %.0f times the work. "
-            "Fix: open_cube(items, aoi=%s, buffer=1000)",
+            "Fix: %s",
             grid.width,
             grid.height,
             width,
             height,
             ratio,
-            area,
+            advise("{open_cube(items, aoi=$area, buffer=1000)}", area=area),
         )

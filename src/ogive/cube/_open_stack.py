@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
 from ..core import grid as grids
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..errors import ItemError, ParameterError, enough_memory
 from ..scenes._remote.signing import Sign
@@ -136,11 +137,15 @@ def check_arguments(name: Any, band: Any, units: Any, resampling: Any) -> None:
     """Check the arguments of `open_stack` that say what is read, and how."""
     if not isinstance(name, str) or not name or name in _COORDINATES:
         rule = "must be a text, and not the name of a coordinate"
-        raise ParameterError("name", rule=rule, value=repr(name), fix="name='thickness'; put several files in a list")
+        raise ParameterError(
+            "name", rule=rule, value=repr(name), fix=advise("{name='thickness'}") + "; put several files in a list"
+        )
     if not isinstance(band, int | str | None):
-        raise ParameterError("band", rule="must be a number or an asset's key", value=repr(band), fix="band=1")
+        raise ParameterError(
+            "band", rule="must be a number or an asset's key", value=repr(band), fix=advise("{band=1}")
+        )
     if not isinstance(units, str | None):
-        raise ParameterError("units", rule="must be a text", value=repr(units), fix="units='m'")
+        raise ParameterError("units", rule="must be a text", value=repr(units), fix=advise("{units='m'}"))
     if resampling not in _RESAMPLING_METHODS:
         rule = f"must be one of {', '.join(_RESAMPLING_METHODS)}"
         raise ParameterError("resampling", rule=rule, value=repr(resampling))
@@ -175,10 +180,15 @@ def _common_unit(rasters: Sequence[DatedRaster], units: str | None) -> str:
             raise ItemError("rasters", rule="must have the same unit", value=value, fix=fix)
     if units and not same_quantity_unit(first.unit, units):
         rule = f"must be the unit that {first.scene} declares, {first.unit!r}: values are not converted"
-        raise ParameterError("units", rule=rule, value=repr(units), fix=f"units={first.unit!r}, then scale the stack")
+        raise ParameterError(
+            "units",
+            rule=rule,
+            value=repr(units),
+            fix=advise("{units=$unit}, then scale the stack", unit=repr(first.unit)),
+        )
     if not units and (undeclared := [raster.file.scene for raster in rasters if not raster.file.unit]):
         value = f"{first.scene} in {first.unit!r}, {undeclared[0]} without a unit"
-        fix = f"pass units={first.unit!r} if that holds for all"
+        fix = advise("pass {units=$unit} if that holds for all", unit=repr(first.unit))
         raise ItemError("rasters", rule="must have the same unit", value=value, fix=fix)
     return units or ("m" if same_quantity_unit(first.unit, "m") else first.unit)
 

@@ -22,6 +22,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode_array
 from ..core._inputs.arguments import accepts_text
@@ -249,7 +250,7 @@ def stable(
     7
     """
     if ice is None and rock is None:
-        fix = "give ice=<outlines> (file, table or RGI id) or rock=<polygons>"
+        fix = advise("give {ice=<outlines>} (file, table or RGI id) or {rock=<polygons>}")
         raise ParameterError("stable", rule="ground is stable only in relation to ice or rock outlines", fix=fix)
     geobox = grids.geobox_of(grid)
     if buffer is None:
@@ -359,7 +360,9 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
     except rasterio.errors.RasterioIOError as error:
         raise MaskError(str(dem), rule="must be a raster file", value=error, fix="use GeoTIFF") from error
     if heights.odc.crs is None:
-        fix = "assign one to a file with `gdal_edit -a_srs EPSG:... FILE`, or call dem.rio.write_crs('EPSG:...')"
+        fix = advise(
+            "assign one to a file with `gdal_edit -a_srs EPSG:... FILE`", "call {dem.rio.write_crs('EPSG:...')}"
+        )
         raise MaskError("dem", rule="has no coordinate system", fix=fix)
     # A DEM that was opened as a cube has the unit of images.
     heights = decode_array(heights, "dem", None if heights.attrs.get("units") == "1" else LENGTH)

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import ground
+from ..core._advice import advise
 from ..core._crs import get_transformer
 from ..core._inputs.off_map import is_on_grid
 from ..errors import MaskError, ParameterError, listed
@@ -53,10 +54,10 @@ def read_frame(source: Any, what: str, geobox: GeoBox | None, **options: Any) ->
         return read_features(source, what, geobox, **options)
     except MaskError as error:  # the functions for masks, areas and gates take `crs`
         if error.fix == CRS_FIX:
-            fix = f"give crs=, for example crs='EPSG:32607', or {CRS_FIX}"
+            fix = advise("give {crs=}, for example {crs='EPSG:32607'}", CRS_FIX)
             raise MaskError(what, rule="has no coordinate system", fix=fix) from None
         if error.fix == AMBIGUITY_FIX:
-            error.reword(fix=f"give crs='EPSG:4326' for degrees, or {AMBIGUITY_FIX}")
+            error.reword(fix=advise("give {crs='EPSG:4326'} for degrees", AMBIGUITY_FIX))
         raise
 
 
@@ -203,7 +204,7 @@ def name_points(points: Any, geobox: GeoBox) -> dict[str, tuple[float, float]]:
     named, crs = {}, str(geobox.crs) if _has_features(points) else None
     for name, place in name_places(points, geobox).items():
         if (point := as_point(place, geobox, crs=crs)) is None:
-            fix = "pass {'name': (x, y)} or a file of points; ogive.areas.mean takes polygons and lines"
+            fix = "pass {'name': (x, y)} or a file of points; " + advise("{ogive.areas.mean} takes polygons and lines")
             raise ParameterError(
                 f"point {name!r}", rule="must be (x, y) or (longitude, latitude)", value=place, fix=fix
             )
@@ -275,7 +276,7 @@ def _read_rows(
     shapes = shapely.force_2d(frame.geometry.to_numpy())
     if not (shapely.get_dimensions(shapes[~shapely.is_empty(shapes)]) > 0).any():
         kinds = listed(sorted(set(frame.geom_type.dropna()))) or "nothing"
-        fix = "draw an outline or a line; ogive.export.to_points gives the values at points"
+        fix = "draw an outline or a line; " + advise("{ogive.export.to_points} gives the values at points")
         raise MaskError(what, rule="must hold a polygon or a line", value=kinds, fix=fix)
     target = frame.crs if geobox is None else str(geobox.crs)
     shapes, notes = _repaired(gpd.GeoSeries(shapes, crs=frame.crs).to_crs(target).to_numpy())

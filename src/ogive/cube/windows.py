@@ -22,6 +22,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from .. import flags
 from ..core import provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tokenize.graphs import code_of
 from ..core._velocity.median_map import time_dimension
@@ -365,7 +366,7 @@ def _check_names(results: Any, dtypes: Mapping[str, Any], function: WindowFuncti
 def _check_shape(name: str, result: Any, shape: tuple[int, int], halo: int) -> NDArray[Any]:
     """Return a result as an array, after checking that it covers the window."""
     if np.ma.isMaskedArray(result):
-        rule, fix = "must be a plain array", "replace masked pixels: array.filled(np.nan)"
+        rule, fix = "must be a plain array", advise("replace masked pixels: {array.filled(np.nan)}")
         raise ParameterError(f"output {name}", rule=rule, value="a masked array", fix=fix)
     values = np.asarray(result)
     if values.shape != shape:

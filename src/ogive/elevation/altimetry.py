@@ -13,6 +13,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid as grids
+from ..core._advice import advise
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode_array, decode_values
@@ -181,12 +182,15 @@ def _in_one_datum(points: gpd.GeoDataFrame, datum: str, to_datum: Any, geoid: An
     own = points[ATTRIBUTE].astype(object).fillna(UNKNOWN)
     own = own.map({name: parse_datum(name) for name in own.unique()})
     if datum != UNKNOWN and UNKNOWN not in set(own) and set(own) != {datum}:
-        rule, fix = "is for points whose own is unknown", f"pass to_datum={datum!r} to convert them"
+        rule, fix = (
+            "is for points whose own is unknown",
+            advise("pass {to_datum=$datum} to convert them", datum=repr(datum)),
+        )
         raise ParameterError("datum", rule=rule, value=f"points above {own[own != datum].iloc[0]}", fix=fix)
     own = own.where(own != UNKNOWN, datum)
     datums = sorted(own.unique())
     if to_datum is None and len(datums) > 1:
-        fix = "name unknown ones with datum='ellipsoid' or the like, and convert with to_datum='ellipsoid'"
+        fix = advise("name unknown ones with {datum='ellipsoid'} or the like, and convert with {to_datum='ellipsoid'}")
         raise ParameterError("points", rule="must have one vertical datum", value=" and ".join(datums), fix=fix)
     target = datums[0] if to_datum is None else parse_datum(to_datum, "to_datum")
     for source in datums if target != UNKNOWN else ():

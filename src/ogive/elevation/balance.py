@@ -10,6 +10,7 @@ import xarray as xr
 
 from ..areas._periods import period_text
 from ..core import grid, ground, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core.kinds import attach_definition
@@ -101,7 +102,7 @@ def mass_balance(
     over the worst length, and those of dh/dt never to average out. Firn compaction is not modelled. A block that is all
     ice takes 0.8 GB.
     """
-    check_number("smoothing", smoothing, 0, 50, "give it in ice thicknesses, such as smoothing=4")
+    check_number("smoothing", smoothing, 0, 50, advise("give it in ice thicknesses, such as {smoothing=4}"))
     factor, velocity = read_depth_factor(depth_factor, depth_factor_error), check_velocity(velocity)
     require_errors(velocity)
     thickness, change = read_thickness(thickness), read_rates(rates)
@@ -210,11 +211,13 @@ def mean_balance(
         The outlines cannot be read, are no polygons, or are all beyond the map.
     """
     if missing := [name for name in (*OUTPUTS, "flag") if name not in balance]:
-        fix = "pass the result of ogive.elevation.mass_balance"
+        fix = advise("pass the result of {ogive.elevation.mass_balance}")
         raise ParameterError("balance", rule=f"needs a map {missing[0]}", value=list(balance), fix=fix)
     if "elevation" not in balance:
         if band is not None:
-            fix = "compute the balance from the result of ogive.elevation.trend, or from a thickness with a surface"
+            fix = advise(
+                "compute the balance from the result of {ogive.elevation.trend}", "from a thickness with a surface"
+            )
             raise ParameterError("band", rule="needs the elevation of the surface", fix=fix)
         balance = balance.assign(elevation=xr.zeros_like(balance["balance"]))
     # Without errors in the map, the table has only that of filling the voids.

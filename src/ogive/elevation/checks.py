@@ -10,6 +10,7 @@ import xarray as xr
 
 from ..core import grid as grids
 from ..core import ground
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._statistics import nmad
 from ..errors import ParameterError
@@ -93,7 +94,7 @@ def check_trend(
             raise ParameterError(name, rule="must be above 0", value=value, fix="leave it out")
     points = convert_points(points, datum_of(rates), geoid)
     if points["time"].isna().all():
-        fix = "add a column of dates, or read them with date='2020-08-01'"
+        fix = advise("add a column of dates", "read them with {date='2020-08-01'}")
         raise ParameterError("points", rule="need a time to be compared with a trend", fix=fix)
     points, samples = _sample_trend(rates, points[points["time"].notna()])
     years = samples["years"]

@@ -19,6 +19,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
 from ..core._inputs.arguments import accepts_text
@@ -231,7 +232,9 @@ def _read_stack(dems: Any) -> xr.Dataset:
 
 def _check_arguments(tile: Any, **lengths: Any) -> None:
     if not isinstance(tile, Integral) or int(tile) < 1:
-        raise ParameterError("tile", rule="must be a whole number of at least 1", value=repr(tile), fix="tile=1024")
+        raise ParameterError(
+            "tile", rule="must be a whole number of at least 1", value=repr(tile), fix=advise("{tile=1024}")
+        )
     for name, length in lengths.items():
         if length is not None and not (isinstance(length, Real) and 0 <= float(length) < math.inf):
             raise ParameterError(name, rule="must be a number of metres, at least 0", value=repr(length))
@@ -253,7 +256,9 @@ def _read_ground(
     """Return the stable ground and the ice, from the arguments `ice`, `stable` and `water`."""
     if sources["ice"] is None and sources["stable"] is None:
         rule = "needs to know the stable ground: a fit on ice would remove the change that is to be measured"
-        raise ParameterError("coregister", rule=rule, fix="pass the glaciers' outlines as ice=, or rock as stable=")
+        raise ParameterError(
+            "coregister", rule=rule, fix=advise("pass the glaciers' outlines as {ice=}", "rock as {stable=}")
+        )
     buffer_px = min(max(round(60 / pixel), 2), 20) if buffer is None else math.ceil(buffer / pixel - 1e-6)
     areas = {
         name: read_area(source, name, geobox, buffer_px)
@@ -262,7 +267,7 @@ def _read_ground(
     }
     for name in ("ice", "stable"):
         if name in areas and not touches_grid(areas[name], geobox.shape.yx):
-            fix = "check the coordinate system and the area, or pass stable=True if there is no ice"
+            fix = advise("check the coordinate system and the area", "pass {stable=True} if there is no ice")
             raise MaskError(name, rule="must cover a pixel of the grid", value="none", fix=fix)
     unstable = tuple(areas[name] for name in ("ice", "water") if name in areas)
     return StableGround(geobox.shape.yx, areas.get("stable"), unstable, buffer_px, pixel), areas.get("ice")
@@ -273,10 +278,10 @@ def _align(network: Network, reference: Reference) -> Reference:
     target, layers = reference.target, network.dems
     if not any(network.cover.values()):
         rule = "must leave stable ground with heights in a DEM; surfaces of one constant height count as water"
-        fix = "open a larger area with aoi= or buffer=, or check the outlines"
+        fix = advise("open a larger area with {aoi=} or {buffer=}", "check the outlines")
         raise MaskError("stable ground", rule=rule, value="none", fix=fix)
     if len(layers) == 1 and not isinstance(target, Layer | Points):
-        fix = "add a DEM, or pass another DEM or points as reference="
+        fix = advise("add a DEM", "pass another DEM or points as {reference=}")
         raise ParameterError("dems", rule="must hold at least two DEMs", value=1, fix=fix)
     root = layers[target] if isinstance(target, int) else target
     if root is None:
@@ -288,7 +293,7 @@ def _align(network: Network, reference: Reference) -> Reference:
     name = reference.name if isinstance(root, Points) else root.name
     if not any(layer in network.links for layer in layers if layer is not root):
         reasons = "; ".join([f"{layer.name}: {network.reasons[layer]}" for layer in layers if layer is not root][:3])
-        fix = "check the outlines and the units, or choose another reference="
+        fix = advise("check the outlines and the units", "choose another {reference=}")
         raise ItemError("DEMs", rule=f"none can be aligned to {name}. {reasons}", fix=fix)
     return reference._replace(name=name)
 

@@ -18,6 +18,7 @@ import pyproj
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._files import expand_home
 from ..errors import ParameterError
 
@@ -110,8 +111,10 @@ def assert_comparable(first: str, second: str, first_name: str, second_name: str
             f"{first_name} and {second_name}",
             rule="must both have a known vertical datum, or neither: geoid and ellipsoid are up to 100 m apart",
             value=f"{first_name}: {first}, {second_name}: {second}",
-            fix=f"name the datum of the {first_name if first == UNKNOWN else second_name} when you open them, "
-            "as in datum='ellipsoid'",
+            fix=advise(
+                "name the datum of the $unknown when you open them, as in {datum='ellipsoid'}",
+                unknown=first_name if first == UNKNOWN else second_name,
+            ),
         )
 
 
@@ -163,7 +166,7 @@ def find_geoids(datums: Collection[str], geoid: Any = None) -> dict[str, Path]:
     elif geoid is not None and files:
         served = [datum for datum, file in files.items() if file is None or len(files) == 1]
         if len(served) != 1:
-            fix = f"pass geoid={{{next(iter(files))!r}: 'grid.tif'}}"
+            fix = advise("pass {geoid={$datum: 'grid.tif'}}", datum=repr(next(iter(files))))
             raise ParameterError("geoid", rule="must say which datum it is for", value=" or ".join(files), fix=fix)
         files[served[0]] = _existing(geoid)
     for datum, file in files.items():
@@ -173,7 +176,7 @@ def find_geoids(datums: Collection[str], geoid: Any = None) -> dict[str, Path]:
                 f"vertical datum {datum}",
                 rule="can be converted only with its geoid grid, which is not on this machine",
                 value=f"heights above {' and '.join(sorted(datums))}",
-                fix=f"download {source} and pass geoid='path/to/grid.tif'",
+                fix=advise("download $source and pass {geoid='path/to/grid.tif'}", source=source),
             )
     return {datum: file for datum, file in files.items() if file is not None}
 

@@ -17,6 +17,7 @@ from xarray.core import indexing
 
 from ..core import grid as grids
 from ..core import provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tables.units import metres_per
 from ..cube._dem_stack import DemStack, Layer
@@ -167,7 +168,11 @@ def open_dems(
         ),
     }
     if vague := [f"{dem.name} ({dem.raster.time:%Y-%m-%d})" for dem in firsts if dem.time_error]:
-        log.warning("DEMs without a day get the middle of their year or month: %s. Fix: pass dates=", listed(vague))
+        log.warning(
+            "DEMs without a day get the middle of their year or month: %s. Fix: %s",
+            listed(vague),
+            advise("pass {dates=}"),
+        )
         about = {"long_name": "error of the DEM's date (1 sigma)", "units": "yr"}
         coords["time_error"] = ("time", np.array([dem.time_error for dem in firsts]), about)
     stack = xr.Dataset({"elevation": heights}, coords, {"resampling": resampling})
@@ -180,7 +185,9 @@ def _with_errors(dems: Sequence[Dem], errors: Any) -> list[Dem]:
     named = [errors] * len(dems) if is_common else values_by_dem(errors, dems, "errors")
     for error in named:
         if error is not None and not (isinstance(error, int | float | np.number) and 0 < error < math.inf):
-            raise ParameterError("errors", rule="must be numbers above 0 [m]", value=repr(error), fix="errors=0.5")
+            raise ParameterError(
+                "errors", rule="must be numbers above 0 [m]", value=repr(error), fix=advise("{errors=0.5}")
+            )
     return [dem if error is None else replace(dem, error=float(error)) for dem, error in zip(dems, named, strict=True)]
 
 
@@ -223,6 +230,10 @@ def _check_dates(layers: Sequence[Dem]) -> None:
         if not dem.is_dated and dem.product and dem.product.years:
             rule = "is a {}, which blends data of {} to {}".format(dem.product.name, *dem.product.years)
             if len(layers) > 1:
-                fix = f"open it alone as the reference of the coregistration, or pass dates={{{dem.name!r}: ...}}"
+                fix = advise(
+                    "open it alone as the reference of the coregistration",
+                    "pass {dates={$name: ...}}",
+                    name=repr(dem.name),
+                )
                 raise ItemError(f"DEM {dem.name}", rule=f"{rule}, and has no date for a series", fix=fix)
             log.info("%s %s; its time is the middle of these years", dem.name, rule)

@@ -21,6 +21,7 @@ from ..areas._means import MIN_COVER, attributes_of, check_cover, require_bounds
 from ..areas._periods import Period, periods_of
 from ..areas._source import bounds_of, source_of
 from ..core import grid, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import accepts_text
@@ -153,7 +154,7 @@ def discharge(
     ['0.10', '0.11', '0.01', '0.01']
     """
     check_cover(min_cover)
-    check_number("density", density, 500, 1000, "give it in kg/m³, such as density=917")
+    check_number("density", density, 500, 1000, advise("give it in kg/m³, such as {density=917}"))
     factor, velocity, edges = read_depth_factor(depth_factor, depth_factor_error), check_velocity(velocity), None
     require_errors(velocity)
     if every is not None:
@@ -183,11 +184,13 @@ def discharge(
 def _count_years(velocity: xr.Dataset, edges: Any, thickness: xr.Dataset, rates: Rates) -> tuple[Any, Any]:
     """Return the years from the date of the thickness to each result, and which results the rates do not cover."""
     if "reference_time" not in thickness.attrs:
-        fix = "give date= where you read the thickness, or leave out rates="
+        fix = advise("give {date=} where you read the thickness", "leave out {rates=}")
         raise ParameterError("thickness", rule="needs a date, from which the rates change it", fix=fix)
     if (span := span_of(velocity)) is None:
         rule = "needs dates, to which the rates change the thickness"
-        raise ParameterError("velocity", rule=rule, fix="pass pairs, a series or a mosaic, or leave out rates=")
+        raise ParameterError(
+            "velocity", rule=rule, fix=advise("pass pairs, a series or a mosaic", "leave out {rates=}")
+        )
     require_common_span(span, rates.span)
     bounds = next(b for b in (edges, bounds_of(velocity), span[None]) if b is not None)
     middle = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
@@ -329,7 +332,7 @@ def _check_result(result: Any) -> xr.Dataset:
     """Return a result of `discharge`, or its store, in memory and with the gates first."""
     result = open_maps(result, "result") if isinstance(result, str | PathLike) else result
     if not isinstance(result, xr.Dataset) or not {*VARIABLES, "cover", "flag", "name"} <= set(result.variables):
-        fix = "pass what ogive.elevation.discharge gives"
+        fix = advise("pass what {ogive.elevation.discharge} gives")
         raise ParameterError("result", rule="must hold a discharge", value=type(result).__name__, fix=fix)
     if "name" not in result.dims:
         labels = [name for name in (*_PER_GATE, "note") if name in result.coords]

@@ -9,6 +9,7 @@ import numpy as np
 import xarray as xr
 
 from ..core import grid as grids
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tables.units import same_unit, unit_of
 from ..errors import ParameterError, listed
@@ -85,7 +86,7 @@ def mean_change(
     check_options(band, min_cover)
     if not (100 <= density <= _WATER_KG_PER_M3 and 0 <= density_error < density):
         rule, value = "must be 100 to 1000 kg/m3, with a smaller error", f"{density} +- {density_error}"
-        raise ParameterError("density", rule=rule, value=value, fix="pass density=850 and density_error=60")
+        raise ParameterError("density", rule=rule, value=value, fix=advise("pass {density=850} and {density_error=60}"))
     places = read_outlines(outlines, grids.geobox_of(rates), names)
     variogram = measure_correlation(rates, places)
     if variogram.note:

@@ -14,6 +14,7 @@ import xarray as xr
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise, register_stored
 from ..core._datasets import standard_input
 from ..core._tables.units import unit_of
 from ..core.kinds import Kind, register_own_kind
@@ -26,6 +27,8 @@ __all__ = ["ELEVATION_TREND", "trend"]
 
 log = logging.getLogger("ogive")
 
+_ERRORS_FIX = register_stored(advise("pass {errors=}"))
+_UNIT_FIX = register_stored(advise("open them with {elevation.open_dems(units='m')}"))
 ELEVATION_TREND = register_own_kind(
     Kind(
         "ogive.elevation_trend",
@@ -55,7 +58,7 @@ _NOT_COREGISTERED = (
     "the DEMs were not coregistered here: any offset between them reads as change, and the errors omit it. "
     "Fix: pass the result of elevation.coregister"
 )
-_NO_UNIT = "the DEMs declare no unit, and are taken as metres. Fix: open them with elevation.open_dems(units='m')"
+_NO_UNIT = f"the DEMs declare no unit, and are taken as metres. Fix: {_UNIT_FIX}"
 
 
 @standard_input(directions="unused", north_up=True)
@@ -195,11 +198,13 @@ def _calibrate(
         sample = sample or noise.read_sample({"elevation": maps["elevation"]})
         if np.isnan(scatter := noise.estimate_noise(sample, dates.years)):
             rule = "are unknown, and the sample of the stack has no pixel with two dates"
-            raise ParameterError("errors", rule=rule, fix="pass errors= in metres, or open the area where DEMs overlap")
+            raise ParameterError(
+                "errors", rule=rule, fix=advise("pass {errors=} in metres", "open the area where DEMs overlap")
+            )
         dates = dates._replace(variance=np.full(is_known.size, float(f"{scatter**2:.3g}")))
     elif not is_known.all():
         dates = dates._replace(variance=np.where(is_known, dates.variance, np.nanmax(dates.variance)))
-        note = f"{(~is_known).sum()} DEMs have no error, and get the largest of the others. Fix: pass errors="
+        note = f"{(~is_known).sum()} DEMs have no error, and get the largest of the others. Fix: {_ERRORS_FIX}"
     planes, is_stable = noise.fit_sample(sample, dates, settings)
     if factors := noise.fit_slope_factors(planes[:, is_stable]):
         flat = max(factors[0], 1.0) if is_declared else factors[0]
@@ -211,7 +216,7 @@ def _calibrate(
         settings = settings._replace(flat_factor=flat, slope_factor=flat * settings.slope_factor)
         note = (
             f"the DEMs have no errors and no stable ground; {math.sqrt(dates.variance[0]):.2g} m is assumed from the "
-            "scatter of the heights. Fix: pass errors="
+            f"scatter of the heights. Fix: {_ERRORS_FIX}"
         )
     return dates, settings, note
 

@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_span
 from ..cube.windows import map_windows
@@ -244,8 +245,10 @@ def thickness_from_velocity(
     MaskError
         The ice is not known.
     """
-    check_number("rate_factor", rate_factor, 1e-27, 1e-22, "give it per second and Pa³, such as rate_factor=2.4e-24")
-    check_number("deformation", deformation, 0.01, 1, "give a fraction, such as deformation=0.9")
+    check_number(
+        "rate_factor", rate_factor, 1e-27, 1e-22, advise("give it per second and Pa³, such as {rate_factor=2.4e-24}")
+    )
+    check_number("deformation", deformation, 0.01, 1, advise("give a fraction, such as {deformation=0.9}"))
     velocity, surfaces, note = check_velocity(velocity), open_maps(surface, "surface"), ""
     if not has_errors(velocity):
         note = f"The velocity states no error, so it is taken as {_ASSUMED_SPEED_ERROR:g} m/yr."
@@ -255,7 +258,9 @@ def thickness_from_velocity(
     geobox, top = source.geobox, to_metres(select_map(surfaces, _SURFACE_NAMES, "surface"), "surface")
     require_overlap(geobox, grids.geobox_of(top), "velocity and surface")
     if (is_ice := _find_ice(ice, geobox, surfaces)) is None:
-        raise MaskError("ice", rule="must be known, or noise on rock would pass for ice", fix="give ice=<outlines>")
+        raise MaskError(
+            "ice", rule="must be known, or noise on rock would pass for ice", fix=advise("give {ice=<outlines>}")
+        )
     top, speed_error = resample(top, geobox, "height"), np.maximum(flow["vx_error"], flow["vy_error"])
     unit = ground.metres_per_unit(geobox, ground.TRUE)
     constants = {"rate_factor": float(rate_factor), "deformation": float(deformation)}

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
 from ..core import registry
+from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.extras import assert_installed
-from ..errors import OgiveError, ParameterError
+from ..errors import OgiveError, ParameterError, get_message
 
 if TYPE_CHECKING:
     from ._session import Session
@@ -231,7 +232,7 @@ def explore(
     try:
         _return_to(session, fields)
     except (OgiveError, OSError, ValueError) as error:
-        problem = f"The view in the address cannot be restored. {error}"
+        problem = "The view in the address cannot be restored. " + get_message(error)
     ground = {"outlines": _results.outlines_of(session.config) if outlines is None else outlines}
     options = {
         "where": ground,
@@ -285,6 +286,6 @@ def _address(store: Any) -> str:
     address = getattr(store, "encoding", {}).get("source", "") if hasattr(store, "encoding") else str(store)
     if not address:
         raise ParameterError(
-            "source", rule="must be a store, or opened from one", fix="write it first: og.write(ds, path)"
+            "source", rule="must be a store, or opened from one", fix=advise("write it first: {og.write(ds, path)}")
         )
     return str(address)

@@ -15,7 +15,7 @@ from .. import flags, validate
 from ..core import grid
 from ..core._velocity.median_map import locate
 from ..cube.places import read_point
-from ..errors import OgiveError, ParameterError
+from ..errors import OgiveError, ParameterError, get_message
 from ..products.flowline import flowline
 from ..run.script import View
 from ..scenes.aoi import read_vector
@@ -106,7 +106,7 @@ class Places(Controls):
             day = None if self.time.disabled else self._day
             self.map.draw_traces(self._traces.select(day, outlines=self.quantity.value == "ice"))
         except OgiveError as error:
-            self.notice.error(f"The map lacks lines. {error}")
+            self.notice.error("The map lacks lines. " + get_message(error))
 
     def opened(self, name: str) -> Source:
         """A store of the session, opened once."""

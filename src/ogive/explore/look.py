@@ -21,7 +21,7 @@ from ..core import grid
 from ..core._affine import apply_affine
 from ..core._dates import parse_timestamp
 from ..core._velocity.median_map import map_at
-from ..errors import OgiveError, ParameterError
+from ..errors import OgiveError, ParameterError, get_message
 from ..products.fuse import regrid
 from ..scenes._places.features import read_features
 from ..view import maps, style
@@ -230,7 +230,7 @@ class Look(Places):
                 self.outlines = frame.cx[box.left : box.right, box.bottom : box.top]
                 self._outlines_file = str(Path(path).resolve())
         except (OgiveError, ValueError) as error:
-            self.notice.error(f"The map has no outlines. {error}")
+            self.notice.error("The map has no outlines. " + get_message(error))
 
     def _restore(self) -> None:
         """Return to the view that the session was opened with, once."""
@@ -241,7 +241,7 @@ class Look(Places):
                 with self._silently():
                     _bookmark.restore(self, wanted)
             except ParameterError as error:
-                self.notice.error(str(error))
+                self.notice.error(get_message(error))
 
     def _mark(self) -> None:
         if self.source is None:

@@ -11,6 +11,7 @@ from typing import Any
 import ipywidgets
 
 from .. import run as runs
+from ..core._advice import Advice
 from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
@@ -199,12 +200,12 @@ class Running:
             self.session.results, self._ran = config.output, settings
             self._mark()
             warnings = ("Warning", CHANGED_OUTLINES, FAILED_CHECK)
-            remarks = [f"Warning: {result.notes[key]}" for key in warnings if key in result.notes]
+            remarks = ["Warning: " + result.notes[key] for key in warnings if key in result.notes]
             remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []
             remarks += [f"Sunlight: {result.notes['Sunlight']}"] if "Sunlight" in result.notes else []
             remarks += [result.notes["Time series"]] if result.series is None and config.invert is not None else []
             remarks += [result.notes[CHECK]] if CHECK in result.notes else []
-            self.notice.news(" ".join(["Done.", *remarks]))
+            self.notice.news(Advice("Done.", *(" " + remark for remark in remarks)))
             self.report.layout.display = ""
         finally:
             progress.draw()

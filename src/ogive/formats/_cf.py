@@ -8,6 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..errors import StoreError
 from ._assembly import microseconds
 from ._file_names import COMPONENTS, component_of
@@ -137,5 +138,5 @@ def read_periods(raw: xr.Dataset, array: xr.DataArray, path: str) -> NDArray[np.
         path,
         rule="needs time bounds with two different dates of the standard calendar for each map",
         value=f"{', '.join(map(str, values.ravel()[:6]))}; {stated}",
-        fix="say the dates of each map: open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])",
+        fix=advise("say the dates of each map: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}"),
     )

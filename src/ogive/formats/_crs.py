@@ -9,6 +9,7 @@ import numpy as np
 import pyproj
 import xarray as xr
 
+from ..core._advice import advise
 from ..errors import GridError
 
 _MAPPINGS = ("mapping", "spatial_ref", "grid_mapping", "crs", "Polar_Stereographic")
@@ -50,7 +51,7 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
         return _identify(crs, [*codes, *usual] if re.search("84|unknown|undefined", datum) else codes)
     if crs := _from_code(code) or _from_text(raw.attrs, codes):
         return crs
-    fix = "name it: open_velocity(..., crs='EPSG:32646')"
+    fix = advise("name it: {open_velocity(..., crs='EPSG:32646')}")
     raise GridError(path, rule="has no coordinate system", value=problem or None, fix=fix)
 
 

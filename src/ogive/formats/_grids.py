@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._chunks import max_block_side
 from ..core.ground import GROUND, LENGTHS, MAP
 from ..errors import GridError
@@ -141,7 +142,7 @@ def common_lengths(sheets: Sequence[Sheet]) -> dict[str, str]:
     paths = {sheet.lengths: sheet.path for sheet in sheets}
     if MAP in paths and GROUND in paths:
         rule = f"must be in metres of the ground, as {paths[GROUND]} is"
-        fix = "open them separately and join them with ogive.fuse, which converts"
+        fix = advise("open them separately and join them with {ogive.fuse}, which converts")
         raise GridError(paths[MAP], rule=rule, value="metres of the map", fix=fix)
     return {} if "" in paths else {LENGTHS: sheets[0].lengths}
 
@@ -236,7 +237,7 @@ def union(sheets: Sequence[Sheet]) -> tuple[GeoBox, list[tuple[int, int]]]:
                 sheet.path,
                 rule=f"must lie on the lattice of {first.path}",
                 value=f"{sheet.box.crs} {affine[:6]}",
-                fix="open the files of each grid for themselves and join them with ogive.fuse",
+                fix=advise("open the files of each grid for themselves and join them with {ogive.fuse}"),
             )
         places.append((round(row), round(column)))
         height, width = max(height, places[-1][0] + shape.y), max(width, places[-1][1] + shape.x)

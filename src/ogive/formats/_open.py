@@ -6,6 +6,7 @@ from typing import Any
 
 import xarray as xr
 
+from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
@@ -93,7 +94,10 @@ def _not_understood(raw: xr.Dataset, paths: list[str]) -> StoreError:
     contents = f"dimensions {dict(raw.sizes)}, variables {', '.join(names[:12]) or 'none'}"
     lost = [n for n in ("vx", "vy") if n not in names]
     if len(paths) > 1 and not lost:
-        rule, fix = "must be a single map to be opened in a list", "open each file for itself; ogive.fuse joins pairs"
+        rule, fix = (
+            "must be a single map to be opened in a list",
+            "open each file for itself; " + advise("{ogive.fuse} joins pairs"),
+        )
     elif not lost:
         rule = "has velocities, but no dates: acquisition_date_img1 and acquisition_date_img2, or time with time_bnds"
         fix = "save these variables, too, with their attributes"

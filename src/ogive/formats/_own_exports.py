@@ -11,6 +11,7 @@ import numpy as np
 import xarray as xr
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
 from ..core._datasets.axes import name_mapping
@@ -134,7 +135,7 @@ def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
             name,
             rule="is a copy of a store that was not finished, without its ledger",
             value=f"status {WRITING!r}",
-            fix="finish the store and copy it again, or open this one with partial=True",
+            fix=advise("finish the store and copy it again", "open this one with {partial=True}"),
         )
 
 
@@ -164,7 +165,9 @@ def _assert_whole(out: xr.Dataset, name: str, given: Given) -> None:
         fix = "save vx and vy together, or open it with xarray"
         raise StoreError(name, rule=f"has no {' and no '.join(lost)}", value=_listed(out), fix=fix)
     if "mid_date" in out["vx"].dims and given.dates is None and (lost := [n for n in _DATES if n not in out.variables]):
-        fix = "save these variables, too, or give them: open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])"
+        fix = advise(
+            "save these variables, too", "give them: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}"
+        )
         raise StoreError(name, rule=f"has no dates of its images: {', '.join(lost)}", value=_listed(out), fix=fix)
     placed = {"y", "x"} <= set(out["vx"].dims)
     if placed and (lost := [n for n in ("y", "x") if n not in out.variables]):

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
+from ..core._advice import advise
 from ..core.ground import LENGTHS
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble
@@ -244,13 +245,13 @@ def _dates(paths: Sequence[str], sheet: Sheet, count: int) -> NDArray[np.datetim
     if sheet.period:
         return np.array(sheet.period, "M8[ns]")
     if count > 1:
-        fix = "say the dates of each: open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])"
+        fix = advise("say the dates of each: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}")
         raise StoreError(paths[0], rule="has several maps, but no time bounds", value=f"{count} maps", fix=fix)
     dates = list(dict.fromkeys(date for path in paths for date in dates_in(path)))
     if not dates and len(sheet.dates) == 2:
         return periods(sheet.dates, 1).reshape(2)
     if len(dates) != 2:
         rule, named = "must name two dates, of the first and the last image", ", ".join(map(str, dates)) or "none"
-        fix = "say them: open_velocity(..., dates=('2018-03-04', '2018-04-05'))"
+        fix = advise("say them: {open_velocity(..., dates=('2018-03-04', '2018-04-05'))}")
         raise StoreError(paths[0], rule=rule, value=named, fix=fix)
     return np.array(dates, "M8[ns]")

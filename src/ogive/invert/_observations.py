@@ -7,6 +7,7 @@ from typing import Any, Literal, NamedTuple, Protocol, cast
 import numpy as np
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
 
@@ -196,7 +197,7 @@ class Screening(Options):
         if self.direction not in DIRECTIONS:
             rule = f"must be one of {', '.join(DIRECTIONS)}"
             raise ParameterError("Screening.direction", rule=rule, value=repr(self.direction))
-        fix = 'for example exclude=("S1A_S1B",)'
+        fix = advise('for example {exclude=("S1A_S1B",)}')
         self._must("exclude", isinstance(cast(object, self.exclude), tuple), "must be a tuple of names", fix)
         for name, low, high in (
             ("floor", 0, np.inf),

@@ -9,6 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import provenance
+from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
@@ -20,7 +21,7 @@ group by itself."""
 _SAME_IMAGE_INTERVAL = np.timedelta64(120, "s")
 """Acquisitions of one satellite closer than this are one image: tiles of the same overpass share their errors."""
 
-_OPEN_FIX = "open it with ogive.open_velocity"
+_OPEN_FIX = advise("open it with {ogive.open_velocity}")
 
 
 def read_pair_fields(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.datetime64], NDArray[np.datetime64]]:
@@ -72,12 +73,12 @@ def _check_layout(velocity: xr.Dataset) -> None:
             raise ParameterError("velocity", rule=f"needs a variable {name!r}", fix=_OPEN_FIX)
     for name in ("vx_error", "vy_error"):
         if name not in velocity.variables:
-            fix = "run ogive.correct.stable_ground, or add 1-sigma errors [meter/year] on mid_date"
+            fix = advise("run {ogive.correct.stable_ground}", "add 1-sigma errors [meter/year] on mid_date")
             raise ParameterError("velocity", rule=f"an inversion weights pairs and needs {name!r}", fix=fix)
     for name in ("vx", "vy", "vx_error", "vy_error"):
         dims, dtype = set(velocity[name].dims), velocity[name].dtype
         if dims != {"mid_date", "y", "x"} and not (name.endswith("error") and dims == {"mid_date"}):
-            fix = "select with lists, isel(y=[3], x=[5])" if len(dims) < 3 else "select one layer"
+            fix = advise("select with lists, {isel(y=[3], x=[5])}") if len(dims) < 3 else "select one layer"
             rule = "must lie on (mid_date, y, x)" + ", or on mid_date" * name.endswith("error")
             raise ParameterError(name, rule=rule, value=velocity[name].dims, fix=fix)
         if dtype.kind not in "fiu":

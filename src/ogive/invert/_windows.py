@@ -11,13 +11,15 @@ import pandas as pd
 from numpy.typing import NDArray
 from pandas.tseries.offsets import BaseOffset
 
+from ..core._advice import advise
 from ..core._dates import as_timestamps, midnight, parse_timestamp, parse_timestamps, read_days_of_year
 from ..core._inputs.arguments import accepts_text
 from ..errors import ParameterError
 
-_EVERY_FIX = (
-    "use 'month', 'year', a pandas offset such as '30D', a list of dates, an array (W, 2) of starts and ends, or "
-    "ogive.season(...)"
+NO_WINDOW_FIX = "use shorter windows, or another span"
+_EVERY_FIX = advise(
+    "use 'month', 'year', a pandas offset such as '30D', a list of dates, an array (W, 2) of starts and ends",
+    "{ogive.season(...)}",
 )
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _CALENDAR_OFFSETS = {
@@ -95,7 +97,7 @@ def touching_windows(first: pd.Timestamp, last: pd.Timestamp, every: str, length
 
 def no_window_fits(first: pd.Timestamp, last: pd.Timestamp, every: Any, length: str | None) -> ParameterError:
     """Make the error for a span without a window."""
-    rule, fix = f"no window fits into {first:%Y-%m-%d} to {last:%Y-%m-%d}", "use shorter windows, or another span"
+    rule, fix = f"no window fits into {first:%Y-%m-%d} to {last:%Y-%m-%d}", NO_WINDOW_FIX
     return ParameterError("every", rule=rule, value=_shown(every, length), fix=fix)
 
 

@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
+from ..core._advice import advise
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.speed import speed
@@ -289,7 +290,7 @@ def _calendar_years(edges: Float) -> NDArray[np.int64]:
     """Return the calendar year of each window."""
     year = np.floor(edges[:, 0]).astype("M8[D]").astype("M8[Y]")
     if not (np.stack([_first_day(year), _first_day(year, later=1)], 1) == edges).all():
-        fix = 'use every="YS", and a start and an end on 1 January'
+        fix = advise('use {every="YS"}, and a start and an end on 1 January')
         raise ParameterError("every", rule="windows of method 'annual' must be whole calendar years", fix=fix)
     return year.astype(np.int64) + 1970
 

@@ -23,6 +23,7 @@ from numpy.typing import NDArray
 from scipy.ndimage import median_filter
 
 from .. import flags
+from ..core._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..cube.quality import finite
 from ..errors import ParameterError
@@ -163,7 +164,7 @@ class HornSchunck(KernelBase):
                 "step",
                 rule=f"must be a multiple of {self._coarsest} px, the largest pixel of {self.levels} levels",
                 value=self.step,
-                fix="levels=1",
+                fix=advise("{levels=1}"),
             )
         if not 0 <= self.min_correlation <= 1:
             raise ParameterError("min_correlation", rule="must lie in 0 ... 1", value=self.min_correlation)

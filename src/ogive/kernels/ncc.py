@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
+from ..core._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..core._jit.simd import as_padded
 from ..errors import ParameterError
@@ -160,14 +161,14 @@ class NCC(KernelBase):
                 "chip",
                 rule=f"must be at least {SMALLEST} px for refine='affine': six parameters need texture",
                 value=self.chip,
-                fix="refine='translation'",
+                fix=advise("{refine='translation'}"),
             )
         if self.coarse > 1 and self.step % self.coarse:
             raise ParameterError(
                 "coarse",
                 rule=f"must divide the step of {self.step} px, so that coarse pixels fit the cells",
                 value=self.coarse,
-                fix="coarse=1",
+                fix=advise("{coarse=1}"),
             )
         for name in (self.enhance, self.search_enhance or self.enhance):
             enhance.get(name)
@@ -250,7 +251,7 @@ class NCC(KernelBase):
                     "prior",
                     rule=f"must have shape {(2, *shape)} and stay within {self.prior} px, for which the halo was read",
                     value=f"shape {prior.shape}, {np.abs(centre).max()} px",
-                    fix="NCC(prior=largest displacement)",
+                    fix=advise("{NCC(prior=largest displacement)}"),
                 )
             passes = [Pass(self.search, np.ones_like(missing), centre)]
         elif self._coarse_factor > 1:

@@ -7,6 +7,7 @@ from typing import Any
 import torch
 from safetensors import safe_open
 
+from ..core._advice import advise
 from ..errors import OgiveError
 from ..kernels._networks.layers import FlowNetwork
 from ._optimiser import Steps
@@ -68,7 +69,9 @@ class Progress(Steps):
             if about["told"] != self.told:
                 was, now = json.loads(about["told"]), json.loads(self.told)
                 other = ", ".join(key for key in now if was.get(key) != now[key])
-                raise OgiveError(str(self.path), rule="was begun with others", value=other, fix="choose another output")
+                raise OgiveError(
+                    str(self.path), rule="was begun with others", value=other, fix=advise("choose {another output}")
+                )
             self.read(file)
             self.scores = json.loads(about["scores"])
             self.kept = {name: file.get_tensor(f"{name}:kept").to(p.device) for name, p in self.kept.items()}

@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._affine import apply_affine, compose_affine
 from ..core._crs import get_transformer
 from ..errors import GridError, listed
@@ -129,9 +130,13 @@ def warn_if_cut(boxes: Sequence[GeoBox], box: GeoBox, *, is_chosen: bool) -> Non
         if share == 1 or (share and not is_chosen)
     ]
     if cut:
-        keep = "check like=" if is_chosen else "like=velocities[0] says that the ground of the first is enough"
-        text = 'fuse: ground outside the grid of the result is left out: %s. Fix: like="all" holds every source; %s'
-        log.warning(text, listed(cut), keep)
+        keep = (
+            advise("check {like=}")
+            if is_chosen
+            else advise("{like=velocities[0]} says that the ground of the first is enough")
+        )
+        text = "fuse: ground outside the grid of the result is left out: %s. Fix: %s; %s"
+        log.warning(text, listed(cut), advise('{like="all"} holds every source'), keep)
 
 
 def warn_if_disjoint(own: GeoBox, box: GeoBox) -> None:

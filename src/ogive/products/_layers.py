@@ -14,6 +14,7 @@ from rasterio.features import geometry_mask
 
 from .. import flags
 from ..core import grid, kinds
+from ..core._advice import advise
 from ..core._datasets.variables import DATES
 from ..core._velocity.median_map import Block, compute_map_blocks, time_dimension
 from ..cube import masks
@@ -68,7 +69,9 @@ def _compute_blocks(
         when = 0
     if when is None and time and (cyclic := [name for name in others if _has_no_median(dataset.get(name))]):
         rule = "has angles or classes, whose median over time means nothing"
-        raise ParameterError(f"variable {cyclic[0]!r}", rule=rule, fix="choose a date with when=, or all_dates=True")
+        raise ParameterError(
+            f"variable {cyclic[0]!r}", rule=rule, fix=advise("choose a date with {when=}", "{all_dates=True}")
+        )
     measured = [n for n in others if n in dataset and dataset[n].dims == flag.dims and dataset[n].dtype.kind == "f"]
     valid = dataset.drop_vars("flag").assign({name: dataset[name].where(is_valid) for name in measured})
     maps = compute_map_blocks(valid, others, blocks, when=when)

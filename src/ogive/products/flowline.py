@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._datasets import When, standard_input
@@ -113,7 +114,7 @@ def flowline(
         for sign, way in zip((-1.0, 1.0), ways)
     ]
     if not len(sides[1]):
-        fix = "choose a point on moving ice, or lower slowest="
+        fix = advise("choose a point on moving ice", "lower {slowest=}")
         raise ParameterError(
             "x, y", rule=f"must lie where ice flows faster than {slowest:.3g} m/yr", value=(x, y), fix=fix
         )
@@ -271,7 +272,9 @@ def along(
     """
     time, geobox = time_dimension(velocity), grid.geobox_of(velocity)
     if time is None:
-        raise ParameterError("velocity", rule="must have a time dimension", fix="use ogive.view.speed_profile")
+        raise ParameterError(
+            "velocity", rule="must have a time dimension", fix=advise("use {ogive.view.speed_profile}")
+        )
     curve, start = read_line(line, geobox)
     spacing = ground.pixel_size(geobox) if spacing is None else spacing
     if spacing <= 0:

@@ -18,6 +18,7 @@ from odc.geo.geobox import GeoBox
 from .. import flags
 from ..clean._geometry import add_geometry_error, mark_geometry_error
 from ..core import grid, ground, provenance
+from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, OPTIONAL_LABELS, PAIR_ATTRIBUTES
 from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._datasets import When, projection_attribute, standard_input
@@ -111,7 +112,9 @@ def fuse(
         if missing or "mid_date" not in velocity.dims:
             fix = "pass a velocity of pairs; a series cannot be fused"
             if missing and missing[0].endswith("_error"):
-                fix = "add errors, for example those of ogive.correct.modelled_error(velocity['date_dt'], resolution)"
+                fix = advise(
+                    "add errors, for example those of {ogive.correct.modelled_error(velocity['date_dt'], resolution)}"
+                )
             raise ParameterError(f"velocities[{k}]", rule=f"is no velocity with errors: it lacks {missing}", fix=fix)
     box = _choose_grid(velocities, like)
     velocities = match_lengths({f"velocities[{k}]": velocity for k, velocity in enumerate(velocities)}, box.crs)

@@ -75,6 +75,8 @@ RUN_FILE = Vocabulary(
 """For the functions that take a run file."""
 UPDATE = Vocabulary({"overwrite": "`ogive run --overwrite`"}, lambda words, _: words, verb="use")
 """For `update`, which replaces nothing."""
+OUTPUT = Vocabulary({"another path": "another output"}, lambda words, _: words)
+"""For the stores of a run, whose paths follow from its output."""
 AREA_KEYS = Vocabulary(_map_arguments(["areas"]), _spell_key, lambda mention: mention.name == "outlines", verb="set")
 """For the steps of the section `areas`, which have their own `crs` and `every`, and do not use `search.outlines`."""
 MEASURE = Vocabulary(
@@ -100,8 +102,9 @@ def name_keys(section: str, *arguments: str, **others: str) -> Vocabulary:
 
     Examples
     --------
+    >>> from ogive.core._advice import advise
     >>> keys = name_keys("elevation", "datum", ice="stable.ice")
-    >>> keys.translate_fix("pass datum='EGM96', or pass grid=; pass ice=")
+    >>> keys.translate(advise("pass {datum='EGM96'}", "pass {grid=}") + "; " + advise("pass {ice=}"))
     'set elevation.datum: "EGM96"; set stable.ice'
     """
     names = {argument: f"{section}.{argument}" for argument in arguments} | others
@@ -118,8 +121,9 @@ def name_controls(labels: Mapping[str, str]) -> Vocabulary:
 
     Examples
     --------
+    >>> from ogive.core._advice import advise
     >>> form = name_controls({"kernel.search": "“Search range”"})
-    >>> form.translate_fix("match again with search=24, or set cube.cloud_mask: false, or use ogive.regrid")
+    >>> form.translate(advise("match again with {search=24}", "set {cube.cloud_mask: false}", "use {ogive.regrid}"))
     'match again with “Search range” at 24'
     """
 

@@ -19,7 +19,7 @@ from ..clean import correct
 from ..clean._sequence import apply_named_filters
 from ..cluster import assert_room, connect
 from ..core import provenance
-from ..core._advice import advise_in
+from ..core._advice import advise, advise_in
 from ..core._files import write_file
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import strip_secrets
@@ -39,7 +39,7 @@ from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import read_lengths
 from . import summary
-from ._advice import RUN_FILE
+from ._advice import OUTPUT, RUN_FILE
 from ._analyses.base import Analysis
 from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_store
 from ._defaults.choices import Choices, choose, load_choices, save_choices
@@ -107,7 +107,7 @@ def prepare(
                 "scenes",
                 rule="at least two must have usable pixels in the area",
                 value=usable_fraction.round(3).to_dict(),
-                fix="widen the dates, or set cloud_mask=False if the masks take snow for cloud",
+                fix=advise("widen the dates", "set {cloud_mask=False} if the masks take snow for cloud"),
             )
         cube = without_empty(cube, usable_fraction)
 
@@ -160,7 +160,7 @@ def settled(
 ) -> tuple[RunConfig, pystac.ItemCollection]:
     """Return the config with the defaults of its sensors and its stored matches, and its scenes; see `prepare`."""
     if config.region.wanted:
-        fix = "use `ogive run`, or ogive.measure_region and ogive.plan_region"
+        fix = advise("use `ogive run`", "{ogive.measure_region} and {ogive.plan_region}")
         raise ParameterError("region", rule="has many units, and this step works on one area", fix=fix)
     config = as_begun(config)
     if kernel is None:
@@ -265,8 +265,7 @@ def write_matches(
         begin_step(f"reading and matching {format_count(matching.sizes['mid_date'], 'pair')}")
         write_store(config, matching, MATCHES, overwrite=overwrite, resume=True, **options)
     except StoreError as error:
-        # The path of a run's store follows from its output.
-        error.reword(fix=error.fix.replace("choose another path, or", "choose another output, or"))
+        OUTPUT.translate_error(error)
         raise
     finally:
         if not (is_resumed or is_store(storage_of(output / MATCHES))):

@@ -11,6 +11,7 @@ from typing import Any
 
 import pystac
 
+from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count
@@ -24,7 +25,7 @@ from .config import RunConfig
 UNPAID = "in a bucket whose reader pays; to agree, set AWS_REQUEST_PAYER=requester"
 NOTES = "ogive:notes"
 """Key in the `extra_fields` of the scenes of a run: the warnings about payment, if there are any."""
-FREE_SCENES_FIX = 'for free Landsat and Sentinel-2 L2A, set source="planetary-computer"'
+FREE_SCENES_FIX = advise('for free Landsat and Sentinel-2 L2A, set {source="planetary-computer"}')
 
 
 @dataclass

@@ -16,6 +16,7 @@ from typing import Any
 
 from pydantic import Field, ValidationError, field_validator, model_validator
 
+from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
@@ -94,8 +95,8 @@ class SearchSection(Section):
         """Raise a ParameterError if a public archive would be searched without an area."""
         archives = {*endpoints(), *(endpoint.url.rstrip("/") for endpoint in endpoints().values())}
         if self.aoi in (None, "", [], {}) and self.source.rstrip("/") in archives:
-            fix = (
-                "give an RGI id, [west, south, east, north] or a vector file; or name your own scenes in search.source"
+            fix = "give an RGI id, [west, south, east, north] or a vector file; " + advise(
+                "or name your own scenes in {search.source}"
             )
             raise ParameterError("search.aoi", rule=f"must name an area for the archive {self.source}", fix=fix)
 

@@ -15,7 +15,7 @@ import shapely
 from shapely.geometry import mapping
 
 from ..areas import read_places
-from ..core._advice import advise_in
+from ..core._advice import advise, advise_in
 from ..core._runtime.progress import show_steps
 from ..errors import ParameterError
 from ..kernels import KERNELS
@@ -113,7 +113,7 @@ def split_search(settings: dict[str, Any]) -> dict[str, Any]:
     """Remove the section `search` and its fields from keyword arguments, and return them as one section."""
     query = settings.pop("search", None) or {}
     if not isinstance(query, Mapping):
-        fix = "for a search range write kernel={'name': 'ncc', 'search': 16}"
+        fix = advise("for a search range write {kernel={'name': 'ncc', 'search': 16}}")
         raise ParameterError("search", rule="is the section that finds scenes", value=repr(query), fix=fix)
     return {**query, **{name: settings.pop(name) for name in SearchSection.model_fields if name in settings}}
 

@@ -12,6 +12,7 @@ import pandas as pd
 import xarray as xr
 
 from .. import store
+from ..core._advice import advise
 from ..errors import ParameterError
 from ._schema import elevation, structure
 from ._steps.records import list_results, read_result_table
@@ -76,7 +77,7 @@ class RunResult:
         """
         if self.series is None:
             reason = self.notes.get("Time series", "").rstrip(".") or None
-            raise ParameterError("series", rule="this run has none", value=reason, fix="use open_velocity()")
+            raise ParameterError("series", rule="this run has none", value=reason, fix=advise("use {open_velocity()}"))
         return store.open_velocity(self.series)
 
     def open_dhdt(self) -> xr.Dataset:

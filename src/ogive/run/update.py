@@ -23,7 +23,7 @@ import xarray as xr
 
 from .. import store
 from ..core import provenance
-from ..core._advice import advise_in
+from ..core._advice import advise, advise_in
 from ..core._attrs import GEOMETRIES
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
@@ -281,7 +281,9 @@ def _assert_same_kernel(kernel: Kernel, stored: xr.Dataset) -> None:
         raise ParameterError(
             "kernel",
             rule="must be that of the run",
-            fix="name its parameters in the run file, or make a new run, or pass overwrite=True to replace this one",
+            fix=advise(
+                "name its parameters in the run file", "make a new run", "pass {overwrite=True} to replace this one"
+            ),
             value=f"{name.removeprefix('kernel ')}: {new_value}, in the run {stored_value}",
         )
 

@@ -5,9 +5,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
+from ..core._advice import translate
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_url
-from ..errors import ItemError, listed
+from ..errors import ItemError, get_message, listed
 from . import sensors
 
 log = logging.getLogger("ogive")
@@ -35,7 +36,9 @@ def drop_scenes_without_band(
                 sensors_with_band.add(sensor)
             except ItemError as error:
                 lacking.append((number, sensor, error))
-    left_out = {number: str(error) for number, sensor, error in lacking if sensor in sensors_with_band}
+    left_out = {
+        number: translate(get_message(error)) for number, sensor, error in lacking if sensor in sensors_with_band
+    }
     if left_out:
         log.warning("%d of %d scenes are left out: %s", len(left_out), len(items), listed(left_out.values()))
     return [item for number, item in enumerate(items) if number not in left_out]

@@ -22,13 +22,14 @@ import pystac
 import rasterio
 from affine import Affine
 
+from ..core._advice import Advice, advise, translate
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_signature
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
 from ..core.ground import PICTURE_GRID
-from ..errors import ItemError, OgiveError, ParameterError, Quoted, SearchError, listed
+from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, listed
 from . import _acquisitions, _assets, _stac_schema
 from ._files import layers, product_names
 from ._files import mtl as _mtl
@@ -143,7 +144,7 @@ def local_items(
             "folder %s: %s left out: %s",
             folder,
             format_count(len(left_out), "file is", "files are"),
-            listed(left_out.values()),
+            listed(map(translate, left_out.values())),
         )
     return items
 
@@ -185,7 +186,7 @@ def _raise_no_images(root: Path, left_out: Mapping[str, str], errors: Sequence[O
     raise SearchError(
         f"folder {str(root)!r}",
         rule="must hold images that can be used",
-        value=Quoted(f"{len(left_out)} unusable files, the first: {first}") if left_out else "none",
+        value=Advice(f"{len(left_out)} unusable files, the first: ", first) if left_out else "none",
         fix="" if left_out else "name the folder that the images are in",
     )
 
@@ -237,7 +238,7 @@ class _FolderReader:
             with wrap_parse_errors(f"file {what}"):
                 return build()
         except OgiveError as error:
-            self.left_out[str(what)] = str(error)
+            self.left_out[str(what)] = get_message(error)
             self.errors.append(error)
             return None
 
@@ -285,7 +286,7 @@ class _FolderReader:
         for file, layer in self.layers.items():
             if not layer.delivered or layers.product_key(file) not in products:
                 self.errors.append(layer.error(file))
-                self.left_out[str(file)] = str(self.errors[-1])
+                self.left_out[str(file)] = get_message(self.errors[-1])
 
     def _add(self, items: dict[str, pystac.Item], item: pystac.Item | None, file: File) -> None:
         """Add an item; record its file as skipped if the id is already in use."""
@@ -337,7 +338,7 @@ class _FolderReader:
             raise ItemError(
                 f"file {header.path}",
                 rule="needs a coordinate system and a transform: it is not georeferenced",
-                fix="set pixel_size=<metres> for a local grid, or add a world file (.tfw, .jgw, .pgw)",
+                fix=advise("set {pixel_size=<metres>} for a local grid", "add a world file (.tfw, .jgw, .pgw)"),
             )
         if header.transform is None:
             size = float(self.pixel_size or 1)
@@ -438,5 +439,5 @@ def _georeferencing_error(header: Header) -> ItemError:
         f"file {header.path}",
         rule="needs a coordinate system and a transform",
         value=header.crs or "none",
-        fix="set crs='EPSG:...', or copy the file from the product again",
+        fix=advise("set {crs='EPSG:...'}", "copy the file from the product again"),
     )

@@ -21,6 +21,7 @@ import pandas as pd
 import pystac
 from shapely.geometry.base import BaseGeometry
 
+from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count
@@ -135,7 +136,7 @@ def search(
     if not scenes:
         fix = "widen the filter that removed most" if candidates else "check area, dates and source"
         if not is_dem_search and any(_dem_products.is_wanted_item(item, _dem_products.ANY_DEM) for item in candidates):
-            fix += "; for elevation models, set sensor='dem'"
+            fix += "; " + advise("for elevation models, set {sensor='dem'}")
         if region is not None and (not candidates or removed["area of interest"]):
             fix += "; " + (gazetteer.doubt(region) or f"the area lies {gazetteer.whereabouts(region)}")
         raise SearchError(

@@ -16,6 +16,7 @@ import numpy as np
 import xarray as xr
 
 from ..core import provenance
+from ..core._advice import advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import opened, storage_of
@@ -356,10 +357,16 @@ def _assert_blocks_fit(grid: BlockGrid, plan: Plan, store: str) -> None:
     sizes[0] -= old_layers % batch
     required = (tuple(sizes), *plan.chunks[1:])
     if grid.dims != plan.dims or grid.chunks != required:
-        fix = f"ds.chunk({dict(zip(plan.dims, required, strict=True))})"
+        fix = advise("{ds.chunk($chunks)}", chunks=dict(zip(plan.dims, required, strict=True)))
         if dim == PAIR_DIMENSION and len(plan.dims) > 1:
             tile = max(sizes[0] for sizes in plan.chunks[1:])
-            fix = f"track(..., tile={tile}, batch={batch}, offset={old_layers % batch}), or {fix}"
+            fix = advise(
+                "{track(..., tile=$tile, batch=$batch, offset=$offset)}",
+                fix,
+                tile=tile,
+                batch=batch,
+                offset=old_layers % batch,
+            )
         rule = "each new block must belong to one block of the store"
         raise StoreError(store, rule=rule, value=tuple(sizes[:2] for sizes in grid.chunks), fix=fix)
 
@@ -394,7 +401,7 @@ def _begin_or_resume(
                 store,
                 rule=f"the append of other {_noun(extended.dims[0])} was interrupted here",
                 value=comparison.difference,
-                fix="finish that one first, or pass overwrite=True to roll it back",
+                fix=advise("finish that one first", "pass {overwrite=True} to roll it back"),
             )
     current = roll_back(ledger)
     new_layers = sum(extended.chunks[0]) - sum(current.chunks[0])
@@ -416,7 +423,7 @@ def _compare_last_layers(ledger: Ledger, plan: Plan, count: int, origin: Computa
         raise StoreError(
             store,
             rule=f"holds these {noun} already, computed by other functions or from other values",
-            fix=f"write all {noun} again, with overwrite=True",
+            fix=advise("write all $noun again, with {overwrite=True}", noun=noun),
         )
     else:
         log.warning("%s: holds these %s already; values cannot be compared between releases of libraries", store, noun)

@@ -16,6 +16,7 @@ import zarr
 from zarr.storage import ObjectStore
 
 from ..core import limits
+from ..core._advice import advise
 from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
@@ -322,7 +323,7 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
             target.name,
             rule="is not finished",
             value=f"{count['done']} of {format_count(count['blocks'], 'block')} done, {count['failed']} failed",
-            fix="run the same write again, or open it with partial=True",
+            fix=advise("run the same write again", "open it with {partial=True}"),
         )
     source = _zarr_store(target.storage, target.get(ROOT))
     assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)

@@ -17,6 +17,7 @@ from uuid import uuid4
 import xarray as xr
 
 from ..core import provenance
+from ..core._advice import Advice, advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE
@@ -283,13 +284,13 @@ class WriteRequest:
             fixes = [
                 "append to it (`ogive update run.yaml`)" * was_extended,
                 suggest_lengths(comparison.difference, attrs),
-                "choose another path, or pass overwrite=True to recompute everything",
             ]
+            anew = advise("choose {another path}", "pass {overwrite=True} to recompute everything")
             raise StoreError(
                 ledger.target.name,
                 rule="was extended since" if was_extended else "holds the result of another job",
                 value=comparison.difference,
-                fix=", ".join(filter(None, fixes)),
+                fix=advise(Advice(*(fix + ", " for fix in fixes if fix), anew)),
             )
         if self.overwrite:
             # The old result may be replaced, so it is kept only if it is certainly the same.

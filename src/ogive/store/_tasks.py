@@ -21,6 +21,7 @@ from zarr.storage import ObjectStore
 from ..cluster._affinity import Task
 from ..cluster._dispatch import SHARED_FOLDER_FIX
 from ..core import options
+from ..core._advice import advise
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
 from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, accepted_checksums, digests, key_of
@@ -56,7 +57,9 @@ class BlockGrid(BlockLayout):
         lazy = {str(n): v for n, v in ds.data_vars.variables.items() if v.chunks is not None}
         if not lazy:
             raise StoreError(
-                "dataset", rule="must be lazy, its Dask chunks are the blocks", fix="ds.chunk(...) it before write"
+                "dataset",
+                rule="must be lazy, its Dask chunks are the blocks",
+                fix=advise("{ds.chunk(...)} it before write"),
             )
         by_dim: dict[str, tuple[int, ...]] = {}
         for name, variable in lazy.items():
@@ -66,11 +69,14 @@ class BlockGrid(BlockLayout):
                         f"variable {name}",
                         rule=f"must have the same chunks along {dim!r} as the others",
                         value=sizes[:4],
-                        fix="ds.unify_chunks()",
+                        fix=advise("{ds.unify_chunks()}"),
                     )
                 if even and (any(s != sizes[0] for s in sizes[:-1]) or sizes[-1] > sizes[0]):
                     raise StoreError(
-                        f"variable {name}", rule=f"needs even chunks along {dim!r}", value=sizes[:4], fix="ds.chunk()"
+                        f"variable {name}",
+                        rule=f"needs even chunks along {dim!r}",
+                        value=sizes[:4],
+                        fix=advise("{ds.chunk()}"),
                     )
         self.lazy = lazy
         self._dask_names = {name: variable.data.name for name, variable in lazy.items()}

@@ -4,6 +4,7 @@ import logging
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ..core._advice import Advice, Step, advise
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._storage import storage_of
 from ..core._storage._ledger import Ledger, seal, unseal
@@ -35,7 +36,13 @@ def search_warning(path: "str | Path | icechunk.Repository") -> str | None:
 def record_warning(ledger: Ledger, text: str) -> None:
     """Log a warning about a store, and put it into the ledger."""
     log.warning("%s: %s", ledger.target.name, text)
-    ledger.storage.put(WARNING_FILE, seal({"warning": text}))
+    parts = [part if isinstance(part, str) else _list_templates(part) for part in Advice(text).parts]
+    ledger.storage.put(WARNING_FILE, seal({"warning": text, "parts": parts}))
+
+
+def _list_templates(step: Step) -> list[str]:
+    """Write the alternatives of a step as `advise` reads them."""
+    return ["".join(word if isinstance(word, str) else f"{{{word}}}" for word in option) for option in step.options]
 
 
 def repeat_warning(ledger: Ledger) -> None:
@@ -47,6 +54,8 @@ def repeat_warning(ledger: Ledger) -> None:
 def _read_warning(ledger: Ledger) -> str | None:
     """Read the warning in a ledger; None if there is none, or it is damaged."""
     try:
-        return str(unseal(ledger.storage.get(WARNING_FILE))["warning"])
+        record = unseal(ledger.storage.get(WARNING_FILE))
+        parts = record.get("parts", [record["warning"]])  # stores of earlier releases have only the text
+        return Advice(*(advise(*part) if isinstance(part, list) else str(part) for part in parts))
     except parse_error_classes(FileNotFoundError):
         return None

@@ -12,6 +12,7 @@ from dask.local import get_sync
 from dask.system import CPU_COUNT
 
 from ..cluster import assert_room, least_memory
+from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count, format_size
 from ..core.blocks import BlockCost, JobContext, find_jobs
@@ -262,7 +263,7 @@ def duration(minutes: float) -> str:
 
 def _assert_client(client: Any) -> None:
     if client is not None and not hasattr(client, "nthreads"):
-        fix = "pass cluster.get_client(), or leave it out for threads"
+        fix = advise("pass {cluster.get_client()}", "leave it out for threads")
         raise ParameterError("client", rule="must be a distributed.Client", value=type(client).__name__, fix=fix)
 
 

@@ -6,6 +6,7 @@ from typing import Any
 import xarray as xr
 
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._datasets.axes import reorder, unusual_axes
 from ..core._datasets.lengths import convert_to_ground
 from ..core._datasets.values import decode_values
@@ -16,12 +17,14 @@ from ..store import open_velocity
 def read_velocity(velocity: Any) -> xr.Dataset:
     """Return a velocity in m/yr on the ground."""
     velocity = open_velocity(fspath(velocity)) if isinstance(velocity, str | PathLike) else velocity
-    fix = "pass what ogive.open_velocity gives, or leave velocity= out"
+    fix = advise("pass what {ogive.open_velocity} gives", "leave {velocity=} out")
     if not isinstance(velocity, xr.Dataset):
         raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=fix)
     if not all(name in velocity and {"y", "x"} <= set(velocity[name].dims) for name in ("vx", "vy")):
         raise ParameterError("velocity", rule="needs maps of vx and vy", value=list(velocity.data_vars), fix=fix)
     if not ground.is_map(cells := grid.geobox_of(velocity)):
         rule = "must lie on a map in metres or feet, because degrees are no lengths"
-        raise GridError("velocity", rule=rule, value=cells.crs, fix="put it on a projected grid with ogive.regrid")
+        raise GridError(
+            "velocity", rule=rule, value=cells.crs, fix=advise("put it on a projected grid with {ogive.regrid}")
+        )
     return convert_to_ground(decode_values(reorder(velocity, unusual_axes(velocity)), "velocity"))

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ..cube import quality
@@ -135,7 +136,9 @@ def fractures(
     [True, False]
     """
     if not isinstance(shade, str) or shade not in ("auto", "dark", "bright"):
-        raise ParameterError("shade", rule="must be auto, dark or bright", value=repr(shade), fix="shade='auto'")
+        raise ParameterError(
+            "shade", rule="must be auto, dark or bright", value=repr(shade), fix=advise("{shade='auto'}")
+        )
     scenes = read_scenes(image, band)
     geobox = grids.geobox_of(scenes)
     flanks = lines.FLANKS_PX if width is None else _choose_flanks(width, ground.pixel_size(geobox))
@@ -158,7 +161,7 @@ def _choose_flanks(width: float, pixel_m: float) -> tuple[int, ...]:
     """Return the distances to the flanks [px], which double until they span the width."""
     if not isinstance(width, int | float | np.number) or not 0 < width <= _MAX_WIDTH_PX * pixel_m:
         rule = f"must be metres above 0 and up to {_MAX_WIDTH_PX} pixels, {_MAX_WIDTH_PX * pixel_m:g} m"
-        fix = "pass a smaller width=, or open the image at a coarser resolution"
+        fix = advise("pass a smaller {width=}", "open the image at a coarser resolution")
         raise ParameterError("width", rule=rule, value=repr(width), fix=fix)
     return tuple(2**power for power in range(1, max(1, math.ceil(math.log2(width / pixel_m) - 0.05)) + 1))
 

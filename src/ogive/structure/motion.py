@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise
 from ..core._attrs import RATE
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import median_valid
@@ -132,7 +133,7 @@ def _check_velocity(velocity: xr.Dataset, *, needs_errors: bool) -> None:
         shape = f"{velocity.sizes['y']} x {velocity.sizes['x']}"
         raise ParameterError("velocity", rule="must have at least 3 x 3 cells", value=shape, fix="take a larger area")
     if needs_errors and not typical.has_errors(velocity):
-        fix = "give error= in m/yr, or stable= with ground that stands still"
+        fix = advise("give {error=} in m/yr", "{stable=} with ground that stands still")
         raise ParameterError("velocity", rule="needs errors to tell motion from noise", value=list(velocity), fix=fix)
 
 
@@ -144,7 +145,10 @@ def _calibrate(maps: xr.Dataset, is_stable: common.Mask, radius: int) -> xr.Data
     for name in typical.COMPONENTS:
         values = vectors[name].values[is_stable & np.isfinite(vectors[name].values)]
         if values.size < _MIN_STABLE_CELLS:
-            rule, fix = f"must hold {_MIN_STABLE_CELLS} cells with a velocity", "name more ground, or give error="
+            rule, fix = (
+                f"must hold {_MIN_STABLE_CELLS} cells with a velocity",
+                advise("name more ground", "give {error=}"),
+            )
             raise MaskError("stable", rule=rule, value=values.size, fix=fix)
         offset, scatter = (np.float32(value) for value in typical.describe_ground(values))
         # Rounded velocities may not scatter at all; no error is smaller than their step.

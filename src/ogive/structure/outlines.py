@@ -21,6 +21,7 @@ from numpy.typing import NDArray
 
 from ..core import grid as grids
 from ..core import ground, provenance
+from ..core._advice import advise, register_stored
 from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ..cube._unreadable import unwrap_lazy
@@ -37,6 +38,7 @@ __all__ = ["ICE_COVER", "draw_outlines", "map_ice"]
 
 log = logging.getLogger("ogive")
 
+_FEW_FIX = register_stored(advise("add other summers", "add months with {months=}", "lower {min_scenes=}"))
 ICE_COVER = register_own_kind(
     Kind(
         "ogive.ice_cover",
@@ -125,8 +127,9 @@ def map_ice(
     rules = ratio.Rules(float(threshold), float(quantile), int(min_scenes), tuple(days.tolist()), stack.gains)
     notes = list(stack.notes)
     if (count := days.max() + 1) < min_scenes:
-        fix = "add other summers, or add months with months=, or lower min_scenes="
-        notes.append(f"the map is empty: it takes {min_scenes} days of late summer, and there are {count}. Fix: {fix}")
+        notes.append(
+            f"the map is empty: it takes {min_scenes} days of late summer, and there are {count}. Fix: {_FEW_FIX}"
+        )
     for note in notes:
         log.warning("map_ice: %s", note)
     # 1. Clean ice.

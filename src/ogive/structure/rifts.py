@@ -17,6 +17,7 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.extras import assert_installed
 from ._fractures.images import read_scenes
@@ -167,8 +168,10 @@ def track_rift(
     known = tracker.find_start(place, index, towards)
     if isinstance(known, str):
         reason = known + ("" if pd.isna(times[index]) else f" on {pd.Timestamp(times[index]):%Y-%m-%d}")
-        fix = "give date= of a clear scene in which the rift lies at the start"
-        log.warning("track_rift: %s. Fix: %s", reason, fix if known == HIDDEN_START else f"{fix}, or raise tolerance=")
+        fix = advise("give {date=} of a clear scene in which the rift lies at the start")
+        log.warning(
+            "track_rift: %s. Fix: %s", reason, fix if known == HIDDEN_START else advise(fix, "raise {tolerance=}")
+        )
         records = [Record(notes=[reason])] * len(times)
     else:
         records = list(tracker.track(known))

@@ -5,6 +5,7 @@ from typing import Any
 
 import xarray as xr
 
+from ..core._advice import advise, register_stored
 from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ._strain import model
@@ -16,6 +17,7 @@ from ._strain.window import cell_size
 
 __all__ = ["CREVASSING", "crevassing"]
 
+_TEMPERATURE_FIX = register_stored(advise("pass {temperature=}, 0 if temperate"))
 CREVASSING = register_own_kind(
     Kind(
         "ogive.crevassing",
@@ -102,13 +104,15 @@ def crevassing(
     source = read_source(velocity, width=width, ice=ice, error=error, debias=True)
     if temperature is None:
         temperature = _TEMPERATURE_C
-        source.notes.append("the ice is taken to be at -10 degrees Celsius. Fix: pass temperature=, 0 if temperate")
+        source.notes.append(f"the ice is taken to be at -10 degrees Celsius. Fix: {_TEMPERATURE_FIX}")
     upstream = _UPSTREAM_WIDTHS * source.width if upstream is None else upstream
     settings = {
         "temperature": check_number("temperature", temperature, -70, 0, "degrees Celsius", "use 0 for temperate ice"),
-        "upstream": check_number("upstream", upstream, 0, 1e6, "m", "use upstream=0 for no history"),
-        "lifetime": check_number("lifetime", lifetime, 0, 1e6, "yr", "give years, such as lifetime=10"),
-        "strength": check_number("strength", strength, 10, 5000, "kPa", "give kilopascals, such as strength=265"),
+        "upstream": check_number("upstream", upstream, 0, 1e6, "m", advise("use {upstream=0} for no history")),
+        "lifetime": check_number("lifetime", lifetime, 0, 1e6, "yr", advise("give years, such as {lifetime=10}")),
+        "strength": check_number(
+            "strength", strength, 10, 5000, "kPa", advise("give kilopascals, such as {strength=265}")
+        ),
     }
     maps = make_maps(velocity, source, _make_job(source, tile, **settings), CREVASSING, _LABELS)
     return record_step(maps.assign_attrs(settings), source, "crevassing", error=error, **settings)

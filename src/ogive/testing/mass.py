@@ -25,6 +25,7 @@ from scipy.ndimage import gaussian_filter
 
 from .. import flags
 from ..core import grid
+from ..core._advice import advise
 from ..core._attrs import TIME, map_attributes
 from ..core.kinds import SERIES
 from ..errors import ParameterError
@@ -102,7 +103,7 @@ class GlacierMass:
 
     def __post_init__(self) -> None:
         if not self.depth > 0:
-            raise ParameterError("depth", rule="must be positive", value=self.depth, fix="use depth=280")
+            raise ParameterError("depth", rule="must be positive", value=self.depth, fix=advise("use {depth=280}"))
         if not 0 < self.depth_factor <= 1:
             raise ParameterError("depth_factor", rule="must be above 0 and at most 1", value=self.depth_factor)
 

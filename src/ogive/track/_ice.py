@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ..core import grid as grids
+from ..core._advice import advise
 from ..cube import masks
 from ..cube._window_reader import Span
 from ..errors import ParameterError
@@ -57,7 +58,7 @@ def read_ice(ice: Any, cube: xr.Dataset, kernel: Kernel) -> Mask | None:
     if isinstance(ice, str) and ice == AUTO:
         return None
     mask = masks.as_mask(ice, cube, "ice")
-    grids.assert_mask(mask, cube, "ice", true_on="the ice", made_by="ogive.masks.ice(outlines, cube)")
+    grids.assert_mask(mask, cube, "ice", true_on="the ice", made_by=advise("{ogive.masks.ice(outlines, cube)}"))
     return np.asarray(mask.values)
 
 

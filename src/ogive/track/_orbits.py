@@ -13,6 +13,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
 
@@ -76,10 +77,13 @@ def warn_of_parallax(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
         log.warning(
             "%d of %s from two orbits. Ice that lies 30 m off the provider's elevation model is shifted by "
             "up to %.0f m between orbits, or %.0f m/yr in the shortest of these pairs, and stable ground does not show "
-            "it. Fix: keep same_orbit=True, or add short pairs within and across the orbits and "
-            "call ogive.correct.parallax, as runs do",
+            "it. Fix: %s",
             across.sum(),
             format_count(len(pairs), "pair is", "pairs are"),
             TYPICAL_OFFSET_M,
             TYPICAL_OFFSET_M * YEAR_DAYS / pairs["date_dt"].to_numpy()[across].min(),
+            advise(
+                "keep {same_orbit=True}",
+                "add short pairs within and across the orbits and call {ogive.correct.parallax}, as runs do",
+            ),
         )

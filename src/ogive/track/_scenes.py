@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from ..core import grid as grids
 from ..core import ground
+from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._runtime.words import format_count
 from ..errors import GridError, PairError, listed
@@ -39,7 +40,7 @@ _DEFAULTS: dict[str, Any] = {
 }
 MAX_BASELINE_ERROR_FRACTION = 0.01
 """Largest error of a baseline that gives no warning, as a fraction of the baseline."""
-_REMAKE_FIX = "make the pairs from this cube: make_pairs(cube, ...)"
+_REMAKE_FIX = advise("make the pairs from this cube: {make_pairs(cube, ...)}")
 
 
 def build_scene_table(scenes: Scenes) -> pd.DataFrame:
@@ -185,7 +186,7 @@ def _find_positions(names: NDArray[Any], pairs: pd.DataFrame, k: str) -> NDArray
     ids = pairs[f"id{k}"].to_numpy(object)
     position = {name: number for number, name in enumerate(names)}
     if missing := [name for name in dict.fromkeys(ids) if name not in position]:
-        fix = f"leave out their pairs, or {_REMAKE_FIX}"
+        fix = advise("leave out their pairs", _REMAKE_FIX)
         raise PairError("pairs", rule="name scenes that this cube does not have", value=listed(missing), fix=fix)
     # Ids need not be unique: a position that fits is kept.
     fits = inside & (names[np.where(inside, stated, 0)] == ids)

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core import grid as grids
 from ..core import ground
+from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES as ATTRIBUTES
 from ..core._attrs import PAIR_ATTRIBUTES as PAIR_ATTRIBUTES
 from ..core._attrs import map_attributes
@@ -221,7 +222,7 @@ def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | No
             "pairs",
             rule="must be all radar or all optical",
             value=sorted(names),
-            fix="track each kind by itself, and join the velocities with ogive.fuse",
+            fix=advise("track each kind by itself, and join the velocities with {ogive.fuse}"),
         )
     return Speckle() if radar.is_radar(names) else NCC()
 

@@ -17,6 +17,7 @@ import xarray as xr
 
 from ..core import grid as grids
 from ..core import limits
+from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text, read_fields
 from ..core._runtime.words import format_count
 from ..errors import PairError, ParameterError, enough_memory, listed
@@ -221,7 +222,7 @@ def select_pairs(
     )
     if not i.size:
         if radar.is_radar(table["sensor"]):
-            fix = "widen days or dates; same_sensor=False pairs two satellites of one orbit"
+            fix = "widen days or dates; " + advise("{same_sensor=False} pairs two satellites of one orbit")
         raise PairError("pairs", rule="no pair of scenes follows the rules", value=report, fix=fix)
     # 3. The table of the pairs.
     first, second = eligible_scenes.iloc[i].reset_index(drop=True), eligible_scenes.iloc[j].reset_index(drop=True)

@@ -6,6 +6,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import median_valid
@@ -84,7 +85,7 @@ def across_flow(velocity: xr.Dataset, mask: Any = None, *, cells: int = 2000, pa
     drawn = draw_cells(velocity, mask, cells)
     network = draw_pairs(velocity, network, drawn, pairs)
     if (images := network.count_images()) < 3:
-        fix = "add scenes, or check a single pair with ogive.validate.ground_hold_out"
+        fix = advise("add scenes", "check a single pair with {ogive.validate.ground_hold_out}")
         raise ParameterError("velocity", rule="needs pairs of at least 3 images for a direction", value=images, fix=fix)
     sample = read_cells(velocity, network.position, drawn)
     registration = np.stack([registration_error(sample, name).values for name in COMPONENTS], 1)
@@ -92,7 +93,7 @@ def across_flow(velocity: xr.Dataset, mask: Any = None, *, cells: int = 2000, pa
     counts = differences.scored.sum((1, 2))
     if not counts.any():
         rule = f"needs cells that move at {LEAST_SPEED_SIGMAS:g} times the error of their mean velocity"
-        fix = "pass the ice as mask, add longer pairs, or use ogive.validate.images_hold_out"
+        fix = advise("pass the ice as mask, add longer pairs", "use {ogive.validate.images_hold_out}")
         raise ParameterError("velocity", rule=rule, value=f"none of {drawn.shape[1]}", fix=fix)
     # Image errors that grow steadily with time pass for flow: one sample fewer.
     freedom = count_independent_pairs(network.image1, network.image2, counts) - 1

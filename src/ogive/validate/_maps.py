@@ -10,6 +10,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import convert_to_ground, match_lengths
@@ -62,10 +63,10 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: Any = None) -> dict
     """
     box, other = grid.geobox_of(first), grid.geobox_of(second)
     if box != other:
-        fix = "put it there first: ogive.regrid(second, first)"
+        fix = advise("put it there first: {ogive.regrid(second, first)}")
         raise GridError("second", rule=f"must lie on the grid of first, {box}", value=other, fix=fix)
     if first["vx"].shape != second["vx"].shape or (first["vx"].ndim > 2 and not _have_same_dates(first, second)):
-        fix = "use ogive.validate.compare, which averages both over the same periods"
+        fix = advise("use {ogive.validate.compare}, which averages both over the same periods")
         raise ParameterError("second", rule="must have the dates of first", value=dict(second["vx"].sizes), fix=fix)
     first, second = match_lengths({"first": first, "second": second}, box.crs)
     scored = True if where is None else masks_of(first, where=where)[0]
@@ -139,7 +140,9 @@ def stake_table(
         raise ParameterError("stake_table", rule=rule, value=(list(maps), at, how))
     crs = {str(grid.geobox_of(m).crs) for m in maps.values()}
     if len(crs) > 1:
-        raise GridError("maps", rule="must be in one coordinate system", value=sorted(crs), fix="use ogive.regrid")
+        raise GridError(
+            "maps", rule="must be in one coordinate system", value=sorted(crs), fix=advise("use {ogive.regrid}")
+        )
     read = read_stakes(stakes, crs.pop())
     out = read[["name", "x", "y", "t1", "t2"]].assign(v_gps=read["v"])
     for name, given in maps.items():

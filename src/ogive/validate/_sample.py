@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from ..clean._masks import read_mask
 from ..core import grid
+from ..core._advice import advise
 from ..core._velocity.vector_errors import total_error
 from ..errors import MaskError, ParameterError
 from ..invert._pairs import read_pair_fields
@@ -109,7 +110,7 @@ def draw_cells(velocity: xr.Dataset, mask: Any, most: int) -> Index:
 
 def require_mask(velocity: xr.Dataset, source: Any) -> xr.DataArray:
     """Read a mask; refuse anything but a boolean map on the grid of the velocity with at least one cell."""
-    mask, made_by = read_mask(source, velocity, "mask"), "ogive.masks.ice or ogive.masks.stable"
+    mask, made_by = read_mask(source, velocity, "mask"), advise("{ogive.masks.ice} or {ogive.masks.stable}")
     grid.assert_mask(mask, velocity, "mask", true_on="the cells to check", made_by=made_by)
     if not mask.any():
         raise MaskError("mask", rule="must hold at least one cell", value=0, fix="check that the outlines overlap")

@@ -10,6 +10,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from ..clean._masks import read_mask
 from ..core import _statistics
+from ..core._advice import advise
 from ..core._chunks import slice_along_time
 from ..core._datasets import standard_input
 from ..errors import GridError, ParameterError, enough_memory
@@ -72,7 +73,9 @@ def static_ground(velocity: xr.Dataset, mask: Any) -> pd.DataFrame:
     """
     (still,) = masks_of(velocity, mask=mask)
     if not still.any():
-        raise ParameterError("mask", rule="must hold at least one stable cell", value=0, fix="use ogive.masks.stable")
+        raise ParameterError(
+            "mask", rule="must hold at least one stable cell", value=0, fix=advise("use {ogive.masks.stable}")
+        )
 
     def row_of(vx: NDArray[Any], vy: NDArray[Any]) -> dict[str, Any]:
         vx, vy = vx[still], vy[still]

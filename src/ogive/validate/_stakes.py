@@ -15,6 +15,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
@@ -294,7 +295,10 @@ def _settings(series: xr.Dataset) -> dict[str, Any]:
         screening = None if given["screening"] is None else Screening(**given["screening"])
         chosen = options(**{f.name: given[f.name] for f in fields(options)})
     except (KeyError, TypeError, ValueError) as error:
-        rule, fix = f"does not say how it was made ({error})", "give the result of ogive.invert, or no velocity"
+        rule, fix = (
+            f"does not say how it was made ({error})",
+            advise("give the result of {ogive.invert}", "no velocity"),
+        )
         raise ParameterError("series", rule=rule, fix=fix) from error
     return {"method": method, "options": chosen, "screening": screening}
 

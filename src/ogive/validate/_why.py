@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core import grid
+from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
@@ -82,7 +83,7 @@ def why(
         return _about_pairs(cell, when)
     lacking = [name for name in ("time_bnds", "flag", "count", "n_pairs", "n_screened") if name not in cell.variables]
     if lacking:
-        fix = "use a result of ogive.invert, or a velocity"
+        fix = advise("use a result of {ogive.invert}", "a velocity")
         raise ParameterError("data", rule=f"lacks {', '.join(lacking)}", fix=fix)
     text = _about_series(cell) if when is None else _about_window(cell, when)
     if velocity is None:

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from ..clean import correct
 from ..core import provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._velocity.vector_errors import is_corrected
@@ -89,7 +90,9 @@ def ground_hold_out(
     network = read_network(matches)
     mask = require_mask(matches, mask)
     if split and provenance.correction(matches).state in ("some", "all"):
-        fix = "pass the raw matches, and these as filtered; or split=False if the mask took no part in the correction"
+        fix = "pass the raw matches, and these as filtered; " + advise(
+            "or {split=False} if the mask took no part in the correction"
+        )
         raise ParameterError("matches", rule="must not be corrected by stable ground yet", fix=fix)
     if filtered is not None:
         _require_same_pairs(matches, filtered, network)

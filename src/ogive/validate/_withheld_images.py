@@ -8,6 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..errors import ParameterError
@@ -264,5 +265,5 @@ def _count_independent_windows(differences: Differences) -> float:
 
 def _too_few_images(rule: str, network: Network) -> ParameterError:
     value = f"{format_count(network.position.size, 'pair')} of {network.count_images()} images"
-    fix = "add scenes or pairs, or use ogive.validate.across_flow or ground_hold_out"
+    fix = advise("add scenes or pairs", "use {ogive.validate.across_flow} or ground_hold_out")
     return ParameterError("velocity", rule=rule, value=value, fix=fix)

@@ -11,6 +11,7 @@ from matplotlib.patches import Patch
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..core._advice import advise
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError, listed
 from . import style
@@ -37,7 +38,7 @@ def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -
     tables = []
     for label, means in sources.items():
         if not is_area_mean(means) or time_dimension(means) is None:
-            fix = "pass what ogive.areas.mean gives for pairs or a series"
+            fix = advise("pass what {ogive.areas.mean} gives for pairs or a series")
             raise ParameterError(label, rule="must be means of places through time", value=dict(means.sizes), fix=fix)
         table: dict[str, int] = {}
         for position, name in enumerate(map(str, np.atleast_1d(means["name"].values))):
@@ -47,7 +48,7 @@ def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -
     if unknown := [name for name in names if name not in tables[0]]:
         raise ParameterError("points", rule=f"must be among {listed(list(tables[0]))}", value=listed(unknown))
     if not 0 < len(names) <= MOST_PLACES:
-        fix = "name the places to show: plot_series(means, ['name', ...])"
+        fix = advise("name the places to show: {plot_series(means, ['name', ...])}")
         raise ParameterError("points", rule=f"must be 1 to {MOST_PLACES} places", value=len(names), fix=fix)
     return {
         name: [
@@ -68,7 +69,7 @@ def change_maps(change: xr.Dataset, variable: str) -> tuple[xr.Dataset, NDArray[
     """
     name = f"d{variable}"
     if not {name, f"{name}_error"} <= set(change.data_vars):
-        fix = "pass what ogive.areas.change gives; difference_map also takes two maps"
+        fix = advise("pass what {ogive.areas.change} gives") + "; difference_map also takes two maps"
         raise ParameterError("dataset", rule=f"must be a change with {name} and {name}_error", fix=fix)
     maps = map_at(change, [name, f"{name}_error"])
     values = maps[name].values

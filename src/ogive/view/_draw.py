@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
+from ..core._advice import advise
 from ..errors import GridError
 from . import style
 from ._areas import draw_veil
@@ -172,7 +173,7 @@ def assert_same_crs(name: str, image: xr.DataArray, geobox: GeoBox) -> None:
     """
     crs = grid.geobox_of(image).crs
     if crs != geobox.crs:
-        fix = f"reproject it with {name}.odc.reproject(...)"
+        fix = advise("reproject it with {$name.odc.reproject(...)}", name=name)
         raise GridError(name, rule=f"must be in {geobox.crs}", value=crs, fix=fix)
 
 

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, provenance
+from ..core._advice import advise
 from ..cube.masks import as_shapes
 from ..cube.places import read_places
 from ..errors import MaskError, ParameterError
@@ -88,5 +89,5 @@ def read_outlines(outlines: Any, geobox: GeoBox) -> NDArray[Any]:
     if not isinstance(outlines, gpd.GeoDataFrame | gpd.GeoSeries):
         outlines = read_places(outlines, geobox)
     if outlines.crs is None:
-        raise MaskError("outlines", rule="need a coordinate system", fix="outlines.set_crs('EPSG:...')")
+        raise MaskError("outlines", rule="need a coordinate system", fix=advise("{outlines.set_crs('EPSG:...')}"))
     return np.asarray(outlines.to_crs(str(geobox.crs)).geometry.to_numpy())

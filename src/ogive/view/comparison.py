@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._velocity.median_map import map_at
@@ -76,7 +77,9 @@ def comparison_map(
     if not isinstance(cast(object, maps), Mapping) or not all(isinstance(m, xr.Dataset) for m in maps.values()):
         raise ParameterError("maps", rule="must be datasets by name", fix="pass {'ncc': one, 'flow': other}")
     if stakes is not None and not {"name", "x", "y"} <= set(getattr(stakes, "columns", ())):
-        raise ParameterError("stakes", rule="need the columns name, x and y", fix="use ogive.validate.stake_table")
+        raise ParameterError(
+            "stakes", rule="need the columns name, x and y", fix=advise("use {ogive.validate.stake_table}")
+        )
     if not 1 <= len(maps) <= _MOST:
         raise ParameterError("maps", rule=f"must be 1 to {_MOST} methods", value=len(maps))
     maps = dict(zip(maps, match_lengths(maps, grid.geobox_of(next(iter(maps.values()))).crs), strict=True))

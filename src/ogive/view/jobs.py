@@ -15,6 +15,7 @@ from matplotlib.figure import Figure
 from matplotlib.patches import Patch, Rectangle
 
 from ..core import grid
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._storage import opened
@@ -133,7 +134,9 @@ def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | N
         Not the result of `try_tile`.
     """
     if "image" not in tile or tile.sizes.get("mid_date") != 1:
-        raise ParameterError("tile", rule="must come from try_tile", fix="try_tile(cube, pairs, kernel, x=..., y=...)")
+        raise ParameterError(
+            "tile", rule="must come from try_tile", fix=advise("{try_tile(cube, pairs, kernel, x=..., y=...)}")
+        )
     pair = tile.isel(mid_date=0)
     frame = style.extent(grid.geobox_of(pair))
     speed = pair["v"].values

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from .. import areas
 from ..core import grid, provenance
+from ..core._advice import advise
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._statistics import nmad, quick_median
@@ -270,11 +271,11 @@ def difference_map(
         check_directions(second, "second")
     if before is not None or after is not None:
         if before is None or after is None or second is not None or when is not None:
-            fix = "write difference_map(series, before=2018, after=2019)"
+            fix = advise("write {difference_map(series, before=2018, after=2019)}")
             raise ParameterError("before and after", rule="go together, with one dataset and no when", fix=fix)
         first = areas.change(fit_to_page(first, average=False), before, after)
     elif second is not None and not isinstance(cast(object, second), xr.Dataset):
-        fix = "for two periods of one dataset, write difference_map(series, before=2018, after=2019)"
+        fix = advise("for two periods of one dataset, write {difference_map(series, before=2018, after=2019)}")
         raise ParameterError("second", rule="must be an xarray.Dataset", value=second, fix=fix)
     # Means over the cells that each year happens to cover would differ without any change of the ice.
     first = fit_to_page(first, average=False)
@@ -332,7 +333,7 @@ def subtracted(first: xr.Dataset, second: xr.Dataset, variable: str) -> NDArray[
     """
     geobox, other = (grid.geobox_of(m) for m in (first, second))
     if geobox != other:
-        fix = "put it there first: ogive.regrid(second, first)"
+        fix = advise("put it there first: {ogive.regrid(second, first)}")
         raise GridError("second", rule=f"must lie on the grid of first, {geobox}", value=other, fix=fix)
     difference: NDArray[np.float64] = first[variable].values.astype(np.float64) - second[variable].values
     return difference

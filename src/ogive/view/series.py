@@ -16,6 +16,7 @@ from scipy.sparse.csgraph import connected_components
 
 from .. import areas, flags
 from ..core import grid, provenance
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._tables.dates import parse_date_columns
@@ -124,7 +125,7 @@ def _read_sources(series: Any, pairs: Any, truth: Any, stakes: Any) -> dict[str,
         raise ParameterError("series", rule="needs at least one source", fix="pass a series or {'name': series}")
     for name, source in [*sources.items(), *([] if pairs is None else [("pairs", pairs)])]:
         if not isinstance(source, xr.Dataset) or not ("v" in source or {"vx", "vy"} <= set(source.data_vars)):
-            fix = "pass pairs or a series, as ogive.open_velocity gives them, or what ogive.areas.mean gives"
+            fix = advise("pass pairs or a series, as {ogive.open_velocity} gives them", "what {ogive.areas.mean} gives")
             raise ParameterError(name, rule="must be a dataset with speeds", value=type(source).__name__, fix=fix)
     if truth is not None and not isinstance(truth, Mapping):
         raise ParameterError("truth", rule="must be a dataset or series by name", fix="pass {'name': pandas.Series}")
@@ -145,7 +146,7 @@ def _read_places(
         means = places_of(datasets, places)
         return dict.fromkeys(means, nowhere), means
     if places is None:
-        fix = "pass {'name': (x, y)} or a polygon; for a mean with its error, use ogive.areas.mean"
+        fix = "pass {'name': (x, y)} or a polygon; " + advise("for a mean with its error, use {ogive.areas.mean}")
         raise ParameterError("points", rule="must name places on the map", fix=fix)
     geobox = grid.geobox_of(first)
     named = name_places(places, geobox)

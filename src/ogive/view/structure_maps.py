@@ -9,6 +9,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.patches import Patch
 
+from ..core._advice import advise
 from ..core._datasets import When, standard_input
 from ..errors import ParameterError, listed
 from ..products._layers import period_of
@@ -74,7 +75,9 @@ def strain_map(
     for name in (variable, *AXES[:2] * bool(crosses)):
         assert_quantity(strain, QUANTITIES[name], "strain", dated=True)
     if crosses and "direction" not in strain:
-        raise ParameterError("strain", rule="needs the variable direction for crosses", fix="pass crosses=False")
+        raise ParameterError(
+            "strain", rule="needs the variable direction for crosses", fix=advise("pass {crosses=False}")
+        )
     strain = select_date(strain, variable, when)
     marks = _make_marks(strain, fractures, crosses=bool(crosses) and show == "value")
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}

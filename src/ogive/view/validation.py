@@ -13,6 +13,7 @@ from matplotlib.patches import Rectangle
 from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import convert_to_ground
 from ..core._runtime.words import format_count
@@ -193,7 +194,7 @@ def stakes_series(
     unknown = [name for name in wanted if name not in set(usable["name"])]
     if unknown or not 0 < len(wanted) <= _MOST_PANELS:
         rule = f"must be 1 to {_MOST_PANELS} stakes that lie on the grid"
-        raise ParameterError("names", rule=rule, value=unknown or len(wanted), fix="choose some with names=")
+        raise ParameterError("names", rule=rule, value=unknown or len(wanted), fix=advise("choose some with {names=}"))
     middle = usable.groupby("name")[["x", "y"]].median()
     points = {name: (float(middle.loc[name, "x"]), float(middle.loc[name, "y"])) for name in wanted}
     figure = style.new_figure(7.5, 0.9 + 2.2 * len(wanted))

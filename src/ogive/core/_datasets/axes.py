@@ -11,6 +11,7 @@ from xarray.core import indexing
 
 from ...errors import GridError
 from .. import grid
+from .._advice import advise
 
 Data = TypeVar("Data", xr.Dataset, xr.DataArray)
 Positions = slice | NDArray[np.intp]
@@ -71,7 +72,7 @@ def unusual_axes(data: xr.Dataset | xr.DataArray) -> dict[str, Positions]:
             continue
         values = sign * coords[name].values.astype(np.float64)
         if np.isnan(values).any():
-            fix = f"drop the cells without one, or use reindex({name}=...) to widen the map"
+            fix = advise("drop the cells without one", "use {reindex($name=...)} to widen the map", name=name)
             raise GridError(f"coordinate {name!r}", rule="must be a number in every cell", value="NaN", fix=fix)
         steps, sorted_steps = np.diff(values), np.diff(np.sort(values))
         if (steps < 0).all():

@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 
 from ...errors import GridError
 from .. import grid
+from .._advice import advise
 from .._crs import get_transformer
 
 log = logging.getLogger("ogive")
@@ -23,8 +24,11 @@ MAX_TURN_DEGREES = 0.1
 _NO_CODE = ("", "None")
 """The values of `projection` for a coordinate system without an EPSG code."""
 _FIX = (
-    "use ogive.regrid(velocity, like) or ogive.fuse([velocity], like=like) on the data as they were, which turn the "
-    "vectors; if you have turned them yourself, set attrs['projection'] to the new EPSG code"
+    advise(
+        "use {ogive.regrid(velocity, like)} or {ogive.fuse([velocity], like=like)} on the data as "
+        "they were, which turn the vectors"
+    )
+    + "; if you have turned them yourself, set attrs['projection'] to the new EPSG code"
 )
 
 

@@ -11,6 +11,7 @@ import xarray as xr
 
 from ...errors import ParameterError
 from .. import registry
+from .._advice import advise
 from .._inputs.arguments import accepts_text
 from .axes import (
     Positions,
@@ -128,7 +129,7 @@ def _read_dataset(value: Any, name: str) -> Any:
     if isinstance(value, str | PathLike) and name != "cube":
         return registry.load("readers", "velocity")(value)
     if hasattr(value, "open_velocity"):
-        fix = "pass result.open_series(), or result.open_velocity() for the pairs"
+        fix = advise("pass {result.open_series()}", "{result.open_velocity()} for the pairs")
         raise ParameterError(name, rule="must be an xarray.Dataset", value=type(value).__name__, fix=fix)
     if isinstance(value, xr.DataArray):
         fix = "pass the whole dataset, or select with a list: dataset[['vx', 'vy', 'v']]"

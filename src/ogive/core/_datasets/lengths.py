@@ -15,6 +15,7 @@ from odc.geo.geobox import GeoBox
 
 from ...errors import ParameterError
 from .. import grid, ground, provenance
+from .._advice import advise
 from .._affine import apply_affine
 from .values import SPEED_NAMES
 
@@ -31,7 +32,7 @@ def lengths_of(velocity: xr.Dataset) -> str | None:
     """
     lengths = declared_lengths(velocity.attrs)
     if lengths not in (None, ground.GROUND, ground.MAP):
-        fix = 'correct it, as in velocity.assign_attrs(lengths="map")'
+        fix = advise('correct it, as in {velocity.assign_attrs(lengths="map")}')
         raise ParameterError("attribute lengths", rule='must be "ground" or "map"', value=repr(lengths), fix=fix)
     return lengths
 
@@ -59,9 +60,10 @@ def match_lengths(velocities: Mapping[str, xr.Dataset], crs: Any) -> list[xr.Dat
         if declared and name not in declared and (error := _scale_error(grid.geobox_of(velocity))) >= ground.TRUE:
             log.warning(
                 "%s does not declare whether it is in metres of the map or of the ground, which differ by %.1f %% "
-                'here. Fix: look it up, and call assign_attrs(lengths="map") or assign_attrs(lengths="ground")',
+                "here. Fix: %s",
                 name,
                 100 * error,
+                advise('look it up, and call {assign_attrs(lengths="map")} or {assign_attrs(lengths="ground")}'),
             )
     if all(lengths == ground.MAP and grid.geobox_of(velocities[name]).crs == crs for name, lengths in declared.items()):
         return list(velocities.values())

@@ -7,6 +7,7 @@ import xarray as xr
 
 from ... import flags
 from ...errors import GridError, ParameterError
+from .._advice import advise
 from .._attrs import PAIR_ATTRIBUTES, map_attributes, with_attrs
 from .variables import CELL_VARIABLE_PATTERN, DATES, PAIR_VARIABLE_PATTERN, is_missing
 
@@ -31,7 +32,11 @@ def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
     if need == "times" and not {"mid_date", "time"} & set(out.dims):
         raise ParameterError(name, rule="must have a time dimension", value=dimensions, fix=_BEFORE_MEAN_FIX)
     if need == "windows" and not ("time" in out.dims and "time_bnds" in out.variables):
-        fix = f"pass what ogive.invert gives, and keep time_bnds when you select variables; {_BEFORE_MEAN_FIX}"
+        fix = (
+            advise("pass what {ogive.invert} gives, and keep time_bnds when you select variables")
+            + "; "
+            + _BEFORE_MEAN_FIX
+        )
         raise ParameterError(name, rule="must be a series with time_bnds", value=dimensions, fix=fix)
     missing = [variable for variable in _VARIABLES.get(need, ()) if variable not in out.variables]
     if need in _VARIABLES and (missing or "mid_date" not in out.dims):
@@ -44,7 +49,7 @@ def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
 def _with_cells(dataset: xr.Dataset, name: str) -> xr.Dataset:
     """Give a single row, column or cell its dimensions back."""
     if missing := [axis for axis in ("y", "x") if axis not in dataset.coords]:
-        fix = "save a mean over the map with xarray, or take it with ogive.areas.mean"
+        fix = advise("save a mean over the map with xarray", "take it with {ogive.areas.mean}")
         raise GridError(name, rule=f"needs a coordinate {missing[0]!r}", value=dict(dataset.sizes), fix=fix)
     out = dataset
     for axis in ("y", "x"):

@@ -13,7 +13,7 @@ from types import NoneType, UnionType
 from typing import Any, ParamSpec, TypeVar, Union, cast, get_args, get_origin
 
 from ...errors import ParameterError
-from .._advice import advise_caller
+from .._advice import advise, advise_caller
 from .._files import expand_home
 from .wrong_types import call_with_diagnosis
 
@@ -92,7 +92,9 @@ def read_argument(name: str, value: Any, annotation: Any) -> Any:
             expected = "a list of numbers"
         example = "True" if bool in types else "[10, 60]" if "list" in expected else "2.5" if float in types else "32"
         shown = f"the text {value!r}" if isinstance(value, str) else f"text in {value!r}"
-        fix = f"write the value alone, without quotes or a unit, as in {name}={example}"
+        fix = advise(
+            "write the value alone, without quotes or a unit, as in {$name=$example}", name=name, example=example
+        )
         raise ParameterError(name, rule=f"must be {expected}", value=shown, fix=fix)
     return float(parsed) if isinstance(parsed, int) and int not in types and float in types else parsed
 

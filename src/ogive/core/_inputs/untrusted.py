@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ...errors import ItemError, OgiveError, StoreError
+from .._advice import advise
 from .urls import is_web as is_web
 from .urls import local_path as local_path
 from .urls import redact as redact
@@ -144,7 +145,7 @@ def check_href(href: Any, what: str) -> str:
                 what,
                 rule="its address must not hold a user or a password",
                 value=strip_secrets(text),
-                fix="leave them out and pass sign=, or set GDAL_HTTP_USERPWD",
+                fix=advise("leave them out and pass {sign=}", "set GDAL_HTTP_USERPWD"),
             )
     else:
         plain = plain and scheme_of(text) in ("", "file")

@@ -16,6 +16,7 @@ from typing import Any, Literal, Union, get_args, get_origin
 import numpy as np
 
 from ...errors import OgiveError, ParameterError
+from .._advice import advise
 
 _EQUIVALENTS: dict[Any, Any] = {int: Integral, float: Real, bool: bool | np.bool_, Path: PathLike}
 _WORDS: dict[Any, str] = {int: "a whole number", float: "a number", bool: "True or False", str: "text", Path: "a path"}
@@ -56,7 +57,7 @@ def _diagnose(
     except TypeError as mismatch:
         names = list(signature.parameters)
         close = [match for name in kwargs if name not in names for match in difflib.get_close_matches(name, names, 1)]
-        fix = f"write {close[0]}=" if close else f"its arguments are {', '.join(names)}"
+        fix = advise("write {$close=}", close=close[0]) if close else f"its arguments are {', '.join(names)}"
         return ArgumentError(function.__name__, rule=str(mismatch), fix=fix)
     # Disks and memory fail whatever the arguments are.
     if isinstance(error, OSError | MemoryError | Warning):

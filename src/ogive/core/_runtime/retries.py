@@ -14,13 +14,16 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from .. import options
+from .._advice import advise, register_stored
 from .interrupts import pause
 
 log = logging.getLogger("ogive")
 
 BUSY_STATUSES = (429, 502, 503, 504)
 """A 500 is not among them: servers also send it for a request that can never succeed."""
-BUSY_FIX = "run the same line again later, or wait longer: with ogive.options.using(patience=3600): ..."
+BUSY_FIX = register_stored(
+    advise("run the same line again later", "wait longer: with {ogive.options.using(patience=3600)}: ...")
+)
 """The fix of every error that a busy service causes."""
 IS_WAITING = "ogive_is_waiting"
 """Attribute of the log records that announce a wait."""

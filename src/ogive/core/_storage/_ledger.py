@@ -23,6 +23,7 @@ from math import prod
 from typing import Any, NamedTuple
 
 from ...errors import StoreError
+from .._advice import advise
 from .._inputs.untrusted import parse_error_classes
 from ..grid import SCHEMA_VERSION
 from .objects import Storage, map_keys
@@ -234,7 +235,7 @@ class Ledger:
                 f"{self.storage.name}/{files.plan}",
                 rule="is damaged",
                 value=error,
-                fix="verify the store with repair=True, its template holds a copy",
+                fix=advise("verify the store with {repair=True}, its template holds a copy"),
             ) from None
 
     def put_plan(self, plan: Plan, files: LedgerFiles = PRESENT) -> None:
@@ -276,7 +277,7 @@ class Ledger:
                 f"{self.storage.name}/{TEMPLATE}",
                 rule="is damaged",
                 value=error,
-                fix="verify the store with repair=True",
+                fix=advise("verify the store with {repair=True}"),
             ) from None
 
     def put_row(self, row: dict[str, Any]) -> None:

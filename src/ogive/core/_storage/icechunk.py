@@ -23,6 +23,7 @@ from zarr.core.buffer import default_buffer_prototype
 from zarr.core.sync import sync
 
 from ...errors import StoreError
+from .._advice import advise
 from .._runtime.extras import assert_installed
 from . import credentials
 from ._ledger import ROOT, pack_zip, unpack_zip
@@ -306,7 +307,7 @@ def conflict_error(name: str) -> StoreError:
     return StoreError(
         name,
         rule="main has moved: another run has committed since this one started, nothing of this one is on main",
-        fix="look at what it wrote; then run the same line again, with overwrite=True to replace it",
+        fix="look at what it wrote; " + advise("then run the same line again, with {overwrite=True} to replace it"),
     )
 
 

@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ...errors import StoreError
+from .._advice import advise
 from .._files import expand_home, replacing
 
 _GEO_KEYS_TAG = 34735
@@ -65,7 +66,7 @@ def assert_replaceable(target: Path, overwrite: bool | None, inputs: Iterable[ob
             return
         else:
             reason = "data that ogive has no record of exporting here, or that has changed since"
-    fix = "choose another path or pass overwrite=True"
+    fix = advise("choose another path or pass {overwrite=True}")
     raise StoreError(str(target), rule="must not exist yet", value=reason, fix=fix)
 
 

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...errors import ParameterError, enough_memory
 from .. import grid
+from .._advice import advise
 from .._affine import apply_affine
 from .._attrs import ATTRIBUTES
 from .._chunks import merge_time_chunks, reduce_in_batches
@@ -241,13 +242,16 @@ def _reduce_variable(dataset: xr.Dataset, name: str, time: str | None) -> xr.Dat
         maps = [str(n) for n in dataset.data_vars if {"y", "x"} <= set(dataset[n].dims)]
         raise ParameterError(f"variable {name!r}", rule="must be a map (y, x) of the dataset", fix=f"choose of {maps}")
     if others := [str(dim) for dim in dataset[name].dims if dim not in (time, "y", "x")]:
-        rule, fix = "must be one map for each time", f"select one with isel({others[0]}=0), or take a mean"
+        rule, fix = (
+            "must be one map for each time",
+            advise("select one with {isel($others=0)}", "take a mean", others=others[0]),
+        )
         raise ParameterError(f"variable {name!r}", rule=rule, value=f"dimensions {dataset[name].dims}", fix=fix)
     values = _mask_invalid(dataset, name)
     if time is None or time not in values.dims:
         return values
     if name == "flag":
-        raise ParameterError("when", rule="flags have no median", fix="pick one position with when=0")
+        raise ParameterError("when", rule="flags have no median", fix=advise("pick one position with {when=0}"))
     return _median(values, time).assign_attrs(values.attrs)
 
 

@@ -20,6 +20,7 @@ import rasterio
 from odc.geo.geobox import GeoBox
 
 from ...core import limits
+from ...core._advice import advise
 from ...core._files import expand_home
 from ...core._inputs.untrusted import check_href, wrap_parse_errors
 from ...core._inputs.urls import is_url, strip_secrets
@@ -184,7 +185,7 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
     path = entry_path(href)
     what = f"file {href.partition('?')[0] if is_url(href) else href}"
     if isinstance(band, str) and not band.isdecimal():
-        raise ParameterError("band", rule="must be a number for files", value=repr(band), fix="band=1")
+        raise ParameterError("band", rule="must be a number for files", value=repr(band), fix=advise("{band=1}"))
     time = dates.lookup(path) or dates.parse_name(path)
     signer = signing.signer(sign) if isinstance(sign, str) else sign
     asset = Asset(scene_id, href, _NO_GRID)
@@ -245,14 +246,16 @@ def _from_item(item: pystac.Item, dates: Dates, band: int | str | None, sign: Si
     with wrap_parse_errors(f"item {item.id!r:.80}"):
         time = dates.lookup(entry_path(item)) or item.datetime or item.common_metadata.start_datetime
         if time is None:
-            raise ItemError(f"item {item.id!r}", rule="needs a datetime", fix="pass dates=, or leave the item out")
+            raise ItemError(
+                f"item {item.id!r}", rule="needs a datetime", fix=advise("pass {dates=}", "leave the item out")
+            )
         key, number = _assets.split_key(item, band if isinstance(band, str) else _default_asset(item))
         what, fields = f"item {item.id!r}, asset {key!r}", item.assets[key].extra_fields
         number = band if isinstance(band, int) else number
         bands = fields.get("raster:bands") or fields.get("bands") or [{}]
         if not (1 <= number <= len(bands) or (band != 0 and number == 0 and len(bands) == 1)):
             rule = f"has {len(bands)} bands, of which band= must choose one"
-            raise ItemError(what, rule=rule, value=band, fix=f"band='{key}.1'")
+            raise ItemError(what, rule=rule, value=band, fix=advise("{band='$key.1'}", key=key))
         declared = {name.removeprefix("raster:"): value for name, value in (fields | bands[max(number - 1, 0)]).items()}
         sensorless = _without_sensor(item, key, time)
         file = QuantityFile(

@@ -13,6 +13,7 @@ import pyarrow
 import pyarrow.parquet
 from numpy.typing import NDArray
 
+from ...core._advice import advise
 from ...core._crs import read_crs
 from ...core._tables.sheets import read_rows, read_sheet
 from ...core._tables.table import Table, parse_heading
@@ -54,7 +55,7 @@ def read_table(source: Path | pd.DataFrame, crs: Any, columns: Any, *, best_only
     # 1. Heights, from a column or else from the points themselves.
     height = _first(table, _HEIGHTS)
     if height is None and not (len(places) and places.has_z.all()):
-        fix = "name it, as in columns={'elevation': 'my heading'}"
+        fix = advise("name it, as in {columns={'elevation': 'my heading'}}")
         raise ParameterError("table", rule="needs a column of heights", value=listed(table.raw_headings), fix=fix)
     heading = table.raw_headings[table.names.index(height)] if height else ""
     heights = _read_heights(table, height) if height else places.z.to_numpy()
@@ -109,7 +110,7 @@ def _load(source: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
     if isinstance(columns, Mapping) and rows:
         return pd.DataFrame(rows[1:], columns=rows[0])
     if not isinstance(columns, Sequence) or isinstance(columns, str) or not rows or len(columns) > len(rows[0]):
-        fix = "name its first columns in their order, as in columns=['x', 'y', 'elevation']"
+        fix = advise("name its first columns in their order, as in {columns=['x', 'y', 'elevation']}")
         raise ParameterError(what, rule="needs headings", value=listed(rows[0] if rows else ()), fix=fix)
     # pandas numbers the columns that have no names.
     is_numbered = (labels := [cell for cell in rows[0] if cell]) == [str(k) for k in range(len(labels))]
@@ -194,9 +195,14 @@ def _read_places(table: Table, geometry: gpd.GeoSeries | None, crs: Any) -> gpd.
         places = gpd.GeoSeries(gpd.points_from_xy(x, y), table.index, 4326 if is_foreign else None)
     if places.crs is None:
         if crs is None:
-            raise ParameterError("points", rule="need a coordinate system", fix="pass crs='EPSG:32632' or the like")
+            raise ParameterError(
+                "points", rule="need a coordinate system", fix=advise("pass {crs='EPSG:32632'} or the like")
+            )
         places = places.set_crs(read_crs(crs))
     if places.crs.is_geographic and (np.abs(places.y) > 90).any():
-        value, fix = f"{np.nanmax(np.abs(places.y)):g}", "swap the columns, or pass crs= for coordinates in metres"
+        value, fix = (
+            f"{np.nanmax(np.abs(places.y)):g}",
+            advise("swap the columns", "pass {crs=} for coordinates in metres"),
+        )
         raise ParameterError("latitudes", rule="must be within -90..90", value=value, fix=fix)
     return places

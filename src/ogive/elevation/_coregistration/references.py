@@ -14,6 +14,7 @@ from odc.geo.overlap import compute_reproject_roi
 from scipy import ndimage
 
 from ...core import grid as grids
+from ...core._advice import advise
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...core._datasets.values import LENGTH, decode_array
@@ -128,7 +129,9 @@ def _read_dem(source: xr.Dataset | xr.DataArray, name: str, dems: xr.Dataset, ge
     heights = source.get("elevation") if isinstance(source, xr.Dataset) else source
     if heights is None or heights.size != heights.sizes["y"] * heights.sizes["x"]:
         value = "no variable elevation" if heights is None else dict(heights.sizes)
-        raise ParameterError("reference", rule="must be one DEM", value=value, fix="select one, as in isel(time=0)")
+        raise ParameterError(
+            "reference", rule="must be one DEM", value=value, fix=advise("select one, as in {isel(time=0)}")
+        )
     heights = heights.squeeze([dim for dim in heights.dims if dim not in ("y", "x")])
     assert_comparable(datum_of(dems), datum_of(source), "DEMs", "reference")
     heights = decode_array(heights, "reference", LENGTH)

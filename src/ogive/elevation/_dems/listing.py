@@ -11,6 +11,7 @@ from typing import Any
 
 import pystac
 
+from ...core._advice import advise
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...cube._dem_stack import BitmaskFile
@@ -181,12 +182,16 @@ def _date_of(entry: Entry, product: DemProduct | None, calendar: Dates, row: Row
     if isinstance(entry, pystac.Item):
         if time := entry.datetime or entry.common_metadata.start_datetime:
             return time, True
-        raise ItemError(f"item {entry.id!r}", rule="needs a datetime", fix="pass dates=, or leave the item out")
+        raise ItemError(
+            f"item {entry.id!r}", rule="needs a datetime", fix=advise("pass {dates=}", "leave the item out")
+        )
     if match := _ASTER_SCENE.search(path.name):
         try:
             return datetime.strptime(match[1], "%m%d%Y%H%M%S").replace(tzinfo=UTC), True
         except ValueError as error:
-            raise ItemError(f"file {path}", rule="must have ASTER's date", value=match[1], fix="pass dates=") from error
+            raise ItemError(
+                f"file {path}", rule="must have ASTER's date", value=match[1], fix=advise("pass {dates=}")
+            ) from error
     return calendar.parse_name(path), True
 
 

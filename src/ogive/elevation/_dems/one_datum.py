@@ -10,6 +10,7 @@ import numpy as np
 from odc.geo.geobox import GeoBox
 
 from ...core import ground
+from ...core._advice import advise
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...cube._dem_stack import SmoothField
@@ -43,7 +44,12 @@ def settle_datums(dems: Sequence[Dem], datum: Any) -> list[str]:
             "datum",
             rule="is for DEMs whose own is unknown, and all have one",
             value=f"{dems[other].name} above {own[other]}",
-            fix=f"pass to_datum={common!r} to convert, or datum={{{dems[other].name!r}: {common!r}}} to correct it",
+            fix=advise(
+                "pass {to_datum=$common} to convert",
+                "{datum={$name: $common}} to correct it",
+                common=repr(common),
+                name=repr(dems[other].name),
+            ),
         )
     return [common if known == UNKNOWN else known for known in own]
 
@@ -75,8 +81,10 @@ def choose_datum(dems: Sequence[Dem], datums: Sequence[str], to_datum: Any) -> s
             "DEMs",
             rule="must all have a known vertical datum, as geoid and ellipsoid are up to 100 m apart",
             value=described,
-            fix="name it with datum='ellipsoid' or 'EGM96' or 'EGM2008', or pass to_datum='unknown' to leave all "
-            "heights as they are",
+            fix=advise(
+                "name it with {datum='ellipsoid'} or 'EGM96' or 'EGM2008'",
+                "pass {to_datum='unknown'} to leave all heights as they are",
+            ),
         )
     if len(examples) > 1 and target == UNKNOWN:
         log.warning("vertical datums are mixed (%s): coregistration removes their offset, not their tilt", described)

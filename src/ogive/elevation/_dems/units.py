@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ...core._advice import advise
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...core._statistics import nmad
@@ -65,7 +66,7 @@ def settle_units(dems: Sequence[Dem], units: Any) -> list[str]:
         crs = dem.raster.file.geobox.crs
         if not settled[-1] and crs is not None and re.search("f(oo|ee)?t", crs.units[0].lower()):
             rule = "has a map in feet, and does not say whether its heights are in feet, too"
-            raise ItemError(f"DEM {dem.name}", rule=rule, fix="pass units='ft', or units='m'")
+            raise ItemError(f"DEM {dem.name}", rule=rule, fix=advise("pass {units='ft'}", "{units='m'}"))
     return settled
 
 
@@ -102,10 +103,14 @@ def _report_void(scene: Scene, heights: NDArray[np.float64]) -> None:
     if len(levels) > _MIN_SAMPLES and counts[0] > 1 and (depth := levels[1] - levels[0]) > _MIN_VOID_DEPTH_M:
         (band,) = scene.bands
         stored = (levels[0] - band.offset) / band.scale
-        text = (
-            "DEM %s: the value %g recurs %.0f m below all other sampled heights. Fix: if it is a void, pass nodata=%g"
+        text = "DEM %s: the value %g recurs %.0f m below all other sampled heights. Fix: %s"
+        log.warning(
+            text,
+            band.asset.scene,
+            stored,
+            depth,
+            advise("if it is a void, pass {nodata=$stored}", stored=f"{stored:g}"),
         )
-        log.warning(text, band.asset.scene, stored, depth, stored)
 
 
 def _assert_metres(suspects: Sequence[Scene], heights: NDArray[np.float64]) -> None:
@@ -113,13 +118,15 @@ def _assert_metres(suspects: Sequence[Scene], heights: NDArray[np.float64]) -> N
     lowest = np.fmin.reduce(heights)
     for scene, own in zip(suspects, heights, strict=False):
         name = scene.bands[0].asset.scene
-        fix = f"pass units={{{name!r}: 'ft'}} to convert it, or units={{{name!r}: 'm'}} if it is in metres"
+        fix = advise(
+            "pass {units={$name: 'ft'}} to convert it", "{units={$name: 'm'}} if it is in metres", name=repr(name)
+        )
         if _is_in_feet(own, lowest):
             rule = "declares no unit, and its heights are 3.28 times those of the other DEMs: it is in feet"
             raise ItemError(f"DEM {name}", rule=rule, fix=fix)
         if (own > HIGHEST_M).sum() > max(1, 0.05 * np.isfinite(own).sum()):
             rule = f"declares no unit, and is higher than {HIGHEST_M:,.0f} m: it may be in feet"
-            fix = f"pass units={{{name!r}: 'ft'}}, or nodata= if this value marks voids"
+            fix = advise("pass {units={$name: 'ft'}}", "{nodata=} if this value marks voids", name=repr(name))
             raise ItemError(f"DEM {name}", rule=rule, value=f"{np.nanmax(own):.0f}", fix=fix)
 
 

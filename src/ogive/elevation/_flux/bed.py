@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 import xarray as xr
 
+from ...core._advice import advise
 from ...errors import ParameterError
 from ..datums import ELLIPSOID, UNKNOWN, datum_of, parse_datum
 from . import thickness_maps as bits
@@ -93,8 +94,8 @@ def _convert_bed(bed: Heights, datum: str, geoid: xr.DataArray | None) -> tuple[
         return bed.values, _GEOID_DIFFERENCE_M, note
     if bed.datum in _GLOBAL_GEOIDS and datum == ELLIPSOID and geoid is not None:
         return bed.values + geoid, 0.0, ""
-    fix = "convert the surface to the datum of the bed, with to_datum= of ogive.elevation.open_dems"
+    fix = advise("convert the surface to the datum of the bed, with {to_datum=} of {ogive.elevation.open_dems}")
     if UNKNOWN in (bed.datum, datum):
-        fix = "name the datum that is unknown, as in bed_datum='EGM2008', or surface_datum='ellipsoid'"
+        fix = advise("name the datum that is unknown, as in {bed_datum='EGM2008'}", "{surface_datum='ellipsoid'}")
     value = f"bed: {bed.datum}, surface: {datum}"
     raise ParameterError("bed and surface", rule="must have the same vertical datum", value=value, fix=fix)

@@ -12,6 +12,7 @@ from ...areas._means import within
 from ...areas._periods import Period, mean_errors, members_of, period_text
 from ...areas._source import Source, Times, bounds_of, source_of, with_time
 from ...core import ground
+from ...core._advice import advise
 from ...core._chunks import split_spatial_chunks
 from ...core._datasets.lengths import lengths_of as lengths_of
 from ...core._datasets.values import HEIGHT_RATE, SPEED, decode_array
@@ -35,7 +36,7 @@ def check_velocity(velocity: xr.Dataset) -> xr.Dataset:
     # Arithmetic may drop the attributes of a variable, but ogive's own results are always in m/yr.
     for name in ("vx", "vy"):
         if name in velocity and not unit_of(velocity[name].attrs) and "kind" not in velocity.attrs:
-            fix = f"open the files with ogive.open_velocity, or set the attribute units of {name}"
+            fix = advise("open the files with {ogive.open_velocity}", "set the attribute units of $name", name=name)
             raise ParameterError(f"velocity, {name}", rule=SPEED.rule, value="no unit", fix=fix)
     return velocity
 
@@ -96,7 +97,7 @@ def read_rates(rates: Any) -> Rates:
         fix = "set the attribute units of dhdt, such as 'm/yr' or 'm/day'"
         raise ParameterError("rates", rule=HEIGHT_RATE.rule, value="no unit", fix=fix)
     if (error := find_map(source, ["dhdt_error"], "rates")) is None:
-        fix = "pass the result of ogive.elevation.trend, or a dataset with dhdt and dhdt_error"
+        fix = advise("pass the result of {ogive.elevation.trend}", "a dataset with dhdt and dhdt_error")
         raise ParameterError("rates", rule="must state their error, dhdt_error", fix=fix)
     # Stores identify their input by its tasks, of which the product with 1 is one.
     maps = {

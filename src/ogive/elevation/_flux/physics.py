@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._advice import advise
 from ...core._datasets.values import RATE_YEAR_DAYS as RATE_YEAR_DAYS
 from ...errors import ParameterError
 
@@ -52,7 +53,7 @@ def read_depth_factor(value: Any, error: Any) -> DepthFactor:
     if value is not None:
         check_number("depth_factor", value, 0.5, 1.0, "use 0.8 for ice that only deforms, and 1 for ice that slides")
     if error is not None:
-        check_number("depth_factor_error", error, 0.0, 0.3, "give 1 sigma, such as depth_factor_error=0.05")
+        check_number("depth_factor_error", error, 0.0, 0.3, advise("give 1 sigma, such as {depth_factor_error=0.05}"))
     return DepthFactor(*(None if number is None else float(number) for number in (value, error)))
 
 

@@ -12,6 +12,7 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ...core import grid, ground
+from ...core._advice import advise
 from ...core._crs import read_crs
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
 from ...core._datasets.values import LENGTH, decode, decode_array, read_factor
@@ -73,7 +74,9 @@ def _open_bands(path: str, what: str) -> xr.Dataset:
     if len(names) == 1:
         return first.assign_attrs(attrs)
     if not all(names) or len(set(names)) < len(names):
-        fix = "name them, such as thickness and thickness_error, or pass one: rioxarray.open_rasterio(path).sel(band=1)"
+        fix = advise(
+            "name them, such as thickness and thickness_error", "pass one: {rioxarray.open_rasterio(path).sel(band=1)}"
+        )
         raise ParameterError(what, rule="must have one band, or a name for each", value=f"{len(names)} bands", fix=fix)
     return xr.Dataset({name: open_band(name, k)[name] for k, name in enumerate(names, 1)}, attrs=attrs)
 
@@ -129,7 +132,7 @@ def _find_mapping(maps: xr.Dataset, values: xr.DataArray, what: str) -> xr.Varia
     code = str(maps.attrs.get("proj4", "")).removeprefix("+init=")
     crs = code.upper() if code.lower().startswith("epsg:") else values.odc.crs
     if crs is None:
-        fix = "open it with xarray, and call array.rio.write_crs('EPSG:...')"
+        fix = advise("open it with xarray, and call {array.rio.write_crs('EPSG:...')}")
         raise GridError(what, rule="has no coordinate system", fix=fix)
     return xr.Variable((), np.int32(0), {"crs_wkt": read_crs(str(crs)).to_wkt()})
 
@@ -139,7 +142,7 @@ def to_metres(values: xr.DataArray, what: str, units: str | None = None) -> xr.D
     declared = unit_of(values.attrs)
     if not (declared or units) and ground.map_unit(grid.geobox_of(values).crs) != 1:
         rule = "declares no unit, and its map is not in metres"
-        raise ParameterError(what, rule=rule, fix="give units='ft', or units='m'")
+        raise ParameterError(what, rule=rule, fix=advise("give {units='ft'}", "{units='m'}"))
     if declared and units and read_factor(LENGTH, declared, what) != read_factor(LENGTH, units, "units"):
         raise ParameterError("units", rule=f"must be that of {what}, {declared!r}", value=units, fix="leave it out")
     decoded = decode_array(values, what, LENGTH, units or "")

@@ -10,6 +10,7 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ...core import grid
+from ...core._advice import advise
 from ...core.kinds import Kind, attach_definition, register_own_kind
 from ...errors import ParameterError
 from .rasters import CHUNK_CELLS, open_maps, select_map, to_metres
@@ -56,7 +57,7 @@ _NUMBER = re.compile(r"\s*[-+]?\d+(?:\.\d*)?\s*")
 
 def read_error(error: Any, thickness: xr.DataArray, units: str | None, name: str = "error") -> xr.DataArray:
     """Return an error [m] on the grid of a thickness: from a number [m], a percentage as in "20%", or a map."""
-    fix = f"give 1 sigma, such as {name}=30 [m], or {name}='20%', or a map"
+    fix = advise("give 1 sigma, such as {$name=30} [m]", "{$name='20%'}", "a map", name=name)
     fraction = None
     if isinstance(error, str) and (match := _PERCENT.fullmatch(error)):
         error = fraction = float(match[1]) / 100
@@ -77,7 +78,7 @@ def read_error(error: Any, thickness: xr.DataArray, units: str | None, name: str
 def complete_error(thickness: xr.DataArray, error: xr.DataArray | None) -> tuple[xr.DataArray, xr.DataArray]:
     """Give ice without a positive error a cautious one; return the error, and the flag that says where."""
     if error is None:
-        log.warning("thickness: %s Fix: give error=", ASSUMED_NOTE)
+        log.warning("thickness: %s Fix: %s", ASSUMED_NOTE, advise("give {error=}"))
         error = xr.full_like(thickness, np.nan)
     is_assumed = (thickness > 0) & ~(error > 0)
     assumed = (ASSUMED_FRACTION * thickness).clip(min=ASSUMED_LEAST_M)

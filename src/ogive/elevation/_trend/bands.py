@@ -12,6 +12,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core import grid as grids
 from ...core import ground
+from ...core._advice import advise
 from ...core._covariance import Covariance
 from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
@@ -54,7 +55,7 @@ def check_options(band: float | None, min_cover: float) -> None:
     ParameterError
     """
     if band is not None and not 1 <= band < math.inf:
-        raise ParameterError("band", rule="must be a height of at least 1 m", value=band, fix="pass band=100")
+        raise ParameterError("band", rule="must be a height of at least 1 m", value=band, fix=advise("pass {band=100}"))
     if not 0 <= min_cover <= 1:
         raise ParameterError("min_cover", rule="must be a fraction from 0 to 1", value=min_cover)
 

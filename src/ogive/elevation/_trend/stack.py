@@ -7,12 +7,16 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from ...core._advice import advise, register_stored
 from ...core._datasets.values import LENGTH, decode
 from ...errors import ParameterError, listed
 from .._coregistration.blocks import by_windows
 from .job import MASKS
 from .model import DAYS_PER_YEAR, Dates, Float
 
+_SEASON_FIX = register_stored(
+    advise("select DEMs of one season", "pass its amplitude as {seasonal=} to include it in the errors")
+)
 _OPEN_FIX = "pass the result of elevation.coregister or elevation.open_dems"
 _MIN_OPEN_SHIFT_M = 5.0
 """Even DEMs with finer pixels are placed no better without ground control."""
@@ -75,7 +79,7 @@ def read_errors(dems: xr.Dataset, errors: Any) -> Float:
     if errors is None:
         declared = _along_time(dems, "dem_error")
         return np.where(declared > 0, declared, np.nan)
-    fix = "pass errors=2.0, or a list in the order of time, or a dict by scene_id"
+    fix = advise("pass {errors=2.0}", "a list in the order of time", "a dict by scene_id")
     if isinstance(errors, pd.Series) and errors.index.dtype == object:
         errors = errors.to_dict()
     if isinstance(errors, Mapping):
@@ -141,8 +145,7 @@ def describe_seasons(dates: Dates) -> str:
     bias = abs((lever / dates.variance * np.exp(2j * np.pi * dates.years)).sum()) / (lever**2 / dates.variance).sum()
     return (
         f"the DEMs are of different seasons ({spread:.0f} days of the year apart): each metre of the yearly cycle of "
-        f"snow and melt can bias dh/dt by {bias:.2g} m/yr. Fix: select DEMs of one season, or pass its amplitude as "
-        "seasonal= to include it in the errors"
+        f"snow and melt can bias dh/dt by {bias:.2g} m/yr. Fix: {_SEASON_FIX}"
     )
 
 

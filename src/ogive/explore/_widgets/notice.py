@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import ipywidgets
 
-from ...errors import OgiveError
+from ...errors import OgiveError, get_message
 from .wording import translate
 
 log = logging.getLogger("ogive")
@@ -52,7 +52,7 @@ class Notice:
 def complaint(error: Exception, where: str) -> str:
     """What the user reads of an error; one that is not ours goes to the log as well."""
     if isinstance(error, OgiveError):
-        return str(error)
+        return get_message(error)
     log.error(where, exc_info=error)
     return f"{type(error).__name__}: {error}"
 

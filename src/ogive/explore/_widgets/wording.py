@@ -3,7 +3,7 @@
 import re
 from functools import cache
 
-from ...core._advice import Vocabulary, find_fixes
+from ...core._advice import Vocabulary
 from ...core.parameters import Parameter
 from ...run._advice import KEYS, name_controls
 
@@ -111,8 +111,8 @@ CONTROLS = {
     "overwrite": ("folder", 5),
 }
 """The label and the step of a control, by the name that advice uses for it."""
-_OTHER_FOLDER = re.compile(r"choose another output|pass overwrite=True|pass --overwrite")
 _KEY = re.compile(r"(?<![\w/\\.'\"])[a-z]+\.[a-z_]+(?![\w/\\]|\.\w)")
+"""A key outside a fix: the subject of an error, or a setting in the stored notes of a run."""
 
 
 def describe(parameter: Parameter) -> tuple[str, str, str]:
@@ -123,6 +123,14 @@ def describe(parameter: Parameter) -> tuple[str, str, str]:
 
 def _name_control(key: str) -> str:
     return "“{}” in step {}".format(*CONTROLS[key])
+
+
+_OTHER_FOLDER = Vocabulary(
+    {"overwrite": _name_control("overwrite"), "another output": f"another {_name_control('overwrite')}"},
+    lambda words, _: words,
+    verb="choose another",
+)
+"""The explorer replaces no results."""
 
 
 @cache
@@ -138,6 +146,5 @@ def translate(text: str) -> str:
     >>> translate("No stable ground. Name outlines in stable.ice.")
     'No stable ground. Name outlines in “glacier outlines” in step 4.'
     """
-    if find_fixes(text):
-        text = _load_vocabulary().translate(_OTHER_FOLDER.sub(f"choose another {_name_control('overwrite')}", text))
+    text = str(_load_vocabulary().translate(_OTHER_FOLDER.translate(text)))
     return _KEY.sub(lambda key: _name_control(key[0]) if key[0] in CONTROLS else key[0], text)

@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ... import flags
 from ...core import grid, ground
+from ...core._advice import advise
 from ...core._attrs import map_attributes
 from ...core._datasets.values import LENGTH, decode_array
 from ...core._inputs.urls import is_url
@@ -78,7 +79,9 @@ def _surface(dem: Any, box: GeoBox) -> xr.DataArray:
         fix = "pass a GeoTIFF, or a DataArray (y, x)"
         raise ParameterError("dem", rule="must be one map of elevations", value=type(dem).__name__, fix=fix)
     if dem.odc.crs is None:
-        fix = "assign one to a file with `gdal_edit -a_srs EPSG:... FILE`, or call dem.rio.write_crs('EPSG:...')"
+        fix = advise(
+            "assign one to a file with `gdal_edit -a_srs EPSG:... FILE`", "call {dem.rio.write_crs('EPSG:...')}"
+        )
         raise GridError("dem", rule="has no coordinate system", fix=fix)
     if not box.footprint(dem.odc.crs).intersects(dem.odc.geobox.extent):
         fix = "take elevations of the glacier's area"

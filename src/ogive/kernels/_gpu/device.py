@@ -15,10 +15,12 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
+from ...core._advice import advise, register_stored
 from ...errors import OgiveError
 from .source import OPTIONS, source
 
 log = logging.getLogger("ogive")
+_RESTART_FIX = register_stored(advise("start Python anew and run the same line", 'say {NCC(backend="numba")}'))
 STREAMS = 4
 """Matches on a card at a time, however many threads read and filter scenes: that bounds the memory of their sums."""
 
@@ -87,7 +89,7 @@ class Gpu:
                     "GPU",
                     rule="has failed, and answers no call of this process any more",
                     value=str(error),
-                    fix='start Python anew and run the same line, or say NCC(backend="numba")',
+                    fix=_RESTART_FIX,
                 ) from None
             finally:
                 self._streams.put(stream)

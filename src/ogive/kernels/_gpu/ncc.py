@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ...core._advice import advise, register_stored
 from ...errors import quoted
 from .._contract import Displacements
 from .._correlation.direct import POWERS
@@ -28,6 +29,10 @@ from .source import ANSWERS, CELL_FLOATS, JUDGED, WARP
 from .tiles import cut_into_tiles
 
 log = logging.getLogger("ogive")
+_MEMORY_FIX = register_stored(advise("end other programs on the card", "make blocks smaller: {track(tile=64)}"))
+_INSTALL_FIX = register_stored(
+    advise("install ogive with its extra cuda12 or cuda13 where nvidia-smi shows a card", 'say {backend="numba"}')
+)
 TILE_BYTES, LEAST_BYTES = 512 << 20, 1 << 16
 """Most memory for the sums and surfaces of one tile; how far that is halved where a card has no room."""
 SHARED_FLOATS = 12288
@@ -66,7 +71,7 @@ def card() -> Gpu:
         'backend "cupy"',
         rule="needs CuPy with its compiler, and an NVIDIA GPU that works",
         value=gpu,
-        fix='install ogive with its extra cuda12 or cuda13 where nvidia-smi shows a card, or say backend="numba"',
+        fix=_INSTALL_FIX,
     )
 
 
@@ -124,7 +129,7 @@ def match(
                     "GPU",
                     rule="must have room for the scenes of a match",
                     value=str(error),
-                    fix="end other programs on the card, or make blocks smaller: track(tile=64)",
+                    fix=_MEMORY_FIX,
                 ) from None
 
 

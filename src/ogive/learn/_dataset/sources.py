@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...core import grid, ground
+from ...core._advice import advise
 from ...core._runtime.interrupts import interruptible_pool
 from ...cube.quality import with_mask
 from ...errors import GridError, MaskError, PairError, ParameterError
@@ -55,7 +56,7 @@ def step_of(source: TileSource) -> int:
     """Pixels along a cell of the labels; refuses what does not belong together."""
     own, labels = grid.geobox_of(source.cube), grid.geobox_of(source.velocity)
     if grid.geobox_of(source.ice) != own:
-        raise GridError("ice", rule="must lie on the grid of the cube", fix="masks.ice(outlines, cube)")
+        raise GridError("ice", rule="must lie on the grid of the cube", fix=advise("{masks.ice(outlines, cube)}"))
     step = round(labels.resolution.x / own.resolution.x)
     if "band" in source.cube.dims:
         raise GridError("cube", rule="must have one band", value=source.cube["band"].values.tolist(), fix="open one")
@@ -69,7 +70,9 @@ def step_of(source: TileSource) -> int:
     if lost:
         raise PairError("velocity", rule="must be made of the scenes of the cube", value=lost[0], fix="open them all")
     if "stack_count" in source.velocity:
-        raise ParameterError("velocity", rule="must be of single pairs, not of stacks", fix="track without stack=")
+        raise ParameterError(
+            "velocity", rule="must be of single pairs, not of stacks", fix=advise("track without {stack=}")
+        )
     for name in ("vx", "vy"):
         vector_errors(source.velocity, name)
     return step

@@ -8,6 +8,7 @@ import numpy as np
 import zarr
 from zarr.codecs import ZstdCodec
 
+from ...core._advice import advise
 from ...core._files import expand_home
 from ...core._storage.objects import is_url
 from ...errors import StoreError
@@ -77,7 +78,7 @@ def opened(path: str | Path) -> Any:
     try:
         root: Any = zarr.open_group(expand_home(path), mode="r")
     except FileNotFoundError:
-        raise StoreError(str(path), rule="is no store of tiles", fix="use ogive.learn.export_tiles") from None
+        raise StoreError(str(path), rule="is no store of tiles", fix=advise("use {ogive.learn.export_tiles}")) from None
     if root.attrs.get("kind") != "tiles":
         raise StoreError(str(path), rule="is no store of tiles", value=root.attrs.get("kind"))
     return root

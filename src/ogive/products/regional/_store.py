@@ -7,6 +7,7 @@ from typing import Any
 
 from odc.geo.geobox import GeoBox
 
+from ...core._advice import advise
 from ...core._runtime.progress import count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import storage_of
@@ -57,7 +58,7 @@ class MosaicStore:
         plan = make_plan(objects, ("time", "y", "x"), ((len(years),), *sizes), self.layout, self.layout, self.tiles)
         stored = self._ledger.plan()
         if stored is None and target.exists():
-            fix = "choose another output" + ", or delete this store" * is_store(target)
+            fix = advise("choose {another output}") + ", or delete this store" * is_store(target)
             raise StoreError(target.name, rule="exists, and is not the mosaic of a region", fix=fix)
         self.is_new = stored is None or stored.job != plan.job or stored.drafting or not target.exists()
         if self.is_new:

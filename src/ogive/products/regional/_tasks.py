@@ -14,7 +14,7 @@ from ...core._runtime.progress import count_parts
 from ...core._runtime.words import format_count
 from ...core._storage._ledger import seal, unseal
 from ...core._storage.objects import Storage
-from ...errors import OgiveError, StoreError
+from ...errors import OgiveError, StoreError, get_message
 
 STATE = "state"
 """The subfolder of the output with the checksums of the inputs of finished tasks."""
@@ -28,8 +28,9 @@ class Failure(NamedTuple):
 
 def describe_error(error: BaseException) -> str:
     """Put an error into one line; errors of other libraries keep their type."""
-    text = str(error) if isinstance(error, OgiveError) else f"{type(error).__name__}: {error}"
-    return " ".join(text.split())
+    text = get_message(error) if isinstance(error, OgiveError) else f"{type(error).__name__}: {error}"
+    line = " ".join(text.split())
+    return text if line == text else line  # `text` has the marks of the fix
 
 
 def hash_values(*values: Any) -> str:

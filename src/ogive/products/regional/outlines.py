@@ -16,6 +16,7 @@ import pandas as pd
 import shapely
 from numpy.typing import NDArray
 
+from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.words import format_count
@@ -251,10 +252,10 @@ def _check_ids(ids: "pd.Series[Any]") -> "pd.Series[Any]":
         text = "%s: no column holds ids, so the glaciers are numbered from 1 in the file's order; or name region.ids"
         log.warning(text, _WHAT)
         return pd.Series(np.arange(1, len(ids) + 1).astype(str), dtype=object)
-    fix = "mend the file, or name another column in region.ids"
+    fix = advise("mend the file", "name another column in {region.ids}")
     if n_blank := int((ids.fillna("") == "").sum()):
         raise ParameterError(_WHAT, rule="every glacier needs an id", value=f"{n_blank} have none", fix=fix)
     if (repeated := ids[ids.duplicated()]).size:
-        fix = "merge the parts of each glacier (dissolve), or name another column in region.ids"
+        fix = advise("merge the parts of each glacier (dissolve)", "name another column in {region.ids}")
         raise ParameterError(_WHAT, rule="ids must be unique", value=listed(repeated.unique()), fix=fix)
     return ids

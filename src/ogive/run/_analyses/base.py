@@ -17,7 +17,7 @@ from ...core._files import write_file
 from ...core._runtime.progress import begin_step
 from ...core._runtime.retries import BUSY_FIX
 from ...core.kinds import kind_of
-from ...errors import GridError, ItemError, MaskError, OgiveError, ParameterError, ReadError, SearchError
+from ...errors import GridError, ItemError, MaskError, OgiveError, ParameterError, ReadError, SearchError, get_message
 from .._steps.records import Record, save_record
 from .._steps.scenes import Scenes
 from ..config import RunConfig
@@ -108,7 +108,7 @@ class Results:
         except OgiveError as error:
             if not is_lasting(error):
                 raise
-            self.add_problem(f"Missing or incomplete: {what}. {translate(str(error))}")
+            self.add_problem(f"Missing or incomplete: {what}. {translate(get_message(error))}")
 
     def add_problem(self, text: str) -> None:
         """Warn of a missing result, now and in the report."""

@@ -15,6 +15,7 @@ import xarray as xr
 from ... import store
 from ...clean._registration import Source
 from ...core import grid, provenance
+from ...core._advice import advise
 from ...core._files import expand_home
 from ...core._runtime.words import format_count
 from ...errors import ParameterError
@@ -81,7 +82,10 @@ def methods(data: Any, pairs: Any = None) -> Methods:
     if pairs is not None and not _has_pairs(pairs):
         raise ParameterError("pairs", rule="must hold image pairs", fix="pass the dataset that went into the inversion")
     if not (_read_history(dataset).keys() & {"kernel", "steps"} or "method" in dataset.attrs):
-        fix = "pass a result of ogive.track, ogive.open_velocity, ogive.invert or ogive.mosaic, with its attributes"
+        fix = advise(
+            "pass a result of {ogive.track}, {ogive.open_velocity}, {ogive.invert} or {ogive.mosaic}, "
+            "with its attributes"
+        )
         raise ParameterError("data", rule="must record how it was made", value="no provenance", fix=fix)
     alignment = load_alignment(source.parent) if source.name in (MATCHES, VELOCITY, SERIES) else None
     is_run = not isinstance(data, xr.Dataset) and (hasattr(data, "report") or Path(data).name != source.name)
@@ -137,7 +141,7 @@ def _open(data: Any, name: str) -> xr.Dataset:
     if isinstance(report := getattr(data, "report", None), Path):
         data = (name == "data" and data.series) or report.parent / VELOCITY
     if not isinstance(data, str | PathLike):
-        fix = "pass a whole dataset, the path of a store, or the result of ogive.measure"
+        fix = advise("pass a whole dataset, the path of a store", "the result of {ogive.measure}")
         raise ParameterError(name, rule="must be a dataset or a path", value=type(data).__name__, fix=fix)
     folder = Path(expand_home(data))
     stores = [folder / entry for entry in (SERIES, VELOCITY)[name != "data" :] if (folder / entry).is_dir()]

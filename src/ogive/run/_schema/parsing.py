@@ -15,6 +15,7 @@ from typing import Any, Union, get_args, get_origin
 
 from pydantic import BaseModel
 
+from ...core._advice import advise
 from ...core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_strings, read_yaml_file
 from ...core._inputs.untrusted import is_web
 from ...core._inputs.urls import is_url
@@ -76,7 +77,8 @@ def read(path: Path, model: type[BaseModel]) -> dict[str, Any]:
     said = _section(content, written, model)
     if all(name in model.model_fields and value in ({}, None) for name, value in said.items()):
         fix = (
-            f"say at least search.aoi or search.source; `{command('ogive', 'init', '--force', path)}` writes all fields"
+            advise("say at least {search.aoi} or {search.source}")
+            + f"; `{command('ogive', 'init', '--force', path)}` writes all fields"
         )
         raise ParameterError(str(path), rule="is empty: it names no area and no scenes", fix=fix)
     if isinstance(query := said.get("search"), dict) and query.get("aoi") == "":  # not the folder of the run file

@@ -17,11 +17,11 @@ from ... import areas
 from ...areas._means import require_bounds, within
 from ...areas._periods import period_text, periods_of
 from ...core import grid
-from ...core._advice import advise_in
+from ...core._advice import advise, advise_in
 from ...core._runtime.progress import begin_step
 from ...core._velocity.median_map import locate
 from ...cube.places import name_points
-from ...errors import MaskError, ParameterError, StoreError
+from ...errors import MaskError, ParameterError, StoreError, get_message
 from ...products.export import to_geotiff
 from .._advice import AREA_KEYS
 from ..config import AREAS, RunConfig
@@ -88,7 +88,7 @@ def check_periods(config: RunConfig, dataset: xr.Dataset) -> None:
                 name,
                 rule=f"needs data on {config.areas.min_cover:.0%} of a period's days (areas.min_cover)",
                 value=f"at most {cover:.0%}, from data of {period_text((bounds.min(), bounds.max()))}",
-                fix="choose shorter periods, widen search.datetime, or lower areas.min_cover",
+                fix=advise("choose shorter periods, widen {search.datetime}", "lower {areas.min_cover}"),
             )
 
 
@@ -135,7 +135,7 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
             with advise_in(AREA_KEYS):
                 compute(name)
         except (MaskError, ParameterError, StoreError) as error:
-            results.problems.append(f"The results for {name} are missing or incomplete: {error}")
+            results.problems.append(f"The results for {name} are missing or incomplete: " + get_message(error))
             log.warning("%s", results.problems[-1])
 
     def tabulate(kind: str) -> None:
@@ -173,13 +173,18 @@ def _read_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFra
     if has_wrong_type.any():
         rule, other = ("must hold open lines", "polygons") if expects_lines else ("must hold polygons", "lines")
         raise MaskError(
-            name, rule=rule, value=repr(places["name"][has_wrong_type].iloc[0]), fix=f"name it in areas.{other}"
+            name,
+            rule=rule,
+            value=repr(places["name"][has_wrong_type].iloc[0]),
+            fix=advise("name it in {areas.$key}", key=other),
         )
     on_grid = shapely.intersects(shapes, geobox.extent.geom)
     # A file of a whole region may extend beyond the grid, but every place typed into the run file must be on it.
     source = section.sources()[kind]
     if not (on_grid.all() if isinstance(source, dict) and "features" not in source else on_grid.any()):
         box = tuple(round(side) for side in geobox.boundingbox)
-        fix = f"give longitude and latitude in this order, or map coordinates within {box}, or set areas.crs"
+        fix = advise(
+            "give longitude and latitude in this order", "map coordinates within $box", "set {areas.crs}", box=box
+        )
         raise MaskError(name, rule="must lie in the area", value=repr(places["name"][~on_grid].iloc[0]), fix=fix)
     return places

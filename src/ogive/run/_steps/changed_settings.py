@@ -12,6 +12,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core import grid as grids
 from ...core import ground, provenance
+from ...core._advice import advise
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube._bands import band_name
@@ -92,7 +93,9 @@ def changed_in_store(attributes: dict[str, Any], stored: xr.Dataset) -> tuple[st
 def refuse_change(change: tuple[str, str] | None, error_class: type[OgiveError] = ParameterError) -> None:
     """Raise the error for a changed setting, if there is one."""
     if change is not None:
-        fix = "set it back, or choose another output for a new run, or pass overwrite=True to replace this one"
+        fix = advise(
+            "set it back", "choose {another output} for a new run", "pass {overwrite=True} to replace this one"
+        )
         raise error_class(change[0], rule="must be that of the run", value=change[1], fix=fix)
 
 

@@ -8,6 +8,7 @@ import numpy as np
 import xarray as xr
 
 from ...core import provenance
+from ...core._advice import advise
 from ...core._files import replacing
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
@@ -101,7 +102,7 @@ def restore_ice(output: str | Path, rasterize: Callable[[], Ice]) -> Ice:
         return saved
     if hash_ice(ice := rasterize()) == checksum:
         return ice
-    fix = "restore the file, or run again with the outlines of that time, or pass overwrite=True to match anew"
+    fix = advise("restore the file", "run again with the outlines of that time", "pass {overwrite=True} to match anew")
     raise StoreError(str(Path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
 
 

@@ -9,6 +9,7 @@ from ...core._runtime.words import format_count
 from ...errors import ParameterError
 from ...invert import invert
 from ...invert._end_windows import quiet_windows
+from ...invert._windows import NO_WINDOW_FIX
 from ..config import SERIES, RunConfig
 
 
@@ -29,7 +30,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | N
         with quiet_windows():
             series = invert(velocity, **dict(config.invert))
     except ParameterError as error:
-        if not (default_windows and error.rule.startswith("no window fits")):
+        if not (default_windows and error.fix == NO_WINDOW_FIX):
             raise
         series = None
     # A single pair gets no series, unless the run has already stored one.

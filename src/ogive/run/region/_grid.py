@@ -8,6 +8,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ...core import ground
+from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...errors import GridError
 from ...products.regional.layout import RIM_M
@@ -76,7 +77,7 @@ def choose_grid(outlines: Outlines, crs: str | None, resolution: float) -> GeoBo
     for positions in outlines.batches():
         x, y = transformer.transform(*shapely.get_coordinates(outlines.in_degrees(positions)).T)
         corners += [(x.min(), y.min()), (x.max(), y.max())]
-    fix = "leave region.crs out, or choose a map of this part of the Earth"
+    fix = advise("leave {region.crs} out", "choose a map of this part of the Earth")
     if not np.isfinite(corners).all():
         raise GridError("region.crs", rule="must be able to show all outlines", value=crs, fix=fix)
     size, rim = resolution / unit, RIM_M / unit
@@ -84,7 +85,7 @@ def choose_grid(outlines: Outlines, crs: str | None, resolution: float) -> GeoBo
     right, top = (math.ceil((value + rim) / size) for value in np.max(corners, 0))
     if max(right - left, top - bottom) > _MAX_CELLS:
         rule, value = f"must give at most {_MAX_CELLS} cells along a side", f"{top - bottom} x {right - left}"
-        raise GridError("region.resolution", rule=rule, value=value, fix=f"choose larger cells [m], or {fix}")
+        raise GridError("region.resolution", rule=rule, value=value, fix=advise("choose larger cells [m]", fix))
     grid = GeoBox((max(2, top - bottom), max(2, right - left)), Affine(size, 0, left * size, 0, -size, top * size), crs)
     if not 1 / _MAX_STRETCH < ground.pixel_size(grid) / resolution < _MAX_STRETCH:
         value = f"a cell of {resolution:g} m is {ground.pixel_size(grid):.3g} m on the ground"

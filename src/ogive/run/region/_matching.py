@@ -16,6 +16,7 @@ import xarray as xr
 
 from ... import store
 from ...cluster._turns import Turns
+from ...core._advice import translate
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import opened, storage_of
@@ -85,7 +86,7 @@ def match_units(
     )
     for name, result in count_parts(executor.map(survey_unit, tasks), len(with_scenes)):
         if isinstance(result, Failure):
-            outcomes[name] = replace(outcomes[name], problem=result.message)
+            outcomes[name] = replace(outcomes[name], problem=str(translate(result.message)))
         else:
             save_unit(output, result[0])
             outcomes[name] = Outcome(result[0], unreadable=tuple(sorted(result[1])))
@@ -114,7 +115,7 @@ def match_units(
         except Exception as error:
             if isinstance(error, ClusterError | UnwritableError) or error in errors_of_watch:
                 raise
-            return name, describe_error(error)
+            return name, str(translate(describe_error(error)))
         return name, ""
 
     at_once = _count_units_at_once(plan, executor)

@@ -12,7 +12,7 @@ import pandas as pd
 import shapely
 
 from ... import store
-from ...core._advice import advise_in
+from ...core._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
@@ -222,7 +222,7 @@ def _assert_any_matches(output: Storage, registered: Mapping[str, Registered]) -
             value=problems[0],
             fix=fix,
         )
-    fix = "add years, or set cube.cloud_mask: false if the masks take snow for cloud"
+    fix = advise("add years", "set {cube.cloud_mask: false} if the masks take snow for cloud")
     raise StoreError(output.name, rule="no two scenes show the same ice free of cloud", fix=fix)
 
 

@@ -20,6 +20,7 @@ import pandas as pd
 import pystac
 import shapely
 
+from ...core._advice import advise
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...errors import ItemError, SearchError, listed
@@ -142,7 +143,7 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None, known
         value = "; ".join(filter(None, causes)) or (last_error and last_error.value)
         value = "; ".join([str(value), *found.unsearched]) if found.unsearched else value
         rule = f"the source has no usable scene of these glaciers in {config.region.years}"
-        fix = FREE_SCENES_FIX if UNPAID in found.left_out else "check years, outlines and search.source"
+        fix = FREE_SCENES_FIX if UNPAID in found.left_out else advise("check years, outlines and {search.source}")
         raise SearchError("region.years", rule=rule, value=value, fix=fix)
     return found
 

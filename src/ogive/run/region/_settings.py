@@ -11,6 +11,7 @@ from odc.geo.geobox import GeoBox
 
 from ...clean._sequence import apply_named_filters
 from ...core import grid as grids
+from ...core._advice import Advice, advise
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Folder, Storage
@@ -30,19 +31,21 @@ SETTINGS = "settings"
 """The record of what the matches depend on."""
 _NOT_FOR_REGIONS = {
     "search.aoi": "the outlines are the area",
-    "search.outlines": "name them in region.outlines",
-    "search.datetime": "name region.years, and for a season pairs.season",
-    "search.limit": "lower search.max_cloud instead",
-    "cube.resolution": "units keep their own pixels; the cells of the mosaic are region.resolution",
+    "search.outlines": advise("name them in {region.outlines}"),
+    "search.datetime": advise("name {region.years}, and for a season {pairs.season}"),
+    "search.limit": advise("lower {search.max_cloud} instead"),
+    "cube.resolution": "units keep their own pixels; " + advise("the cells of the mosaic are {region.resolution}"),
     "cube.buffer": "the run finds the stable ground that it needs",
     "stack": "a region matches single pairs",
-    "stable.find": "stable ground is what lies outside the outlines, or stable.rock",
+    "stable.find": advise("stable ground is what lies outside the outlines", "{stable.rock}"),
     **dict.fromkeys(("areas", "change"), "use ogive areas or ogive change on the mosaic"),
     **dict.fromkeys(ANALYSES, "make an ordinary run of each glacier that needs it"),
     **dict.fromkeys(("points", "profile", "background"), "use ogive explore on the output"),
 }
 """Fields of a run file that a region does not use, with the advice for each."""
-_NEW_OUTPUT_FIX = "undo the change, or choose another output, or pass overwrite=True to match everything again"
+_NEW_OUTPUT_FIX = advise(
+    "undo the change", "choose {another output}", "pass {overwrite=True} to match everything again"
+)
 
 
 def check_settings(config: RunConfig) -> None:
@@ -57,7 +60,7 @@ def check_settings(config: RunConfig) -> None:
         section, _, name = field.partition(".")
         value, default = ((part[section][name] if name else part.get(section)) for part in (given, defaults))
         if value != default:
-            raise ParameterError(field, rule="does not apply to a region", fix=f"leave it out: {advice}")
+            raise ParameterError(field, rule="does not apply to a region", fix=advise(Advice("leave it out: ", advice)))
     if config.filters.get("fill", {}).get("where") is not None:
         raise ParameterError("filters.fill.where", rule="does not apply to a region", fix="leave it out")
     if (sensor := config.search.sensor) and any(

@@ -5,7 +5,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
-from ...core._advice import advise_in
+from ...core._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import show_steps
 from ...errors import ParameterError
@@ -105,7 +105,7 @@ def _configure(
     region = {**section, **{name: settings.pop(name) for name in RegionSection.model_fields if name in settings}}
     region |= {"outlines": outlines, "years": list(years) if isinstance(years, range) else years}
     if convert_settings(settings) is not None:
-        rule, fix = "must be one of ogive's kernels for a region", "name it, as kernel='multipass'"
+        rule, fix = "must be one of ogive's kernels for a region", advise("name it, as {kernel='multipass'}")
         raise ParameterError("kernel", rule=rule, fix=fix)
     place = output if isinstance(output, str) and is_url(output) else Path(output).expanduser().resolve()
     return make_config({**settings, "search": query, "region": region, "output": place}, "measure_region"), objects

@@ -7,6 +7,7 @@ interpretation comes last: many programs mark the first three bands of any TIFF 
 import re
 from collections.abc import Mapping, Sequence
 
+from ...core._advice import advise
 from ...core._runtime.words import format_count
 from ...errors import ItemError
 from .. import sensors
@@ -68,7 +69,7 @@ def name_bands(stem: str, header: Header, recording: Recording, user_names: Sequ
     raise ItemError(
         f"file {header.path}",
         rule=f"has {format_count(count, 'band')} without names",
-        fix="name them in their order: band='blue,green,red,nir'",
+        fix=advise("name them in their order: {band='blue,green,red,nir'}"),
     )
 
 

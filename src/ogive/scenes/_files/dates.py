@@ -10,6 +10,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from ...core._advice import advise
 from ...core._dates import (
     DAY_NS,
     FIX_TIME,
@@ -33,7 +34,7 @@ _ONLY_YEAR = r"(?<!\d)((?:18|19|20)\d\d)(?:[-_.](0[1-9]|1[0-2]))?(?!\d)"
 _TABLE_SUFFIXES = (".csv", ".tsv")
 _NAME_HEADING = re.compile("name|file|image|scene|photo|bild|datei", re.IGNORECASE)
 _TABLE_FILE_NAME = re.compile(r"(?<!up)(?<!candi)(?<!vali)dates?(?![a-z])", re.IGNORECASE)
-_FIX_DATES = "set dates= to a date for each file, a table, or the pattern of the names ('%d%m%Y')"
+_FIX_DATES = advise("set {dates=} to a date for each file, a table", "the pattern of the names ('%d%m%Y')")
 _DATE_HEADING = re.compile("date|datum|fecha|data|day|mjd", re.IGNORECASE)
 _CLOCK_HEADING = re.compile(
     r"\W*(?:(?:local|utc|acq\w*|start)[ _]?)?(?:time|(?:uhr)?zeit|heure|h?ora|hour)(?![a-z])", re.I

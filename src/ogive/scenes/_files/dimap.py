@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from ...core._dates import parse_datetime
-from ...errors import ItemError, OgiveError
+from ...errors import ItemError, OgiveError, get_message
 from .. import sensors
 from .listing import File
 from .product_names import Recording, first_text, parse_xml
@@ -56,7 +56,7 @@ class Dimap:
                 try:
                     self._add(document)
                 except OgiveError as error:
-                    self.left_out[str(document)] = str(error)
+                    self.left_out[str(document)] = get_message(error)
 
     def _add(self, document: File) -> None:
         if not document.header_contains(b"Dimap_Document"):

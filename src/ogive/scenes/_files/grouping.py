@@ -15,8 +15,9 @@ import shapely
 from odc.geo.geobox import GeoBox
 from shapely.geometry import mapping
 
+from ...core._advice import advise
 from ...core._dates import has_time
-from ...errors import ItemError
+from ...errors import ItemError, get_message
 from .. import _assets, _stac_schema
 from .._antimeridian import project_to_lonlat
 from .._time_of_day import TIME_ERROR
@@ -114,7 +115,7 @@ def group_into_items(images: Iterable[Image], left_out: dict[str, str]) -> Itera
 
 def _leave_out(images: Iterable[Image], left_out: dict[str, str], rule: str, fix: str) -> None:
     for image in images:
-        left_out[str(image.file)] = str(ItemError(f"file {image.file}", rule=rule, fix=fix))
+        left_out[str(image.file)] = get_message(ItemError(f"file {image.file}", rule=rule, fix=fix))
 
 
 def drop_images_without_crs(images: list[Image], local_crs: str | None, left_out: dict[str, str]) -> list[Image]:
@@ -134,7 +135,10 @@ def drop_images_without_crs(images: list[Image], local_crs: str | None, left_out
     other_crs = georeferenced[0].header.code or "that of the others"
     without_crs = [image for image in images if image.header.crs == local_crs]
     _leave_out(
-        without_crs, left_out, "names no coordinate system, and others do", f"set crs={other_crs!r}, if it is the same"
+        without_crs,
+        left_out,
+        "names no coordinate system, and others do",
+        advise("set {crs=$other_crs}, if it is the same", other_crs=repr(other_crs)),
     )
     return georeferenced
 
@@ -274,7 +278,7 @@ def _select_tiles(images: list[Image], left_out: dict[str, str]) -> list[Image]:
                     f"file {image.file}",
                     rule="shows the same moment and place as another",
                     value=str(duplicate.file),
-                    fix="keep one of them; if their times differ, specify them with dates=",
+                    fix="keep one of them; " + advise("if their times differ, specify them with {dates=}"),
                 )
             )
     return [ordered[k] for k in sorted(selected)]

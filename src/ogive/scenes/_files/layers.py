@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from ...core._advice import advise
 from ...errors import ItemError
 from .listing import File
 
@@ -101,7 +102,7 @@ class Layer(NamedTuple):
         """Return the error that explains why the file is skipped."""
         fix = "use the images of the product" if self.delivered else "rename it, if it is an image"
         if self.kind == HEIGHTS:
-            fix += "; ogive.open_stack opens elevation models"
+            fix += "; " + advise("{ogive.open_stack} opens elevation models")
         return ItemError(f"file {file}", rule=f"is called {self.kind}", fix=fix)
 
 

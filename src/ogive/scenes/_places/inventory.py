@@ -10,6 +10,7 @@ import geopandas as gpd
 import pyogrio
 import yaml
 
+from ...core._advice import advise
 from ...errors import SearchError
 from ..sensors import catalog_folder
 from .files import layers_of, names_file, split_layers
@@ -59,8 +60,11 @@ def find_rgi_outline(rgi_id: str, outlines: Any) -> tuple[gpd.GeoDataFrame, str]
             f"aoi {rgi_id!r}",
             rule=f"must be among the {len(ids)} outlines of {origin}",
             value=f"nearest id {nearest[0]}" if nearest else "no id of this version",
-            fix="check the id and its region, or pass another file with outlines=, "
-            "or give a file with the one outline instead of its id",
+            fix=advise(
+                "check the id and its region",
+                "pass another file with {outlines=}",
+                "give a file with the one outline instead of its id",
+            ),
         )
     return glacier, origin
 
@@ -81,7 +85,7 @@ def _read_outline(rgi_id: str, column: str, path: Path, title: str) -> tuple[gpd
             f"outlines {str(path)!r}",
             rule=f"must be a vector file (or a folder of them) of {title}",
             fix="download your region from NSIDC (https://nsidc.org/data/nsidc-0770) and unzip it; "
-            "pass outlines=, or give a file with the one outline instead of its id",
+            + advise("pass {outlines=}", "give a file with the one outline instead of its id"),
         )
     files = [path] if names_file(path) else sorted(f for f in path.rglob("*") if f.suffix.lower() in _VECTOR_SUFFIXES)
     ids: list[str] = []

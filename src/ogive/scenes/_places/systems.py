@@ -9,12 +9,15 @@ import shapely
 from odc.geo.geobox import GeoBox
 
 from ...core import ground
+from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...errors import OgiveError, SearchError
 from ..gazetteer import if_swapped
 
 Box = tuple[float, float, float, float]
-CRS_FIX = "assign one to a file with `ogr2ogr -a_srs EPSG:... NEW OLD`, or to a table with table.set_crs('EPSG:...')"
+CRS_FIX = advise(
+    "assign one to a file with `ogr2ogr -a_srs EPSG:... NEW OLD`", "to a table with {table.set_crs('EPSG:...')}"
+)
 """The fix for vector data without a coordinate system."""
 AMBIGUITY_FIX = "use a vector file or a GeoSeries with a coordinate system, or a table with the columns lon and lat"
 _POINTS_PER_SIDE = 33

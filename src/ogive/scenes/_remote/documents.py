@@ -14,6 +14,7 @@ import pystac
 from pystac.stac_io import DefaultStacIO
 
 from ...core import limits
+from ...core._advice import advise
 from ...core._inputs.urls import is_in_folder, is_rooted, is_web, local_path, scheme_of, strip_secrets
 from ...core._runtime.progress import Progress
 from ...errors import ItemError, SearchError
@@ -122,6 +123,6 @@ def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> p
                 if files is None
                 else f"names a file outside {files}",
                 value=href,
-                fix="leave the item out" if files is None else "set files=<folder of the images>",
+                fix="leave the item out" if files is None else advise("set {files=<folder of the images>}"),
             )
     return item

@@ -11,6 +11,7 @@ from pystac_client.stac_api_io import StacApiIO
 from urllib3.util import Retry
 
 from ...core import limits, options
+from ...core._advice import advise
 from ...core._inputs.urls import strip_secrets
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries, raise_if_busy
 from ...errors import SearchError
@@ -139,7 +140,7 @@ class _TimedRequest:
                 self._name,
                 rule=f"must send its response within {body_timeout_s:g} s",
                 value=f"{len(self._body):,} bytes so far",
-                fix="try again later, or wait longer: with ogive.options.using(timeout=300): ...",
+                fix=advise("try again later", "wait longer: with {ogive.options.using(timeout=300)}: ..."),
             )
         if self._error is not None:
             raise self._error

@@ -17,6 +17,7 @@ import pandas as pd
 import requests
 
 from ...core import options
+from ...core._advice import advise, register_stored
 from ...core._runtime.retries import BusyError, raise_if_busy
 from ...errors import ParameterError
 from .. import sensors
@@ -35,7 +36,9 @@ _refusals: dict[str, tuple[int, float]] = {}
 """Status and end of the stated wait, by token URL: every read needs the token, and none may ask before then."""
 _lock = threading.Lock()
 AWS_HOST = "s3.amazonaws.com"
-REQUESTER_PAYS_FIX = 'use open_cube(items, sign="aws-requester-pays"), if you agree to pay for the transfer'
+REQUESTER_PAYS_FIX = register_stored(
+    advise('use {open_cube(items, sign="aws-requester-pays")}, if you agree to pay for the transfer')
+)
 """The fix that errors about requester-pays buckets suggest."""
 
 

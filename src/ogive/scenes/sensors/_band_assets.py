@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import pystac
 
+from ...core._advice import advise
 from ...errors import ItemError
 from .. import _assets
 from ._definitions import Sensor
@@ -53,7 +54,7 @@ def band_asset(item: pystac.Item, band: str | None = None) -> str:
         f"item {item.id!r}",
         rule=f"has no band {band or sensor_of(item).default_bands[0]!r}",
         value=f"bands {list(dict.fromkeys(present))}, assets {list(item.assets)}",
-        fix="choose one of these with band=",
+        fix=advise("choose one of these with {band=}"),
     )
 
 

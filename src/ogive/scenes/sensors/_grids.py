@@ -8,6 +8,7 @@ from typing import Any
 import pystac
 from odc.geo.geobox import GeoBox
 
+from ...core._advice import advise
 from ...errors import ItemError
 from .. import _assets
 from ._band_assets import band_keys
@@ -60,7 +61,9 @@ def file_geobox(item: pystac.Item, asset: str) -> GeoBox:
         raise ItemError(
             what,
             rule=f"needs {', '.join(missing)} to know its grid without opening the file",
-            fix="search a provider that gives the STAC projection extension, or use ogive.local_items for your files",
+            fix=advise(
+                "search a provider that gives the STAC projection extension", "use {ogive.local_items} for your files"
+            ),
         )
     transform = _assets.parse_transform(fields["proj:transform"])
     if not all(map(math.isfinite, transform)) or transform.is_degenerate:

@@ -19,6 +19,7 @@ import pyproj
 import xarray as xr
 
 from ...core import ground, provenance, registry
+from ...core._advice import advise
 from ...core._datasets.lengths import declared_lengths
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY
@@ -119,7 +120,9 @@ def cube_changes(new: Settings, stored: Settings) -> Changes:
 def suggest_lengths(difference: str, stored: Attributes) -> str:
     """Suggest how to continue a store if the difference is between metres on the map and on the ground; else ""."""
     stored_lengths = stored.get(ground.LENGTHS, ground.MAP)
-    return f'track(..., {ground.LENGTHS}="{stored_lengths}")' if f"{ground.LENGTHS}: " in difference else ""
+    return (
+        advise('{track(..., lengths="$stored")}', stored=stored_lengths) if f"{ground.LENGTHS}: " in difference else ""
+    )
 
 
 def find_conflict(new: Attributes, stored: Attributes) -> str:

@@ -15,6 +15,7 @@ import numpy as np
 import xarray as xr
 
 from ...core import provenance
+from ...core._advice import advise
 from ...core._inputs.urls import is_url, local_path, normalise_href
 from ...cube._io.assets import Asset
 from ...cube._unreadable import unwrap_lazy
@@ -93,10 +94,10 @@ def warn_of_replaced(store: str, replaced: dict[str, list[str]]) -> None:
     names = [name if scene in name else f"{name} of {scene}" for scene, files in replaced.items() for name in files]
     if names:
         log.warning(
-            "%s: image files have changed since its pairs were matched, and these pairs are kept: %s. "
-            "Fix: write with overwrite=True, or choose another output",
+            "%s: image files have changed since its pairs were matched, and these pairs are kept: %s. Fix: %s",
             store,
             listed(names),
+            advise("write with {overwrite=True}", "choose {another output}"),
         )
 
 

@@ -16,6 +16,7 @@ from zarr.storage import LocalStore
 
 from ...cluster._dispatch import SHARED_FOLDER_FIX
 from ...core import options
+from ...core._advice import advise
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...core._storage._ledger import PLAN, ROOT
@@ -47,11 +48,10 @@ class SharedStore(LocalStore):
 
     def _assert_store_exists(self, data: Any) -> Any:
         if data is None and not (self.root / ROOT).exists():
-            alternative = "or compute here: dask.config.set(scheduler='threads')"
             raise StoreError(
                 str(self.root),
                 rule="is not there, or this worker does not see it",
-                fix=f"{SHARED_FOLDER_FIX}, {alternative}",
+                fix=advise(SHARED_FOLDER_FIX, "compute here: {dask.config.set(scheduler='threads')}"),
             )
         return data
 

@@ -8,6 +8,7 @@ import xarray as xr
 
 from ...core import grid as grids
 from ...core import ground
+from ...core._advice import advise
 from ...cube import masks, quality
 from ...cube._open_stack import open_stack
 from ...errors import GridError, MaskError, ParameterError
@@ -39,7 +40,7 @@ def read_scenes(image: Any, band: int | str | None) -> xr.Dataset:
         rule = "must have at least 3 x 3 pixels, and one scene"
         raise ParameterError("image", rule=rule, value=dict(pixels.sizes), fix="select a larger area")
     if "mapping" not in scenes.variables and "spatial_ref" not in scenes.variables:
-        fix = "assign one with image.rio.write_crs('EPSG:...'), or open the file with open_cube"
+        fix = advise("assign one with {image.rio.write_crs('EPSG:...')}", "open the file with open_cube")
         raise GridError("image", rule="needs a coordinate system", fix=fix)
     geobox = grids.geobox_of(scenes)
     if not ground.is_picture_grid(geobox):
@@ -82,5 +83,5 @@ def _select_band(scenes: xr.Dataset, band: int | str | None) -> xr.Dataset:
     names = scenes["band"].values.tolist() if "band" in scenes.dims else []
     if band not in names:
         rule = f"must be one of the image's bands ({', '.join(map(str, names)) or 'it names none'})"
-        raise ParameterError("band", rule=rule, value=repr(band), fix="leave band= out")
+        raise ParameterError("band", rule=rule, value=repr(band), fix=advise("leave {band=} out"))
     return scenes.isel(band=names.index(band), drop=True)

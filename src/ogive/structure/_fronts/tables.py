@@ -10,6 +10,7 @@ import pandas as pd
 import shapely
 from odc.geo.geobox import GeoBox
 
+from ...core._advice import advise
 from ...core._dates import Dates
 from ...core._tables.dates import parse_date_columns
 from ...errors import ParameterError, listed
@@ -19,7 +20,7 @@ from .box import Floats, check_length
 
 _DATE_NAMES = ("time", "date", "datetime", "timestamp", "datum", "fecha", "dato", "decimalyear", "decyear", "decdate")
 """Headings of dates, in lower case and without separators; the first that a table has is taken."""
-_DATE_FIX = "name the column with date=, or add one called date"
+_DATE_FIX = advise("name the column with {date=}", "add one called date")
 
 
 def read_fronts(fronts: Any, date: str | None) -> gpd.GeoDataFrame:

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...core import ground, provenance
+from ...core._advice import advise
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
 from ...core._runtime.words import format_count
 from ...core.grid import assert_mask, geobox_of
@@ -77,7 +78,7 @@ def open_result(source: Any, name: str) -> xr.Dataset:
 def read_mask(source: Any, like: xr.Dataset, name: str) -> Mask:
     """Read outlines or a mask on the grid of a dataset."""
     mask = masks.as_mask(source, like, name)
-    assert_mask(mask, like, name, true_on=name, made_by="ogive.masks.outlines")
+    assert_mask(mask, like, name, true_on=name, made_by=advise("{ogive.masks.outlines}"))
     return np.asarray(mask.transpose("y", "x").values)
 
 

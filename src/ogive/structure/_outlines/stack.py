@@ -10,11 +10,13 @@ from numpy.typing import NDArray
 
 from ...core import grid as grids
 from ...core import ground
+from ...core._advice import advise, register_stored
 from ...core._crs import get_transformer
 from ...cube import quality
 from ...cube._bands import PREFIX
 from ...errors import ParameterError, listed
 
+_TROPICS_FIX = register_stored(advise("give the end of the dry season as {months=}"))
 NORTHERN_MONTHS, SOUTHERN_MONTHS = (8, 9), (2, 3)
 _TROPIC_DEGREES = 23.4
 _OPEN_FIX = 'open the scenes with open_cube(items, ["red", "nir", "swir16"])'
@@ -49,13 +51,15 @@ def select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> Stack:
     )
     latitude = get_transformer(str(geobox.crs), 4326).transform(*geobox.extent.centroid.coords[0])[1]
     if months is None and abs(latitude) < _TROPIC_DEGREES:
-        notes.append("the tropics have no late summer. Fix: give the end of the dry season as months=")
+        notes.append(f"the tropics have no late summer. Fix: {_TROPICS_FIX}")
     chosen = _read_months((NORTHERN_MONTHS if latitude >= 0 else SOUTHERN_MONTHS) if months is None else months)
     present = cube["time"].dt.month.values
     if not np.isin(present, chosen).any():
         rule = f"must have scenes of late summer (months {listed(list(map(str, chosen)))})"
         value = f"months {sorted(set(present.tolist()))}"
-        raise ParameterError("cube", rule=rule, value=value, fix="search those months, or choose others with months=")
+        raise ParameterError(
+            "cube", rule=rule, value=value, fix=advise("search those months", "choose others with {months=}")
+        )
     order = np.lexsort((_read_text(cube, "scene_id"), cube["time"].values))
     cube = cube.isel(time=order[np.isin(present[order], chosen)])
     # Scenes get a dimension of another name, so that a window holds all of them.
@@ -77,7 +81,7 @@ def _find_bands(cube: xr.Dataset) -> list[int]:
         names = parts
     if not has_bands or not {"red", "swir16"} <= set(names):
         rule = "needs a red and a shortwave infrared band, without which ice cannot be told from rock and cloud"
-        fix = f"{_OPEN_FIX}, or check given outlines by motion with structure.check_outlines"
+        fix = advise(_OPEN_FIX, "check given outlines by motion with {structure.check_outlines}")
         raise ParameterError("cube", rule=rule, value=f"bands {names}" if names else "one band", fix=fix)
     nir = [name for name in ("nir", "nir08") if name in names][:1]
     return [names.index(name) for name in ("red", "swir16", *nir)]

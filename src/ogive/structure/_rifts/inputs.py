@@ -9,6 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ...core._advice import advise
 from ...core._dates.values import parse_timestamp
 from ...core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ...core._inputs.untrusted import wrap_parse_errors
@@ -32,7 +33,9 @@ def check_positive(**numbers: Any) -> None:
 def is_bright(shade: Any, scenes: xr.Dataset) -> bool:
     """Tell whether rifts are brighter than the ice, as their walls are to a radar."""
     if not isinstance(shade, str) or shade not in ("auto", "dark", "bright"):
-        raise ParameterError("shade", rule="must be auto, dark or bright", value=repr(shade), fix="leave shade= out")
+        raise ParameterError(
+            "shade", rule="must be auto, dark or bright", value=repr(shade), fix=advise("leave {shade=} out")
+        )
     return shade == "bright" or (shade == "auto" and scenes["image"].attrs.get("units") == "dB")
 
 

@@ -11,6 +11,7 @@ from odc.geo.geobox import GeoBox
 from ...clean._correlation import Correlation, read_correlation
 from ...clean._scales import scales_of
 from ...core import grid, ground
+from ...core._advice import advise, register_stored
 from ...core._datasets.lengths import lengths_of
 from ...core._tables.units import unit_of
 from ...core._velocity.median_map import time_dimension
@@ -20,13 +21,14 @@ from ...errors import GridError, ParameterError
 from .model import Window
 from .window import cell_size, make_window
 
+_NO_ERRORS_FIX = register_stored(advise("pass {error=}, 1 sigma of a component in m/yr"))
 _USUAL_CHIP_CELLS = 4.0
 """Cells along a chip that is not recorded: 32 px at a step of 8 px."""
 _DEFAULT_WIDTH_CHIPS, _DEFAULT_MIN_CELLS = 2.0, 4.0
 """The default width: the shortest with a whole chip between the chips at its ends, and at least four cells."""
 _MIN_WIDTH_CELLS, _MAX_WIDTH_CELLS = 2.0, 400.0
 """The narrowest width is that of a centred difference. At the widest, a block reads 350 cells on each side."""
-_NO_ERRORS = "the velocity states no errors, so the result has none. Fix: pass error=, 1 sigma of a component in m/yr"
+_NO_ERRORS = f"the velocity states no errors, so the result has none. Fix: {_NO_ERRORS_FIX}"
 _NO_CORRELATION = (
     "the velocity does not state how its errors are correlated in space, so the errors are cautious, and the bias "
     "that noise adds to the rates stays"
@@ -76,7 +78,7 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
     factors = {name: 1.0 for name in layers if name != "flag"}  # part of the identity of stored jobs
     if ice is not None:
         mask = as_mask(ice, velocity, "ice")
-        grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by="ogive.masks.ice")
+        grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
         layers["ice"] = xr.Variable(("y", "x"), mask.values)
     stated, cell = read_correlation(velocity.attrs), max(cell_size(geobox))
     chip = stated.chip if stated else _read_chip(velocity)
@@ -100,7 +102,7 @@ def check_number(name: str, value: Any, low: float, high: float, unit: str, fix:
 
 def _check_maps(velocity: Any) -> tuple[str | None, GeoBox]:
     """Refuse what is no map of vectors in metres; return its time dimension and its grid."""
-    fix = "pass pairs, a series or a mosaic, as ogive.open_velocity gives them"
+    fix = advise("pass pairs, a series or a mosaic, as {ogive.open_velocity} gives them")
     if not isinstance(velocity, xr.Dataset):
         raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=fix)
     if not set(COMPONENTS) <= set(velocity.data_vars):
@@ -115,7 +117,9 @@ def _check_maps(velocity: Any) -> tuple[str | None, GeoBox]:
     geobox = grid.geobox_of(velocity)
     if not ground.is_map(geobox):
         rule = "must lie on a map in metres or feet, because degrees are no lengths"
-        raise GridError("velocity", rule=rule, value=geobox.crs, fix="put it on a projected grid with ogive.regrid")
+        raise GridError(
+            "velocity", rule=rule, value=geobox.crs, fix=advise("put it on a projected grid with {ogive.regrid}")
+        )
     return time if time in velocity["vx"].dims else None, geobox
 
 
@@ -129,7 +133,7 @@ def _check_dimensions(layers: dict[str, xr.Variable], time: str | None) -> None:
 def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Variable], str]:
     """Return the layers of the errors, and a note if they are inferred or missing."""
     if error is not None:
-        sigma = check_number("error", error, 0.0, 1e6, "m/yr", "give 1 sigma of a component, such as error=5")
+        sigma = check_number("error", error, 0.0, 1e6, "m/yr", advise("give 1 sigma of a component, such as {error=5}"))
         return {f"{name}_error": xr.Variable((), sigma, {"units": "m/yr"}) for name in COMPONENTS}, ""
     variables, layers = velocity.variables, dict[str, xr.Variable]()
     for name in COMPONENTS:
@@ -157,7 +161,9 @@ def _choose_width(width: Any, chip: float, cell: float) -> float:
     if width is None:
         default = min(max(_DEFAULT_WIDTH_CHIPS * chip, _DEFAULT_MIN_CELLS * cell), _MAX_WIDTH_CELLS * cell)
         return float(f"{default:.4g}")
-    fix = f"give metres on the ground, such as width={8 * cell:.4g} for eight cells, or leave it out"
+    fix = advise(
+        "give metres on the ground, such as {width=$cell} for eight cells", "leave it out", cell=f"{8 * cell:.4g}"
+    )
     low, high = (float(f"{cells * cell:.4g}") for cells in (_MIN_WIDTH_CELLS, _MAX_WIDTH_CELLS))
     return check_number("width", width, low, high, "m", fix)
 

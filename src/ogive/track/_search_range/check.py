@@ -19,6 +19,7 @@ from dask.local import get_sync
 from numpy.typing import NDArray
 
 from ...core import grid as grids
+from ...core._advice import Advice, advise
 from ...core._runtime.words import format_count
 from ...core.blocks import BlockIndex, Execute, JobContext
 from ...cube import quality
@@ -190,18 +191,19 @@ class RangeCheck:
         harm = "Faster ice is missing from the result, or has wrong values"
         if not has_adaptive_range(kernel):
             is_plain = type(kernel) is NCC and self.prior is None and "stack_count" not in ds
-            alternative = ", or with the kernel multipass, which sizes its search itself" * is_plain
-            return (
-                f"search={kernel.search} is too short: {motion}. {harm}. Fix: match again with search={enough}, for "
-                f"pairs of up to {format_count(f'{days.max():.3g}', 'day')}{alternative}"
-            )
+            longest = format_count(f"{days.max():.3g}", "day")
+            fix = advise("match again with {search=$enough}, for pairs of up to $days", enough=enough, days=longest)
+            if is_plain:
+                fix = advise(fix, "with the kernel multipass, which sizes its search itself")
+            return f"search={kernel.search} is too short: {motion}. {harm}. Fix: " + fix
         max_speed = _SAFETY_FACTOR * speed
-        fixes = [f"max_speed={_round_up(max_speed):.0f}"] if max_speed > kernel.max_speed else []
-        fixes += [f"max_shift={enough}"] if enough > kernel.max_shift else []
-        return (
-            f"the ice reaches the end of the search range of {ranges[worst.pair]:.0f} px: {motion}. {harm}. Fix: match "
-            f"again with {' and '.join(fixes)}"
+        faster = (
+            advise("{max_speed=$speed}", speed=f"{_round_up(max_speed):.0f}") if max_speed > kernel.max_speed else ""
         )
+        wider = advise("{max_shift=$enough}", enough=enough) if enough > kernel.max_shift else ""
+        fix = advise(Advice("match again with ", faster, " and " if faster and wider else "", wider))
+        problem = f"the ice reaches the end of the search range of {ranges[worst.pair]:.0f} px"
+        return f"{problem}: {motion}. {harm}. Fix: " + fix
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ import xarray as xr
 
 from .... import elevation
 from ....core import grid
+from ....core._advice import advise
 from ....core._crs import read_crs
 from ....core._runtime.extras import assert_installed
 from ....core._runtime.progress import begin_step
@@ -61,13 +62,13 @@ class Inputs(RunInputs):
         section = self.section
         if section.dems is not None:
             if self.config.stable.ice is None:
-                fix = "name the outlines of the glaciers in stable.ice"
+                fix = advise("name the outlines of the glaciers in {stable.ice}")
                 raise ParameterError("elevation.dems", rule="need to know where the ice is", fix=fix)
             assert_installed("the section elevation", "xdem", "skgstat", extra="elevation", error=ParameterError)
             self._check_dates()
         _ = self.glaciers, self.points, self.gates
         if self.points is not None and section.reference != TO_ALTIMETRY and self.points["time"].isna().all():
-            fix = "add a column of dates, or set elevation.reference: altimetry"
+            fix = advise("add a column of dates", "set {elevation.reference}: altimetry")
             raise ParameterError("elevation.altimetry", rule="needs dates to check the elevation change", fix=fix)
         if read_pixels and section.dems is not None:
             _ = self.aligned
@@ -129,7 +130,12 @@ class Inputs(RunInputs):
             drawn = drawn[is_inside]
         if outside:
             box = tuple(round(side) for side in self.geobox.boundingbox)
-            fix = f"give longitude and latitude in this order, or map coordinates within {box}, or set elevation.crs"
+            fix = advise(
+                "give longitude and latitude in this order",
+                "map coordinates within $box",
+                "set {elevation.crs}",
+                box=box,
+            )
             raise MaskError("elevation.gates", rule="must lie in the area", value=repr(outside[0]), fix=fix)
         return Gates(drawn, {name: (point.x, point.y) for name, point in points.items()})
 
@@ -152,7 +158,7 @@ class Inputs(RunInputs):
         for name in ("mass_balance", "altimetry"):
             is_reference = name == "altimetry" and self.section.reference == TO_ALTIMETRY
             if not self.has_trend and getattr(self.section, name) and not is_reference:
-                fix = "add a DEM of another year to elevation.dems"
+                fix = advise("add a DEM of another year to {elevation.dems}")
                 raise ParameterError(f"elevation.{name}", rule="needs DEMs of two dates", value="one date", fix=fix)
         if self.section.mass_balance:
             with _reading("mass_balance"):

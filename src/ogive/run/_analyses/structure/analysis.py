@@ -9,10 +9,10 @@ import pandas as pd
 import xarray as xr
 
 from .... import store, structure, view
-from ....core._advice import advise_in, translate
+from ....core._advice import advise, advise_in, register_stored, translate
 from ....core._runtime.progress import begin_step
 from ....core._runtime.words import format_count
-from ....errors import OgiveError
+from ....errors import OgiveError, get_message
 from ....products.mosaic import mosaic
 from ....structure._outlines.common import UNKNOWN
 from ..._html.background import read_run_background
@@ -32,7 +32,8 @@ from .facts import measure_fractures, measure_rates, measure_stress
 from .inputs import KEYS, Inputs
 from .report import describe_results
 
-_NO_ICE = "the run names no ice, so gullies and shadows on rock count as fractures. Fix: set stable.ice"
+_NO_ICE_FIX = register_stored(advise("set {stable.ice}"))
+_NO_ICE = f"the run names no ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"
 _FRONT_METHOD = 2
 """Raise it when `find_fronts` gives other lines: runs then find their saved fronts again."""
 
@@ -106,7 +107,7 @@ class Structure(Analysis):
             except OgiveError as error:
                 if not is_lasting(error):
                     raise
-                self._front_problem = translate(str(error))
+                self._front_problem = translate(get_message(error))
                 return
         save_fronts(output, Fronts(table, inputs.centreline), origin)
 
@@ -166,8 +167,8 @@ class Structure(Analysis):
     def _write_strain(self, velocity: xr.Dataset, series: xr.Dataset | None, results: Results) -> None:
         source = series if self.section.strain == names.OF_SERIES else _average_pairs(velocity)
         if source is None:
-            fix = "set structure.strain: true, or shorten invert.every"
-            results.add_problem(f"The strain rates are missing, because the run has no time series. Fix: {fix}")
+            fix = advise("set {structure.strain: true}", "shorten {invert.every}")
+            results.add_problem("The strain rates are missing, because the run has no time series. Fix: " + fix)
             return
         with results.attempt("the strain rates", KEYS["strain"]):
             maps = structure.strain_rates(source, ice=self.inputs.find_ice(velocity), **self.section.given("width"))

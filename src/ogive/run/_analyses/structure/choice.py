@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from ....core._advice import advise
 from ....core._dates.values import parse_spans
 from ....errors import ParameterError, listed
 
@@ -25,7 +26,7 @@ def find_named_scenes(cube: xr.Dataset, names: Sequence[str]) -> list[str]:
     """
     ids, times = cube["scene_id"].values, cube["time"].values
     days = listed(np.unique(times.astype("M8[D]")).astype(str))
-    fix = f"name the id of a scene, or one of the dates {days}, or set structure.fractures: true"
+    fix = advise("name the id of a scene", "one of the dates $days", "set {structure.fractures: true}", days=days)
     dates = [name for name in names if name not in ids]
     try:
         spans = parse_spans(dates, "structure.fractures")

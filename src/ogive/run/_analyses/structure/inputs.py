@@ -11,6 +11,7 @@ import shapely
 import xarray as xr
 
 from .... import structure
+from ....core._advice import advise
 from ....core._dates.values import parse_timestamp
 from ....core._runtime.extras import assert_installed
 from ....cube import masks, usable_share
@@ -58,10 +59,10 @@ class Inputs(RunInputs):
         if section.needs_images:
             assert_installed("the section structure", "skimage", extra="structure", error=ParameterError)
         if section.strain == OF_SERIES and config.invert is None:
-            fix = "set structure.strain: true, or remove `invert: null`"
+            fix = advise("set {structure.strain: true}", "remove `invert: null`")
             raise ParameterError("structure.strain", rule="needs a time series", value=OF_SERIES, fix=fix)
         if section.check_outlines and config.stable.ice is None:
-            fix = "name the outlines of the glaciers in stable.ice"
+            fix = advise("name the outlines of the glaciers in {stable.ice}")
             raise ParameterError("structure.check_outlines", rule="needs outlines", fix=fix)
         _ = self.glaciers, self.rifts
         if section.rift_date is not None:
@@ -139,7 +140,7 @@ class Inputs(RunInputs):
         """Lazily map the ice in the scenes that have the bands for it."""
         items = [item for item in self.scenes.items if _has_bands(item, *_RATIO_BANDS)]
         if not items:
-            fix = "use scenes of Sentinel-2 or Landsat with these bands, or set structure.outlines: false"
+            fix = advise("use scenes of Sentinel-2 or Landsat with these bands", "set {structure.outlines: false}")
             raise ItemError("scenes", rule="need the bands red and swir16 (shortwave infrared)", value="none", fix=fix)
         bands = [*_RATIO_BANDS, *[_WATER_BAND] * all(_has_bands(item, _WATER_BAND) for item in items)]
         cube, options = self.scenes.open(bands, items), self.section.given("months", "min_scenes")
