@@ -12,7 +12,8 @@ from ogive import grid
 from ogive.testing.correlated import Bend
 from ogive.testing.glacier import Glacier
 from ogive.testing.itslive import itslive_cube
-from support import GOLDEN, ROOT, long
+from support import GOLDEN, ROOT
+from support.runs import plain_report
 
 pytestmark = pytest.mark.slow
 
@@ -25,8 +26,9 @@ def bench():
     del sys.modules["area_errors"]
 
 
+@pytest.mark.long
 @pytest.mark.real
-@pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), *long(("Berlin", 0.6), ("Kaiserberg", 3.0))])
+@pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), ("Berlin", 0.6), ("Kaiserberg", 3.0)])
 def test_blocks_of_withheld_stable_ground(bench, data, tmp_path, site, widest):
     scores = bench.ground(tmp_path, (site,), most=40).loc[f"{site}, all"]
     assert 90 <= scores["inside %"] <= 99
@@ -45,7 +47,9 @@ def test_means_and_changes_of_correlated_pairs_and_their_series(bench):
         assert np.median(rows["width"] / rows["RMSE"]) < 6
 
 
-def test_means_through_a_run_from_misregistered_images(bench, tmp_path):
+@pytest.mark.long
+def test_means_through_a_run_from_misregistered_images(bench, tmp_path, monkeypatch):
+    monkeypatch.setattr("ogive.run.summary.write", plain_report)
     sample = og.sample(tmp_path, progress=False)
     (tmp_path / "run.yaml").write_text(bench.RUN_FILE.replace("[10, 100]", "[10, 40]"))
     pairs = og.open_velocity(og.run.run(og.run.load(tmp_path / "run.yaml"), progress=False).velocity).compute()
@@ -81,6 +85,7 @@ def test_released_stores_have_means_with_a_note(tmp_path, kind):
     assert "cautious" in rows.attrs["error_note"]
 
 
+@pytest.mark.long
 def test_an_itslive_cube_shows_its_doubled_speed(tmp_path):
     glacier = Glacier(extent=(1200.0, 1500.0), speed=200.0)
     cube = og.open_velocity(itslive_cube(tmp_path / "cube.zarr", glacier, {2019: 1.0, 2020: 2.0})).compute()

@@ -8,7 +8,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from support import ROOT
+from support import ROOT, long
 from support.areas import COLUMNS, ROWS, box, pairs, series
 
 MONTHS = np.arange(24)[:, None, None]
@@ -32,7 +32,7 @@ def bench():
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "least_valid"),
-    [("seasons", 90), ("gates", 70), ("balance", 90), pytest.param("real", 70, marks=pytest.mark.real)],
+    [("seasons", 90), *long(("gates", 70), ("balance", 90), pytest.param("real", 70, marks=pytest.mark.real))],
 )
 def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(bench, part, least_valid):
     scores = bench.score(part, 30, seed=1)

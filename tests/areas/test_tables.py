@@ -142,6 +142,7 @@ def large(windows, side):
     return xr.Dataset({name: (("time", "y", "x"), layer) for name, layer in layers.items()}, coords, DATA.attrs)
 
 
+@pytest.mark.long
 def test_each_chunk_is_read_once_and_only_under_the_outlines_whatever_the_chunks():
     data, rng = large(4, 600), np.random.default_rng(1)
     shapes = [shapely.Point(at(*rng.uniform(20, 370, 2))).buffer(rng.uniform(50, 1500)) for _ in range(20)]

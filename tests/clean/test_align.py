@@ -55,6 +55,7 @@ def test_large_shifts_are_found_on_stable_ground_and_said(tmp_path, caplog):
         og.align(items)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_pictures_are_aligned_on_the_ground_that_a_mask_image_leaves(tmp_path):
     ground = ndimage.gaussian_filter(np.random.default_rng(1).normal(size=(320, 360)), 1.5) * 400 + 120
@@ -98,6 +99,7 @@ def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
     assert "2001-08-01: its shift against 2002-08-01 cannot be measured" in caplog.text
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_orthophotos_of_a_rock_glacier_over_seventy_years():

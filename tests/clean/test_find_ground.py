@@ -113,6 +113,7 @@ def test_a_large_grid_is_thinned(monkeypatch):
     assert not mask.values[GLACIER].any()
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_the_mountains_around_yahtse_glacier_give_the_shift_of_its_rock_outlines(data, caplog):

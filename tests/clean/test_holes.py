@@ -7,6 +7,7 @@ import xarray as xr
 import ogive as og
 from ogive.scenes.local import local_items
 from ogive.testing.velocity_cubes import velocity_cube
+from support import LONG
 
 KINDS = {
     "error_px": lambda pairs: pairs.isel(mid_date=[3, 4]),
@@ -15,7 +16,7 @@ KINDS = {
 }
 
 
-@pytest.mark.parametrize("error", KINDS)
+@pytest.mark.parametrize("error", KINDS if LONG else ["error_px"])
 def test_withheld_cells_come_back_within_their_error(error):
     whole = KINDS[error](velocity_cube("100")[0])
     hole = xr.DataArray(np.pad(np.ones((3, 3), bool), (4, 5)), dims=("y", "x"))
@@ -32,6 +33,7 @@ def test_withheld_cells_come_back_within_their_error(error):
     assert og.filters.median(holed)["vx"].count() == holed["vx"].count()
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_cells_withheld_from_yahtse_glacier_come_back_within_their_error(data):

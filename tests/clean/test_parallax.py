@@ -247,6 +247,7 @@ def configure(folder, items):
     )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_of_two_orbits_alone_has_the_parallax_in_its_errors(items, tmp_path):
     with mock.patch.object(summary, "write", plain_report):
@@ -258,6 +259,7 @@ def test_a_run_of_two_orbits_alone_has_the_parallax_in_its_errors(items, tmp_pat
     assert "not corrected for parallax" in result.notes["Parallax"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_update_corrects_old_pairs_and_their_series_anew(items, tmp_path):
     with mock.patch.object(summary, "write", plain_report):

@@ -210,6 +210,7 @@ def test_filtering_again_takes_little_more():
     assert filters.local_median(once)["vx"].count() >= 0.995 * once["vx"].count() > 0
 
 
+@pytest.mark.long
 @EVERY_FILTER
 @pytest.mark.parametrize("shape", [(1, 1), (1, 7), (3, 2), (5, 5)])
 def test_a_tiny_grid_keeps_its_vectors(name, shape):

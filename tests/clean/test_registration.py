@@ -13,6 +13,7 @@ from ogive.core._velocity.speed import with_speed_error
 from ogive.core._velocity.vector_errors import registration_error, total_error
 from ogive.errors import ParameterError
 from ogive.testing.image_errors import make_valley
+from support import long
 
 MATCHED = json.dumps({"kernel": {"name": "ncc"}, "cube": {"pixel_size": 10.0}})
 BOTH = ("vx", "vy")
@@ -53,7 +54,7 @@ def judge(samples):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("images", "offset"), [(3, 5.0), (5, 5.0), (9, 3.0), (9, 15.0), (16, 1.0)])
+@pytest.mark.parametrize(("images", "offset"), [(3, 5.0), (9, 15.0), *long((5, 5.0), (9, 3.0), (16, 1.0))])
 def test_the_ice_shows_the_offsets_whatever_the_sensor_is_said_to_have(images, offset):
     samples = []
     for seed in range(120 // images):
@@ -67,6 +68,7 @@ def test_the_ice_shows_the_offsets_whatever_the_sensor_is_said_to_have(images, o
     assert 0.8 < ratio < 1.3
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_pairs_whose_rock_is_clouded_get_the_size_of_the_other_shifts():
     samples = []

@@ -213,6 +213,7 @@ def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, large
     assert rmse == pytest.approx(int(stated[sunlight]), abs=0.7)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_another_glacier_and_matcher_show_the_same_sun(data):

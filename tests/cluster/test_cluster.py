@@ -63,6 +63,7 @@ def by_value(function: Any) -> Any:
     return types.FunctionType(function.__code__, {"__builtins__": __builtins__}, function.__name__)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_local_cluster_starts_checked_and_stops_with_its_client() -> None:
     with cluster.connect("local", workers=1, threads=2, timeout=60, processes=False, **QUIET) as client:
@@ -72,6 +73,7 @@ def test_a_local_cluster_starts_checked_and_stops_with_its_client() -> None:
     assert started.status == distributed.core.Status.closed
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_plain_script_starts_local_workers_and_starts_them_anew(tmp_path) -> None:
     """Without `if __name__ == "__main__"`; what the script defines is known to workers."""
@@ -264,6 +266,7 @@ def test_options_reach_the_workers(client, tmp_path) -> None:
     assert (og.open_velocity(path)["vx"].values == 7).all()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
     """Two per thread; and those that have just finished, whose end the scheduler has not heard of yet."""
@@ -293,6 +296,7 @@ def address(_: Any) -> str:
     return distributed.get_worker().address
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
     with workers_of_kinds({}, {"resources": {"GPU": 1}}) as client:
@@ -304,6 +308,7 @@ def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
         assert len(set(dict(execute(address, ((f"{k}", (k,)) for k in range(40)), client=client)).values())) == 2
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_without_a_gpu_such_a_run_ends() -> None:
     message = r"cluster: .*GPU=1 within 0.5 s .*1 worker\b.* Fix: .*--resources GPU=1"
@@ -315,6 +320,7 @@ def test_without_a_gpu_such_a_run_ends() -> None:
         list(execute(abs, iter([("a", (-1,))]), client=client, resources={"GPU": 1}))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
     def all_replaced(lives: int) -> dict[str, Any]:
@@ -350,6 +356,7 @@ def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypa
     assert found == {"2": 2, "3": 3}
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
     with (
@@ -362,6 +369,7 @@ def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
                 client.cluster.scale(0)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_workers_that_are_all_paused_end_the_run() -> None:
     """They begin nothing as long as memory is short, which may be for ever."""
@@ -402,6 +410,7 @@ def processes(tmp_path) -> Iterator[Any]:
         process.wait()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_worker_that_joins_with_another_version_gets_no_block(processes, tmp_path, caplog) -> None:
     fake = tmp_path / "fake" / "ogive-99.dist-info"
@@ -429,6 +438,7 @@ def test_a_worker_that_joins_with_another_version_gets_no_block(processes, tmp_p
         assert re.search(rf"{joined} gets no block: .*ogive 99 \(here {re.escape(version('ogive'))}\)", caplog.text)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
     scheduler = processes("scheduler", "--port", "0", "--host", "127.0.0.1", "--scheduler-file", "at.json")
@@ -444,6 +454,7 @@ def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
                     scheduler.kill()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_block_that_kills_its_worker_is_a_failed_block(client, tmp_path) -> None:
     """Last in this file: it costs a worker."""
@@ -482,6 +493,7 @@ def test_a_worker_goes_through_a_row_and_helps_with_others() -> None:
     assert found["a0"] != found["b0"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_waits_for_a_paused_worker_is_given_to_another() -> None:
     def slow(_: str) -> str:

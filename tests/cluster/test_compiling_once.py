@@ -10,11 +10,11 @@ from numba.core import event
 
 import ogive as og
 from ogive.invert._numerics.median import median
-from support import long
 from support.chaos import archive
 from support.pods import _machine, pods, worker
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="each process has a folder of its own in Linux only"),
 ]
@@ -35,7 +35,7 @@ def ask_workers(client, counter):
 
 
 @pytest.mark.parametrize(
-    "kernel", [og.kernels.OrientationCorrelation(chip=16, step=8), *long(og.Multipass(max_shift=32))], ids=type
+    "kernel", [og.kernels.OrientationCorrelation(chip=16, step=8), og.Multipass(max_shift=32)], ids=type
 )
 def test_two_fresh_workers_compile_each_function_once(tmp_path, kernel):
     with pods(tmp_path, count=2, compiled=False) as client:

@@ -49,6 +49,7 @@ def _told_anew(monkeypatch) -> None:
     monkeypatch.setattr(unreadable, "_logged_urls", set())
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_disk_that_is_not_mounted_is_no_loss(tmp_path) -> None:
     """Without a cluster, too; the tests with one come after, since its client is then open."""
@@ -75,6 +76,7 @@ def test_a_block_whose_scenes_are_all_gone_is_done_where_others_are_there(tmp_pa
     assert np.isfinite(og.open_velocity(path)["vx"].values).any((1, 2)).tolist() == [False] * 5 + [True]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_repository_takes_a_scene_that_is_back(tmp_path) -> None:
     items, path = archive.scenes(tmp_path, 3), tmp_path / "v.icechunk"
@@ -96,6 +98,7 @@ def test_scenes_in_the_home_are_refused_before_the_first_block(client, shared) -
     assert list(shared.iterdir()) == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_in_the_home_is_refused_before_the_first_block(client, shared) -> None:
     lazy = archive.velocity(archive.scenes(shared))
@@ -107,6 +110,7 @@ def test_a_store_in_the_home_is_refused_before_the_first_block(client, shared) -
     assert [path.name for path in HOME.iterdir()] == ["open.icechunk"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_workers_that_do_not_see_the_scenes_get_no_block_where_others_do(client, shared, caplog) -> None:
     (blind,) = client.nthreads()
@@ -118,6 +122,7 @@ def test_workers_that_do_not_see_the_scenes_get_no_block_where_others_do(client,
     assert "unreadable" not in og.status(path)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_every_step_works_from_the_shared_folder(client, shared) -> None:
     """Match, append, invert and export, by workers that have nothing else in common."""
@@ -143,6 +148,7 @@ def test_every_step_works_from_the_shared_folder(client, shared) -> None:
             assert int(copy["vx"].notnull().sum()) == int(velocity["vx"].notnull().sum()) > 0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) -> None:
     """Also as the explorer runs it: what it costs first, and somebody who watches."""
@@ -168,6 +174,7 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
         run.run(in_the_home, client=client, progress=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_that_workers_do_not_see_is_no_store_without_values(client, shared) -> None:
     lazy = archive.velocity(archive.scenes(shared, 3))
@@ -179,6 +186,7 @@ def test_a_store_that_workers_do_not_see_is_no_store_without_values(client, shar
         og.write(velocity, shared / "copy.zarr", client=client, progress=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("_told_anew")
 def test_what_a_worker_warns_of_is_said_in_the_notebook(client, shared, caplog) -> None:

@@ -44,6 +44,7 @@ print(within_a_run > 100, between_blocks > 100, idle > 10, held() > 100)
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("tuning", "is_kept"),
     [({}, True), ({"MALLOC_TRIM_THRESHOLD_": "65536"}, True), ({"MALLOC_TRIM_THRESHOLD_": "0"}, False)],
@@ -56,6 +57,7 @@ def test_freed_memory_is_kept_while_blocks_follow_each_other(tuning, is_kept, mo
     assert programs.run(PROGRAM).split() == [str(is_kept), str(is_kept), "False", "False"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_on", [True, False])
 def test_the_option_keeps_matching_away_from_the_allocator(is_on, moving, tmp_path, monkeypatch) -> None:
     monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)

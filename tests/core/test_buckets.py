@@ -40,14 +40,10 @@ def google():
         yield url
 
 
-@pytest.fixture(scope="module", params=["s3", "google", "azure"])
+@pytest.fixture(scope="module", params=["s3", *long("google", "azure")])
 def bucket(request):
     """Every service that the documents promise; they differ in what tells the versions of an object apart."""
     return request.getfixturevalue(request.param)
-
-
-alike_everywhere = pytest.mark.parametrize("bucket", ["s3", *long("google", "azure")], indirect=True)
-"""For what only reads, writes, lists and deletes; locks are tried with every service."""
 
 
 @pytest.fixture(autouse=True)
@@ -73,6 +69,7 @@ def test_a_bucket_holds_the_same_bytes_as_a_folder(bucket, tmp_path) -> None:
     assert COMPUTED == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_blocks_share_their_connections(google, monkeypatch) -> None:
     """Both to the store that they read and to the one that they write. Each new one costs a handshake and a login."""
@@ -88,6 +85,7 @@ def test_blocks_share_their_connections(google, monkeypatch) -> None:
     xr.testing.assert_equal(og.open_velocity(copy), source)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_next_run_goes_by_the_settings_of_its_own_time() -> None:
     """The same address, and another server behind it."""
@@ -97,6 +95,7 @@ def test_the_next_run_goes_by_the_settings_of_its_own_time() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_any_reader_opens_it(s3) -> None:
     url = f"{s3}/plain/v.zarr"
     write(url)
@@ -106,6 +105,7 @@ def test_any_reader_opens_it(s3) -> None:
     np.testing.assert_array_equal(plain["vx"].values, lazy_velocity()["vx"].values)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_any_reader_opens_it_on_azure(azure) -> None:
     url = write(f"{azure}/plain/v.zarr")
@@ -113,6 +113,7 @@ def test_any_reader_opens_it_on_azure(azure) -> None:
     np.testing.assert_array_equal(plain["vx"].values, lazy_velocity()["vx"].values)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
@@ -135,6 +136,7 @@ def test_every_address_of_azure_is_the_same_place(azure, start) -> None:
         write(f"{start}/{folder}/w.zarr")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> None:
     """The portal of Azure gives such addresses."""
@@ -142,8 +144,8 @@ def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> 
     assert og.verify(f"{azure}/signed/v.zarr").empty
 
 
+@pytest.mark.long
 @pytest.mark.slow
-@alike_everywhere
 def test_damage_is_found_and_mended(bucket) -> None:
     url = f"{bucket}/damaged/v.zarr"
     write(url)
@@ -161,6 +163,7 @@ def test_damage_is_found_and_mended(bucket) -> None:
     assert contents(url) == before
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_overwrite_leaves_nothing_of_the_old_store(bucket) -> None:
     url = f"{bucket}/other/v.zarr"
@@ -183,8 +186,8 @@ def test_what_is_not_ours_is_never_touched(bucket) -> None:
     assert storage_of(url).objects() == ["photo.jpg"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
-@alike_everywhere
 def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
     with pytest.raises(StoreError, match="does not exist"):
         og.open_velocity(f"{bucket}/nowhere/v.zarr")
@@ -222,6 +225,7 @@ def started(url, pause):
     return run
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
     url = f"{bucket}/two/v.zarr"
@@ -242,8 +246,8 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
     assert og.verify(url).empty
 
 
+@pytest.mark.long
 @pytest.mark.slow
-@alike_everywhere
 def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
     url = f"{bucket}/killed/v.zarr"
     ledger = storage_of(url + ".ledger")
@@ -265,6 +269,7 @@ def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
     assert {key: tag for key, tag in blocks().items() if key in done} == done
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_long_run_keeps_its_lock(bucket) -> None:
     """Its signs of life are versions of one object, each known by the one before."""
@@ -306,6 +311,7 @@ def test_wrong_addresses_and_refusals_are_one_clear_error(s3, monkeypatch) -> No
         write(f"{os.environ['AWS_ENDPOINT_URL']}/glaciers/v.zarr")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_errors_of_azure_name_the_cure(azure, monkeypatch) -> None:
     with pytest.raises(StoreError, match=r"az://no-such-container/.*cannot be written.*make the bucket"):
@@ -317,7 +323,9 @@ def test_errors_of_azure_name_the_cure(azure, monkeypatch) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("service", "name"), [("s3", "AWS_SECRET_ACCESS_KEY"), ("azure", "AZURE_STORAGE_ACCOUNT_KEY")])
+@pytest.mark.parametrize(
+    ("service", "name"), [("s3", "AWS_SECRET_ACCESS_KEY"), *long(("azure", "AZURE_STORAGE_ACCOUNT_KEY"))]
+)
 def test_no_secret_is_written_or_logged(request, caplog, service, name) -> None:
     caplog.set_level(logging.DEBUG)
     bucket = request.getfixturevalue(service)

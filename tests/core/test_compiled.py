@@ -89,6 +89,7 @@ for kernel in (NCC(), NCC(refine="affine")):
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_fresh_and_cached_code_give_the_same_bits(copied: Path) -> None:
     """Where the compiler may fuse products and sums, it can do so differently in each copy of a function."""
@@ -117,6 +118,7 @@ CHANGES = {
 """What a later numba may do, and whether compiled code can still be cached."""
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
 def test_with_other_private_methods_in_numba_no_code_is_stale(copied, tmp_path, change: str, is_cached: bool) -> None:
@@ -171,6 +173,7 @@ def test_code_that_cannot_be_kept_is_named(monkeypatch, caplog) -> None:
     assert not list(read_large.stats.cache_path.glob("*read_large*.nbc"))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path: Path) -> None:
     nowhere = tmp_path / "full"  # a file where a folder would be: not even root writes below it
@@ -181,6 +184,7 @@ def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path
     assert done.stderr.count("Fix: set NUMBA_CACHE_DIR") == 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
     """A limit of the size of files stands for it: empty ones can be made, and written they fail."""
@@ -193,6 +197,7 @@ def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
     assert done.stderr.count(f"cannot be kept in {tmp_path / 'kept'}") == 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
     kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}
@@ -202,6 +207,7 @@ def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
     assert [printed(copied, PROGRAM, **kept).stdout for _ in range(2)] == ["4.0 0\n", "4.0 1\n"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path, tmp_path: Path) -> None:
     """As in the pods of a hub: the image has compiled code beside the sources, and the home folder has none."""
@@ -214,6 +220,7 @@ def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path
     assert list((tmp_path / "home").rglob("*twice*.nbc"))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_processes_that_start_together_compile_once(copied: Path) -> None:
     with ThreadPoolExecutor() as pool:
@@ -221,6 +228,7 @@ def test_processes_that_start_together_compile_once(copied: Path) -> None:
     assert sorted(answers) == ["4.0 0\n", "4.0 1\n", "4.0 1\n"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> None:
     (copied / "_caller.py").write_text(CALLER + "    return 2 * values.x\n")
@@ -229,6 +237,7 @@ def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> 
     assert [printed(copied, program.format(fields)).stdout for fields in ("x y", "y x")] == ["2\n", "2\n"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
     """With one function; `make bench-first-run` does it with all."""
@@ -246,6 +255,7 @@ def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
         assert [printed(one, width, NUMBA_CPU_FEATURES=wide).stdout for one in (package, PACKAGE)] == ["8\n", "16\n"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_stamp_knows_every_import_within_the_package() -> None:
     missed = {}
@@ -319,6 +329,7 @@ print(len(known), sorted(signatures() - known))
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_after_compiling_ahead_a_run_compiles_nothing(tmp_path: Path) -> None:
     done = subprocess.run([sys.executable, "-c", RUN], cwd=tmp_path, capture_output=True, text=True, timeout=540)

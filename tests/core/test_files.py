@@ -29,6 +29,7 @@ def outcomes(tmp_path_factory):
     return json.loads(done.stdout)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit on the size of files")
 @pytest.mark.parametrize("name", full_disk.WRITERS)
@@ -90,12 +91,14 @@ def home(tmp_path, monkeypatch):
     assert not list((tmp_path / "work").iterdir())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", full_disk.WRITERS)
 def test_writers_know_the_home_folder(home, name):
     full_disk.WRITERS[name](f"~/{name}")
     assert (home / name).exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [str, Path])
 def test_stores_know_the_home_folder(home, kind):
     velocity, path = full_disk.velocity(), kind("~/a.zarr")

@@ -171,6 +171,7 @@ def done(path: Path) -> int:
     return og.status(path)["done"] if path.exists() and _icechunk.snapshot_of(path).exists() else 0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_killed_three_times_leaves_nothing_on_main_and_goes_on(tmp_path) -> None:
     path, draw = tmp_path / "killed.icechunk", np.random.default_rng(5)
@@ -312,6 +313,7 @@ def test_workers_of_a_cluster_write_and_the_driver_commits(tmp_path) -> None:
     np.testing.assert_array_equal(values, lazy_velocity()["vx"])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_bucket_holds_a_repository_too(tmp_path) -> None:
     with bucket_server() as bucket:

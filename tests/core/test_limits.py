@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from ogive import limits
-from support import ROOT, programs
+from support import LONG, ROOT, programs
 from support.past_limits import PAST
 
 NAMES = [name for name, limit in vars(limits).items() if isinstance(limit, limits.Limit)]
@@ -19,7 +19,7 @@ def test_the_documentation_has_the_table() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", NAMES if LONG else ["ITEM_FILE", "YAML_DEPTH", "TABLE_LINE"])
 def test_more_is_refused_soon_and_in_little_memory(name: str, tmp_path: Path) -> None:
     assert set(PAST) == set(NAMES)
     message = programs.run(PROGRAM, name, tmp_path)

@@ -108,6 +108,7 @@ def test_thinned_pairs_give_the_same_map_in_any_blocks(year, monkeypatch) -> Non
     xr.testing.assert_identical(whole, lazy)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("time", ["time", "mid_date"])
 def test_median_and_profile_never_hold_the_whole_cube(time: str, monkeypatch) -> None:

@@ -127,7 +127,7 @@ def test_each_dem_gets_the_noise_that_it_has_after_the_shift(aligned):
     np.testing.assert_allclose(aligned["dem_error"], actual, rtol=0.1)
 
 
-@pytest.mark.parametrize("form", ["files", "memory", "chunks"])
+@pytest.mark.parametrize("form", ["chunks", *long("files", "memory")])
 def test_any_form_and_tiling_gives_the_same_bits(folder, aligned, form):
     dems = elevation.open_dems(folder)
     dems = {"files": dems, "memory": dems.compute(), "chunks": dems.chunk(time=2, y=50, x=33)}[form]
@@ -136,6 +136,7 @@ def test_any_form_and_tiling_gives_the_same_bits(folder, aligned, form):
     xr.testing.assert_equal(other, aligned)
 
 
+@pytest.mark.long
 def test_windows_equal_blocks_and_identify_the_job(folder, aligned):
     indexed = by_windows(aligned["elevation"].variable)
     assert indexed.chunks is None
@@ -147,6 +148,7 @@ def test_windows_equal_blocks_and_identify_the_job(folder, aligned):
     assert tokens[0] == tokens[1] != tokens[2]
 
 
+@pytest.mark.long
 def test_store_is_explained_written_verified_and_used(aligned, tmp_path):
     assert og.explain(aligned).blocks == 3 * 2 * 2
     path = og.write(aligned, tmp_path / "aligned.zarr", progress=False)
@@ -159,7 +161,8 @@ def test_store_is_explained_written_verified_and_used(aligned, tmp_path):
     assert np.abs(elevation.shift_table(again)[XYZ].to_numpy()).max() < 0.03 * PIXEL
 
 
-@pytest.mark.parametrize("process", ["same", *long("new")])
+@pytest.mark.long
+@pytest.mark.parametrize("process", ["same", "new"])
 def test_a_second_call_completes_the_store(folder, aligned, tmp_path, process):
     path = og.write(aligned, tmp_path / "aligned.zarr", progress=False)
     ICE.to_file(tmp_path / "ice.gpkg")
@@ -176,6 +179,7 @@ def test_a_second_call_completes_the_store(folder, aligned, tmp_path, process):
     np.testing.assert_array_equal(og.open_store(path)["elevation"], aligned["elevation"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("opener", [elevation.open_dems, og.open_stack])
 def test_files_on_other_pixels_are_resampled_once(tmp_path, opener):
     write_stack(tmp_path, make_stack(SHIFTS[:1]))
@@ -260,6 +264,7 @@ def test_points_move_the_whole_stack():
         align(make_stack(SHIFTS[:1]), reference=make_points(6))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("form", ["file", "array"])
 def test_another_dem_on_another_grid_is_the_reference(tmp_path, form):
     truth = make_stack(SHIFTS[:1], west=WEST - 307, shape=(96, 140), noise=0.1)
@@ -323,6 +328,7 @@ def test_tilt_is_reported_and_removed_on_request():
     assert aligned["elevation"].diff("time").where(aligned["stable"]).std() < 0.8
 
 
+@pytest.mark.long
 def test_dems_that_cannot_be_aligned_say_why(monkeypatch):
     dems = make_stack([[0, 0, 0], [10.0, 0, 0], [0, 0, 900.0], [200.0, 0, 0], [0, 0, 0], [0, 0, 0], [0, 0, 0]])
     dems["elevation"][4] = make_stack(SHIFTS[:1], lambda x, y: hills(x, y, 9))["elevation"].values[0]
@@ -338,6 +344,7 @@ def test_dems_that_cannot_be_aligned_say_why(monkeypatch):
         align(dems.isel(time=[0, 1]))
 
 
+@pytest.mark.long
 def test_masks_come_as_outlines_arrays_or_files(aligned, tmp_path):
     dems, mask = make_stack(SHIFTS[:2]), aligned["ice"].compute()
     file = write_raster(tmp_path / "ice.tif", mask.values.astype(np.uint8), make_grid())
@@ -395,6 +402,7 @@ class EndlessHills(WindowedArray):
         return (90 * np.sin((x * PIXEL + east) / 310) + 70 * np.cos((north - y * PIXEL) / 270) - up).astype(np.float32)
 
 
+@pytest.mark.long
 def test_a_large_grid_is_only_sampled(aligned):
     heights = EndlessHills(20_000)
     coords = {**grids.georeference(make_grid(heights.shape[1:])), "time": pd.date_range("2010", periods=2)}
@@ -407,6 +415,7 @@ def test_a_large_grid_is_only_sampled(aligned):
     assert peak < 100e6
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_srtm_known_shift(data):
     files = [data / "truth/srtm_known_shift" / f"srtm_{name}.tif" for name in ("ref", "blurred_and_shifted")]

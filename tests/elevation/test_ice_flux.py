@@ -530,6 +530,7 @@ def test_small_gaps_in_the_balance_are_flagged_and_large_ones_stay():
         elevation.mean_balance(result, OUTLINE, band=100)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_maps_are_lazy_and_go_through_stores_in_any_chunks(tmp_path):
     box = GeoBox((12, 600), BOX.affine, BOX.crs)

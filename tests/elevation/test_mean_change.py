@@ -10,6 +10,7 @@ from scipy import ndimage
 import ogive as og
 from ogive import elevation
 from ogive.errors import MaskError, ParameterError
+from support import long
 from support.dem_stacks import box, make_stack
 
 GLACIER = box(0, 0, 40, 10)
@@ -168,7 +169,7 @@ def test_only_chunks_under_the_outlines_are_read():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("long_fraction", [0.0, 0.05, 0.4])
+@pytest.mark.parametrize("long_fraction", [0.4, *long(0.0, 0.05)])
 def test_errors_of_means_cover_noise_with_a_long_range(long_fraction):
     rng, size = np.random.default_rng(3), 800
     smooth = ndimage.gaussian_filter(rng.standard_normal((size, size)), 10, mode="wrap")

@@ -253,6 +253,7 @@ print(len(list(filter(None, rows))))
 """
 
 
+@pytest.mark.long
 def test_a_write_is_explained_resumed_in_another_process_and_verified(tmp_path):
     dems, store = write_files(cloudy_stack(), tmp_path / "dems"), tmp_path / "dhdt.zarr"
     rates = elevation.trend(dems, tile=32)

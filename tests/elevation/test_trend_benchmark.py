@@ -4,7 +4,7 @@ import importlib
 
 import pytest
 
-from support import ROOT, long, programs
+from support import ROOT, programs
 
 pytestmark = pytest.mark.slow
 FOLDER = ROOT / "benchmarks"
@@ -31,8 +31,9 @@ def test_the_defaults_give_the_published_mass_balance_of_nevados_de_chillan(accu
     assert (table["ogive"] < 0).all()
 
 
+@pytest.mark.long
 @pytest.mark.real
-@pytest.mark.parametrize("dates", [3, *long(2, 5, 10)])
+@pytest.mark.parametrize("dates", [2, 3, 5, 10])
 def test_the_intervals_hold_the_known_thinning_of_real_terrain(accuracy, dates):
     pixels, glaciers = (table.iloc[0] for table in accuracy.score_terrain([("Exploradores", dates)], [0]))
     assert 0.90 <= pixels["coverage"] <= 0.99
@@ -43,7 +44,8 @@ def test_the_intervals_hold_the_known_thinning_of_real_terrain(accuracy, dates):
     assert glaciers["coverage"] >= 0.9
 
 
-@pytest.mark.parametrize(("part", "words"), [("large", "3 x 300 px"), *long(("peers", "loop of numpy.polyfit"))])
+@pytest.mark.long
+@pytest.mark.parametrize(("part", "words"), [("large", "3 x 300 px"), ("peers", "loop of numpy.polyfit")])
 def test_the_short_benchmark_runs_and_leaves_no_files(tmp_path, part, words):
     printed = programs.run(MAIN, FOLDER, part, "--short", "--folder", tmp_path)
     assert words in printed

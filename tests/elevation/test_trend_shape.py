@@ -54,6 +54,7 @@ def test_a_surge_that_sinks_again_is_no_spike():
     assert np.mean(fit(dems)["count"].values[SURGE > 60] == 6) > 0.97
 
 
+@pytest.mark.long
 def test_thinning_too_wide_to_show_its_shape_needs_time():
     heights, ice = np.multiply.outer([1250, 1000], np.ones((150, 150))), np.ones((150, 150), bool)
     slow, fast = (fit(make_stack([0, span], heights, ice=ice)) for span in (70, 10))
@@ -79,6 +80,7 @@ def test_a_low_cloud_on_deep_thinning_is_removed():
     assert np.isnan(rates["dhdt"].values[is_cloud]).all()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("years", [TWO, FIVE])
 def test_max_rate_holds_for_any_shape_and_what_it_removes_enters_the_error(years):
     rates = fit(make_valley(years, abs(SURGE)), max_rate=2)

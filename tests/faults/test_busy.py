@@ -120,6 +120,7 @@ def test_a_date_counts_from_the_clock_of_the_server(stated, wait_s) -> None:
     assert retries.parse_wait({"Retry-After": stated, "Date": "Sun, 06 Nov 1994 08:49:37 GMT"}, "") == wait_s
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("use", ["search", "catalogue", "token", "file", "ranges", "header", "s3"])
 def test_a_service_that_stays_busy_is_waited_for_once(archive, pauses, use) -> None:
     action, part = archive.uses[use]

@@ -66,6 +66,7 @@ def test_a_file_that_has_changed_is_read_anew_by_the_next_run(tmp_path: Path) ->
     assert all(np.mean(found) > 6000 for found in after)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("attempts", "begun", "stall"), [(2, False, 30.0), (1, False, 4.0), (1, True, 4.0)])
 def test_only_the_last_attempts_bear_a_long_silence(

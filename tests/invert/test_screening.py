@@ -27,7 +27,7 @@ from ogive.invert.screening import (
     rules_of,
 )
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
-from support import holdout
+from support import holdout, long
 
 
 def observe(t1, days, vx, vy, error=10.0, **more):
@@ -279,7 +279,7 @@ def test_the_mission_decides_to_which_group_a_satellite_belongs(missions, groups
 @pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("name", "best", "count"), [("columbia", 91.6, 321), ("jakobshavn", 218.9, 378), ("se_tibet", 18.7, 15057)]
+    ("name", "best", "count"), [("columbia", 91.6, 321), *long(("jakobshavn", 218.9, 378), ("se_tibet", 18.7, 15057))]
 )
 def test_hold_outs_reach_the_best_tuned_inversion(data, name, best, count):
     """Every pair kept back is predicted, whatever covers it, as the regularised inversion behind `best` does."""
@@ -298,6 +298,7 @@ def test_decorrelation_is_seen_at_the_real_points(data, name):
     assert gathered(holdout.point(data, name).training, Screening())[2] == 180.0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):

@@ -363,14 +363,13 @@ def windows_of(o, step=5.0, length=30.0):
 
 SETTINGS = list(itertools.product(["1", "1accelnotnull"], [None, "mz_score", "median_angle"]))
 SIZES = ["100", "500", "2000"]
-# Each setting with one cube, or with all.
-CASES = [(size, *setting) for k, setting in enumerate(SETTINGS) for size in (SIZES if LONG else [SIZES[k % 2]])]
+CASES = [(size, *setting) for setting in SETTINGS for size in SIZES]
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(importlib.util.find_spec("ticoi") is None, reason="needs ticoi (extra interop)")
 @pytest.mark.filterwarnings("ignore")
-@pytest.mark.parametrize(("name", "regu", "delete_outliers"), CASES)
+@pytest.mark.parametrize(("name", "regu", "delete_outliers"), CASES if LONG else CASES[:1])
 def test_agrees_with_the_published_program(name, regu, delete_outliers, tmp_path, monkeypatch):
     """Nine pixels, from the same cube on disk: the median difference of 30-day velocities is below 0.01 m/yr.
 

@@ -20,6 +20,7 @@ from ogive.kernels._correlation.dense import search_dense
 from ogive.kernels._correlation.fft import search_fft
 from ogive.kernels._correlation.geometry import Pass
 from ogive.track.blocks import OUTPUTS
+from support import LONG
 from support.matching import match
 
 # Chips even, odd, one more and one less than a power of two; windows apart and overlapping; tiles cut and whole.
@@ -103,7 +104,7 @@ def test_the_reason_is_told(caplog) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=25)
+@settings(max_examples=25 if LONG else 12)
 @given(
     kernel=st.sampled_from([*DENSE, *SPARSE]), seed=st.integers(0, 10**6), holes=st.sampled_from([0, 0.001, 0.03, 0.3])
 )

@@ -26,7 +26,7 @@ from ogive.kernels._dense_flow.quality import WIDEST
 from ogive.testing.flow_pairs import LEVELS, FlowPair, flow_pair
 from ogive.testing.pairs import truth_pair
 from ogive.testing.textures import fractal_scene
-from support import ROOT
+from support import ROOT, long
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
 
@@ -253,7 +253,7 @@ def errors(kernel: Any, pair: FlowPair) -> tuple[NDArray[Any], NDArray[Any], NDA
 
 # Measured over eight seeds: .06, .18, .28; docs/accuracy.md.
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "rmse"), [("easy", 0.07), ("glacier", 0.2), ("annual", 0.3)])
+@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.2), *long(("easy", 0.07), ("annual", 0.3))])
 def test_error_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     lengths, z = [], []
     for seed in (1, 2):
@@ -305,6 +305,7 @@ def test_pairs_that_cannot_be_made(arguments, message) -> None:
 # --- a cube ---
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_cube_of_dense_flow(moving) -> None:
     """10 m pixels, 10 days: (2, -3) m/day are (-2, -3) px, down and to the right."""

@@ -24,7 +24,6 @@ from ogive.kernels._networks import cost_volume, weights
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.flow_scores import figures, prepared
 from ogive.testing.textures import fractal_scene
-from support import long
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
 
@@ -48,6 +47,7 @@ def test_translation(step) -> None:
         assert abs(np.mean(found[name][inner]) - truth) < 0.02
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_shear_and_stretch() -> None:
     def field(y: Any, x: Any) -> Any:
@@ -62,8 +62,9 @@ def test_shear_and_stretch() -> None:
 
 
 # Measured over eight seeds: docs/accuracy.md.
+@pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), *long(("easy", 0.06), ("annual", 0.25))])
+@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), ("easy", 0.06), ("annual", 0.25)])
 def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     pairs = [flow_pair(level, seed, 192) for seed in (1, 2)]
     score, start = (figures(kernel(search=6), pairs) for kernel in (FlowNet, HornSchunck))
@@ -73,6 +74,7 @@ def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     assert score["valid"] > 0.9
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_is_masked_has_a_flag_and_no_vector() -> None:
     one, two = moved((200, 200), lambda y, x: (1.4 + 0 * y, -0.8 + 0 * x))
@@ -207,6 +209,7 @@ def test_a_missing_package_is_named_with_the_line_that_installs_it(copied, monke
         weights.network(FlowNet(weights=str(copied))._card, "torch")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_nothing_is_loaded_before_it_runs() -> None:
     line = (
@@ -217,6 +220,7 @@ def test_nothing_is_loaded_before_it_runs() -> None:
     assert done.stdout.strip() == "[]"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_says_which_weights_made_it(moving) -> None:
     cube, _ = moving()
@@ -284,6 +288,7 @@ TINY = functools.partial(learn.Recipe, steps=4, chapter=2, repeats=2, batch=2, s
 SMALL_RAFT = learn.recipe_of("raft", steps=3, chapter=2, repeats=2, batch=1, size=160, width=8, passes=2)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("recipe", "last"), [(TINY(), "parts.last"), (SMALL_RAFT, "parts.answer")])
 def test_training_that_is_interrupted_ends_with_the_same_bits(recipe, last, tmp_path, monkeypatch, clock) -> None:
@@ -300,6 +305,7 @@ def test_training_that_is_interrupted_ends_with_the_same_bits(recipe, last, tmp_
         learn.train(dataclasses.replace(recipe, seed=1), tmp_path / "parts")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_trained_network_is_a_kernel(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(learn, "Recipe", TINY)

@@ -55,6 +55,7 @@ def bits(pair) -> bytes:
     return b"".join(values.tobytes() for values in KERNEL.match(*pair).values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "reason"), [(None, "ModuleNotFound"), ("compiler", "libnvrtc"), ("wrong", "1.4. px off")]
 )
@@ -92,6 +93,7 @@ def test_a_worker_with_one_card_takes_a_block_for_each_thread_and_is_tried_first
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(moving, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(ncc, "card", Cpu)
     cube, _ = moving(tuple(f"2021-07-{day:02d}" for day in range(1, 10)), grid=GRID[:24, :24])
@@ -174,6 +176,7 @@ def test_a_broken_context_is_an_error_in_a_notebook() -> None:
         bits(scenes(2))
 
 
+@pytest.mark.long
 def test_a_broken_context_ends_its_worker_and_not_the_run() -> None:
     kernel, pair = KERNEL, scenes(2)
 

@@ -278,7 +278,7 @@ def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene)
 
 
 @pytest.mark.slow
-@of_fixed_search(SUBJECTS)
+@of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
 def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     """Image 2 is masked where the chips have gone: the best of what is left must not pass for the answer."""
     shape = shape_of(kernel)
@@ -426,6 +426,7 @@ def test_a_band_that_tells_nothing_new_changes_nothing(multiband, scene, found) 
         np.testing.assert_allclose(result[name], expected[name], atol=tolerance)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_band_without_texture_leaves_the_work_to_the_others(multiband, scene) -> None:
     shape = shape_of(multiband, (3, 24))
@@ -444,6 +445,7 @@ def test_a_band_without_texture_leaves_the_work_to_the_others(multiband, scene) 
     assert np.isnan(alone["dy"][:, -4:]).all()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_one_band_lacks_is_masked_in_all(multiband, scene) -> None:
     shape = shape_of(multiband)

@@ -216,7 +216,7 @@ def test_a_larger_chip_does_not_carry_the_shore_onto_the_water() -> None:
     assert valid[:, ROWS > 200 + 20].sum() == 0
 
 
-@pytest.mark.parametrize("case", ["P1", "P2"])
+@pytest.mark.parametrize("case", ["P1", *long("P2")])
 def test_it_is_as_accurate_as_a_search_that_knows_the_speed(case) -> None:
     pair = truth_pair(case, SIZE)
     truth = np.stack(pair.displacement(ROWS[:, None], ROWS))
@@ -241,7 +241,7 @@ def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
     assert abs(np.nanmedian(error)) < 0.008  # half a pixel off would be 0.02
 
 
-@pytest.mark.parametrize("settings", [{}, {"step": 4}, {"step": 32}, {"chip": 16}, {"chip": 64}])
+@pytest.mark.parametrize("settings", [{}, *long({"step": 4}, {"step": 32}, {"chip": 16}, {"chip": 64})])
 @pytest.mark.parametrize("shift", [-38, 38])
 def test_the_cells_and_the_texture_that_are_left_out_change_no_bit(settings, shift, monkeypatch) -> None:
     kernel = Multipass(max_shift=40, backend="numba", **settings)
@@ -294,6 +294,7 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(kernel) -> None:
             np.testing.assert_array_equal(values, whole[name][y : y + height, x : x + width], err_msg=name)
 
 
+@pytest.mark.long
 def test_the_code_for_a_gpu_finds_the_same() -> None:
     class OnDevice(Multipass):
         def _device(self):
@@ -306,6 +307,7 @@ def test_the_code_for_a_gpu_finds_the_same() -> None:
     assert np.nanquantile(abs(answers["dx"] - expected["dx"]), 0.98) < 0.01
 
 
+@pytest.mark.long
 def test_a_match_stays_within_the_memory_that_it_announces() -> None:
     kernel, cells = Multipass(max_shift=96), 48
     pair = rough_pair(cells * kernel.step + 2 * kernel.halo())

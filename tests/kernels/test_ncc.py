@@ -148,6 +148,7 @@ def surfaces(data: Path) -> dict[str, tuple[dict[str, Any], dict[str, NDArray[An
     return found
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_numba_finds_the_peaks_of_surfaces_made_with_opencv(data) -> None:
@@ -208,6 +209,7 @@ def _reference_surface(chip: bytes, search: bytes, *widths: int) -> NDArray[np.f
     return reference.surface(one, np.ones(one.shape, bool), two, np.ones(two.shape, bool), 16)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("surface", [numba_surface, reference_surface])

@@ -31,7 +31,7 @@ from support.matching import cached_pair, match
 
 NVRTC_PLATFORMS = ("linux", "win32")
 """There is no wheel of the compiler for others."""
-ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120) if LONG else (75,)
+ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120)
 """From Turing to Blackwell."""
 
 
@@ -66,6 +66,7 @@ def compile_with(nvrtc: ctypes.CDLL, source: str, *options: str) -> tuple[int, s
     return result, log.value.decode()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("architecture", ARCHITECTURES)
 def test_the_source_compiles_for_every_device_and_spills_no_register(nvrtc, architecture) -> None:
@@ -164,6 +165,7 @@ WAYS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_it_finds_what_numba_finds(device, way) -> None:
@@ -228,6 +230,7 @@ def test_how_the_work_is_cut_up_changes_no_bit(device, monkeypatch, limits) -> N
     assert bits(device) == expected
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_eight_threads_give_one_answer(device) -> None:
     expected = bits(device)
@@ -238,6 +241,7 @@ def test_eight_threads_give_one_answer(device) -> None:
 # --- the shim finds what a device would not tell ---
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("kernel", [SMALL, NCC(48, 7, 16, refine="affine")], ids=["translation", "affine"])
 def test_the_order_of_the_threads_changes_no_bit(kernel) -> None:
@@ -273,6 +277,7 @@ def run(name: str, *args: Any, threads: int = 4, shared: int = 0) -> None:
     Cpu(code=LINES).launch(name, (1, 1, 1), threads, args, shared)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_threads_meet_at_barriers() -> None:
     x = Cpu().put(np.zeros(4, np.float32))
@@ -336,6 +341,7 @@ def test_without_a_compiler_the_error_says_what_to_install(monkeypatch) -> None:
 # --- its benchmark ---
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_benchmark_runs_without_a_gpu_and_says_so(tmp_path, monkeypatch, capsys) -> None:
     file = tmp_path / "gpu.json"

@@ -183,6 +183,7 @@ def test_under_changed_light_and_cloud_fewer_points_are_lost_than_with_ncc() -> 
     assert got.nmad < 0.04
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_peak_locking_is_a_third_of_what_the_surface_itself_would_give() -> None:
     worst = max(

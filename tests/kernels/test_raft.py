@@ -97,6 +97,7 @@ def test_training_looks_up_the_same_in_the_correlations_of_all_pairs(features) -
     np.testing.assert_allclose(seen[0, :size, 4:, 4:], found[:size, 4:, 4:], atol=1e-5)
 
 
+@pytest.mark.long
 def test_gradients_of_all_lookups_are_gathered() -> None:
     values = torch.randn(1, 2, 3, 4, 5, requires_grad=True)
     plain = values.detach().clone().requires_grad_()
@@ -140,6 +141,7 @@ def twice(tmp_path_factory) -> Raft:
     return Raft(search=4, finish=False, weights=str(card))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_kernel_finds_what_the_network_finds_on_the_whole(shipped, twice) -> None:
     """Square by square, looked up on demand, without what is beyond reach: as PyTorch in one piece."""
@@ -195,8 +197,9 @@ def test_translation(step) -> None:
 
 
 # Measured over eight seeds of 256 px: docs/accuracy.md.
+@pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), *long(("easy", 0.25, 0.1))])
+@pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), ("easy", 0.25, 0.1)])
 def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:
     pairs = [flow_pair(level, 1, 160)]
     plain, best = figures(ALONE, pairs), figures(Raft(search=6), pairs)
@@ -214,6 +217,7 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(twice) -> None:
     assert 0.5 < share_of_same_tiles(twice, 20, 1.2, [((1, 2), 3), ((17, 0), 3), ((5, 11), 9)]) < 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_is_masked_has_a_flag_and_no_vector() -> None:
     surface, (y, x) = fractal_scene(160, seed=4), np.mgrid[:160, :160].astype(float)

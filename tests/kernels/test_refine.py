@@ -417,6 +417,7 @@ def test_error_on_a_winding_stream_and_the_error_told(name, chip, mode, rmse) ->
     covered(e, sigma)
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("chip", "mode", "rmse", "z"),

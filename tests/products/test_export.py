@@ -455,6 +455,7 @@ WRITERS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), WRITERS)
 def test_an_earlier_export_is_replaced_unless_forbidden(
@@ -500,6 +501,7 @@ def test_failure_leaves_the_old_copy(velocity: xr.Dataset, tmp_path: Path, write
 STREAMS = [WRITERS[1], WRITERS[2], WRITERS[4]]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), STREAMS)
 def test_cubes_pass_through_in_blocks(tmp_path: Path, write: Callable[..., object], name: str) -> None:

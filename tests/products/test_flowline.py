@@ -109,6 +109,7 @@ def test_bends_are_not_taken_for_noise_on_a_map_of_ice_alone() -> None:
     assert np.ptp(line["x"]) == pytest.approx(5000, abs=50)
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.parametrize(

@@ -131,7 +131,7 @@ def test_errors_follow_the_axes() -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=100 if LONG else 30)
+@settings(max_examples=100 if LONG else 10)
 @given(st.integers(1, 30), st.integers(0, 5), st.integers(0, 5), st.integers(40, 300))
 def test_means_and_nearest_as_by_hand(seed: int, right: int, down: int, size: int) -> None:
     vx, vy = noise(UTM, 2, seed)

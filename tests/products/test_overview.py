@@ -158,6 +158,7 @@ def test_where_overviews_lie() -> None:
     assert beside(Path("/a/matches.zarr")) == Path("/a/matches.overview.zarr")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_a_cube_of_others(data: Path, tmp_path: Path) -> None:

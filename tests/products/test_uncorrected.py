@@ -10,6 +10,7 @@ import ogive as og
 from ogive import provenance
 from ogive.core.provenance import correction
 from ogive.view import layers
+from support import LONG
 from support.coasts import GLACIER, VALLEY, mask_of, matches, scatter
 
 LABELS = {"none": "uncorrected", "some": "2 of 6 pairs uncorrected", "all": "", "unknown": ""}
@@ -54,7 +55,7 @@ def test_products_of_others_are_not_called_uncorrected():
     assert correction(theirs.assign_attrs(provenance="made by hand")).state == "unknown"
 
 
-@pytest.mark.parametrize("state", LABELS)
+@pytest.mark.parametrize("state", LABELS if LONG else ["some"])
 def test_exports_say_it_in_the_file_and_in_the_log(state, tmp_path, caplog):
     velocity = velocity_of(state)
     caplog.clear()
@@ -70,6 +71,7 @@ def test_exports_say_it_in_the_file_and_in_the_log(state, tmp_path, caplog):
     assert [LABELS[state] in text for text in caplog.messages] == [True] * (5 if LABELS[state] else 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("state", ["none", "some", "all"])
 def test_figures_say_it_in_their_titles(state, tmp_path):
     velocity = velocity_of(state)

@@ -35,6 +35,7 @@ def altered(folder: Path, name: str, factor: float) -> Path:
     return file
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_quick_run_fills_every_table(tmp_path) -> None:
     file = tmp_path / "figures.json"
@@ -89,6 +90,7 @@ def test_the_baseline_is_of_a_full_run() -> None:
     assert sum(RATIO in row["figures"] for row in figures["tables"][0]["rows"]) >= 10
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_that_is_slower_than_the_baseline_fails_and_says_where(tmp_path) -> None:
     name = "chip 32, R 8, quadric"
@@ -115,6 +117,7 @@ def test_quick_and_full_runs_are_not_compared(tmp_path) -> None:
     assert "cannot be compared" in said
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_quick_run_of_the_inversion_is_right_where_no_clock_is_read(tmp_path) -> None:
     file = tmp_path / "figures.json"

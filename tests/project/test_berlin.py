@@ -120,6 +120,7 @@ def plain_correlation(image1, image2, valid1, valid2):
 MARGIN = WINDOW // 4
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_published_estimator_finds_the_published_shift(cube: xr.Dataset) -> None:
     """As a kernel of its own in the same cube, grid and signs: the known shift within 0.05 px in the median."""

@@ -25,6 +25,7 @@ def spring(curved_flow, tmp_path_factory):
     return make_world(tmp_path_factory.mktemp("spring") / "world", curved_flow.SPRING)
 
 
+@pytest.mark.long
 def test_the_sample_holds_with_narrow_intervals(curved_flow) -> None:
     sample = shared_sample()
     world = SimpleNamespace(outlines=sample.outlines, catalog=sample.catalog, rock=sample.folder / "world/rock.geojson")

@@ -68,6 +68,7 @@ def test_there_are_ten_recipes_of_at_most_five_lines():
         assert len(ast.parse(text).body) <= len(text.splitlines()) <= 5
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_profile_and_the_months_hold_the_true_speed(user):
     table = pd.read_csv(user.folder / "profile.csv")
@@ -78,6 +79,7 @@ def test_the_profile_and_the_months_hold_the_true_speed(user):
     assert np.nanmedian(table["v"] / truth) == pytest.approx(1, abs=0.1)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_both_years_are_alike_and_agree_with_the_other_product(user):
     assert user.changes["significant"].tolist() == [False]
@@ -86,6 +88,7 @@ def test_both_years_are_alike_and_agree_with_the_other_product(user):
     assert user.scores.loc["all", "speed_ratio"] == pytest.approx(1, abs=0.05)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_polygon_holds_its_true_mean_within_the_error(user):
     x, y = np.meshgrid(user.months["x"], user.months["y"])
@@ -96,6 +99,7 @@ def test_the_polygon_holds_its_true_mean_within_the_error(user):
     assert table["v_error"].median() < 0.1 * np.mean(truth)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_files_open_in_other_programs(user):
     with rasterio.open(user.folder / "all-dates.tif") as file:

@@ -143,6 +143,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
     assert int(said(user.run_notebook("look.ipynb"), "xarray")) > 500
 
 
+@pytest.mark.long
 def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> None:
     """On a Gateway cluster, which ends with the cell that started it."""
     before = set(running_in(hub.folder))
@@ -190,6 +191,7 @@ def own(hub: hubs.Hub, user: HubUser) -> Iterator[Any]:
     ends_with(hub, before)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not mounts(), reason="workers see the homes where no file system can be mounted")
 def test_scenes_in_the_home_are_refused_before_the_first_block(hub: hubs.Hub, user: HubUser, own: Any) -> None:
     refusal = said(own, "import archive")
@@ -198,6 +200,7 @@ def test_scenes_in_the_home_are_refused_before_the_first_block(hub: hubs.Hub, us
     assert not (hub.folder / "shared" / "own.zarr").exists()
 
 
+@pytest.mark.long
 def test_only_this_machine_is_listened_on(hub: hubs.Hub, own: Any) -> None:
     """By the hub, the server of a user, a scheduler and a worker."""
     addresses = {
@@ -206,6 +209,7 @@ def test_only_this_machine_is_listened_on(hub: hubs.Hub, own: Any) -> None:
     assert addresses == {"127.0.0.1"}
 
 
+@pytest.mark.long
 def test_the_dask_panel_finds_the_dashboard(hub: hubs.Hub, user: HubUser, own: Any) -> None:
     """Of the cluster of the notebook that is open, and shows what it draws."""
     with browser.watched(hub.url, size=(1280, 900), scrolls=True, timeout=WAIT) as seen:
@@ -244,6 +248,7 @@ def test_the_hub_refuses_a_wrong_password_and_keeps_its_own(hub: hubs.Hub) -> No
     assert hub.password not in hub.log.read_text()
 
 
+@pytest.mark.long
 def test_a_second_hub_leaves_the_first_alone(
     hub: hubs.Hub, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -81,6 +81,7 @@ def test_ticoi_opens_its_generic_layout(velocity: xr.Dataset, tmp_path: Path, su
     assert_same_pairs(cube, velocity, 0.0011)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ticoi_inverts_what_we_export(velocity: xr.Dataset, tmp_path: Path) -> None:
     """One pixel through both chains: the same glacier comes out."""
@@ -117,6 +118,7 @@ def test_ticoi_opens_a_series(velocity: xr.Dataset, tmp_path: Path) -> None:
     np.testing.assert_array_equal(cube.ds["date2"].values, series["time_bnds"].values[:, 1])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".zarr", ".nc"])
 def test_ticoi_opens_ours_as_an_itslive_cube(suffix: str, store: Path, velocity: xr.Dataset, tmp_path: Path) -> None:
@@ -152,6 +154,7 @@ def test_published_code_for_itslive_cubes_runs_on_a_store(store: Path, velocity:
     assert {"v", "v_error", "vx_error", "mission_img1", "sensor_img1"} <= set(cube.data_vars)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", ["copy", "store"])
 def test_itslive_exports_our_cube(
@@ -227,6 +230,7 @@ def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_pa
     assert (og.open_velocity(own)["flag"].values[:, 6:, :6] == flags.NOT_COMPUTED).all()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_real_clip_opens_in_ticoi_after_us(data: Path, tmp_path: Path) -> None:

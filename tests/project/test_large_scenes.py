@@ -8,7 +8,7 @@ import pytest
 
 from support import ROOT, programs
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.slow]
 
 PROGRAM = f"""
 import os, runpy, sys

@@ -21,7 +21,7 @@ def bench(data):
 
 
 @pytest.mark.parametrize(
-    ("width", "outlined", "not_outlined"), [(150, 15, 15), (250, 7, 12), *long((400, 5, 7), (800, 2, 2))]
+    ("width", "outlined", "not_outlined"), [(150, 15, 15), *long((250, 7, 12), (400, 5, 7), (800, 2, 2))]
 )
 def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
     table = bench.tabulate([("parabolic flow", width, bench.SCORING[0])], bench.METHODS[1:])
@@ -32,12 +32,14 @@ def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
         assert row.sigma < 15
 
 
+@pytest.mark.long
 def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):
     (row,) = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"]).itertuples()
     assert row.mean == pytest.approx(100, abs=7)
     assert row.valid > 85
 
 
+@pytest.mark.long
 def test_a_stack_measures_ice_that_is_too_faint_for_one_pair(bench):
     single, stack = bench.compare_stacks(bench.SCORING[0], 1.0).itertuples()
     assert stack.valid > single.valid + 20

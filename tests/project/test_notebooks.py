@@ -1,6 +1,6 @@
 """The notebooks and the page "Your glacier" run without a network, and show what they promise.
 
-With OGIVE_SAVE_NOTEBOOKS=1 these tests also save the outputs that the notebooks are kept with.
+With OGIVE_LONG=1 and OGIVE_SAVE_NOTEBOOKS=1 these tests also save the outputs that the notebooks are kept with.
 """
 
 import base64
@@ -27,7 +27,7 @@ from nbclient import NotebookClient
 
 import ogive as og
 from ogive.run.sample import Sample
-from support import DATA, LONG, ROOT
+from support import DATA, LONG, ROOT, long
 from support.notebooks import check_scaling_out, check_whole_range
 from support.sample import shared_sample
 
@@ -41,6 +41,8 @@ ON_CLUSTERS = ("scaling_out", "whole_range")
 """Dask may log on standard error there; each has a test of its own."""
 ON_REAL_DATA = "crevasses"
 """Reads the folder OGIVE_DATA."""
+ON_THE_SAMPLE = ("quickstart", "mapping_ice_flow", REAL)
+"""`make test` runs these, `make long` all."""
 PAGE = ROOT / "docs" / "tutorial.md"
 
 
@@ -110,7 +112,7 @@ ice = og.sample().errors(velocity).iloc[0]
 print(f"RMSE {ice['RMSE']} px, bias {max(abs(ice['bias x']), abs(ice['bias y']))} px, valid {ice['valid']}")
 """
 CHECKS = {
-    **dict.fromkeys(("quickstart", "mapping_ice_flow", REAL), AGAINST_SAMPLE),
+    **dict.fromkeys(ON_THE_SAMPLE, AGAINST_SAMPLE),
     "annual_velocities": """
 vy, vx = world.glacier.mean_velocity("2021-08-20", "2022-08-20", mean["y"].values[:, None], mean["x"].values)
 for name, result in (("mean of pairs", mean), ("inversion", series.isel(time=0))):
@@ -226,7 +228,7 @@ def numbers(notebook: Any, start: str, pattern: str) -> list[float]:
     "name",
     [
         pytest.param(name, marks=[pytest.mark.real] * (name == ON_REAL_DATA))
-        for name in PATHS
+        for name in (PATHS if LONG else ON_THE_SAMPLE)
         if name not in ON_CLUSTERS
     ],
 )
@@ -245,19 +247,21 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
     [
         ("quickstart", "og.view.speed_map"),
         ("quickstart", "og.view.plot_series"),
-        ("spring_speed", "axis.errorbar"),
         (REAL, "og.view.speed_map"),
         (REAL, "og.view.plot_series"),
-        ("annual_velocities", "og.view.speed_map"),
-        ("annual_velocities", "og.view.stakes_scatter"),
-        ("reading_stores", "axis.legend"),
         ("mapping_ice_flow", "og.view.pair_network"),
         ("mapping_ice_flow", "og.view.tile_map"),
         ("mapping_ice_flow", "og.view.speed_map"),
-        ("ice_discharge", "og.view.dhdt_map"),
-        ("ice_discharge", "og.view.ice_profile"),
-        ("ice_discharge", "og.view.plot_discharge"),
-        ("ice_discharge", "og.view.balance_map"),
+        *long(
+            ("spring_speed", "axis.errorbar"),
+            ("annual_velocities", "og.view.speed_map"),
+            ("annual_velocities", "og.view.stakes_scatter"),
+            ("reading_stores", "axis.legend"),
+            ("ice_discharge", "og.view.dhdt_map"),
+            ("ice_discharge", "og.view.ice_profile"),
+            ("ice_discharge", "og.view.plot_discharge"),
+            ("ice_discharge", "og.view.balance_map"),
+        ),
     ],
 )
 def test_draws(executed: Callable[[str], Any], name: str, start: str) -> None:
@@ -268,18 +272,18 @@ def test_draws(executed: Callable[[str], Any], name: str, start: str) -> None:
     assert np.unique(pixels @ np.array([1, 1 << 8, 1 << 16], np.uint32)).size > 50
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
     """On a hub it runs in `test_hub.py`."""
     check_scaling_out(executed("scaling_out"), "local")
 
 
-if LONG or os.environ.get("OGIVE_SAVE_NOTEBOOKS"):
-
-    @pytest.mark.slow
-    def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> None:
-        """On a hub it runs in `test_hub.py`, every time."""
-        check_whole_range(executed("whole_range"), "local")
+@pytest.mark.long
+@pytest.mark.slow
+def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> None:
+    """On a hub it runs in `test_hub.py`."""
+    check_whole_range(executed("whole_range"), "local")
 
 
 @pytest.mark.slow
@@ -292,7 +296,7 @@ def test_quickstart_tells_what_it_found(executed: Callable[[str], Any]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["quickstart", "mapping_ice_flow", REAL])
+@pytest.mark.parametrize("name", ON_THE_SAMPLE)
 def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], Any], name: str) -> None:
     rmse, bias, valid = numbers(executed(name), "RMSE", r"RMSE (\S+) px, bias (\S+) px, valid (\S+)")
     assert 0 < rmse < 0.08
@@ -300,6 +304,7 @@ def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], 
     assert valid > 0.95
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_page_runs_as_written(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
     sample, folder = shared_sample(), tmp_path_factory.mktemp("page")
@@ -320,6 +325,7 @@ def test_the_table_of_speeds_follows_its_rule() -> None:
     assert all(int(search) == math.ceil(int(speed) * int(days) / 3650) + 3 for speed, days, search in rows)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     """Every April against the exact mean of that April, in published years and in the own one."""
@@ -333,6 +339,7 @@ def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     assert len(re.findall(r"20(?:16|17|18|19|20|21|22) ", table)) == 14
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_mean_of_pairs_is_worse_than_the_inversion(executed: Callable[[str], Any]) -> None:
     rows = re.findall(r"^\d+ +(20\d\d) +([\d.]+) +([\d.]+) +([\d.]+)$", text(executed("spring_speed"), "naive"), re.M)
@@ -350,6 +357,7 @@ def test_spring_speed_finds_the_slowdown_of_jakobshavn(data: Path) -> None:
     assert 0.6 < april.sel(time="2018").item() / april.sel(time="2016").item() < 0.8
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_annual_velocities_are_right(executed: Callable[[str], Any]) -> None:
     """Bias, mean and root of squares at the stakes; every scene of one summer with every one of the next."""
@@ -372,6 +380,7 @@ def test_annual_velocities_are_right(executed: Callable[[str], Any]) -> None:
         assert cells > 300
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_stores_read_without_ogive_say_the_same(executed: Callable[[str], Any]) -> None:
     notebook = executed("reading_stores")
@@ -381,6 +390,7 @@ def test_stores_read_without_ogive_say_the_same(executed: Callable[[str], Any]) 
     assert numbers(notebook, "copy = ", r"500 pairs, .*difference ([\d.]+) m/yr")[0] <= 0.5
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_inversions_side_by_side(executed: Callable[[str], Any]) -> None:
     rows = re.findall(r"^(\S.*?)  +([\d.]+) +(-?[\d.]+) +(\S+)$", text(executed("reading_stores"), "RMSE (m/yr)"), re.M)
@@ -395,6 +405,7 @@ def test_inversions_side_by_side(executed: Callable[[str], Any]) -> None:
     assert year == 2018
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ice_discharge_is_within_its_error_of_under_five_percent(executed: Callable[[str], Any]) -> None:
     notebook = executed("ice_discharge")
@@ -405,6 +416,7 @@ def test_ice_discharge_is_within_its_error_of_under_five_percent(executed: Calla
     assert 5 < guessed < 30 <= modelled
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ice_discharge_finds_the_thinning_and_the_balance(executed: Callable[[str], Any]) -> None:
     notebook = executed("ice_discharge")
@@ -419,6 +431,7 @@ def test_ice_discharge_finds_the_thinning_and_the_balance(executed: Callable[[st
     assert error.max() < 2
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_crevasses_lie_across_fast_stretching_and_not_across_slow(executed: Callable[[str], Any]) -> None:

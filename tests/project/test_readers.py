@@ -9,6 +9,8 @@ import pytest
 
 from support import ROOT, files_cf
 
+pytestmark = pytest.mark.long
+
 READERS = ROOT / ".readers"
 
 

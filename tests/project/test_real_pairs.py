@@ -54,6 +54,7 @@ def test_a_triangle_of_clear_pairs_closes(bench: SimpleNamespace) -> None:
     assert bench.scorer.closure(bench.track)["Perito Moreno, clear: closure [px]"] <= 0.06
 
 
+@pytest.mark.long
 def test_the_table_of_speed_has_both_tools_at_every_setting(bench: SimpleNamespace, tmp_path: Path) -> None:
     asked = []
 

@@ -28,7 +28,7 @@ from ogive.scenes.local import write_items
 from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from support import ROOT
+from support import ROOT, long
 from support.servers import range_server, remote_range_server
 
 SOURCE = Path(og.__file__).parent
@@ -381,7 +381,7 @@ def assert_no_secret_below(folder: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", ["", "missing image", "refused"])
+@pytest.mark.parametrize("fault", ["missing image", "refused", *long("")])
 def test_planted_secrets_are_found_nowhere(
     world: World,
     tmp_path: Path,
@@ -455,6 +455,7 @@ def test_a_password_in_an_address_of_an_image_is_refused_unsaid(world: World) ->
 # --- packages ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_audit_finds_what_is_too_old(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     path = ROOT / ".ci/audit.py"

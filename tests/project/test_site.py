@@ -136,6 +136,7 @@ def test_pages_and_notebooks_beside_the_folder_are_there(site: Path, pages: dict
         assert (site / "notebooks" / name).read_bytes() == (ROOT / "notebooks" / name).read_bytes()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_figures_come_from_their_script(tmp_path: Path) -> None:
     spec = importlib.util.spec_from_file_location("figures", DOCS / "figures.py")

@@ -55,6 +55,7 @@ def import_full_name(name: str) -> str:
     return f"from {'.'.join(module)} import {attributes[0]}; {'.'.join(attributes)}"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_mypy_finds_every_documented_name(tmp_path) -> None:
     statements = sorted({statement for text in read_documents() for statement in list_statements(text)})

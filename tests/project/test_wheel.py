@@ -20,7 +20,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from support import LONG, ROOT
+from support import LONG, ROOT, long
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
@@ -126,6 +126,7 @@ def test_a_pangeo_image_keeps_its_packages() -> None:
     assert [str(r) for r in needed if r.name in image and image[r.name] not in r.specifier] == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_every_dependency_is_imported() -> None:
     imported = ""
@@ -178,7 +179,7 @@ def test_wheel_holds_everything(wheel: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("versions", ["newest", "lowest"])
+@pytest.mark.parametrize("versions", ["lowest", *long("newest")])
 def test_wheel_works_in_an_empty_environment(
     wheel: Path, home: Path, tmp_path: Path, versions: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

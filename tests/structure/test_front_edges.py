@@ -63,6 +63,7 @@ def test_the_card_describes_the_shipped_weights():
     assert "CC BY 4.0" in card["data"]
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_drawn_fronts_behind_melange_are_found():

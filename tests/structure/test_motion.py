@@ -186,6 +186,7 @@ def test_the_stable_mask_takes_motion_from_any_grid(speed):
         og.masks.stable(GRID, ice=ice, moving=motion["v"])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(tmp_path):
     flows, outlines, raw = BENCHMARK["match_range"](tmp_path, 1)

@@ -154,7 +154,7 @@ def motion(valley):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("sensor", ["sentinel-2", "landsat", *long("both")])
+@pytest.mark.parametrize("sensor", ["sentinel-2", *long("landsat", "both")])
 def test_the_valley_from_search_to_polygons(valley, motion, tmp_path, sensor):
     items = og.search(valley.outlines, source=valley.source)
     if sensor != "sentinel-2":

@@ -38,6 +38,7 @@ def test_the_errors_cover_simulated_overlapping_chips(accuracy):
     assert (table["valid"] > 0.6).all()
 
 
+@pytest.mark.long
 def test_the_errors_cover_matched_scenes(accuracy, tmp_path):
     table = accuracy.score_matched(*accuracy.match_world(tmp_path, (5.0, 6.0), 6))
     assert table.loc["pairs", "coverage"].between(0.9, 0.995).all()

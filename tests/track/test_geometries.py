@@ -124,6 +124,7 @@ def test_nor_over_an_area_and_it_counts_once(forced):
     np.testing.assert_array_equal(fused["vx_error"], mixed["vx_error"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("go_on", [run.run, og.update])
 def test_an_older_store_keeps_its_pairs_and_gets_their_error(tmp_path, caplog, go_on):
     dates = pd.date_range("2020-07-01T10:30", periods=3, freq="20D")

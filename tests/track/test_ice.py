@@ -8,6 +8,7 @@ import ogive as og
 from ogive import flags
 from ogive.errors import GridError, ParameterError
 from ogive.kernels._strips.texture import Outline, add_texture
+from support import long
 
 pytestmark = pytest.mark.slow
 KERNEL = og.Multipass(max_shift=32)
@@ -71,7 +72,12 @@ def valley(moving):
 
 @pytest.mark.parametrize(
     ("outlined", "settings", "stack"),
-    [(True, {}, None), (False, {}, None), (True, {"step": 4}, None), (False, {"chip": 16}, None), (True, {}, [[0, 1]])],
+    [
+        (True, {}, None),
+        (False, {}, None),
+        (True, {}, [[0, 1]]),
+        *long((True, {"step": 4}, None), (False, {"chip": 16}, None)),
+    ],
 )
 def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined, settings, stack):
     (cube, ice), kernel = valley, og.Multipass(max_shift=32, **settings)

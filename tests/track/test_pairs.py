@@ -16,6 +16,7 @@ import ogive as og
 from ogive import limits
 from ogive.errors import PairError, ParameterError
 from ogive.track import _partners
+from support import LONG
 
 
 def table(*dates: str, **columns) -> pd.DataFrame:
@@ -118,6 +119,7 @@ def test_a_cube_its_items_and_their_table_give_the_same_pairs(moving) -> None:
 
 
 @pytest.mark.slow
+@settings(max_examples=100 if LONG else 20)
 @given(st.permutations(range(7)), st.sampled_from([None, 1, 2]))
 def test_the_order_of_the_input_does_not_show(order, limit) -> None:
     # Two scenes at one instant, as two tiles of one overpass are.

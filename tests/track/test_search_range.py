@@ -96,6 +96,7 @@ def test_an_area_that_fails_for_other_reasons_is_no_warning(ice, tmp_path, caplo
     assert not warnings_of(caplog)
 
 
+@pytest.mark.long
 def test_sound_matches_and_finished_stores_read_no_image_again(tmp_path, monkeypatch, caplog) -> None:
     reads, read = [], FakeReader.read
     monkeypatch.setattr(FakeReader, "read", lambda *arguments: reads.append(1) or read(*arguments))
@@ -127,6 +128,7 @@ def test_blocks_of_an_interrupted_run_count(tmp_path) -> None:
     assert advised(search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False))) == {"search": 32}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "made",
     [
@@ -148,6 +150,7 @@ def test_matches_whose_flags_are_gone_are_written_unchecked(tmp_path) -> None:
         assert search_warning(og.write(changed, tmp_path / f"{k}.zarr", progress=False)) is None
 
 
+@pytest.mark.long
 def test_appended_pairs_are_checked(tmp_path) -> None:
     cube, _ = scenes(sliding(0.5), (0, 10, 30))
     pairs = og.make_pairs(cube, days=(1, 100)).sort_values("date_dt")
@@ -181,6 +184,7 @@ def test_a_probe_that_cannot_read_leaves_the_store_finished(tmp_path, monkeypatc
     assert not warnings_of(caplog)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) -> None:
     velocity = tracked(scenes(sliding(2))[0])
@@ -202,6 +206,7 @@ def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) 
     assert threads
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kernel", "rate", "names"),
@@ -242,6 +247,7 @@ def test_explain_states_the_fastest_measurable_speed() -> None:
     assert not reader.reads
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_the_tongue_of_yahtse_leaves_the_search_of_ncc(data: Path, tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import shapely
 
 from ogive.products.regional._cogs import renew_cogs
 from ogive.products.regional._stac import write_catalog
+from support import LONG
 from support.region_outputs import EXECUTOR, list_files, make_grid, make_mosaic, make_units
 from support.stac import faults
 
@@ -28,7 +29,7 @@ def write(folder, grid):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("place", GRIDS)
+@pytest.mark.parametrize("place", GRIDS if LONG else list(GRIDS)[:1])
 def test_documents_are_valid_and_describe_their_files(tmp_path, place):
     write(tmp_path / "first", GRIDS[place])
     folder = (tmp_path / "first").rename(tmp_path / "moved")
