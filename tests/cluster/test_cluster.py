@@ -32,6 +32,7 @@ from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
 from ogive.testing.fakes.stores import contents
+from support.error_fields import raises_with
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 QUIET = {"silence_logs": 50}
@@ -176,7 +177,7 @@ def test_an_existing_scheduler_is_used(client) -> None:
 
 @pytest.mark.slow
 def test_a_scheduler_without_enough_workers_is_refused(client) -> None:
-    with pytest.raises(ClusterError, match=r"cluster: .*9 workers within 1 s.* Fix: .*scheduler's log"):
+    with raises_with(ClusterError, what="^cluster$", rule="9 workers.* 1 s", fix="scheduler's log"):
         cluster.connect(client.scheduler.address, workers=9, timeout=1)
 
 

@@ -8,6 +8,7 @@ from ogive.errors import ParameterError
 from ogive.kernels import KERNELS
 from ogive.run.config import pair_rules
 from support import full_disk
+from support.error_fields import raises_with
 
 
 @pytest.mark.parametrize(
@@ -41,7 +42,9 @@ def test_a_value_in_quotes_is_that_value(make, name, text, value):
     ],
 )
 def test_other_texts_are_refused_as_text(make, name, text, wanted):
-    with pytest.raises(ParameterError, match=rf"{name}: must be {wanted} \(found the text '{text}'\).*without quotes"):
+    with raises_with(
+        ParameterError, what=f"{name}$", rule=f"{wanted}$", value=f"text '{text}'$", fix=f"quotes.*{name}="
+    ):
         make(**{name: text})
 
 
@@ -71,9 +74,7 @@ def test_a_run_file_in_quotes_is_the_same_run(tmp_path):
 
 
 def test_a_field_that_is_no_number_is_shown_as_text(tmp_path):
-    with pytest.raises(
-        ParameterError, match="limit: must be a whole number in digits alone, as 1000, not the text '1e3'"
-    ):
+    with raises_with(ParameterError, rule="limit: .*whole number.*1000.*text '1e3'"):
         load(tmp_path, "search: {limit: 1e3}")
 
 

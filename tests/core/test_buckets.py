@@ -18,6 +18,7 @@ from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import long
 from support.azure import ACCOUNT, azure_container
 from support.buckets import bucket_server
+from support.error_fields import raises_with
 from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
 
@@ -305,9 +306,9 @@ def test_a_writer_that_lost_its_lock_stops(bucket) -> None:
 def test_wrong_addresses_and_refusals_are_one_clear_error(s3, monkeypatch) -> None:
     with pytest.raises(StoreError, match=r"s3://no-such-bucket/.*cannot be"):
         write("s3://no-such-bucket/v.zarr")
-    with pytest.raises(StoreError, match=r"address of a bucket .*s3://, gs:// or az://"):
+    with raises_with(StoreError, what="^nonsense://x", rule="address.*bucket", fix="s3://.*gs://.*az://"):
         write("nonsense://x/v.zarr")
-    with pytest.raises(StoreError, match=r"web server, .*for reading.* Fix: write to a folder"):
+    with raises_with(StoreError, rule="web server.*reading", fix="folder"):
         write(f"{os.environ['AWS_ENDPOINT_URL']}/glaciers/v.zarr")
 
 

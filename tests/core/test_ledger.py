@@ -16,6 +16,7 @@ import ogive as og
 from ogive.errors import StoreError
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import LONG, ROOT
+from support.error_fields import raises_with
 
 
 @pytest.fixture(autouse=True)
@@ -70,7 +71,7 @@ def test_a_newer_schema_is_refused(tmp_path) -> None:
     metadata["attributes"]["schema_version"] = 99
     (path / "zarr.json").write_text(json.dumps(metadata))
     for use in (og.open_velocity, lambda p: write(lazy_velocity(), p), og.status):
-        with pytest.raises(StoreError, match=r"written by a newer ogive .* \(found 99\). Fix: update ogive"):
+        with raises_with(StoreError, rule="newer ogive", value="^99$", fix="update ogive"):
             use(path)
 
 

@@ -16,6 +16,7 @@ from ogive.elevation import datums
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
 from support import DATA
 from support.dems import GRID, centres, geoid_height, plane, save, write_geoid
+from support.error_fields import raises_with
 from support.servers import range_server, stac_server
 
 STRIP = "SETSM_s2s041_WV01_20230805_10200100DB043A00_10200100DD5FE400_2m_seg1"
@@ -85,12 +86,12 @@ def test_egm96_has_its_published_heights():
 
 @pytest.mark.usefixtures("no_grids")
 def test_without_a_fitting_grid_nothing_is_mixed(mixed, tmp_path, caplog):
-    with pytest.raises(ParameterError, match=r"EGM2008: can be converted only with its geoid grid.*geoid="):
+    with raises_with(ParameterError, what="EGM2008$", rule="geoid grid", fix="geoid="):
         elevation.open_dems(mixed)
     with pytest.raises(ParameterError, match="must cover the area"):
         elevation.open_dems(mixed, geoid=write_geoid(tmp_path / "elsewhere.gtx", west=20))
     (tmp_path / "text.gtx").write_text("no grid")
-    with pytest.raises(ParameterError, match="must be a grid that PROJ reads"):
+    with raises_with(ParameterError, rule="PROJ", fix="GTX"):
         elevation.open_dems(mixed, geoid=tmp_path / "text.gtx")
     as_they_are = elevation.open_dems(mixed, to_datum="unknown")["elevation"]
     assert as_they_are.attrs["vertical_datum"] == "unknown"

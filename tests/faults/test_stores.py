@@ -12,6 +12,7 @@ from ogive.errors import StoreError
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._template import mark_unfinished
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
+from support.error_fields import raises_with
 
 
 @pytest.fixture
@@ -37,7 +38,7 @@ def test_nothing_is_computed_for_a_store_that_cannot_be_completed(damage: Any, p
     before = contents(path)
     Ledger(storage_of(path)).drop_row("0.0.0")
     damage(path.with_name("v.zarr.ledger") / TEMPLATE)
-    with pytest.raises(StoreError, match=r"template.zip: is damaged .*verify the store with repair=True"):
+    with raises_with(StoreError, what=r"template\.zip$", rule="damaged", fix="repair=True"):
         og.write(lazy_velocity(), path, progress=False)
     assert COMPUTED == []
     og.verify(path, repair=True)

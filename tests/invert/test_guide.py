@@ -11,6 +11,7 @@ from ogive.errors import ParameterError
 from ogive.invert import METHODS, invert
 from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGHTS, combine_seasons, smoothness, timing
 from ogive.testing.velocity_cubes import velocity_cube
+from support.error_fields import raises_with
 
 YEAR = 365.25
 
@@ -216,7 +217,7 @@ def test_a_surge_keeps_its_smoothness():
 
 @pytest.mark.parametrize("method", sorted(name for name, method in METHODS.items() if not method.guided))
 def test_other_methods_take_no_guide(pair, method):
-    with pytest.raises(ParameterError, match=r"guide: method .* takes none.*Fix: use method 'adaptive'"):
+    with raises_with(ParameterError, what="^guide$", rule="method", fix="'adaptive'"):
         invert(pair[0], method=method, guide=pair[1])
 
 
@@ -225,7 +226,7 @@ def test_another_grid_is_refused(pair):
     box = grid.geobox_of(first)
     zone = first.assign_coords(mapping=grid.mapping(type(box)(box.shape, box.affine, "EPSG:32644")))
     for guide in (first.isel(x=slice(1, None)), first.assign_coords(x=first["x"] + 60), zone):
-        with pytest.raises(ParameterError, match=r"grid of the velocity, .*7 x 9 cells"):
+        with raises_with(ParameterError, what="^guide$", rule="grid.*7 x 9 cells"):
             invert(cube, guide=guide)
 
 

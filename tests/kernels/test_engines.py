@@ -20,7 +20,6 @@ from ogive.kernels._correlation.dense import search_dense
 from ogive.kernels._correlation.fft import search_fft
 from ogive.kernels._correlation.geometry import Pass
 from ogive.track.blocks import OUTPUTS
-from support import LONG
 from support.matching import match
 
 # Chips even, odd, one more and one less than a power of two; windows apart and overlapping; tiles cut and whole.
@@ -104,7 +103,7 @@ def test_the_reason_is_told(caplog) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=25 if LONG else 12)
+@settings(max_examples=25)
 @given(
     kernel=st.sampled_from([*DENSE, *SPARSE]), seed=st.integers(0, 10**6), holes=st.sampled_from([0, 0.001, 0.03, 0.3])
 )

@@ -23,6 +23,7 @@ from ogive.kernels._gpu.scenes import SHELF
 from ogive.store._preflight.workers import resources_of
 from support.cuda import Cpu
 from support.cupy_on_cpu import CuPy, install
+from support.error_fields import raises_with
 from support.items import GRID
 
 pytestmark = pytest.mark.slow
@@ -149,7 +150,7 @@ def test_a_full_card_gets_smaller_tiles_and_at_last_an_error() -> None:
     assert bits(pair) == expected
     assert cupy.launched.count("peaks") > 1
     cupy.largest = 10_000
-    with pytest.raises(GpuError, match=r"GPU: must have room .*Out of memory.* Fix: .*tile="):
+    with raises_with(GpuError, what="^GPU$", rule="room", value="Out of memory", fix="tile="):
         bits(pair)
 
 

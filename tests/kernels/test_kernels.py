@@ -34,6 +34,7 @@ from ogive.testing.textures import fractal_scene
 from ogive.track.blocks import OUTPUTS, outputs
 from support import LONG
 from support.backends import GpuCodeOnCpu
+from support.error_fields import raises_with
 from support.matching import Answers, match
 
 Window = tuple[NDArray[np.float32], NDArray[np.bool_]]
@@ -470,7 +471,7 @@ def test_a_custom_function_gets_all_bands() -> None:
 def test_a_prior_that_was_not_read_is_refused(scene) -> None:
     kernel = NCC(chip=16, search=3, step=8, prior=2, refine="quadric")
     one = kernel.prepare(scene(shape_of(kernel)), np.ones(shape_of(kernel), bool))
-    with pytest.raises(ParameterError, match=r"prior: must have shape .* within 2 px.*3 px"):
+    with raises_with(ParameterError, what="^prior$", rule="shape .* 2 px", value="3 px"):
         kernel.match(one, one, np.full((2, *CELLS), 3.0, np.float32))
     with pytest.raises(ParameterError, match=r"prior: .*shape \(2, 3, 4\)"):
         kernel.match(one, one, np.zeros((2, 2, 2), np.float32))

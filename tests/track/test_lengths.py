@@ -20,6 +20,7 @@ from ogive.errors import GridError, ParameterError
 from ogive.run import summary
 from ogive.validate import glaft
 from ogive.view import style
+from support.error_fields import raises_with
 from support.places import PLACES, box_at, distance
 
 NAMES = ["Web Mercator at 60 degrees", "US survey feet", "polar south at 85 degrees", "UTM at the edge of its zone"]
@@ -50,7 +51,7 @@ def test_stakes_in_a_national_grid_are_placed_by_longitude_and_latitude() -> Non
     stake = validate._stakes.read_stakes(pd.DataFrame([row]), "EPSG:32632").iloc[0]
     assert stake["x"] == pytest.approx(500_000)
     moved = pd.DataFrame([row | {"x1": 2642100, "y1": 1145000}])
-    with pytest.raises(ParameterError, match=r"lon and lat .*x and y .*give lon1, lat1"):
+    with raises_with(ParameterError, rule="lon and lat .*x and y", fix="lon1, lat1"):
         validate._stakes.read_stakes(moved, "EPSG:32632")
     there = validate._stakes.read_stakes(moved.drop(columns="v").assign(lon1=9.001, lat1=45.0), "EPSG:32632").iloc[0]
     assert there["v"] == pytest.approx(78.8, abs=0.1)

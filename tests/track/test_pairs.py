@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pystac
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import ogive as og
@@ -17,6 +17,7 @@ from ogive import limits
 from ogive.errors import PairError, ParameterError
 from ogive.track import _partners
 from support import LONG
+from support.error_fields import raises_with
 
 
 def table(*dates: str, **columns) -> pd.DataFrame:
@@ -136,10 +137,9 @@ def test_the_order_of_the_input_does_not_show(order, limit) -> None:
 
 def test_an_empty_answer_says_which_rule_removed_how_many() -> None:
     scenes = table(*FOUR, relative_orbit=["R022", "R065", "R108", "R008"], cloud_cover=[0, 90, 0, 0])
-    with pytest.raises(PairError) as caught:
+    counts = r"4 scenes\D+1\D+cloud.* 3 pairs\D+2\D+days\D+3\D+same_orbit"
+    with raises_with(PairError, rule="no pair", value=counts, fix="days.*orbits"):
         og.make_pairs(scenes, days=(5, 30), max_cloud=50)
-    assert caught.match("no pair of scenes .*4 scenes, 1 dropped by cloud.* 3 pairs 2 by days, 3 by same_orbit")
-    assert caught.match("Fix: widen days, .*other orbits")
     with pytest.raises(PairError, match=r"at least two .*\(found 1\)"):
         og.make_pairs(scenes.iloc[:1])
     with pytest.raises(PairError, match="6 by reference"):

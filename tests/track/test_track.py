@@ -10,6 +10,7 @@ import xarray as xr
 import ogive as og
 from ogive import flags
 from ogive.errors import PairError, ParameterError
+from support.error_fields import raises_with
 from support.places import scale_factor
 
 
@@ -84,9 +85,9 @@ def test_layout_follows_its_live(moving) -> None:
 def test_bad_input_is_refused_before_anything_is_read(moving) -> None:
     cube, reader = moving()
     pairs = og.make_pairs(cube)
-    with pytest.raises(ParameterError, match=r"search: .*whole number .*at least 1 \(found 0\)"):
+    with raises_with(ParameterError, what="^search$", rule="whole.*least 1$", value="^0$"):
         og.track(cube, pairs, og.NCC(search=0))
-    with pytest.raises(ParameterError, match=r"chip: .*fit into the image .*240 x 264 px"):
+    with raises_with(ParameterError, what="^chip$", rule="240 x 264 px", fix="240 px"):
         og.track(cube, pairs, og.NCC(chip=400))
     with pytest.raises(ParameterError, match=r"both be even or .*odd"):
         og.NCC(chip=33, step=8)

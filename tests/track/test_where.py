@@ -7,6 +7,7 @@ import xarray as xr
 import ogive as og
 from ogive import flags
 from ogive.errors import MaskError, StoreError
+from support.error_fields import raises_with
 
 NCC = og.NCC(chip=16, search=3, step=8)
 
@@ -60,7 +61,7 @@ def test_a_store_is_not_resumed_with_other_blocks(tmp_path):
     heights = xr.Dataset({"h": (("y", "x"), np.ones((4, 4)))}, {"y": np.arange(4.0), "x": np.arange(4.0)}).chunk(2)
     og.write(heights, tmp_path / "h.zarr", where=np.eye(4, dtype=bool), progress=False)
     assert og.open_store(tmp_path / "h.zarr")["h"].count() == 8
-    with pytest.raises(StoreError, match="where: 4 blocks are wanted, in the store 2"):
+    with raises_with(StoreError, value=r"where: 4 blocks\D+2\b"):
         og.write(heights, tmp_path / "h.zarr", progress=False)
 
 
