@@ -12,6 +12,8 @@ import pytest
 
 from support import ROOT
 
+pytestmark = pytest.mark.long
+
 PROGRAM = ROOT / "benchmarks" / "scale.py"
 
 
@@ -24,18 +26,19 @@ def benchmark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
         sys.modules.pop(name, None)
 
 
-@pytest.mark.long
 @pytest.mark.slow
-def test_every_block_of_a_large_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_path) -> None:
+@pytest.mark.parametrize(("options", "blocks"), [(["--quick"], 200), ([], 100_000)], ids=["quick", "full"])
+def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_path, options, blocks) -> None:
     file = tmp_path / "figures.json"
-    command = [sys.executable, str(PROGRAM), "--json", str(file)]
+    command = [sys.executable, str(PROGRAM), "--json", str(file), *options]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=1800, env=environment, check=False)
+    # 100,000 blocks need 1000 s of CPU, on cores that other tests share.
+    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
     assert done.returncode == 0, done.stderr
     tables = {table["title"]: table["rows"] for table in json.loads(file.read_text())["tables"]}
     rows = tables["Runs, log of 10"]
     largest = rows[-1]["figures"]
-    assert largest["done"] == 100_000
+    assert largest["done"] == blocks
     assert 0 < largest["held"] <= largest["may hold"] < largest["done"]
     # Flat: what is added between a fifth of the blocks or less and all of them is far less than their graphs.
     graphs = largest["done"] * largest["task kB"] / 1e3
@@ -43,7 +46,6 @@ def test_every_block_of_a_large_run_is_in_the_ledger_and_the_scheduler_holds_few
     assert tables["What breaks first"]
 
 
-@pytest.mark.long
 def test_a_task_carries_its_own_pairs_only(benchmark) -> None:
     run = benchmark("scale_run")
     few, many = (run.lazy_velocity(40, days) for days in ((5, 20), (5, 400)))
@@ -52,7 +54,6 @@ def test_a_task_carries_its_own_pairs_only(benchmark) -> None:
     assert sizes[1] < 1.1 * sizes[0]  # its 32 pairs are of 33 scenes instead of 12
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_the_page_shows_the_prices_of_the_planner(benchmark) -> None:
     prices, report = benchmark("region_prices"), benchmark("report")

@@ -323,10 +323,9 @@ def test_errors_of_azure_name_the_cure(azure, monkeypatch) -> None:
         write(f"{azure}/v.zarr")
 
 
+@pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("service", "name"), [("s3", "AWS_SECRET_ACCESS_KEY"), *long(("azure", "AZURE_STORAGE_ACCOUNT_KEY"))]
-)
+@pytest.mark.parametrize(("service", "name"), [("s3", "AWS_SECRET_ACCESS_KEY"), ("azure", "AZURE_STORAGE_ACCOUNT_KEY")])
 def test_no_secret_is_written_or_logged(request, caplog, service, name) -> None:
     caplog.set_level(logging.DEBUG)
     bucket = request.getfixturevalue(service)

@@ -17,9 +17,9 @@ from ogive.view.maps import reasons
 
 @pytest.mark.slow
 def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: pytest.MonkeyPatch) -> None:
-    velocity = velocity_cube("100")[0].isel(mid_date=slice(23), y=slice(7), x=slice(6))
+    velocity = velocity_cube("100")[0].isel(y=slice(7), x=slice(5))
     expected = map_at(velocity, ["vx", "vy", "v"])
-    lazy = velocity.chunk(mid_date=7, y=5, x=4)
+    lazy = velocity.chunk(mid_date=30, y=5).assign_coords(velocity.coords)  # lazy dates are computed for each block
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
     max_bytes = 4 * velocity.sizes["mid_date"] * 9  # nine cells
     monkeypatch.setattr(_chunks, "BLOCK_BYTES", max_bytes)

@@ -7,7 +7,7 @@ import pytest
 
 from support import ROOT
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +21,6 @@ def bench(data):
         sys.modules.pop(name, None)
 
 
-@pytest.mark.long
 def test_vectors_of_perito_moreno_hold_with_rock_and_without(bench, tmp_path):
     table = bench.across_flow(*bench.perito_moreno(tmp_path, longest=30)).set_index("errors from")
     assert table.loc["matching alone", bench.INSIDE] < 50
@@ -32,7 +31,6 @@ def test_vectors_of_perito_moreno_hold_with_rock_and_without(bench, tmp_path):
     assert table.loc["rock", "RMSE [px]"] < 0.6 * table.loc["no rock, by the ice", "RMSE [px]"]
 
 
-@pytest.mark.long
 def test_stable_ground_that_the_correction_has_not_seen_holds(bench, tmp_path):
     table = bench.withheld_ground(tmp_path)
     assert table[bench.INSIDE].between(90, 99).all(), table

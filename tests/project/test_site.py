@@ -83,6 +83,7 @@ def test_every_page_has_a_place_in_the_navigation() -> None:
     assert {p.name for p in DOCS.glob("*.md")} <= set(listed)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_nothing_is_fetched_from_elsewhere(site: Path, pages: dict[str, Page]) -> None:
     assert len(pages) > len(list(DOCS.glob("*.md")))
@@ -94,6 +95,7 @@ def test_nothing_is_fetched_from_elsewhere(site: Path, pages: dict[str, Page]) -
         assert [a for a in addresses if re.match(r"(https?:)?//", a)] == [], sheet.name
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["tracking", "flow", "inversion"])
 def test_equations_are_mathml(pages: dict[str, Page], method: str) -> None:
@@ -107,6 +109,7 @@ def test_equations_are_mathml(pages: dict[str, Page], method: str) -> None:
         assert "\\[" not in page.text, name
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_links_within_the_site_lead_somewhere(site: Path, pages: dict[str, Page]) -> None:
     dead = {
@@ -118,6 +121,7 @@ def test_links_within_the_site_lead_somewhere(site: Path, pages: dict[str, Page]
     assert dead == set()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
     for name, page in pages.items():
@@ -126,6 +130,7 @@ def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
         assert not re.search(r"^\|", page.text, re.MULTILINE), name
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_pages_and_notebooks_beside_the_folder_are_there(site: Path, pages: dict[str, Page]) -> None:
     assert {"ARCHITECTURE/index.html", "SECURITY/index.html", "deploy/index.html"} <= set(pages)

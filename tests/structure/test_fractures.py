@@ -68,6 +68,7 @@ def test_the_filters_equal_those_of_scipy():
         np.testing.assert_array_equal(filters.grow(values, radius), ndimage.maximum_filter(values, 2 * radius + 1))
 
 
+@pytest.mark.long
 def test_synthetic_crevasses_and_rifts_are_found(scores):
     table = scores.score_synthetic(range(8))
     assert (table["F1"] > 0.9).all()

@@ -291,6 +291,7 @@ def test_the_two_bits_are_one_reason():
     assert not flags.failed(flag).any()
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_jakobshavn_agrees_with_the_published_box_method():

@@ -207,6 +207,7 @@ def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(t
     assert not (og.correct.find_stable_ground(raw) & ice).any()
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_real_ice_moves_and_real_rock_does_not(data):
