@@ -24,6 +24,7 @@ from ogive.invert import screen
 from ogive.track.ladder import cross_orbit_pairs, ladder_pairs
 from ogive.track.radar import without_melt
 from ogive.validate import glaft
+from support import LONG
 
 SHAPE = (184, 216)
 LEFT, TOP = 420000, 5150000
@@ -43,6 +44,9 @@ HEIGHTS = gpd.GeoDataFrame(
 )
 GATE = [(X, TOP - 1040.0), (X, TOP - 160.0)]
 SUMMER = ("1990-06-01", "1990-07-15"), ("1990-07-15", "1990-08-30")
+DIMS = ("name", "mid_date", "time", "y", "x", "bnds", "image_y", "image_x")
+REVERSED = (DIMS[::-1], ("y", "x", "time"), True)
+"""The arguments of `reshaped` that reverse the order of the dimensions and each axis."""
 
 
 def write_scenes(folder):
@@ -140,6 +144,12 @@ def changed(inputs, change):
     """The inputs, each xarray object after `change(object)`."""
     is_xarray = lambda value: isinstance(value, xr.Dataset | xr.DataArray)  # noqa: E731
     return SimpleNamespace(**{k: change(v) if is_xarray(v) else v for k, v in vars(inputs).items()})
+
+
+def reshaped(data, order, axes, by_sorting):
+    for axis in set(axes) & set(data.dims):
+        data = data.sortby(axis, ascending=axis == "y") if by_sorting else data.isel({axis: slice(None, None, -1)})
+    return data.transpose(*order, missing_dims="ignore")
 
 
 def _stored(dataset, folder):
@@ -267,6 +277,12 @@ CALLS = {
     "tile_map": lambda d, _: view.tile_map(d.tile),
     **structure_calls.CALLS,
 }
+
+
+def select_calls(names, costly=()):
+    """Leave the `costly` calls, and all figures but `speed_map`, to `make long`."""
+    left_out = set() if LONG else {*view.__all__, *costly} - {"speed_map"}
+    return [name for name in names if name not in left_out]
 
 
 def content(result):

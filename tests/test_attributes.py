@@ -91,6 +91,7 @@ STEPS: dict[str, Callable[[xr.Dataset], xr.Dataset]] = {
     "gaps": lambda v: og.diagnose.gaps(og.invert(v, every="180D")).to_dataset(),
     "coherence": lambda v: og.diagnose.coherence(v).to_dataset(name="vvc"),
 }
+LAZY_STEPS = STEPS if LONG else ["correct.stable_ground", "mosaic", "invert"]
 """Every public function that makes a cube or a map of one."""
 
 
@@ -122,8 +123,7 @@ def assert_known(name: str, attrs: Mapping[Any, Any]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("lazy", [False, True], ids=["memory", "lazy"])
-@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize(("step", "lazy"), [(step, False) for step in STEPS] + [(step, True) for step in LAZY_STEPS])
 def test_attributes_survive(velocity: xr.Dataset, tmp_path: Path, step: str, lazy: bool) -> None:
     out = STEPS[step](velocity.chunk({"mid_date": 50, "y": 3}) if lazy else velocity)
     maps = [str(n) for n, v in out.data_vars.items() if {"y", "x"} <= set(v.dims)]

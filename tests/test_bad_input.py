@@ -25,6 +25,7 @@ from ogive.store._append import pair_names
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support.advice import assert_can_be_followed
+from support.runs import plain_report
 from support.servers import remote_range_server
 
 SPEC = WorldSpec(
@@ -127,6 +128,7 @@ def desk(tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str], monke
     return Desk(tmp_path, world, capsys, monkeypatch)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_input_is_good_before_it_is_spoiled(desk: Desk) -> None:
     desk.write()
@@ -224,6 +226,7 @@ def test_nothing_but_missing_files(desk: Desk) -> None:
     desk.refuse("at least two", "usable pixels", desk.items[0].id)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_404(desk: Desk) -> None:
     folder = desk.world.items_file.parent
@@ -252,11 +255,13 @@ def test_an_item_of_an_unknown_sensor(desk: Desk) -> None:
 
 
 def finished(desk: Desk) -> Path:
+    desk.monkeypatch.setattr("ogive.run.summary.write", plain_report)
     desk.write()
     assert desk.command("run", desk.folder / "run.yaml", "--json")[0] == 0
     return desk.folder / "result" / "matches.zarr"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_of_a_newer_schema(desk: Desk) -> None:
     matches = finished(desk)
@@ -281,6 +286,7 @@ def test_an_existing_file_where_the_output_should_be(desk: Desk) -> None:
     desk.refuse("output: must be a folder", "result")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_ledger_that_is_missing(desk: Desk) -> None:
     matches = finished(desk)
@@ -345,6 +351,7 @@ def test_a_run_file_with_an_unknown_word(desk: Desk) -> None:
     desk.refuse("run.yaml", "serach", serach={})
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_changed_search_range_is_matched_again_as_advised(desk: Desk) -> None:
     matches, again = finished(desk), ("run", desk.folder / "run.yaml", "--json", "--overwrite")

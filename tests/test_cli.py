@@ -33,6 +33,7 @@ from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 SCRIPT = Path(sys.executable).with_name("ogive")
 SPEC = WorldSpec(
@@ -264,6 +265,7 @@ def test_explain(run_file: Path, finished: Path, world: World) -> None:
     assert f"{cost['pairs']} pairs" in invoke("explain", run_file).stdout
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> None:
     before = contents(finished / "matches.zarr")
@@ -281,6 +283,7 @@ def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> 
     assert contents(finished / "matches.zarr") == before
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_report(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "copy")
@@ -316,6 +319,7 @@ def test_verify_finds_and_repairs(velocity: Path, finished: Path, run_file: Path
     assert told("status", velocity)["done"] == told("status", finished / "velocity.zarr")["done"] - 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_repaired_matches_are_computed_again(run_file: Path, finished: Path, tmp_path: Path) -> None:
     folder = tmp_path / "job"
@@ -342,6 +346,7 @@ def test_invert(finished: Path, tmp_path: Path) -> None:
     assert (np.diff(store.open_velocity(out)["time_bnds"].values) == np.timedelta64(30, "D")).all()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_it_says_where_a_series_has_no_value_and_why(finished: Path, tmp_path: Path) -> None:
     """A store may be whole and yet hold nothing: after three cloudy images the exit code is 0."""
@@ -400,9 +405,7 @@ def read_zarr(path: Path, values: xr.DataArray) -> None:
     ("name", "options", "check"),
     [
         ("map.tif", ("--variable", "vx", "--when", "0"), read_tif),
-        ("cube.nc", (), read_nc),
-        ("points.csv", (), read_csv),
-        ("itslive.zarr", (), read_zarr),
+        *long(("cube.nc", (), read_nc), ("points.csv", (), read_csv), ("itslive.zarr", (), read_zarr)),
     ],
 )
 def test_export(
@@ -424,6 +427,7 @@ def test_export(
     check(path, values)
 
 
+@pytest.mark.long
 def test_export_of_all_dates_vectors_and_a_figure(finished: Path, tmp_path: Path, refused: Callable[..., str]) -> None:
     source = finished / "series.zarr"
     invoke("export", source, tmp_path / "all.tif", "--all-dates")
@@ -437,6 +441,7 @@ def test_export_of_all_dates_vectors_and_a_figure(finished: Path, tmp_path: Path
     assert "--spacing: does not apply" in refused("export", source, tmp_path / "v.tif", "--spacing", "160", code=2)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_export_of_a_date_within_outlines_and_over_an_image(finished: Path, world: World, tmp_path: Path) -> None:
     source = finished / "series.zarr"
@@ -465,6 +470,7 @@ def test_export_to_another_suffix_names_the_choices(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_exit_codes_of_the_installed_script(finished: Path, tmp_path: Path) -> None:
     done = script("status", finished / "matches.zarr")

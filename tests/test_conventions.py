@@ -17,13 +17,27 @@ from PIL import Image
 import ogive as og
 from ogive.core._inputs import arguments
 from ogive.errors import MaskError, ParameterError
-from public_calls import CALLS, HEIGHTS, ICE, KERNEL, LINE, SUMMER, X, Y, assert_same, content, make_inputs
-from support import LONG
+from public_calls import (
+    CALLS,
+    HEIGHTS,
+    ICE,
+    KERNEL,
+    LINE,
+    SUMMER,
+    X,
+    Y,
+    assert_same,
+    content,
+    make_inputs,
+    select_calls,
+)
+from support import LONG, long
 
 pytestmark = pytest.mark.slow
 WRONG = [object(), *([None, "nonsense", 3, [{}]] if LONG else [])]
 ADDRESSES = {"source", "client"}
 """Arguments whose text or default names another machine: they only get an object."""
+COSTLY = ("write", "append", "coregister", "discharge", "ground_hold_out", "to_geopackage", "to_netcdf", "to_itslive")
 WITHOUT_DATASETS = {
     "search": lambda d, _: og.search(None, source=d.scenes[0].parent),
     "local_items": lambda d, _: og.local_items(d.scenes[0].parent),
@@ -65,7 +79,7 @@ def record_call(name, inputs, folder):
     return arguments.accepts_text(calls[0][0]), calls[0][1]
 
 
-@pytest.mark.parametrize("name", [*CALLS, *WITHOUT_DATASETS])
+@pytest.mark.parametrize("name", select_calls(CALLS | WITHOUT_DATASETS, COSTLY))
 def test_a_wrong_argument_is_named_in_an_ogive_error(inputs, tmp_path, monkeypatch, name):
     raw, refused = [], 0
     monkeypatch.chdir(tmp_path)
@@ -172,7 +186,7 @@ PLACES = {
 }
 
 
-@pytest.mark.parametrize("name", PLACES)
+@pytest.mark.parametrize("name", select_calls(PLACES, [*COSTLY, "flowline"]))
 def test_every_form_of_a_place_gives_the_same(inputs, tmp_path, name):
     shape, call = PLACES[name]
     expected, *others = (
@@ -225,7 +239,7 @@ WHEN = {
 }
 
 
-@pytest.mark.parametrize("name", WHEN)
+@pytest.mark.parametrize("name", WHEN if LONG else ["regrid"])
 def test_a_time_is_a_date_or_a_position_and_a_dataset_may_be_a_path(inputs, tmp_path, name):
     call = lambda data, when: content(WHEN[name](data, when, tmp_path))  # noqa: E731
     day = pd.Timestamp(inputs.series["time"].values[2]).floor("D")
@@ -279,7 +293,10 @@ def pictures(inputs, tmp_path_factory):
 
 @pytest.mark.parametrize(
     ("name", "inside", "outside"),
-    [("a.png", [255], [0]), ("a.png", [1], [0]), ("a.jpg", [255] * 3, [0] * 3), ("a.png", [0, 0, 0, 255], [0] * 4)],
+    [
+        ("a.png", [255], [0]),
+        *long(("a.png", [1], [0]), ("a.jpg", [255] * 3, [0] * 3), ("a.png", [0, 0, 0, 255], [0] * 4)),
+    ],
 )
 def test_pictures_take_a_mask_image(inputs, pictures, tmp_path, name, inside, outside):
     cube, velocity = pictures
@@ -294,6 +311,7 @@ def test_pictures_take_a_mask_image(inputs, pictures, tmp_path, name, inside, ou
     assert by_image == pytest.approx(by_box, rel=1e-6)
 
 
+@pytest.mark.long
 def test_pictures_take_outlines_in_their_metres(inputs, pictures, tmp_path):
     box = shapely.box(0, -960, 2160, -240)
     (tmp_path / "ice.geojson").write_text(shapely.to_geojson(box), encoding="utf-8")
@@ -317,6 +335,7 @@ def test_a_wrong_mask_image_is_refused(inputs, pictures, tmp_path):
         og.masks.ice(tmp_path / "a.png", inputs.raw)
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_white_paint_over_a_real_picture_is_a_mask_and_a_picture_is_none(data):
     folder = data / "imagery" / "perito_moreno"

@@ -169,6 +169,7 @@ ogive.write(lazy_velocity(), sys.argv[1], progress=False)
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_writer_that_was_killed_with_its_locks_is_resumed(tmp_path):
     path, pipe = tmp_path / f"{NAME}.zarr", subprocess.PIPE
@@ -260,6 +261,7 @@ cli.main()
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ogive_works_without_the_names_of_posix_and_prints_utf8(tmp_path):
     plain = {name: value for name, value in os.environ.items() if name != "PYTHONIOENCODING"}

@@ -24,11 +24,21 @@ from ogive.core._datasets import standard_input, variables
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
 from ogive.invert import METHODS
-from public_calls import CALLS, KERNEL, LEFT, SPEED, assert_same, changed, content, make_inputs
+from public_calls import (
+    CALLS,
+    DIMS,
+    KERNEL,
+    LEFT,
+    REVERSED,
+    SPEED,
+    assert_same,
+    changed,
+    content,
+    make_inputs,
+    reshaped,
+)
 from structure_calls import WITHOUT_DIRECTIONS
-from support import LONG
 
-DIMS = ("name", "mid_date", "time", "y", "x", "bnds", "image_y", "image_x")
 FORMS = st.tuples(st.permutations(DIMS), st.sets(st.sampled_from(("y", "x", "time"))), st.booleans())
 """An order of dimensions, the axes that are reversed, and whether by `sortby` or by a slice."""
 ICE = {"y": slice(5, 10), "x": slice(10, 24)}
@@ -37,12 +47,6 @@ ICE = {"y": slice(5, 10), "x": slice(10, 24)}
 @pytest.fixture(scope="module")
 def inputs(tmp_path_factory):
     return make_inputs(tmp_path_factory.mktemp("scenes"))
-
-
-def reshaped(data, order, axes, by_sorting):
-    for axis in set(axes) & set(data.dims):
-        data = data.sortby(axis, ascending=axis == "y") if by_sorting else data.isel({axis: slice(None, None, -1)})
-    return data.transpose(*order, missing_dims="ignore")
 
 
 def call(name, inputs, folder):
@@ -65,6 +69,7 @@ def test_every_documented_function_of_datasets_is_called_here():
     assert len(functions) > len(CALLS) > 60
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CALLS)
 def test_any_order_and_direction_gives_the_same(inputs, tmp_path, name):
@@ -73,9 +78,8 @@ def test_any_order_and_direction_gives_the_same(inputs, tmp_path, name):
     def check(form):
         assert_same(call(name, changed(inputs, lambda data: reshaped(data, *form)), tmp_path), expected)
 
-    check((DIMS[::-1], ("y", "x", "time"), True))
-    if LONG:
-        settings(max_examples=12)(given(FORMS)(check))()
+    check(REVERSED)
+    settings(max_examples=12)(given(FORMS)(check))()
 
 
 @settings(max_examples=60)
@@ -93,6 +97,7 @@ def test_sound_input_is_not_touched(inputs, name, caplog):
     assert not caplog.records
 
 
+@pytest.mark.long
 def test_a_cube_in_any_form_is_read_by_windows_and_gives_the_true_flow(inputs, tmp_path):
     cube = inputs.cube.sortby("y").transpose("x", "time", "y")
     assert type(standard_input(north_up=True)(lambda data: data)(cube)["image"].variable._data) is LazilyIndexedArray
@@ -141,6 +146,7 @@ def test_one_cell_is_exported(inputs, tmp_path):
     np.testing.assert_array_equal(saved["vy"].squeeze(), cell["vy"])
 
 
+@pytest.mark.long
 def test_lazy_results_are_written_after_a_step_of_xarray(inputs, tmp_path):
     def write(data, name):
         return og.open_velocity(og.write(data, tmp_path / f"{name}.zarr", progress=False))
@@ -181,8 +187,9 @@ STEPS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.parametrize("step", STEPS if LONG else ["where", "mean"])
+@pytest.mark.parametrize("step", STEPS)
 def test_after_a_step_of_xarray_every_function_works_or_refuses(inputs, tmp_path, step):
     after = changed(inputs, lambda data: data)
     for name in ("raw", "velocity", "series", "months"):
@@ -352,6 +359,7 @@ def test_the_advice_after_a_reprojection_works(inputs, tmp_path):
     assert og.export.to_netcdf(polar.assign_attrs(projection="3413"), tmp_path / "b.nc").exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("crs", ["EPSG:32632", "EPSG:32732", "EPSG:25832"])
 def test_other_cells_along_the_same_axes_are_sound(inputs, tmp_path, crs, caplog):
     moved = inputs.velocity.rio.reproject(crs, resolution=90, nodata=None)

@@ -140,6 +140,7 @@ def test_each_archive_says_what_works_or_what_fails(world: World, files: Server,
     assert not [text for text in (KEY, SECRET, "?") if text in done.output]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_only_a_window_of_a_scene_is_read(world: World, tmp_path: Path) -> None:
     # A broken answer is what makes a run fetch the whole file.
@@ -152,6 +153,7 @@ def test_only_a_window_of_a_scene_is_read(world: World, tmp_path: Path) -> None:
     assert all("Range" in request.headers or request.method == "HEAD" for request in server.requests)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_whoever_is_silent_is_left_in_time(world: World, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -168,6 +170,7 @@ def test_whoever_is_silent_is_left_in_time(world: World, tmp_path: Path) -> None
     assert all(re.match("no answer .*18 s.* Fix: ", trial.said) for trial in whole)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_every_collection_has_a_line(
     world: World, files: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

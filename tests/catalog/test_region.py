@@ -15,6 +15,7 @@ import ogive as og
 from ogive.errors import ParameterError, SearchError, StoreError
 from ogive.products.regional._cogs import renew_cogs
 from ogive.products.regional._stac import write_catalog
+from support import long
 from support.buckets import bucket_server
 from support.region_outputs import EXECUTOR, make_glaciers, make_grid, make_mosaic, make_units
 
@@ -23,7 +24,7 @@ SPEEDS = {(0, 31): 10, (0, 32): 50}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("in_bucket", [False, True])
+@pytest.mark.parametrize("in_bucket", [False, *long(True)])
 def test_items_stack_to_the_mosaic(tmp_path, in_bucket):
     with bucket_server() if in_bucket else nullcontext(tmp_path) as root:
         grid = make_grid((128, 4200))

@@ -30,6 +30,7 @@ from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
 from ogive.errors import ReadError
 from ogive.scenes._remote.rate_limits import Limit
 from ogive.scenes._remote.signing import S3Signer
+from support import long
 from support.held import PATIENCE_S, HeldServer, held_server
 from support.servers import remote_range_server, sign
 
@@ -95,7 +96,11 @@ def pixels(href: object, signer=None, window: GeoBox = WINDOW, *, reader=READER,
 @pytest.mark.parametrize("scheme", ["http", "s3"])
 @pytest.mark.parametrize(
     "how",
-    [{}, {"window": SHIFTED}, {"kind": OwnFile}, {"kind": RadarFile, "window": SHIFTED}, {"reader": StackstacReader()}],
+    [
+        {},
+        {"kind": OwnFile},
+        *long({"window": SHIFTED}, {"kind": RadarFile, "window": SHIFTED}, {"reader": StackstacReader()}),
+    ],
     ids=["aligned", "resampled", "own", "radar", "stackstac"],
 )
 def test_a_stalled_request_is_overtaken(scene: Path, server: HeldServer, how: dict, scheme: str, part: str) -> None:
@@ -296,6 +301,7 @@ print(read(OdcReader(), Asset("a", sys.argv[1], grid), grid[300:400, 300:400], "
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_process_exits_while_the_loser_waits(scene: Path, server: HeldServer) -> None:
     server.hold_once(PARTS["tiles"])

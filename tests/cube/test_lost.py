@@ -8,6 +8,7 @@ import pytest
 import ogive as og
 from ogive.errors import StoreError
 from ogive.testing.fakes.stores import contents
+from support import long
 from support.chaos import archive
 from support.servers import remote_range_server
 
@@ -19,7 +20,7 @@ def behind(tmp_path) -> Any:
     folder.mkdir()
     items = archive.scenes(folder, 3)
     images = [Path(item.assets["nir"].href) for item in items]
-    with remote_range_server(folder) as server:
+    with remote_range_server(folder) as server, og.options.using(backoff=0.01):
         for item in items:
             for asset in item.assets.values():
                 asset.href = f"{server.url}/{Path(asset.href).relative_to(folder)}"
@@ -31,7 +32,7 @@ def behind(tmp_path) -> Any:
     ("before", "said"),
     [
         (True, r"archive 127\.0\.0\.1:\d+: no scene .*read .*404"),
-        (False, r"blocks failed .*cannot be read.* other scenes .*404"),
+        *long((False, r"blocks failed .*cannot be read.* other scenes .*404")),
     ],
     ids=["before the first block", "after the first look"],
 )
@@ -47,7 +48,7 @@ def test_an_archive_out_of_reach_is_an_error(behind, tmp_path, monkeypatch, befo
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["v.zarr", "v.icechunk"])
+@pytest.mark.parametrize("name", ["v.zarr", *long("v.icechunk")])
 def test_a_scene_that_is_back_is_read_by_the_same_line(behind, tmp_path, name) -> None:
     lazy, images = behind
     images[0].rename(tmp_path / "away")

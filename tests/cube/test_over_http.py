@@ -17,6 +17,7 @@ def _plain_installation(monkeypatch) -> None:
     monkeypatch.setitem(sys.modules, "aiohttp", None)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_published_cube_opens_by_its_address(data) -> None:
     here = og.open_velocity(data / "cubes" / CUBE)
@@ -29,6 +30,7 @@ def test_a_published_cube_opens_by_its_address(data) -> None:
             assert int(point[1]["vx"].notnull().sum()) > 1000
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_our_own_store_opens_by_its_address(tmp_path) -> None:
     og.write(lazy_velocity(), tmp_path / "v.zarr", progress=False)

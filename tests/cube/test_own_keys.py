@@ -56,6 +56,7 @@ def test_results_take_the_keys_of_a_profile(tmp_path, monkeypatch) -> None:
         assert "Credential=OFAPROFILE/" in asked("s3://results/v.zarr", server)["authorization"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_results_in_azure_have_an_account_of_their_own(monkeypatch) -> None:
     secrets = {"ACCOUNT_KEY": azure.KEY, "SAS_TOKEN": azure.shared_access()}

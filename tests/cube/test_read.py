@@ -33,6 +33,7 @@ from ogive.errors import GridError, ParameterError, ReadError
 from ogive.scenes._remote import signing
 from ogive.scenes._remote.signing import S3Signer, TokenSigner
 from ogive.testing.fakes.readers import FakeReader
+from support import long
 from support.buckets import s3_server
 from support.servers import Faults, range_server
 
@@ -349,6 +350,7 @@ def test_a_fault_of_the_program_is_not_hidden_as_a_fault_of_the_file() -> None:
     assert wrong.count == 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @both
 @pytest.mark.parametrize("kind", ["503", "500", "429", "timeout", "reset", "short"])
@@ -364,7 +366,7 @@ def test_any_fault_that_passes_leaves_the_pixels_as_they_are(scenes, reader, kin
 
 
 @pytest.mark.slow
-@both
+@pytest.mark.parametrize("reader", [READERS[0], *long(READERS[1])], ids=["odc", *long("stackstac")])
 def test_a_short_answer_never_becomes_no_data(tmp_path, reader, monkeypatch) -> None:
     """Cut every answer in turn. Many small tiles: their index alone takes several answers."""
     grid = GeoBox((1500, 1400), SENTINEL.affine, SENTINEL.crs)
@@ -633,6 +635,7 @@ def test_the_requester_pays_only_where_he_agreed(scenes, reader, sign, header, m
         assert all("AWS4-HMAC-SHA256" in r.headers["Authorization"] for r in server.requests)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("aws")
 @both

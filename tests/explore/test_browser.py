@@ -299,6 +299,7 @@ def download_chart(seen: Watched, suffix: str) -> bytes:
     return arriving.value.path().read_bytes()
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_path: Path) -> None:
     """Three clear scenes of Perito Moreno; all nine where screenshots are saved."""
@@ -357,6 +358,7 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         assert (seen.errors, seen.outside) == ([], [])
 
 
+@pytest.mark.long
 def test_in_jupyterlab_on_a_basemap(world: World, tmp_path: Path) -> None:
     """What differs from the command: a narrow place, another host for our script. The tiles come from this machine."""
     Image.new("RGB", (256, 256), "darkseagreen").save(tmp_path / "tile.png")
@@ -404,6 +406,7 @@ def test_only_its_user_gets_in_and_a_killed_command_leaves_nothing(
         until(lambda: not running_in(tmp_path))
 
 
+@pytest.mark.long
 def test_from_a_range_to_a_glacier(tmp_path: Path) -> None:
     mosaics.write_mosaic(tmp_path / "alps")
     mosaics.write_table(tmp_path / "alps")
@@ -425,6 +428,7 @@ def test_from_a_range_to_a_glacier(tmp_path: Path) -> None:
         assert seen.outside == []
 
 
+@pytest.mark.long
 def test_from_the_speed_of_a_run_to_its_thinning_and_discharge(tmp_path: Path) -> None:
     shutil.copytree(shared_results(), tmp_path / "result")
     with (
@@ -447,6 +451,7 @@ def test_from_the_speed_of_a_run_to_its_thinning_and_discharge(tmp_path: Path) -
         assert seen.outside == []
 
 
+@pytest.mark.long
 def test_from_the_speed_of_a_run_to_its_strain_and_fronts(tmp_path: Path) -> None:
     shutil.copytree(shared_fjord_run(), tmp_path / "result")
     with (

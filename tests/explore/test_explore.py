@@ -132,6 +132,7 @@ def test_an_area_that_is_none_is_refused_where_it_was_typed(app: App, text: str,
     assert (app.session.aoi, app.session.config) == (None, before)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_scenes_are_sorted_ticked_and_looked_at(app: App, world: World) -> None:
     found(app, None)
@@ -178,6 +179,7 @@ def test_a_long_table_has_pages() -> None:
     assert hidden == PAGE - 30 % PAGE
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_pairs_follow_the_controls(app: App) -> None:
     found(app)
@@ -197,6 +199,7 @@ def test_pairs_follow_the_controls(app: App) -> None:
     assert app.pairs.picture.widget.value == b""
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_every_pair_rule_has_a_control(app: App) -> None:
     assert list(app.pairs.controls) == list(og.PairRules.__dataclass_fields__)
@@ -281,6 +284,7 @@ def test_parameters_reach_the_run_file(app: App) -> None:
     assert session.config == before
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_one_tile_is_tried_on_a_click(app: App) -> None:
     found(app)
@@ -310,6 +314,7 @@ def test_days_are_typed_to_the_day() -> None:
     assert "days" not in step.rules()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> None:
     images = write_images(tmp_path / "images", [0, 730], valley(40.0, banks=False))
@@ -325,6 +330,7 @@ def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> 
     assert "uncorrected" in og.view.explore(tmp_path / "result").steps["look"].map.title.value
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_steps_built_late_catch_up_and_nothing_stays_stale(world: World) -> None:
     app = og.view.explore(archive=world.items_file, outlines=world.outlines)
@@ -417,6 +423,7 @@ def test_ready_made_velocities_are_only_opened(app: App, finished: App, tmp_path
     assert app.errors
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ready_made_velocities_over_the_area_are_found(app: App, tmp_path: Path) -> None:
     step = app.parameters
@@ -445,6 +452,7 @@ def test_the_run_file_shown_holds_no_secret(app: App) -> None:
     assert "planted" not in app.running.file.value
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with counted_run():
@@ -481,6 +489,7 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
     assert set(app.session.stores) == {"matches", "velocity", "series"}
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_starts_the_cluster_that_was_chosen(app: App, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Through its run file, which says so, too."""
@@ -504,6 +513,7 @@ def test_a_run_starts_the_cluster_that_was_chosen(app: App, monkeypatch: pytest.
     assert asked == [("gateway", 3, None), ("local", None, None), (None, None, None)]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
     with counted_run():
@@ -520,6 +530,7 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
     assert file.read_text() == before
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
     with counted_run(), unreadable("20210716", 601_500.0):
@@ -539,6 +550,7 @@ def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
     assert any("no such tile" in text for text in texts)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_function_of_the_user_is_run_and_named(tmp_path: Path) -> None:
     with counted_run():
@@ -624,6 +636,7 @@ def test_missing_packages_are_named_with_the_line_that_installs_them(monkeypatch
         og.view.explore()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_whole_application(world: World, finished: App) -> None:
     app = og.view.explore(archive=world.items_file, outlines=world.outlines)
@@ -660,6 +673,7 @@ def below(widget: Any) -> list[Any]:
     return [widget, *(found for child in getattr(widget, "children", ()) for found in below(child))]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_folder_of_radar_scenes_gets_the_defaults_of_radar(tmp_path: Path) -> None:
     power = np.random.default_rng(0).gamma(4, 0.025, (160, 160))

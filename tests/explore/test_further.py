@@ -57,6 +57,7 @@ def test_each_quantity_has_its_colours_unit_and_read_out(look):
     assert (look.layer.value, look.time.disabled, look.session.further) == ("flag", False, None)
 
 
+@pytest.mark.long
 def test_a_bookmark_returns_to_it_and_take_away_writes_it(look, tmp_path):
     look.quantity.value, look.low.value = "dhdt", "-5"
     again = open_look(shared_results(), **look.session.bookmark)
@@ -71,6 +72,7 @@ def test_a_bookmark_returns_to_it_and_take_away_writes_it(look, tmp_path):
         assert file.descriptions == ("dhdt", "dhdt_error")
 
 
+@pytest.mark.long
 def test_the_charts_of_bed_and_discharge(look):
     look.what.value = "discharge"
     assert look.figure.get_supylabel() == "Discharge (Gt/yr)"

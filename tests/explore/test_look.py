@@ -36,6 +36,7 @@ from ogive.explore.look import HERE, Look
 from ogive.explore.takeaway import TakeAway
 from ogive.run.config import RunConfig
 from ogive.view import layers, style
+from support import long
 
 
 @pytest.fixture(scope="module")
@@ -188,6 +189,7 @@ def test_outlines_lie_on_the_grid(look: Look, session: Session, tmp_path: Path) 
     np.testing.assert_allclose(np.array(ring)[:3, ::-1], corners, atol=0.01)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_address_brings_back_the_view(session: Session) -> None:
     first = view.explore(session.stores)
@@ -262,6 +264,7 @@ def test_every_missing_pixel_has_a_reason_in_words(look: Look) -> None:
     assert "peak on rim" in look.words.value
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_places_are_kept_and_compared_on_one_axis(look: Look) -> None:
     click(look, 4, 5)
@@ -295,6 +298,7 @@ def test_degrees_can_be_typed(look: Look, session: Session) -> None:
     assert session.point == pytest.approx((x, y), abs=0.1)
 
 
+@pytest.mark.long
 def test_a_chart_is_downloaded_as_often_as_asked(look: Look) -> None:
     click(look, 4, 5)
     links = set()
@@ -319,6 +323,7 @@ def test_what_cannot_be_done_is_said(session: Session) -> None:
     assert "does not exist" in look.notice.text
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_flow_line_and_its_speed_through_time(look: Look) -> None:
     click(look, 6, 6)
@@ -343,6 +348,7 @@ def test_flow_line_and_its_speed_through_time(look: Look) -> None:
     assert "pairs" in look.figure.axes[0].get_title()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_stakes_are_drawn_and_found_by_a_click(session: Session, tmp_path: Path) -> None:
     bare = Look(session)
@@ -414,6 +420,7 @@ def test_an_overview_that_fails_is_reported(folder: Path, tmp_path: Path, monkey
     assert look.session.message == look.notice.text
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_is_in_view_is_shown_in_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = tmp_path / "velocity.zarr"
@@ -463,6 +470,7 @@ def test_what_is_in_view_is_shown_in_full(tmp_path: Path, monkeypatch: pytest.Mo
     assert look.notice.text == ""
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_that_was_written_again_is_opened_again(folder: Path, tmp_path: Path) -> None:
     store, pairs = str(tmp_path / "series.zarr"), og.open_velocity(folder / "velocity.zarr")
@@ -528,6 +536,7 @@ def taken(session: Session, folder: Path) -> TakeAway:
     return step
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_everything_can_be_taken_away(look: Look, session: Session, tmp_path: Path) -> None:
     click(look, 4, 5)
@@ -557,6 +566,7 @@ def test_everything_can_be_taken_away(look: Look, session: Session, tmp_path: Pa
     exec(compile((tmp_path / "files" / "session.py").read_text(), "session.py", "exec"), {"__name__": "test"})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["speed", "flag"])
 def test_the_downloaded_map_follows_the_opacity(look: Look, session: Session, tmp_path: Path, name: str) -> None:
     assert look.source is not None
@@ -573,7 +583,7 @@ def test_the_downloaded_map_follows_the_opacity(look: Look, session: Session, tm
     assert colourfulness[1] < 0.6 * colourfulness[0]
 
 
-@pytest.mark.parametrize("name", ["speed", "error", "flag", "count"])
+@pytest.mark.parametrize("name", ["speed", *long("error", "flag", "count")])
 def test_the_map_is_previewed_before_any_download(look: Look, session: Session, tmp_path: Path, name: str) -> None:
     look.layer.value = name
     step = taken(session, tmp_path / "files")

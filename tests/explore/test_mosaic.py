@@ -72,6 +72,7 @@ def rgb(colour):
     return tuple(round(255 * share) for share in to_rgb(colour))
 
 
+@pytest.mark.long
 def test_zooming_reads_only_what_is_in_view(server):
     page, needed = open_page(f"{server.url}/alps"), ("flag", "quality", "vx", "vy")
     assert sorted(take_reads(server)) == [(TOP, name, 0, 0) for name in needed]
@@ -104,6 +105,7 @@ def test_zooming_reads_only_what_is_in_view(server):
     assert take_reads(server) == []
 
 
+@pytest.mark.long
 def test_gaps_seasons_and_failures_look_different_and_a_click_says_why(output):
     files = {path: path.stat().st_mtime_ns for path in output.parent.rglob("*")}
     page = open_page(output)
@@ -134,6 +136,7 @@ def test_gaps_seasons_and_failures_look_different_and_a_click_says_why(output):
     assert {path: path.stat().st_mtime_ns for path in output.parent.rglob("*")} == files
 
 
+@pytest.mark.long
 def test_glaciers_by_click_id_and_address(output):
     app = og.view.explore(og.open_velocity(output / "mosaic.zarr"))
     page = app.steps["mosaic"]
@@ -156,6 +159,7 @@ def test_glaciers_by_click_id_and_address(output):
     assert "must be one of 2021, 2022" in open_page(output, view="year=1999").notice.text
 
 
+@pytest.mark.long
 def test_an_unfinished_region(tmp_path):
     (tmp_path / "run.json").write_text('{"region": {"outlines": "ice.gpkg", "years": 2021}}')
     with pytest.raises(ParameterError, match=r"has no mosaic\.zarr yet"):
@@ -176,6 +180,7 @@ def test_among_other_stores_a_mosaic_gets_no_overview(output):
     assert not list(output.glob("*overview*"))
 
 
+@pytest.mark.long
 def test_figures_read_the_pyramid(server, tmp_path):
     mosaic = og.open_velocity(f"{server.url}/alps/mosaic.zarr")
     figure = og.view.speed_map(mosaic[["vx", "vy"]], when=1)
@@ -209,6 +214,7 @@ def test_computed_values_never_come_from_the_pyramid(output):
     assert change.endswith("\nmedian +100 m/yr, NMAD 0 m/yr, n = 400\none cell in 2 along each axis")
 
 
+@pytest.mark.long
 def test_the_overview_is_a_level_and_follows_an_update(output, tmp_path):
     path = shutil.copytree(output, tmp_path / "alps") / "mosaic.zarr"
     for factor in (1, 3):

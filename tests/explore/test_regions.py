@@ -55,6 +55,7 @@ def download(app: Any, name: str) -> Path:
     return Path(step.written[-1])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_places_are_clicked_named_drawn_and_typed(app: Any, series: xr.Dataset) -> None:
     step, gate = app.steps["regions"], LineString([centre(series, 9, 5), centre(series, 2, 5)])
@@ -110,6 +111,7 @@ def test_mistakes_are_explained_and_change_nothing(app: Any) -> None:
     assert away.written == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_tables_map_run_file_and_program_hold_what_was_shown(app: Any, folder: Path, series: xr.Dataset) -> None:
     step = app.steps["regions"]

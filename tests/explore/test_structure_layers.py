@@ -27,6 +27,7 @@ def open_look(folder):
     return Look(Session(stores={"series": str(folder / "series.zarr")}))
 
 
+@pytest.mark.long
 def test_a_layer_follows_the_date_and_is_taken_away_at_it(tmp_path):
     look, strain = open_look(shared_fjord_run()), og.open_store(shared_fjord_run() / "strain.zarr")
     look.quantity.value, look.time.value = "e2", 0
@@ -53,6 +54,7 @@ def test_a_layer_follows_the_date_and_is_taken_away_at_it(tmp_path):
     assert (look.notice.text, take.notice.text, len(take.written)) == ("", "", 2)
 
 
+@pytest.mark.long
 def test_fronts_lie_in_their_place_for_all_dates_or_for_one():
     look = open_look(shared_fjord_run())
     _, *lines = look.map.traces.layers
@@ -67,6 +69,7 @@ def test_fronts_lie_in_their_place_for_all_dates_or_for_one():
     assert (look.notice.text, look.figure.get_suptitle()) == ("", "Calving front")
 
 
+@pytest.mark.long
 def test_ice_cover_has_its_outlines_and_a_damaged_file_is_named(tmp_path):
     shutil.copytree(shared_results() / "series.zarr", tmp_path / "series.zarr")
     shutil.copy(shared_results() / "run.json", tmp_path)

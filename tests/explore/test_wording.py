@@ -77,6 +77,7 @@ def test_no_fix_offers_a_keyword_as_if_it_could_be_typed() -> None:
     assert translate("x. Fix: " + advise("set {pixel_size=<metres>}")) == "x. Fix: set “Pixel size” in step 1"
 
 
+@pytest.mark.long
 def test_a_folder_opens_on_its_images(tmp_path: Path) -> None:
     app = og.view.explore(archive=write_images(tmp_path / "images", [0, 20], valley(40.0, banks=False)))
     assert app.tabs.titles[:3] == ("1 Where ✓", "2 Scenes ✓", "3 Pairs ✓")

@@ -107,6 +107,7 @@ def test_each_time_is_a_pair(opened, change):
     assert_mosaics(opened(change(promice()), "greenland_iv_250m_s1_20260204_20260324_Helheim_v1_0.nc"))
 
 
+@pytest.mark.long
 def test_single_mosaics_and_lists(opened, tmp_path):
     whole = promice()
     single = opened(whole.isel(time=[0]), "IV_20260204_20260228.nc")
@@ -192,6 +193,7 @@ def test_components_to_true_east_and_north_are_turned(opened, names):
 SOUTH = {"standard_parallel": -71.0, "latitude_of_projection_origin": -90.0, "straight_vertical_longitude_from_pole": 0}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mapping", "code"),
     [
@@ -208,6 +210,7 @@ def test_a_mapping_of_numbers_alone(opened, mapping, code):
     np.testing.assert_allclose(found, stated, atol=1e-7)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mapping", "message"),
     [

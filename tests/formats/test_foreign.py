@@ -20,6 +20,7 @@ from ogive import export, flags, grid
 from ogive.errors import GridError, StoreError
 from ogive.formats import _grids, _point_tables
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 SE_TIBET = "cubes/itslive_v2_single_glacier_se_tibet.zarr"
 BOX = GeoBox((9, 7), Affine(120, 0, 700_072.5, 0, -120, 3_399_967.5), "EPSG:32646")
@@ -155,13 +156,9 @@ def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
     ("unit", "factor"),
     [
         ("m/day", 365),
-        ("m d-1", 365),
-        ("meters per day", 365),
         ("cm/day", 3.65),
         ("km/yr", 1000),
-        ("m a-1", 1),
-        ("m/y", 1),
-        ("metre/year", 1),
+        *long(("m d-1", 365), ("meters per day", 365), ("m a-1", 1), ("m/y", 1), ("metre/year", 1)),
     ],
 )
 def test_velocities_of_any_unit_are_in_meter_a_year(tmp_path: Path, unit: str, factor: float) -> None:
@@ -323,6 +320,7 @@ def moved(rows: int, columns: int, height: int, width: int) -> GeoBox:
     return GeoBox((height, width), a * Affine.translation(columns, rows), BOX.crs)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("timed", [False, True])
 def test_image_pairs_of_several_extents_share_a_grid(tmp_path: Path, timed: bool) -> None:
@@ -448,6 +446,7 @@ def test_real_ticoi_series(data: Path) -> None:
     assert series["vx"].attrs["units"] == "meter/year"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("unit", "factor"), [("m year-1", 1), ("m/d", 365)])
 @pytest.mark.slow
 def test_ticoi_series_of_either_order_and_unit(tmp_path: Path, unit: str, factor: float) -> None:

@@ -66,6 +66,7 @@ def test_undeclared_lengths_are_announced_and_wrong_ones_refused(twins, caplog):
         og.fuse([twins[0].assign_attrs(lengths="true")])
 
 
+@pytest.mark.long
 def test_a_store_without_the_attribute_continues_unless_its_numbers_differ(twins, tmp_path):
     for pairs, name in zip(twins, ("ground.zarr", "map.zarr"), strict=True):
         og.write(og.fuse([twins[0], pairs.drop_attrs(deep=False)], names=["a", "b"]), tmp_path / name)

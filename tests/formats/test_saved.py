@@ -17,6 +17,7 @@ from ogive.formats import open_foreign
 from ogive.formats._readings import Given
 from ogive.products.overview import coarse
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 pytestmark = pytest.mark.filterwarnings(
     "ignore:Variable time has datetime type and a bounds variable", "ignore:.*FixedLengthUTF32", "ignore:.*onsolidated"
@@ -94,11 +95,12 @@ def assert_same(back: xr.Dataset, wanted: xr.Dataset) -> None:
 
 
 @pytest.mark.parametrize("how", SAVED)
-@pytest.mark.parametrize("kind", ["velocity", "series", "mosaic", "overview"])
+@pytest.mark.parametrize("kind", ["velocity", *long("series", "mosaic", "overview")])
 def test_a_copy_opens_with_all_that_was_there(made: dict[str, xr.Dataset], tmp_path: Path, kind: str, how: str) -> None:
     assert_same(open_foreign(SAVED[how](made[kind], tmp_path / "copy")), made[kind])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", list(CHANGES)[1:])
 @pytest.mark.parametrize("kind", ["velocity", "series"])
 def test_a_part_opens_with_all_that_it_has(made: dict[str, xr.Dataset], tmp_path: Path, kind: str, change: str) -> None:
@@ -108,6 +110,7 @@ def test_a_part_opens_with_all_that_it_has(made: dict[str, xr.Dataset], tmp_path
     assert_same(back, wanted)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["velocity", "series"])
 @pytest.mark.slow
 def test_means_open_as_what_they_are(made: dict[str, xr.Dataset], tmp_path: Path, kind: str) -> None:
@@ -191,6 +194,7 @@ def test_other_units_are_converted(velocity: xr.Dataset, tmp_path: Path) -> None
     assert back["vx"].attrs["units"] == "meter/year"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_parts_of_a_store_are_saved_in_every_format(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = og.write(velocity.chunk({"mid_date": 3}), tmp_path / "velocity.zarr", progress=False)
@@ -201,6 +205,7 @@ def test_parts_of_a_store_are_saved_in_every_format(velocity: xr.Dataset, tmp_pa
     assert average["chip_size_width"].dtype == np.float64  # not cut to the type of the store
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_opens_without_its_ledger(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = og.write(velocity.chunk(), tmp_path / "velocity.zarr", progress=False)

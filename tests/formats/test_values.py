@@ -14,7 +14,8 @@ import ogive as og
 from ogive import elevation
 from ogive.core._datasets.values import decode_values
 from ogive.errors import ParameterError
-from public_calls import CALLS, GATE, ICE, assert_same, changed, content, make_inputs
+from public_calls import CALLS, GATE, ICE, REVERSED, assert_same, changed, content, make_inputs, reshaped, select_calls
+from support import long
 
 STEP, OFFSET, FILL = 2.0**-8, -16.0, -(2**30)
 DATES = ("2020-01-01", "2021-01-01")
@@ -60,13 +61,15 @@ def inputs(tmp_path_factory):
     return changed(make_inputs(tmp_path_factory.mktemp("scenes")), lambda data: encoded(data, rounded))
 
 
-@pytest.fixture(scope="module")
-def encoded_inputs(inputs):
-    return changed(inputs, lambda data: encoded(data, all_at_once))
+@pytest.fixture(scope="module", params=["reversed", *long("usual")])
+def encoded_inputs(inputs, request):
+    """With reversed axes one call tests both encoding and order; `make long` also tests each alone."""
+    stored = changed(inputs, lambda data: encoded(data, all_at_once))
+    return stored if request.param == "usual" else changed(stored, lambda data: reshaped(data, *REVERSED))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", CALLS)
+@pytest.mark.parametrize("name", select_calls(CALLS, costly=["append", "ground_hold_out", "images_hold_out"]))
 def test_every_function_applies_scale_offset_fill_value_and_unit(inputs, encoded_inputs, tmp_path, name):
     folders = (Path(tempfile.mkdtemp(dir=tmp_path)) for _ in range(2))
     got, expected = (content(CALLS[name](data, next(folders))) for data in (encoded_inputs, inputs))
@@ -76,7 +79,7 @@ def test_every_function_applies_scale_offset_fill_value_and_unit(inputs, encoded
         assert_same(got, expected)
 
 
-@pytest.mark.parametrize("encode", [packed, filled, converted, all_at_once])
+@pytest.mark.parametrize("encode", [all_at_once, *long(packed, filled, converted)])
 @pytest.mark.parametrize("name", ["series", "rates", "thickness"])
 def test_each_encoding_is_decoded_once_and_lazily(inputs, tmp_path, name, encode):
     plain = getattr(inputs, name)
@@ -164,6 +167,7 @@ def test_thickness_is_read_back_with_its_error_flags_and_date(inputs, tmp_path):
             assert back.attrs["reference_time"] == "1990-07-01"
 
 
+@pytest.mark.long
 def test_rates_are_read_back(inputs, tmp_path):
     def measure(rates):
         flux = elevation.discharge(inputs.series, inputs.thickness, GATE, rates=rates)["discharge"]
@@ -173,6 +177,7 @@ def test_rates_are_read_back(inputs, tmp_path):
         assert measure(path) == pytest.approx(measure(inputs.rates), rel=1e-3)
 
 
+@pytest.mark.long
 def test_other_results_are_read_back(inputs, tmp_path):
     motion = og.structure.classify_motion(inputs.mosaic)
     results = {"e1": og.structure.strain_rates(inputs.mosaic), "v": inputs.mosaic, "motion": motion}
@@ -199,6 +204,7 @@ def test_bands_without_names_are_refused(inputs, tmp_path):
         elevation.read_thickness(save_bands(tmp_path / "a.tif", inputs.coarse, ["", ""], [200, 20]))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [

@@ -174,6 +174,7 @@ def test_closure_is_zero_along_the_path() -> None:
     assert (short.grad[inner] * ab[inner]).sum() < 0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_masked_pixels_have_no_part(cube: xr.Dataset, start: Path) -> None:
     one, two, _ = shifted(1.4, -0.8)
@@ -217,6 +218,7 @@ def test_scenes_are_held_out_as_a_whole() -> None:
     assert scenes.Split.of(pd.DataFrame(rows, columns=["i1", "i2"])) == scenes.Split((0, 2, 4), ((0, 2, 4),), ((1, 3),))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_held_out_scenes_are_never_learned_from(cube, pairs, start, tmp_path, monkeypatch) -> None:
     asked: list[tuple[bool, Any]] = []
@@ -247,6 +249,7 @@ def test_held_out_scenes_are_never_learned_from(cube, pairs, start, tmp_path, mo
 # --- the whole ---
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_interruption_changes_no_bit(cube, pairs, start, tmp_path, monkeypatch, clock) -> None:
     learn = functools.partial(tuned.finetune, cube, pairs, weights=str(start), tuning=QUICK, report=lambda line: None)
@@ -274,6 +277,7 @@ def test_an_interruption_changes_no_bit(cube, pairs, start, tmp_path, monkeypatc
         tuned.finetune(cube.isel(y=slice(8, None)), pairs, tmp_path / "mine", weights=str(start), tuning=QUICK)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_files_appear_together_or_not_at_all(cube, pairs, start, tmp_path, monkeypatch) -> None:
     def torn(net: Any, recipe: Any, stem: Path) -> Any:
@@ -295,6 +299,7 @@ def test_files_appear_together_or_not_at_all(cube, pairs, start, tmp_path, monke
         learn()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_better_on_dates_that_it_has_not_seen(world, cube, pairs, start, tmp_path) -> None:
     """The motion of the held-out dates is known here: what is better by closure is better by the truth."""
@@ -326,6 +331,7 @@ def test_better_on_dates_that_it_has_not_seen(world, cube, pairs, start, tmp_pat
     assert errors[1] < 0.7 * errors[0]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_is_not_better_is_not_kept(cube, pairs, start, tmp_path) -> None:
     lines: list[str] = []
@@ -375,6 +381,7 @@ def test_command(world, start, tmp_path, monkeypatch) -> None:
     assert json.loads((tmp_path / "mine.json").read_text())["fine-tuning"]["tuning"]["search"] == 6
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_several_bands_from_learning_to_the_store(world, start, tmp_path, monkeypatch) -> None:
     """The run file names bands; the kernel that it names compares one, so the command takes its own."""

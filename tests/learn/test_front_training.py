@@ -28,12 +28,14 @@ def test_a_warped_scene_keeps_its_label_on_the_front(folder):
         assert np.abs((image > 0.55).sum(1) - 0.5 - front[:, 0]).mean() < 0.7
 
 
+@pytest.mark.long
 def test_numpy_computes_what_pytorch_has_learned():
     model, inputs = fronts._fit(fronts._Network(), [], 2), samples.draw_sample(np.random.default_rng(1), []).inputs
     ours = network.apply_network(inputs, model.export())
     np.testing.assert_allclose(ours, model(torch.from_numpy(inputs.copy()[None]))[0].detach(), atol=1e-4)
 
 
+@pytest.mark.long
 def test_the_command_repeats_itself_and_writes_a_model_without_each_glacier(folder, tmp_path):
     fronts.main([str(folder), str(tmp_path / "first.npz"), "--steps", "2", "--folds"])
     fronts.main([str(folder), str(tmp_path / "second.npz"), "--steps", "2"])

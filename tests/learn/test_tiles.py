@@ -127,6 +127,7 @@ def test_nothing_leaks_from_a_split_into_another(moving, tmp_path) -> None:
     assert 0 < root.attrs["pairs_left_out"] == 2 * velocity.sizes["mid_date"] - len(root.attrs["pairs"])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_glaciers_on_the_same_ground_are_one_for_the_splits(source, tmp_path) -> None:
     table = learn.export_tiles([source, replace(source, glacier="there")], tmp_path / "a", **OPTIONS)
@@ -212,6 +213,7 @@ def test_eight_turns_are_eight_different_ones_and_four_bring_a_tile_back() -> No
         assert a.tobytes() == b.tobytes() == c.tobytes()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_same_bytes_whatever_the_chunks(source, tmp_path, monkeypatch) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
@@ -241,6 +243,7 @@ def test_a_window_is_read_once_for_all_its_pairs(moving, tmp_path) -> None:
     assert max(max(shape) for _, shape in reader.reads) == 120
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
@@ -253,6 +256,7 @@ def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
             np.testing.assert_array_equal(a, b)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_export_that_fails_leaves_nothing(source, tmp_path, monkeypatch) -> None:
     real, calls = tiles.tiles_of, []
@@ -279,6 +283,7 @@ def full_disk(_: Any) -> None:
     raise OSError(28, "No space left on device")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_was_interpolated_is_no_label(source, tmp_path) -> None:
     velocity = source.velocity.copy(deep=True)
@@ -328,6 +333,7 @@ def test_one_summer_only_trains(source, tmp_path) -> None:
     assert learn.read_tiles(tmp_path / "a", "test").image.shape == (0, 2, 64, 64)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_stores_are_not_overwritten_and_not_guessed(source, tmp_path) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
@@ -348,6 +354,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> World:
     return make_world(tmp_path_factory.mktemp("world"), SPEC)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_demo_glacier(world: World, tmp_path: Path) -> None:
     cube = og.open_cube(world.items)
@@ -374,6 +381,7 @@ def test_the_demo_glacier(world: World, tmp_path: Path) -> None:
     assert np.median(errors) < 0.1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_labels_of_real_scenes_bring_their_pixels_together(data: Path, tmp_path: Path) -> None:

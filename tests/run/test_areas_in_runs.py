@@ -120,6 +120,7 @@ def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
     assert "<li>Sunlight. In the images, the ice seems to move by" in page
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_errors_that_fail_their_check_lead_the_report(result: run.RunResult, tmp_path: Path, caplog: Any) -> None:
     output = shutil.copytree(result.report.parent, tmp_path / "result")
@@ -136,6 +137,7 @@ def test_errors_that_fail_their_check_lead_the_report(result: run.RunResult, tmp
     assert "<li>Warning: Motion across the flow" in (output / "report.html").read_text()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("find", [True, False])
 def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path, find: bool) -> None:
@@ -155,6 +157,7 @@ def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path,
         assert (copied / f"{name}-table.csv").read_bytes() == (copied / "areas" / f"{name}.csv").read_bytes()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_measure_takes_geometries(folder: Path, copied: Path) -> None:
     settings = {name: SECTIONS[name] for name in ("kernel", "pairs", "correct", "invert")}
@@ -164,6 +167,7 @@ def test_measure_takes_geometries(folder: Path, copied: Path) -> None:
     np.testing.assert_allclose(result.tables["Lines"]["v"], [SPEED] * 2, atol=10)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_file_that_has_gone_costs_only_its_table(copied: Path) -> None:
     (copied / "run.json").write_text((copied / "run.json").read_text().replace("glaciers.gpkg", "gone.gpkg"))
@@ -172,6 +176,7 @@ def test_a_file_that_has_gone_costs_only_its_table(copied: Path) -> None:
     assert {"Gates", "Glaciers"} & set(result.tables) == {"Gates"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("sections", "message"),
     [
@@ -205,6 +210,7 @@ def test_a_result_never_replaces_its_input(folder: Path, tmp_path: Path) -> None
         run.prepare(load(folder, output=str(tmp_path), areas={"glaciers": str(outlines)}), check=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_commands_give_the_tables_of_the_run(folder: Path, result: run.RunResult, tmp_path: Path) -> None:
     output, outlines, periods = result.report.parent, folder / "glaciers.gpkg", dict(load(folder).change).values()

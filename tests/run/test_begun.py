@@ -105,6 +105,7 @@ def test_an_edit_of_the_saved_settings_is_refused_by_the_store(job, cube):
         update(job / "result")
 
 
+@pytest.mark.long
 def test_matches_that_name_no_band_are_guarded_by_the_saved_settings(tmp_path, monkeypatch):
     acquire(tmp_path, 0, 1)
     with monkeypatch.context() as patch:
@@ -116,6 +117,7 @@ def test_matches_that_name_no_band_are_guarded_by_the_saved_settings(tmp_path, m
         update(settings(tmp_path, cube={"band": "red"}))
 
 
+@pytest.mark.long
 def test_the_same_pixels_in_other_words_are_accepted(job, caplog):
     acquire(job, 2)
     update(settings(job, cube={"band": "nir", "resolution": 10}))
@@ -124,6 +126,7 @@ def test_the_same_pixels_in_other_words_are_accepted(job, caplog):
     assert not warnings_with(caplog, "Fix: make a new run") + warnings_with(caplog, "have changed")
 
 
+@pytest.mark.long
 def test_a_larger_area_is_reported_and_a_smaller_one_is_not(tmp_path, caplog):
     acquire(tmp_path, 0, 1)
     start(settings(tmp_path, area(400), cube={"buffer": 0}))
@@ -132,6 +135,7 @@ def test_a_larger_area_is_reported_and_a_smaller_one_is_not(tmp_path, caplog):
         assert len(warnings_with(caplog, "does not grow")) == count
 
 
+@pytest.mark.long
 def test_leaving_out_a_stored_scene_is_reported(job, caplog):
     acquire(job, 2, 3)
     first, *_, last = sorted(item.id for item in og.local_items(job / "images"))
@@ -141,6 +145,7 @@ def test_leaving_out_a_stored_scene_is_reported(job, caplog):
     assert last not in warning
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("step", "new"), [(start, ()), (update, ()), (update, (2,))])
 def test_a_replaced_file_is_named_once(job, caplog, step, new):
     save(job / "images" / sentinel(0, "B08"), texture((96, 96), (1, 0)))
@@ -174,6 +179,7 @@ def stream_centres(folder):
     return [float(matches["x"][row].mean()) - 600000 for row in moving.values]
 
 
+@pytest.mark.long
 def test_a_run_that_saved_no_alignment_keeps_even_a_reference_that_is_in_no_pair(tmp_path):
     fly(tmp_path, 2000)
     fly(tmp_path, 2001)
@@ -188,6 +194,7 @@ def test_a_run_that_saved_no_alignment_keeps_even_a_reference_that_is_in_no_pair
     assert alignment["reference"] == "ortho_20100801"
 
 
+@pytest.mark.long
 def test_a_corrected_or_missing_reference_does_not_move_the_others(tmp_path, caplog):
     fly(tmp_path, 2001, 16.0)
     fly(tmp_path, 2002)

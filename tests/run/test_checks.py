@@ -48,6 +48,7 @@ def test_a_check_of_what_sized_the_errors_says_so():
     assert not from_rock.failed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("images", "moving"), [(2, True), (3, True), (6, False)])
 def test_few_images_and_stagnant_ice_are_checked_on_withheld_ground(images, moving):
     raw, ice, rock = make_valley(images, honest=False)

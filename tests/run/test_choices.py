@@ -25,7 +25,7 @@ from ogive.run._defaults import choices, survey
 from ogive.run.script import script
 from ogive.testing.fakes.stores import contents
 from ogive.track.ladder import ANNUAL, DAILY, ladder_pairs
-from support import programs
+from support import long, programs
 from support.images import ICE, speed_of, valley, write_images
 from support.runs import plain_report
 
@@ -119,6 +119,7 @@ def test_fast_ice_gets_short_pairs(tmp_path: Path) -> None:
     assert baselines(tmp_path) == [10, 10, 10, 10, 20, 20, 40, 50]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_slow_ice_gets_pairs_of_a_year_and_its_speed(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(20.0), offset=0.5)
@@ -138,6 +139,7 @@ def test_a_scene_with_both_gets_both(tmp_path: Path) -> None:
     assert sum(day >= 300 for day in days) == 12
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_chosen_pairs_stay_within_a_fixed_search_and_given_ones_stay(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(600.0))
@@ -172,7 +174,7 @@ def test_the_survey_of_a_large_area_is_bounded(tmp_path: Path, monkeypatch: pyte
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("days", "pixel", "speed"), [(2, 10.0, 9000.0), (10957, 30.0, 20.0), (2, 0.05, 100.0)])
+@pytest.mark.parametrize(("days", "pixel", "speed"), [(2, 10.0, 9000.0), *long((10957, 30.0, 20.0), (2, 0.05, 100.0))])
 def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: float, speed: float) -> None:
     write_images(tmp_path / "images", [0, days], valley(speed), pixel=pixel)
     result = measure(tmp_path)
@@ -182,6 +184,7 @@ def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: f
         result.open_series()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 6, 12], valley(900.0))
@@ -194,6 +197,7 @@ def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path
     assert speed_of(og.update(tmp_path / "result", progress=False).open_series()) == pytest.approx(900, rel=0.02)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_range_grows_with_the_ice_unless_it_is_given(tmp_path: Path) -> None:
     """240 px in two years."""
@@ -238,6 +242,7 @@ def test_found_ground_is_neither_water_nor_steep(finished: Path, tmp_path: Path)
         run.prepare(config_of(finished, stable={"water": "missing.gpkg"}), check=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     write_images(tmp_path / "images", [0, 16], valley(900.0))
@@ -253,6 +258,7 @@ def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.L
     assert "data:image/png" in result._repr_html_()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 16], valley(900.0))
@@ -270,6 +276,7 @@ def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) ->
     assert velocity.sizes["x"] == 256 // 16
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 16], valley(4000.0))
@@ -279,6 +286,7 @@ def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
     assert "Warning: search=8" in result.report.read_text()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished / "images", tmp_path / "images")
@@ -297,6 +305,7 @@ def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) ->
         measure(tmp_path, kernel={"chip": 16})
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(finished, tmp_path / "job")
@@ -311,6 +320,7 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
         assert (folder / "result" / name).read_bytes() == (finished / "result" / name).read_bytes()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_pair_that_lost_its_rung_can_still_be_repaired(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 20, 24], valley(900.0))
@@ -325,6 +335,7 @@ def test_a_pair_that_lost_its_rung_can_still_be_repaired(tmp_path: Path) -> None
     assert store.verify(tmp_path / "result" / run.MATCHES).empty
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished / "images", tmp_path / "images")
@@ -338,6 +349,7 @@ def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: P
         assert contents(tmp_path / "again" / name) == contents(finished / "result" / name)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("kernel", [{}, {"chip": 24}])
 def test_a_run_of_the_version_that_chose_nothing_continues_as_it_began(tmp_path: Path, kernel: dict[str, int]) -> None:

@@ -128,6 +128,7 @@ def test_report_stands_alone(result: run.RunResult) -> None:
     assert not re.search("in 68 %|its days|vx_nmad", text)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_second_call_matches_nothing_again(
     result: run.RunResult, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

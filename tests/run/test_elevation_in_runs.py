@@ -28,6 +28,7 @@ from ogive.run.sample import SPEC
 from ogive.run.script import script
 from ogive.testing.mass import GlacierMass
 from ogive.testing.scenes import make_surface
+from support import long
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
 from support.sample import shared_sample
@@ -176,6 +177,7 @@ def test_every_flag_of_the_maps_has_plain_words(result: run.RunResult) -> None:
         assert set(maps["flag"].attrs["flag_meanings"].split()) - {"not_computed"} <= set(wording.REASONS)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunResult, folder: Path) -> None:
     before = times_of(result.report.parent)
@@ -190,6 +192,7 @@ def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunRe
     assert all(state["done"] == state["blocks"] > 0 for state in states.values())
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_report_needs_no_dem_and_shows_nothing_outdated(copied: Path) -> None:
     output = copied / "velocity"
@@ -204,6 +207,7 @@ def test_the_report_needs_no_dem_and_shows_nothing_outdated(copied: Path) -> Non
     assert "Discharge" not in damaged.tables
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_means_of_an_earlier_method_are_shown_until_they_are_renewed(copied: Path) -> None:
     output, config = copied / "velocity", run.load(copied / "run.yaml")
@@ -218,6 +222,7 @@ def test_means_of_an_earlier_method_are_shown_until_they_are_renewed(copied: Pat
     assert pd.read_csv(path)["dhdt_measured"][0] < 0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_removing_or_adding_the_section_matches_nothing_and_leaves_nothing_stale(copied: Path) -> None:
     output = copied / "velocity"
@@ -241,6 +246,7 @@ def test_removing_or_adding_the_section_matches_nothing_and_leaves_nothing_stale
     assert times_of(output, "[mvs][ae][tlr]*.zarr/**/*") == kept
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_interrupted_update_resumes_and_the_discharge_follows_the_series(copied: Path) -> None:
     output, path = copied / "velocity", change(copied, SMALL, end="2022-08")
@@ -257,6 +263,7 @@ def test_an_interrupted_update_resumes_and_the_discharge_follows_the_series(copi
     assert results_in(output) == {"thickness.zarr", "gates.gpkg", "discharge.csv"}
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_overwrite_and_a_result_that_fails(copied: Path) -> None:
     west, south, *_ = MASS.glacier.geobox(60.0).boundingbox
@@ -268,6 +275,7 @@ def test_overwrite_and_a_result_that_fails(copied: Path) -> None:
     assert result.read_discharge()["discharge"].count() == store.open_velocity(result.velocity).sizes["mid_date"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_single_dem_gives_the_surface_for_an_estimate(copied: Path) -> None:
     section = {"dems": ["dems/dem_20220901.tif"], "thickness": "velocity"}
@@ -281,15 +289,17 @@ def test_a_single_dem_gives_the_surface_for_an_estimate(copied: Path) -> None:
 @pytest.mark.parametrize(
     ("section", "others", "message"),
     [
-        ({"dems": "nowhere"}, {}, "elevation.dems: .*nowhere"),
         ({"dems": ["dems/dem_20200901.tif", "dems/dem_20210901.tif", "feet_20220901.tif"]}, {}, "elevation.units"),
         ({"dems": "dems", "datum": {"dem_20200901": "EGM96"}}, {}, "elevation.datum"),
-        ({"dems": "dems"}, {"stable": {}}, "stable.ice"),
-        ({"dems": "dems/dem_20200901.tif", "bed": "bed.tif", "mass_balance": True}, {}, "two dates"),
-        ({"dems": "dems/dem_202[01]*.tif", "bed": "bed.tif", "mass_balance": True}, {}, "same years"),
-        (SMALL | {"thickness": "lost.tif"}, {}, "elevation.thickness: .*lost"),
-        (SMALL | {"gates": {"far": [[10, 10], [11, 11]]}}, {}, "must lie in the area.*far"),
-        (SMALL | {"gates": "new/gates.gpkg"}, {}, "is the name of a result"),
+        *long(
+            ({"dems": "nowhere"}, {}, "elevation.dems: .*nowhere"),
+            ({"dems": "dems"}, {"stable": {}}, "stable.ice"),
+            ({"dems": "dems/dem_20200901.tif", "bed": "bed.tif", "mass_balance": True}, {}, "two dates"),
+            ({"dems": "dems/dem_202[01]*.tif", "bed": "bed.tif", "mass_balance": True}, {}, "same years"),
+            (SMALL | {"thickness": "lost.tif"}, {}, "elevation.thickness: .*lost"),
+            (SMALL | {"gates": {"far": [[10, 10], [11, 11]]}}, {}, "must lie in the area.*far"),
+            (SMALL | {"gates": "new/gates.gpkg"}, {}, "is the name of a result"),
+        ),
     ],
 )
 def test_bad_input_stops_a_run_before_it_writes(folder: Path, section: Any, others: Any, message: str) -> None:
@@ -348,6 +358,7 @@ def test_the_template_offers_the_section_and_a_region_refuses_it(tmp_path: Path)
         run.run(config, progress=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_new_max_rate_reaches_the_trend(copied: Path) -> None:
     again = run.run(run.load(change(copied, {"dems": "dems/*.tif", "max_rate": 40})), progress=False)

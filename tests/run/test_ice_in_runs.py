@@ -96,6 +96,7 @@ def test_an_rgi_id_brings_the_outlines_of_its_neighbours(folder):
     assert plan(settings(folder, search=search)) == plan(settings(folder, NARROW, THREAD, search=search))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("begun_with", [(), (NARROW,)])
 def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
     result = run.run(settings(folder, *begun_with), progress=False)
@@ -118,6 +119,7 @@ def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
     assert not (folder / "result" / ICE).exists()
 
 
+@pytest.mark.long
 def test_a_lost_mask_is_made_again_or_named(folder):
     run.run(settings(folder, NARROW), progress=False)
     (folder / "result" / ICE).unlink()
@@ -127,6 +129,7 @@ def test_a_lost_mask_is_made_again_or_named(folder):
     assert (folder / "result" / ICE).exists()
 
 
+@pytest.mark.long
 def test_pictures_take_a_painted_mask_of_about_their_size(folder):
     (folder / "pictures").mkdir()
     for day in (1, 11):
@@ -163,6 +166,7 @@ def test_a_failed_start_leaves_nothing(folder):
     assert not (folder / "result").exists()
 
 
+@pytest.mark.long
 def test_the_script_matches_as_the_run_does_and_can_be_continued(folder):
     result = run.run(settings(folder, NARROW), progress=False)
     again = str(folder / "again")
@@ -184,6 +188,7 @@ def match_by_hand(folder, *, has_ice):
     og.write(og.track(cube, og.make_pairs(cube, days=(5, 25)), kernel, ice=ice), output / run.MATCHES, progress=False)
 
 
+@pytest.mark.long
 def test_matches_of_an_earlier_script_keep_their_ice(folder):
     expected = plan(settings(folder, NARROW))
     match_by_hand(folder, has_ice=True)
@@ -192,6 +197,7 @@ def test_matches_of_an_earlier_script_keep_their_ice(folder):
     assert og.update(edited, progress=False).open_velocity().sizes["mid_date"] == 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_choices", [False, True])
 def test_matches_begun_with_square_chips_keep_them(folder, has_choices):
     config = settings(folder, NARROW)

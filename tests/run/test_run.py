@@ -24,6 +24,7 @@ from ogive.run.update import update
 from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
+from support import long
 from support.runs import plain_report
 from support.servers import remote_range_server, stac_server
 
@@ -191,21 +192,23 @@ def test_the_name_of_a_kernel_alone_is_enough(tmp_path: Path) -> None:
     ("sections", "error", "named"),
     [
         ({"kernel": {"name": "ncd"}}, ParameterError, "kernel.name: .*one of .*ncc"),
-        ({"kernel": {"name": "ncc", "chips": 16}}, ParameterError, "'chips'"),
-        ({"kernel": {"name": "ncc", "chip": 16, "search": 0}}, ParameterError, "search: .*whole number"),
-        ({"kernel": {"name": "ncc", "chip": "large"}}, ParameterError, "chip: .*whole number"),
-        ({"pairs": {"day": [5, 60]}}, ParameterError, "'day'"),
-        ({"pairs": {"days": [60, 5]}}, ParameterError, "days"),
         ({"pairs": {"days": [300, 400]}}, PairError, "days"),
-        ({"filters": {"mean": {}}}, ParameterError, "filters: are outliers, local_median, agreement"),
-        ({"filters": {"correlation": {"least": 0.5}}}, ParameterError, "filter correlation"),
-        ({"filters": {"correlation": {}}}, ParameterError, "filter correlation"),
-        ({"filters": {"local_median": {"window": 4}}}, ParameterError, "window"),
-        ({"invert": {"every": "a while"}}, ParameterError, "every"),
         ({"invert": {"every": "400D"}}, ParameterError, "no window fits"),
-        ({"invert": {"method": "magic"}}, ParameterError, "method: .*one of adaptive"),
-        ({"cube": {"loader": "magic"}}, ParameterError, "loader: must be one of"),
-        ({"stable": {"ice": "missing.gpkg"}}, OgiveError, "missing.gpkg"),
+        *long(
+            ({"kernel": {"name": "ncc", "chips": 16}}, ParameterError, "'chips'"),
+            ({"kernel": {"name": "ncc", "chip": 16, "search": 0}}, ParameterError, "search: .*whole number"),
+            ({"kernel": {"name": "ncc", "chip": "large"}}, ParameterError, "chip: .*whole number"),
+            ({"pairs": {"day": [5, 60]}}, ParameterError, "'day'"),
+            ({"pairs": {"days": [60, 5]}}, ParameterError, "days"),
+            ({"filters": {"mean": {}}}, ParameterError, "filters: are outliers, local_median, agreement"),
+            ({"filters": {"correlation": {"least": 0.5}}}, ParameterError, "filter correlation"),
+            ({"filters": {"correlation": {}}}, ParameterError, "filter correlation"),
+            ({"filters": {"local_median": {"window": 4}}}, ParameterError, "window"),
+            ({"invert": {"every": "a while"}}, ParameterError, "every"),
+            ({"invert": {"method": "magic"}}, ParameterError, "method: .*one of adaptive"),
+            ({"cube": {"loader": "magic"}}, ParameterError, "loader: must be one of"),
+            ({"stable": {"ice": "missing.gpkg"}}, OgiveError, "missing.gpkg"),
+        ),
     ],
 )
 def test_a_wrong_setting_is_found_before_anything_is_written(
@@ -248,6 +251,7 @@ def test_a_finished_run(finished: Path, world: World) -> None:
     assert np.isfinite(store.open_velocity(finished / run.SERIES)["vx"]).any()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_result_as_json(finished: Path) -> None:
     result = run.report(finished)
@@ -259,6 +263,7 @@ def test_the_result_as_json(finished: Path) -> None:
     assert after < 0.2 * before
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_another_filter_uses_the_matches_again(
@@ -277,6 +282,7 @@ def test_another_filter_uses_the_matches_again(
     assert any(step.get("minimum") == 0.8 for step in json.loads(flagged.attrs["provenance"])["steps"])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_the_same_run_again_writes_nothing(make: Callable[..., run.RunConfig], finished: Path, tmp_path: Path) -> None:
@@ -328,6 +334,7 @@ def test_an_interrupted_run_goes_on(
     assert chunks(result.series) == chunks(finished / run.SERIES)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_single_pair_needs_no_inversion(make: Callable[..., run.RunConfig], world: World, tmp_path: Path) -> None:
     two = pystac.ItemCollection(list(world.items)[:2], clone_items=False)
@@ -347,6 +354,7 @@ def test_a_single_pair_needs_no_inversion(make: Callable[..., run.RunConfig], wo
     assert "Speed through time" not in text
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finished: Path, tmp_path: Path) -> None:
@@ -354,6 +362,7 @@ def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finis
     assert run.run(make(invert=None), progress=False).series is None
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunConfig]) -> None:
@@ -382,6 +391,7 @@ def blank(items: list[pystac.Item], folder: Path, count: int) -> pystac.ItemColl
     return pystac.ItemCollection(out, clone_items=False)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_texts_of_one_pair_are_singular_and_explain_the_other_scenes(make, world, tmp_path, caplog, capsys) -> None:
     some = blank([world.items[k].clone() for k in (0, 1, 2, 3, 6)], tmp_path, 1)
@@ -477,6 +487,7 @@ def test_a_mask_without_stable_ground_is_found_before_the_matching(
     assert not (tmp_path / "result").exists()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_over_http_the_bytes_are_the_same(
@@ -505,6 +516,7 @@ def test_over_http_the_bytes_are_the_same(
     assert chunks(result.series) == chunks(finished / run.SERIES)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_both_loaders_give_the_same_store(make: Callable[..., run.RunConfig], finished: Path) -> None:
@@ -528,6 +540,7 @@ def test_a_cluster_of_one_gives_the_same_store(make: Callable[..., run.RunConfig
     assert contents(result.matches) == contents(finished / run.MATCHES)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_workers_too_small_for_a_block_are_refused(make: Callable[..., run.RunConfig]) -> None:
     config = make(output="small")

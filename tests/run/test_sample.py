@@ -26,6 +26,7 @@ from ogive.run._steps import warmup
 from support.sample import shared_sample
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     folder = shutil.copytree(shared_sample().folder, tmp_path / "moved [1]")

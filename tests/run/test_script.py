@@ -18,7 +18,7 @@ from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import make_radar_world
 from ogive.testing.scenes import make_world
-from support import programs
+from support import long, programs
 from support.own_scenes import save, sentinel, texture
 from support.runs import plain_report
 from support.scripts import read_settings
@@ -35,6 +35,7 @@ SPEC = WorldSpec(
 )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_program_repeats_the_run(tmp_path: Path) -> None:
     world = make_world(tmp_path / "world", SPEC)
@@ -96,7 +97,8 @@ def write_two_orbits(folder: Path) -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("write", "step"), [(write_own_images, "stable_ground"), (write_radar, "speckle"), (write_two_orbits, "parallax")]
+    ("write", "step"),
+    [(write_own_images, "stable_ground"), *long((write_radar, "speckle"), (write_two_orbits, "parallax"))],
 )
 def test_a_program_that_is_printed_before_the_run_writes_its_stores(tmp_path: Path, write: Any, step: str) -> None:
     (images := tmp_path / "images").mkdir()

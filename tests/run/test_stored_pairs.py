@@ -29,6 +29,7 @@ def configured(folder: Path, scenes, **sections) -> run.RunConfig:
     return run.load(path)
 
 
+@pytest.mark.long
 def test_a_tile_that_comes_late_adds_only_its_own_ground(tmp_path: Path) -> None:
     dates = ("2021-07-01T10:20", "2021-07-11T10:20")
     inner = ("32TAS", GRID[:, 120:170])
@@ -41,6 +42,7 @@ def test_a_tile_that_comes_late_adds_only_its_own_ground(tmp_path: Path) -> None
     assert (matches["vx"].count("mid_date")[8:-8, 8:-8] == 1).all()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("go_on", [run.run, og.update])
 def test_a_run_begun_with_every_tile_and_midnight_is_finished(tmp_path: Path, caplog, go_on) -> None:
     scenes = [(tile, date) for tile in (WEST, EAST) for date in ("2021-07-01T10:20", "2021-07-11")]

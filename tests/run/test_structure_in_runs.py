@@ -30,6 +30,7 @@ from ogive.testing.bands import GLACIER, make_valley
 from ogive.testing.calving import Fjord
 from ogive.testing.fakes.stores import contents
 from ogive.testing.fractures import Rift
+from support import long
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
 
@@ -167,6 +168,7 @@ def test_the_report_shows_them_and_the_methods_cite_their_sources(result: run.Ru
         assert set(kind_of(maps).flags.values()) - {"not_computed"} <= set(wording.REASONS)
 
 
+@pytest.mark.long
 def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunResult, folder: Path) -> None:
     output = result.report.parent
     before = times_of(output)
@@ -179,6 +181,7 @@ def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunRe
     assert "fractures.zarr" in invoke("verify", output)
 
 
+@pytest.mark.long
 def test_changing_the_section_matches_nothing_and_leaves_nothing_stale(restored: Path, caplog) -> None:
     output = restored / "velocity"
     matches = times_of(output / run.MATCHES)
@@ -201,6 +204,7 @@ def test_changing_the_section_matches_nothing_and_leaves_nothing_stale(restored:
     assert times_of(output / run.MATCHES) == matches
 
 
+@pytest.mark.long
 def test_an_interrupted_update_resumes_and_equals_a_fresh_run(restored: Path) -> None:
     path = change(restored, FRONTS | {"strain": True}, end=DATES[3])
     with mock.patch("ogive.structure.front_positions", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
@@ -218,6 +222,7 @@ def test_an_interrupted_update_resumes_and_equals_a_fresh_run(restored: Path) ->
     np.testing.assert_array_equal(fresh.open_velocity().sortby("mid_date")["flag"], velocity["flag"])
 
 
+@pytest.mark.long
 def test_fronts_of_another_method_are_found_again_with_the_raw_matches(restored: Path) -> None:
     path = change(restored, FRONTS)
     other = og.update(path, progress=False).read_fronts().assign(error=77.0)
@@ -229,6 +234,7 @@ def test_fronts_of_another_method_are_found_again_with_the_raw_matches(restored:
     assert count_beyond(find.call_args.kwargs["velocity"]) > 20
 
 
+@pytest.mark.long
 def test_a_damaged_scene_is_left_out_and_a_missing_front_has_its_reason(tmp_path: Path, plain: None) -> None:
     *_, damaged = FJORD.write(tmp_path / "scenes", DATES[:3])
     damaged.write_bytes(damaged.read_bytes()[:2000])
@@ -241,6 +247,7 @@ def test_a_damaged_scene_is_left_out_and_a_missing_front_has_its_reason(tmp_path
     assert not flags.has(result.open_velocity()["flag"], flags.BEYOND_FRONT).any()
 
 
+@pytest.mark.long
 def test_a_rift_is_followed_from_its_point(tmp_path: Path, plain: None) -> None:
     rift = Rift(scenes=3)
     rift.write(tmp_path / "scenes")
@@ -253,6 +260,7 @@ def test_a_rift_is_followed_from_its_point(tmp_path: Path, plain: None) -> None:
     assert "Rift “007” grew by" in result.notes["Structure"]
 
 
+@pytest.mark.long
 def test_outlines_come_from_other_bands_than_the_matches(tmp_path: Path, plain: None) -> None:
     valley = make_valley(tmp_path / "scenes", dates=("2021-08-08", "2021-08-28", "2022-08-08", "2022-09-17"))
     settings = {"kernel": KERNEL, "pairs": {"days": [300, 370]}, "invert": None, "stable": {"ice": valley.outlines}}
@@ -267,6 +275,7 @@ def test_outlines_come_from_other_bands_than_the_matches(tmp_path: Path, plain: 
     assert set(kind_of(result.open_ice_cover()).flags.values()) - {"not_computed"} <= set(wording.REASONS)
 
 
+@pytest.mark.long
 def test_the_script_of_a_run_flags_the_same_cells(result: run.RunResult, folder: Path, tmp_path, plain, monkeypatch):
     config = run.load(folder / "run.yaml")
     changes = {
@@ -287,17 +296,19 @@ def test_the_script_of_a_run_flags_the_same_cells(result: run.RunResult, folder:
     ("section", "others", "message"),
     [
         ({"outlines": True}, {}, "structure.outlines: .*swir16"),
-        ({"check_outlines": True}, {"stable": {}}, "stable.ice"),
-        ({"strain": "series"}, {"invert": None}, "needs a time series"),
-        ({"strain": True, "width": 5}, {}, "structure.strain: width.*structure.width"),
-        ({"fractures": ["2020-06-02"]}, {}, "2020-06-02.*2020-06-01"),
-        ({"fractures": ["S2A_typo"]}, {}, "must name scenes of the run"),
-        (FRONTS | {"centreline": "lost.gpkg"}, {}, "structure.centreline: .*lost"),
         (FRONTS | {"centreline": [[10, 10], [11, 11]]}, {}, "structure.centreline: must lie in the area"),
-        (FRONTS | {"front_width": 20}, {}, "structure.fronts: width: must be at least"),
-        (FRONTS | {"fronts": "line.gpkg"}, {}, "column of dates.*structure.front_date"),
-        (FRONTS | {"fronts": "new/fronts.gpkg"}, {}, "is the name of a result"),
-        ({"rifts": {"far": [10, 10]}}, {}, "structure.rifts: must lie in the area.*far"),
+        *long(
+            ({"check_outlines": True}, {"stable": {}}, "stable.ice"),
+            ({"strain": "series"}, {"invert": None}, "needs a time series"),
+            ({"strain": True, "width": 5}, {}, "structure.strain: width.*structure.width"),
+            ({"fractures": ["2020-06-02"]}, {}, "2020-06-02.*2020-06-01"),
+            ({"fractures": ["S2A_typo"]}, {}, "must name scenes of the run"),
+            (FRONTS | {"centreline": "lost.gpkg"}, {}, "structure.centreline: .*lost"),
+            (FRONTS | {"front_width": 20}, {}, "structure.fronts: width: must be at least"),
+            (FRONTS | {"fronts": "line.gpkg"}, {}, "column of dates.*structure.front_date"),
+            (FRONTS | {"fronts": "new/fronts.gpkg"}, {}, "is the name of a result"),
+            ({"rifts": {"far": [10, 10]}}, {}, "structure.rifts: must lie in the area.*far"),
+        ),
     ],
 )
 def test_bad_input_stops_a_run_before_it_writes(folder: Path, section: Any, others: Any, message: str) -> None:

@@ -69,6 +69,7 @@ def test_background_elsewhere_or_missing_is_an_error(tmp_path) -> None:
         summary.background(str(tmp_path / "missing.tif"), GRID)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     cube, _ = moving(vy=0.0, vx=0.5)  # a shift of everything: what misregistration looks like

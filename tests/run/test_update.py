@@ -134,6 +134,7 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     assert json.loads((job / "result" / "run.json").read_text())["output"] == str(job / "result")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     count = store.open_velocity(finished / run.MATCHES).sizes["mid_date"]
@@ -153,6 +154,7 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
         assert full.items() <= now.items()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture) -> None:
     before = files(job / "result")
@@ -172,6 +174,7 @@ def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture
     assert og.update(job / "result", progress=False).report == result.report
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path) -> None:
     path = run_file(job, [*FIRST, HALF])
@@ -208,6 +211,7 @@ def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path) -> No
     assert store.verify(result.series).empty
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCaptureFixture) -> None:
     filters = {"correlation": {"minimum": 0.9}}
@@ -262,6 +266,7 @@ def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
     assert (Workers.opened, Workers.closed) == (2, 2)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, tmp_path: Path) -> None:
     job = copied(extended.result, tmp_path / "job")
@@ -347,6 +352,7 @@ print(json.dumps([count, list(chosen)]))
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
     script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
@@ -356,6 +362,7 @@ def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: P
     assert len(chosen) >= 2
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_what_was_begun_is_finished_first(job: Path, complete: Path) -> None:
     """A scene that came while an update lay dead does not undo what that one had matched."""
@@ -373,6 +380,7 @@ def test_what_was_begun_is_finished_first(job: Path, complete: Path) -> None:
     assert store.status(job / "result" / run.MATCHES)["failed"] == 0
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Path) -> None:
     before = store.open_velocity(job / "result" / run.MATCHES).compute()
@@ -384,6 +392,7 @@ def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Pat
     xr.testing.assert_identical(store.open_velocity(job / "result" / run.MATCHES).compute(), before)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_errors_that_come_from_all_pairs_are_renewed_with_them(tmp_path: Path) -> None:
     """Without stable ground the ice gives the registration error, so an update must end as one run of all scenes."""

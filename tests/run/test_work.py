@@ -11,6 +11,7 @@ from ogive import store
 from support.sample import shared_sample
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_opens_each_store_once_and_writes_the_report_of_its_folder(tmp_path, monkeypatch, capsys):
     sample, opened, open_velocity = shared_sample(), [], store.open_velocity

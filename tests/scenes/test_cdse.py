@@ -50,6 +50,7 @@ def paint(path: Path, asset, pixels) -> None:
     rasterio.shutil.copy(path.with_suffix(".tif"), path, driver="JP2OpenJPEG", **how)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_its_files_are_read_with_the_users_key(found, tmp_path, monkeypatch) -> None:
     items = [item for item in found if "32TNT" in item.id][:1]

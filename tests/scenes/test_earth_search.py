@@ -49,7 +49,10 @@ def sample(archive):
     """The sample's scenes in place of those; each collection lacks one, and the server of the files is busy."""
     made = shared_sample()
     items = list(og.search(None, "2022-07/2022-10", source=made.catalog))
-    with remote_range_server(made.folder / "world/scenes", faults=Faults(0.05, ("429",))) as files:
+    with (
+        remote_range_server(made.folder / "world/scenes", faults=Faults(0.05, ("429",))) as files,
+        og.options.using(backoff=0.01),
+    ):
         parts = {OLD: items[:-1], NEW: items[1:], LANDSAT: items}
         archive.features = [make_feature(item, name, files.url) for name, part in parts.items() for item in part]
         yield made
@@ -90,6 +93,7 @@ def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, cap
     assert (errors["RMSE"] < 0.1).all()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_from_the_old_collection_resumes_and_gains_only_the_missing_scene(archive, sample, monkeypatch):
     monkeypatch.setattr(run._run, "_report_stores", lambda *_, **__: None)
@@ -154,6 +158,7 @@ def test_paid_scenes_are_left_out_everywhere(archive):
         run.find(configure(sensor="landsat"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("consent", ["signer", "variable", "archive"])
 def test_explain_states_the_bill(archive, consent):
     assert "USD" not in str(og.explain(run.prepare(configure(), check=False)[1]))
@@ -192,6 +197,7 @@ def test_a_region_searches_the_months_that_its_pairs_can_use(archive, pairs, mon
     assert [" ".join(end[:7] for end in body["datetime"].split("/")) for body in archive.searches] == months
 
 
+@pytest.mark.long
 def test_a_region_resumes_its_searches_and_an_update_repeats_them(archive, tmp_path, monkeypatch):
     monkeypatch.setattr("ogive.run.region._run.match_units", interrupt)
     GLACIERS.to_file("glaciers.gpkg")

@@ -36,6 +36,7 @@ def in_the_bucket(items):
     return archive.velocity(items, "s3://bucket")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "reason"), [({}, "AWS_SECRET_ACCESS_KEY"), (VALID | {"AWS_ACCESS_KEY_ID": "OLD"}, REFUSAL)]
@@ -54,6 +55,7 @@ def test_keys_that_do_not_open_an_archive_are_refused_before_the_first_block(
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bucket"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.usefixtures("fresh_workers")
 def test_keys_are_needed_where_blocks_are_computed(scenes, tmp_path, monkeypatch) -> None:
@@ -68,6 +70,7 @@ def test_keys_are_needed_where_blocks_are_computed(scenes, tmp_path, monkeypatch
     assert contents(tmp_path / "v.zarr") == contents(og.write(archive.velocity(items), tmp_path / "l.zarr"))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_keys_that_are_renewed_meanwhile_are_found(scenes, tmp_path) -> None:
     """As a tool does that logs in again every hour: it writes them into the profile."""

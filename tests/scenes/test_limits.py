@@ -64,6 +64,7 @@ def scheduler(fresh_workers):
         yield client
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["threads", "cluster"])
 def test_connections_and_requests_stay_below_the_limit(folder, place, request) -> None:

@@ -423,6 +423,7 @@ def test_killed_at_any_step_it_is_the_old_or_the_new_store_and_goes_on(old, tmp_
     assert sizes == sorted(sizes)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_it_is_the_same_in_a_bucket(whole, monkeypatch) -> None:
     monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", 0.2)

@@ -42,6 +42,7 @@ def served(items, folder, server):
     return remote
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items, tmp_path, monkeypatch) -> None:
     cube, path = og.open_cube(items), tmp_path / "v.zarr"
@@ -93,6 +94,7 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
     assert get_gdal_config("GDAL_CACHEMAX") == cache
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("tile", "batch"), [(19, None), (39, None), (19, 1)])
 def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:

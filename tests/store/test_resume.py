@@ -253,6 +253,7 @@ def shifted(pairs: Any) -> Any:
     return pairs.assign(i1=pairs["i1"] - 1, i2=pairs["i2"] - 1)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_another_process_sees_the_same_computation(moving: Callable[..., Any], tmp_path: Path) -> None:
     """Whatever the order of sets there, and wherever things lie in memory."""

@@ -16,7 +16,7 @@ from ogive.core._tokenize.graphs import code_of, make_tokenizer
 from ogive.errors import StoreError
 from ogive.store._identity import graph, scene_files
 from ogive.store._resume import read_record
-from support import programs
+from support import long, programs
 from support.own_scenes import GRID, save, sentinel, texture
 
 KERNEL = og.NCC(chip=16, search=4, step=16, refine="quadric")
@@ -49,9 +49,11 @@ def interrupt(row):
     [
         ({"band": "red"}, r"band of sentinel-2.*red, in the store nir"),
         ({"resolution": 20}, r"resolution.*20.0, in the store 10"),
-        ({"resampling": "bilinear"}, r"resampling.*bilinear, in the store cubic"),
-        ({"cloud_mask": False}, r"cloud_mask.*off, in the store on"),
-        ({"grid": GRID.to_crs(32633, resolution=10)}, r"coordinate system.*33N, in the store .*32N"),
+        *long(
+            ({"resampling": "bilinear"}, r"resampling.*bilinear, in the store cubic"),
+            ({"cloud_mask": False}, r"cloud_mask.*off, in the store on"),
+            ({"grid": GRID.to_crs(32633, resolution=10)}, r"coordinate system.*33N, in the store .*32N"),
+        ),
     ],
 )
 def test_other_pixels_are_refused_by_name(images, tmp_path, settings, named):
@@ -63,6 +65,7 @@ def test_other_pixels_are_refused_by_name(images, tmp_path, settings, named):
     assert og.open_velocity(path).sizes["mid_date"] == 1
 
 
+@pytest.mark.long
 def test_a_band_is_known_by_any_name_and_after_a_filter(images, tmp_path, caplog):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
     og.append(matches(images, slice(1, 2), band={"sentinel-2": "nir"}), path, progress=False)
@@ -80,6 +83,7 @@ def test_a_scene_cannot_be_moved_between_appends(images, tmp_path):
         og.append(matches(shifted, slice(1, None), grid=GRID), path, progress=False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["m.zarr", "m.icechunk"])
 def test_a_replaced_file_is_named_and_a_copy_is_not(images, tmp_path, caplog, name):
     path = write(matches(images, slice(1)), tmp_path / name)

@@ -118,6 +118,7 @@ def test_times_are_exact_to_the_microsecond(tmp_path) -> None:
     assert raw.attrs["units"] == "microseconds since 1970-01-01"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_any_zarr_reader_opens_it(tracked, tmp_path) -> None:
     velocity, _ = tracked()
@@ -333,6 +334,7 @@ print(json.dumps(history))
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_store_killed_five_times_ends_byte_identical(tmp_path) -> None:
     whole, killed = tmp_path / "whole.zarr", tmp_path / "killed.zarr"

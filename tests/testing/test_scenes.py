@@ -88,6 +88,7 @@ def test_ice_carries_its_brightness(still, a, b):
     np.testing.assert_allclose(after, before, atol=1e-5)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_rendered_windows_move_by_displacement_plus_misregistration():
     spec = replace(STILL, misregistration=20.0, n_sentinel2=18, n_landsat=0)
@@ -151,6 +152,7 @@ def test_decorrelation_grows_with_time():
 # Files ----------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_same_seed_same_bytes(tmp_path):
     spec = replace(TINY, size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=2)
@@ -242,6 +244,7 @@ def test_offset_of_baseline_0400_shows_in_dark_pixels(world):
 # Masks ----------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_masks_agree_with_the_true_clouds(world):
     spec, surface = world.spec, make_surface(world.spec, seed=3)

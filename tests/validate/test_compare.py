@@ -58,6 +58,7 @@ def test_masks_may_be_outlines_and_points_degrees(pairs):
     assert og.why(pairs, centre.x, centre.y) == og.why(pairs, float(pairs["x"][2]), float(pairs["y"][2]))
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.slow
 def test_sentinel_2_and_landsat_pairs_of_its_live_agree_in_all_four_years(data):

@@ -385,6 +385,7 @@ def test_closure_takes_no_more_than_it_is_asked():
         closure(velocity, triangles=0)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_closure_of_the_real_cube_with_its_repeated_pairs(data):

@@ -17,6 +17,7 @@ from ogive.validate._sample import Network, read_network
 from ogive.validate._withheld_ground import _score_halves
 from ogive.validate._withheld_images import _draw_folds, _split_images
 from ogive.validate.diagnose import closure
+from support import long
 
 ON_ICE = (across_flow, images_hold_out, series_halves)
 
@@ -59,7 +60,7 @@ def test_honest_errors_pass(check):
     assert 0.6 < result.scores["rmse"] / (result.scores["width"] / 3.92) < 1.3
 
 
-@pytest.mark.parametrize(("images", "least_fired"), [(3, 20), (9, 40)])
+@pytest.mark.parametrize(("images", "least_fired"), [(3, 20), *long((9, 40))])
 def test_few_images_are_few_samples(images, least_fired):
     """Of 40 honest valleys many have under 90 % inside by chance, and hardly one is called wrong."""
     honest, wrong = (

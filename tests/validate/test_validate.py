@@ -243,7 +243,7 @@ def short_stakes(cube, truth, count=400):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["500", "fast", "out25", *long("2000")])
+@pytest.mark.parametrize("name", ["fast", *long("500", "out25", "2000")])
 def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold(name):
     cube, truth = velocity_cube(name)
     series, table = invert(cube), short_stakes(cube, truth)

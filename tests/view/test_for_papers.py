@@ -132,6 +132,7 @@ def test_a_map_is_clipped_and_lies_over_an_image_of_another_system(ice_file, tmp
     assert values[:, middle + 3 :].min() == pytest.approx(200)
 
 
+@pytest.mark.long
 def test_print_has_its_width_editable_text_and_warnings_but_no_hints(tmp_path):
     series = make_series().assign_attrs(provenance='{"kernel": {"name": "ncc"}}')
     figure = view.speed_map(series, when=0, title="", width_mm=85, path=tmp_path / "a.svg")
@@ -186,6 +187,7 @@ def test_vectors_are_points_with_direction_errors_and_dates(tmp_path):
     assert dated.groupby("first_date").size().tolist() == [95, 96]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("corner", [(0, 0), (498_000, 5_002_000)])
 def test_pictures_claim_no_place(tmp_path, corner):
     affine = Affine(100, 0, corner[0], 0, -100, corner[1])

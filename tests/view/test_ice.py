@@ -65,6 +65,7 @@ def test_a_map_of_unaligned_dems_says_so_under_any_title(folder):
     assert view.dhdt_map(rates, title="").axes[0].get_title() == "DEMs not coregistered"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", STORES)
 def test_every_map_is_drawn_and_exported_from_its_store(folder, tmp_path, name):
     path = folder / STORES[name]

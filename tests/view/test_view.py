@@ -462,6 +462,7 @@ def test_profile_of_the_median_shows_the_spread() -> None:
         view.speed_profile(stack([10.0]), line, spacing=0.0)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_import_is_light_and_pyplot_is_never_loaded() -> None:
     code = (
