@@ -331,8 +331,11 @@ def test_a_wrong_mask_image_is_refused(inputs, pictures, tmp_path):
             with pytest.raises(MaskError, match=message):
                 og.masks.ice(tmp_path / "a.png", pictures[1])
     white.save(tmp_path / "a.png")
-    with pytest.raises(MaskError, match="has no georeference, but the scenes have one"):
+    with pytest.raises(MaskError) as caught:
         og.masks.ice(tmp_path / "a.png", inputs.raw)
+    assert caught.value.what.endswith("a.png")
+    assert "no georeference" in caught.value.rule
+    assert "world file" in caught.value.fix
 
 
 @pytest.mark.long

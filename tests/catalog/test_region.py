@@ -67,8 +67,10 @@ def test_items_stack_to_the_mosaic(tmp_path, in_bucket):
 
 @pytest.mark.parametrize("entry", ["region", "region-mosaic", "region-glaciers"])
 def test_another_folder_is_refused(tmp_path, entry):
-    with pytest.raises(StoreError, match=r"must be the output of a region .*set region_output"):
+    with pytest.raises(StoreError) as caught:
         og.catalog(region_output=tmp_path)[entry].read()
+    assert (caught.value.what, caught.value.value[:3]) == (str(tmp_path), "no ")
+    assert "region_output" in caught.value.fix
 
 
 @pytest.mark.parametrize("href", ["../../../other.json", "/other.json", "file:///other.json", r"..\..\..\other.json"])
@@ -76,8 +78,10 @@ def test_links_stay_in_the_output(tmp_path, href):
     (tmp_path / "stac/mosaic").mkdir(parents=True)
     (tmp_path / "stac/mosaic/collection.json").write_text(json.dumps({"links": [{"rel": "item", "href": href}]}))
     reader = og.catalog(region_output=tmp_path)["region"]
-    with pytest.raises(StoreError, match="must not lead out of the region's output"):
+    with pytest.raises(StoreError) as caught:
         reader.read()
+    assert caught.value.what.endswith(".json")
+    assert "lead out" in caught.value.rule
     with pytest.raises(ParameterError, match="must be one of mosaic, units"):
         reader.read(collection="years")
 
@@ -95,5 +99,6 @@ def test_a_users_own_entry_called_region_prevails(tmp_path, monkeypatch):
     write("first", "a.zarr")
     assert og.catalog()["region"].data.url == "a.zarr"
     write("second", "b.zarr")
-    with pytest.raises(SearchError, match=r"must not take entries of others .*'region'"):
+    with pytest.raises(SearchError) as caught:
         og.catalog()
+    assert (caught.value.what, caught.value.value) == ("catalog second", "['region']")

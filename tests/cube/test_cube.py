@@ -2,6 +2,7 @@
 
 import json
 import pickle
+import re
 from pathlib import Path
 from typing import Any
 
@@ -209,8 +210,10 @@ def test_without_an_aoi_the_cube_covers_what_all_scenes_share(files, tmp_path) -
         6, *[GeoBox((50, 50), GRID.affine * Affine.translation(900, 0), GRID.crs)] * 1, {"nir": ("n.tif", GRID.pad(1))}
     )
     apart.assets["nir"].extra_fields |= fields(GeoBox((50, 50), GRID.affine * Affine.translation(900, 0), GRID.crs))
-    with pytest.raises(GridError, match=r"scenes: .*share an area .*no AOI.* Fix: pass aoi="):
+    with pytest.raises(GridError) as caught:
         og.open_cube([sentinel(files), apart], "nir")
+    assert (caught.value.what, caught.value.value) == ("scenes", None)
+    assert "aoi=" in caught.value.fix
 
 
 def test_another_resolution_is_resampled_and_said(files) -> None:
@@ -515,14 +518,21 @@ def _sign(url: str) -> str:
 def test_every_bad_input_gives_one_clear_error(files) -> None:
     good = sentinel(files)
     far = (11.0, 30.0, 11.1, 30.1)
-    where = r"Fix: .*first scene .*\[600000, 5097000, 603200, 5100000\] .*EPSG:32632"
-    with pytest.raises(GridError, match=r"AOI: .*inside at least one scene .*\[.*\].* " + where):
+    with pytest.raises(GridError) as caught:
         og.open_cube([good], aoi=far)
-    with pytest.raises(SearchError, match=r"items: .*at least one scene \(found 0\).* Fix: widen"):
+    assert caught.value.what == "AOI"
+    assert re.fullmatch(r"\[.*\]", caught.value.value)
+    assert re.search(r"\[600000, 5097000, 603200, 5100000\].*EPSG:32632", caught.value.fix)
+    with pytest.raises(SearchError) as caught:
         og.open_cube([])
+    assert (caught.value.what, caught.value.value) == ("items", "0")
+    assert "widen" in caught.value.fix
     zone = GeoBox(GRID.shape, GRID.affine, "EPSG:32633")
-    with pytest.raises(GridError, match=r"one coordinate system .*EPSG:32632: 1 .*EPSG:32633: 1 .*pass grid="):
+    with pytest.raises(GridError) as caught:
         og.open_cube([good, item(5, zone, {"nir": (files["nir"], zone)})])
+    assert caught.value.what == "scenes"
+    assert re.search("EPSG:32632: 1 .*EPSG:32633: 1 ", caught.value.value)
+    assert "grid=" in caught.value.fix
     with pytest.raises(ItemError, match=r"S2A_32TPS_20210701_0_L2A.*has no band 'pan'.*\['nir'.*band="):
         og.open_cube([good], "pan")
     with pytest.raises(ParameterError, match=r"loader: .*odc, stackstac.* \(found 'gdal'\)"):

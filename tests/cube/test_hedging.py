@@ -101,7 +101,7 @@ def pixels(href: object, signer=None, window: GeoBox = WINDOW, *, reader=READER,
         {"kind": OwnFile},
         *long({"window": SHIFTED}, {"kind": RadarFile, "window": SHIFTED}, {"reader": StackstacReader()}),
     ],
-    ids=["aligned", "resampled", "own", "radar", "stackstac"],
+    ids=["aligned", "own", *long("resampled", "radar", "stackstac")],
 )
 def test_a_stalled_request_is_overtaken(scene: Path, server: HeldServer, how: dict, scheme: str, part: str) -> None:
     expected = pixels(scene, **how)

@@ -34,7 +34,7 @@ def behind(tmp_path) -> Any:
         (True, r"archive 127\.0\.0\.1:\d+: no scene .*read .*404"),
         *long((False, r"blocks failed .*cannot be read.* other scenes .*404")),
     ],
-    ids=["before the first block", "after the first look"],
+    ids=["before the first block", *long("after the first look")],
 )
 def test_an_archive_out_of_reach_is_an_error(behind, tmp_path, monkeypatch, before, said) -> None:
     lazy, images = behind

@@ -30,7 +30,6 @@ def test_a_published_cube_opens_by_its_address(data) -> None:
             assert int(point[1]["vx"].notnull().sum()) > 1000
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_our_own_store_opens_by_its_address(tmp_path) -> None:
     og.write(lazy_velocity(), tmp_path / "v.zarr", progress=False)

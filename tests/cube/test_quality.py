@@ -43,8 +43,10 @@ def test_outside_the_scene_is_no_data() -> None:
 
 
 def test_an_unknown_decoder_is_an_error_that_names_the_known_ones() -> None:
-    with pytest.raises(ItemError, match=r"mask decoder: .*scl, qa_pixel, .* \(found 'fmask'\)"):
+    with pytest.raises(ItemError) as caught:
         quality.decode("fmask", np.zeros(3, np.uint8))
+    assert (caught.value.what, caught.value.value) == ("mask decoder", "'fmask'")
+    assert "scl, qa_pixel" in caught.value.rule
 
 
 def test_attributes_name_each_bit_once() -> None:

@@ -218,8 +218,11 @@ def test_relation(grid, expected) -> None:
 )
 def test_almost_equal_grids_are_refused_with_figures(grid) -> None:
     scene = shifted(LANDSAT, 0, 0.04) if grid is LANDSAT else SENTINEL
-    with pytest.raises(GridError, match=r"must coincide.* shift 0\.\d+ px.* pixel size .* off.*grid=None"):
+    with pytest.raises(GridError) as caught:
         compare_grids(grid, scene)
+    assert caught.value.what == "grid"
+    assert re.search(r"shift 0\.\d+ px.* pixel size .* off", caught.value.value)
+    assert "grid=None" in caught.value.fix
     with pytest.raises(GridError, match="must coincide"):
         read(OdcReader(), Asset("a", "nowhere.tif", scene), grid, "cubic")
 
@@ -280,8 +283,10 @@ def test_a_truncated_file_is_an_error_and_never_nodata(scenes, tmp_path, reader)
     torn = tmp_path / "torn.tif"
     torn.write_bytes(whole[: len(whole) * 6 // 10])
     asset = Asset("torn", str(torn), SENTINEL)
-    with pytest.raises(ReadError, match=r"scene torn: .*torn\.tif.* 330 x 310 px"):
+    with pytest.raises(ReadError) as caught:
         read(reader, asset, SENTINEL, "cubic")
+    assert caught.value.what == "scene torn"
+    assert re.search(r"torn\.tif.* 330 x 310 px", caught.value.value)
     torn.write_bytes(b"<html>Service unavailable</html>")
     assert "supported file format" in str(failure(asset, reader))
 

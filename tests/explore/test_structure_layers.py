@@ -69,7 +69,6 @@ def test_fronts_lie_in_their_place_for_all_dates_or_for_one():
     assert (look.notice.text, look.figure.get_suptitle()) == ("", "Calving front")
 
 
-@pytest.mark.long
 def test_ice_cover_has_its_outlines_and_a_damaged_file_is_named(tmp_path):
     shutil.copytree(shared_results() / "series.zarr", tmp_path / "series.zarr")
     shutil.copy(shared_results() / "run.json", tmp_path)

@@ -1,5 +1,7 @@
 """netCDF files by CF: PROMICE with the header that GEUS publishes, ESA CCI, and others of their kind."""
 
+import re
+
 import h5py
 import numpy as np
 import pyproj
@@ -241,8 +243,10 @@ def test_a_reprojected_cube_lies_on_its_new_map_and_remembers_the_old(opened, tm
     moved = old.rio.reproject(code) if library == "rioxarray" else old.odc.reproject(f"EPSG:{code}")
     velocity = opened(moved.assign_attrs(old.attrs))
     assert og.grid.geobox_of(velocity).crs.epsg == code
-    with pytest.raises(GridError, match=f"components on EPSG:{code - 1}, cells on EPSG:{code}"):
+    with pytest.raises(GridError) as caught:
         check_directions(velocity)
+    assert caught.value.what == "velocity"
+    assert re.findall(r"EPSG:(\d+)", caught.value.value) == [str(code - 1), str(code)]
     assert og.open_velocity(tmp_path / "cut.nc", crs=code).attrs["projection"] == str(code)
     assert opened(old, "old.nc").attrs["projection"] == str(code - 1)
 

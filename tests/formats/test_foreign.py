@@ -569,10 +569,10 @@ def test_an_exported_series_comes_back(tmp_path: Path) -> None:
 
 def test_unknown_layouts_say_what_was_found(tmp_path: Path) -> None:
     xr.Dataset({"flags": ("y", np.zeros(3))}).to_zarr(tmp_path / "a.zarr", zarr_format=2)
-    with pytest.raises(
-        StoreError, match=r"dimensions \{'y': 3\}, variables flags.*understood are ogive stores; ITS_LIVE"
-    ):
+    with pytest.raises(StoreError) as caught:
         og.open_velocity(tmp_path / "a.zarr")
+    assert caught.value.value == "dimensions {'y': 3}, variables flags"
+    assert "ogive stores; ITS_LIVE" in caught.value.fix
     (tmp_path / "text.nc").write_text("no netCDF")
     with pytest.raises(StoreError, match="cannot be read"):
         og.open_velocity(tmp_path / "text.nc")

@@ -248,8 +248,10 @@ def test_files_that_are_no_offsets_in_metres(product):
         og.open_velocity(product)
     product.write_bytes(product.read_bytes()[:9000])
     for read in (lazy.compute, lambda: og.open_velocity(product)):
-        with pytest.raises(StoreError, match=r"GOFF_001\.h5: must be a whole HDF5 file"):
+        with pytest.raises(StoreError) as caught:
             read()
+        assert caught.value.what.endswith("GOFF_001.h5")
+        assert "whole HDF5" in caught.value.rule
 
 
 def test_arguments_that_do_not_fit(product, tmp_path):

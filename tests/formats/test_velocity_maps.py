@@ -94,8 +94,11 @@ def test_bands_of_one_file_and_their_errors(tmp_path: Path) -> None:
     assert_right(velocity)
     np.testing.assert_array_equal(velocity["vx_error"].values[0], np.where(VX == -9999, np.nan, EAST))
     save(path, VX, VY)
-    with pytest.raises(StoreError, match=r"does not say which component.*band_1, band_2.*bands vx and vy"):
+    with pytest.raises(StoreError) as caught:
         og.open_velocity(path)
+    assert "component" in caught.value.rule
+    assert caught.value.value == "band_1, band_2"
+    assert "vx and vy" in caught.value.fix
 
 
 def test_y_upwards_and_vy_downwards(tmp_path: Path) -> None:

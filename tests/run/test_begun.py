@@ -101,8 +101,10 @@ def test_other_pixels_are_refused_and_not_saved(job, step, cube, named):
 @pytest.mark.parametrize("cube", [{"band": "red"}, {"resolution": 20}])
 def test_an_edit_of_the_saved_settings_is_refused_by_the_store(job, cube):
     (job / "result" / "run.json").write_text(settings(job, cube=cube).model_dump_json())
-    with pytest.raises(ParameterError, match=f"cube.{next(iter(cube))}: must be that of the run"):
+    with pytest.raises(ParameterError) as caught:
         update(job / "result")
+    assert caught.value.what == f"cube.{next(iter(cube))}"
+    assert "--overwrite" in caught.value.fix
 
 
 @pytest.mark.long

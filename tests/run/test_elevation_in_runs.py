@@ -354,8 +354,10 @@ def test_the_template_offers_the_section_and_a_region_refuses_it(tmp_path: Path)
     assert "elevation" not in run.RunConfig.model_validate(yaml.safe_load(runfile.template())).model_dump()
     region = {"outlines": "rgi.gpkg", "years": "2022"}
     config = run.RunConfig(output=str(tmp_path / "a"), search={"source": str(tmp_path)}, region=region, elevation=SMALL)
-    with pytest.raises(ParameterError, match="elevation: does not apply to a region"):
+    with pytest.raises(ParameterError) as caught:
         run.run(config, progress=False)
+    assert caught.value.what == "elevation"
+    assert "region" in caught.value.rule
 
 
 @pytest.mark.long

@@ -181,8 +181,11 @@ def test_a_large_file_is_refused_unread(said: Any, tmp_path: Path) -> None:
     path = tmp_path / "large.yaml"
     path.touch()
     os.truncate(path, 50 << 30)
-    with pytest.raises(ParameterError, match=r"large\.yaml: .*at most 1,000,000 bytes .*Fix: save an outline"):
+    with pytest.raises(ParameterError) as caught:
         run.load(path)
+    assert caught.value.what.endswith("large.yaml")
+    assert "1,000,000 bytes" in caught.value.rule
+    assert "outline" in caught.value.fix
 
 
 def test_a_deep_file_is_refused(said: Any) -> None:

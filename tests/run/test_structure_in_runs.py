@@ -247,7 +247,6 @@ def test_a_damaged_scene_is_left_out_and_a_missing_front_has_its_reason(tmp_path
     assert not flags.has(result.open_velocity()["flag"], flags.BEYOND_FRONT).any()
 
 
-@pytest.mark.long
 def test_a_rift_is_followed_from_its_point(tmp_path: Path, plain: None) -> None:
     rift = Rift(scenes=3)
     rift.write(tmp_path / "scenes")

@@ -86,5 +86,8 @@ def test_the_template_offers_the_section_and_a_region_refuses_it(tmp_path: Path)
     assert "structure" not in run.RunConfig.model_validate(yaml.safe_load(runfile.template())).model_dump()
     settings = {"region": {"outlines": "rgi.gpkg", "years": "2022"}, "structure": {"strain": True}}
     config = run.RunConfig(output=str(tmp_path / "a"), search={"source": str(tmp_path)}, **settings)
-    with pytest.raises(ParameterError, match=r"structure: does not apply to a region.*ordinary run"):
+    with pytest.raises(ParameterError) as caught:
         run.run(config, progress=False)
+    assert caught.value.what == "structure"
+    assert "region" in caught.value.rule
+    assert "ordinary run" in caught.value.fix

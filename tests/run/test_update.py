@@ -134,7 +134,6 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     assert json.loads((job / "result" / "run.json").read_text())["output"] == str(job / "result")
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     count = store.open_velocity(finished / run.MATCHES).sizes["mid_date"]

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import geopandas as gpd
@@ -302,10 +303,10 @@ def test_rgi_id_in_a_table():
 @pytest.mark.real
 def test_unknown_rgi_id_names_file_count_and_neighbour():
     path = OUTLINES / "rgi7_alps_montblanc" / "Alpes_RGI7.shp"
-    with pytest.raises(
-        SearchError, match=r"among the 162 outlines of .*Alpes_RGI7\.shp.*nearest id RGI2000-v7\.0-G-11-0063\d"
-    ):
+    with pytest.raises(SearchError) as caught:
         resolve_aoi("RGI2000-v7.0-G-11-00639", path)
+    assert re.search(r"162 outlines.*Alpes_RGI7\.shp", caught.value.rule)
+    assert re.search(r"RGI2000-v7\.0-G-11-0063\d", caught.value.value)
 
 
 @pytest.mark.real

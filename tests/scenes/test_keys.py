@@ -70,7 +70,6 @@ def test_keys_are_needed_where_blocks_are_computed(scenes, tmp_path, monkeypatch
     assert contents(tmp_path / "v.zarr") == contents(og.write(archive.velocity(items), tmp_path / "l.zarr"))
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_keys_that_are_renewed_meanwhile_are_found(scenes, tmp_path) -> None:
     """As a tool does that logs in again every hour: it writes them into the profile."""

@@ -167,8 +167,11 @@ def test_folders_that_cannot_be_used(tmp_path):
             local_items(tmp_path)
         (tmp_path / f"{name}.tif").unlink()
     name = collection2(tmp_path / "scene")
-    with pytest.raises(ItemError, match=r"image of one .*bands.*no image of this scene"):
+    with pytest.raises(ItemError) as caught:
         local_items(tmp_path)
+    assert caught.value.what.endswith("_MTL.txt")
+    assert "FILE_NAME_BAND_" in caught.value.rule
+    assert "no image" in caught.value.value
     image(tmp_path / "scene" / f"{name}_SR_QA_AEROSOL.TIF")
     with pytest.raises(ItemError, match=r"image of one .*bands.*SR_QA_AEROSOL"):
         local_items(tmp_path)

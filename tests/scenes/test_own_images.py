@@ -335,8 +335,10 @@ def test_a_mosaic_by_vrt_names_images_beside_it(tmp_path):
     text = (tmp_path / "in/2021-07-01.vrt").read_text()
     (tmp_path / "out").mkdir()
     (tmp_path / "out/2021-07-01.vrt").write_text(text.replace(">x.tif", ">../in/x.tif"))
-    with pytest.raises(ItemError, match="must name images in its own folder"):
+    with pytest.raises(ItemError) as caught:
         local_items(tmp_path / "out")
+    assert caught.value.what.endswith(".vrt")
+    assert "own folder" in caught.value.rule
 
 
 # --- products --------------------------------------------------------------------------------------------------------

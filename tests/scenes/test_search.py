@@ -4,6 +4,7 @@ import importlib
 import itertools
 import json
 import math
+import re
 import shutil
 import urllib.error
 import urllib.request
@@ -291,8 +292,10 @@ def test_impossible_parameters(bad):
 def test_sources_that_do_not_exist(tmp_path):
     with pytest.raises(SearchError, match="must be an endpoint"):
         search(None, source="earth-serch")
-    with pytest.raises(SearchError, match=r"must hold STAC items .* or images"):
+    with pytest.raises(SearchError) as caught:
         search(None, source=tmp_path)
+    assert caught.value.what.startswith("source ")
+    assert re.search("STAC items.*images", caught.value.rule)
     with pytest.raises(SearchError, match=r"must hold pystac\.Item"):
         search(None, source=[{"id": 1}])
     with pytest.raises(SearchError, match="must be an endpoint"):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from pathlib import Path
 from typing import Any
@@ -126,8 +127,10 @@ def test_the_same_append_again_does_nothing(path) -> None:
 
 def test_pairs_that_are_there_are_refused_by_name(path) -> None:
     before = contents(path)
-    with pytest.raises(StoreError, match=r"1 of the pairs .*there already.*one xxxxx and two 5"):
+    with pytest.raises(StoreError) as caught:
         append(velocity_of_pairs(OLD - 1, ALL), path)
+    assert re.match("1 .*already", caught.value.rule)
+    assert caught.value.value == "one xxxxx and two 5"
     twice = velocity_of_pairs(OLD, 8).isel(mid_date=[0, 0])
     with pytest.raises(StoreError, match="given twice"):
         append(twice, path)
@@ -288,8 +291,10 @@ def torn(velocity: xr.Dataset) -> xr.Dataset:
 def test_blocks_that_fail_leave_the_store_as_it_was(path, whole, monkeypatch) -> None:
     monkeypatch.setenv("TORN", "yes")
     before = og.open_velocity(path).compute()
-    with pytest.raises(StoreError, match=r"2 of 12 blocks failed .*store is as it was.*no such tile"):
+    with pytest.raises(StoreError) as caught:
         append(torn(velocity_of_pairs(OLD, ALL)), path)
+    assert re.search("2 of 12.*as it was", caught.value.rule)
+    assert "no such tile" in caught.value.value
     xr.testing.assert_identical(og.open_velocity(path).compute(), before)
     assert og.status(path) == {"blocks": 16, "done": 14, "failed": 2, "new": ALL - OLD}
     faults = og.verify(path)
@@ -330,8 +335,9 @@ def test_an_interrupted_append_can_be_taken_back(path, how, tmp_path, monkeypatc
 def test_a_damaged_block_is_found_before_it_is_extended(path) -> None:
     victim = path / "vx" / "c" / "1" / "0" / "1"
     victim.write_bytes(victim.read_bytes()[:-5])
-    with pytest.raises(StoreError, match=r"block 1\.0\.1 cannot be extended .*another checksum"):
+    with pytest.raises(StoreError) as caught:
         append(velocity_of_pairs(OLD, ALL), path)
+    assert re.search(r"block 1\.0\.1.*extended.*checksum", caught.value.value)
     faults = og.verify(path, repair=True)
     assert {"1.0.1"} == set(faults["block"])
     write(velocity_of_pairs(0, OLD), path)

@@ -270,8 +270,10 @@ def test_nothing_is_begun_on_workers_too_small_for_a_block(lazy, tmp_path) -> No
     velocity, reader = lazy()
     with og.cluster.connect("local", workers=1, processes=False, memory_limit="250MB", silence_logs=50) as client:
         for write in (og.write, og.append):
-            with pytest.raises(ClusterError, match=r"room for a block, \d{3} MB .*250 MB"):
+            with pytest.raises(ClusterError) as caught:
                 write(velocity, tmp_path / "v.zarr", client=client, progress=False)
+            assert (caught.value.what, caught.value.value) == ("cluster", "250 MB")
+            assert re.search(r"block, \d{3} MB", caught.value.rule)
     assert not reader.reads
     assert not any(tmp_path.iterdir())
 

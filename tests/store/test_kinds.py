@@ -1,6 +1,7 @@
 """Results of other kinds than velocity: their label, fill values, flags, growth and overviews."""
 
 import json
+import re
 from importlib import import_module
 
 import dask.array as da
@@ -119,12 +120,16 @@ def test_a_store_with_the_label_of_earlier_releases_is_the_same_job(dim, label, 
 
 def test_a_kind_grows_along_its_own_dimension(tmp_path):
     path = write(thinning(0, 3), tmp_path / "a.zarr")
-    with pytest.raises(StoreError, match=r"one block of the store.*ds\.chunk\(\{'time': \(1, 2, 1\)"):
+    with pytest.raises(StoreError) as caught:
         og.append(thinning(3, 7), path, progress=False)
+    assert caught.value.value == "((2, 2), (16, 16), (40,))"
+    assert "ds.chunk({'time': (1, 2, 1)" in caught.value.fix
     for _ in range(2):  # the second call finds them there
         og.append(thinning(3, 7).chunk(time=(1, 2, 1)), path, progress=False)
-    with pytest.raises(StoreError, match=r"1 of the layers are there already.*2016-01-01"):
+    with pytest.raises(StoreError) as caught:
         og.append(thinning(1, 2), path, progress=False)
+    assert re.match("1 .*layers.*already", caught.value.rule)
+    assert "2016-01-01" in caught.value.value
     xr.testing.assert_equal(og.open_store(path), thinning())
     assert og.open_store(path).attrs["kind"] == THINNING.name
     assert og.verify(path).empty

@@ -67,8 +67,11 @@ def interrupted(ds: xr.Dataset, path: Path, blocks: int) -> None:
 
 def test_other_values_are_refused_and_overwrite_computes_them(tmp_path: Path) -> None:
     path = write(times(1), tmp_path / "v.zarr")
-    with pytest.raises(StoreError, match=r"another job .*other functions, or other values.*overwrite=True"):
+    with pytest.raises(StoreError) as caught:
         write(times(2), path)
+    assert "another job" in caught.value.rule
+    assert re.search("functions.*values", caught.value.value)
+    assert "overwrite=True" in caught.value.fix
     np.testing.assert_array_equal(og.open_velocity(path)["vx"].values, times(1)["vx"].values)
     write(times(3), path, overwrite=True)
     np.testing.assert_array_equal(og.open_velocity(path)["vx"].values, times(3)["vx"].values)
@@ -129,8 +132,10 @@ def test_the_same_pairs_with_other_values_are_not_appended_without_a_word(tmp_pa
     og.append(new, path, progress=False)
     before = contents(path)
     og.append(new, path, progress=False)
-    with pytest.raises(StoreError, match=r"these pairs already, .*other functions or .*other values"):
+    with pytest.raises(StoreError) as caught:
         og.append(new.assign(vx=(new["vx"] * 2).assign_attrs(new["vx"].attrs)), path, progress=False)
+    assert re.search("already.*functions.*values", caught.value.rule)
+    assert "overwrite=True" in caught.value.fix
     assert contents(path) == before
 
 

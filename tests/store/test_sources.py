@@ -1,6 +1,7 @@
 """A store knows what it was made from: bands, grids, files, shifts and every byte of an array."""
 
 import os
+import re
 import shutil
 
 import dask.array as da
@@ -79,8 +80,10 @@ def test_a_band_is_known_by_any_name_and_after_a_filter(images, tmp_path, caplog
 def test_a_scene_cannot_be_moved_between_appends(images, tmp_path):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
     shifted = [moved(item, 40.0, 0.0, GRID) for item in og.local_items(images)]
-    with pytest.raises(StoreError, match=r"aligned as for the old pairs.*moved by 40, 0, in the store by 0, 0"):
+    with pytest.raises(StoreError) as caught:
         og.append(matches(shifted, slice(1, None), grid=GRID), path, progress=False)
+    assert re.search("by 40, 0.*by 0, 0", caught.value.value)
+    assert "reference=" in caught.value.fix
 
 
 @pytest.mark.long

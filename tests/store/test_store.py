@@ -227,8 +227,10 @@ def test_unwritten_blocks_read_as_not_computed(tracked, tmp_path) -> None:
     assert xr.open_zarr(path).attrs["status"] == "complete"
     assert set(og.verify(path, repair=True)["block"]) == {"0.0.1"}
     assert xr.open_zarr(path).attrs["status"] == "being written"
-    with pytest.raises(StoreError, match=r"not finished .*11 of 12 blocks done, 0 failed.*partial=True"):
+    with pytest.raises(StoreError) as caught:
         og.open_velocity(path)
+    assert caught.value.value == "11 of 12 blocks done, 0 failed"
+    assert "partial=True" in caught.value.fix
     opened = og.open_velocity(path, partial=True)
     here = {"mid_date": slice(0, 2), "y": slice(0, 8), "x": slice(8, 16)}
     assert np.isnan(opened["vx"].isel(here).values).all()
