@@ -37,9 +37,6 @@ from support.backends import GpuCodeOnCpu
 from support.error_fields import raises_with
 from support.matching import Answers, match
 
-Window = tuple[NDArray[np.float32], NDArray[np.bool_]]
-
-
 # Small chips on self-similar texture have high second peaks; the limit is not what is tested here.
 ANY_RATIO: dict[str, Any] = {"max_peak_ratio": 1.0}
 SUBJECTS: dict[str, Callable[[], Any]] = {

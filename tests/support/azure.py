@@ -57,9 +57,9 @@ def azure_container(container: str = "glaciers") -> Iterator[str]:
             yield f"az://{container}"
 
 
-def shared_access(container: str = "glaciers", hours: float = 1.0) -> str:
-    """A signature (SAS) that gives access to a container for a while, without the key of the account."""
-    end = (datetime.now(UTC) + timedelta(hours=hours)).strftime("%Y-%m-%dT%H:%M:%SZ")
+def shared_access(container: str = "glaciers") -> str:
+    """A signature (SAS) that gives access to a container for an hour, without the key of the account."""
+    end = (datetime.now(UTC) + timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
     # Left open: the start, a policy, addresses and protocols of clients; at the end a snapshot and headers of answers.
     text = "\n".join(["rcwdl", "", end, f"/blob/{ACCOUNT}/{container}", "", "", "", VERSION, "c", *[""] * 7])
     return urlencode({"sp": "rcwdl", "se": end, "sr": "c", "sv": VERSION, "sig": _signature(text)})

@@ -36,7 +36,7 @@ def s3_server(folder: str | Path, bucket: str) -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def bucket_server(bucket: str = "glaciers") -> Iterator[str]:
+def bucket_server() -> Iterator[str]:
     """A real S3 API (moto) with one empty bucket; endpoint and credentials are in the environment meanwhile.
 
     Yields
@@ -55,9 +55,9 @@ def bucket_server(bucket: str = "glaciers") -> Iterator[str]:
             "AWS_EC2_METADATA_DISABLED": "true",
         }
         with mock.patch.dict(os.environ, settings):
-            made = urllib.request.Request(f"{endpoint}/{bucket}", method="PUT")
+            made = urllib.request.Request(f"{endpoint}/glaciers", method="PUT")
             with urllib.request.urlopen(made, timeout=30):
-                yield f"s3://{bucket}"
+                yield "s3://glaciers"
 
 
 @contextlib.contextmanager

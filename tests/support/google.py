@@ -102,7 +102,7 @@ class _GoogleHandler(_Handler):
 
 
 @contextlib.contextmanager
-def google_bucket(bucket: str = "glaciers") -> Iterator[str]:
+def google_bucket() -> Iterator[str]:
     """A server with one empty bucket; how to reach it is in the environment meanwhile.
 
     Yields
@@ -118,4 +118,4 @@ def google_bucket(bucket: str = "glaciers") -> Iterator[str]:
         key.write_text(json.dumps(account | {"gcs_base_url": url}), encoding="utf-8")
         settings = {"GOOGLE_SERVICE_ACCOUNT": str(key), "GOOGLE_ALLOW_HTTP": "true"}
         stack.enter_context(mock.patch.dict(os.environ, settings))
-        yield f"gs://{bucket}"
+        yield "gs://glaciers"

@@ -394,7 +394,7 @@ _INSTALLED: list[Callable[..., None]] = []
 """A hook stays as long as the process."""
 
 
-def fuzz(count: int, seed: int, kinds: tuple[str, ...] = tuple(TRIALS)) -> list[Tally]:
+def fuzz(count: int, seed: int) -> list[Tally]:
     """Try spoiled documents of each kind.
 
     Parameters
@@ -403,19 +403,17 @@ def fuzz(count: int, seed: int, kinds: tuple[str, ...] = tuple(TRIALS)) -> list[
         Documents in all; each kind has the same number.
     seed : int
         The same seed gives the same documents.
-    kinds : tuple of str
-        Of `TRIALS`.
     """
     tallies = []
     folder = Path(tempfile.mkdtemp(prefix="ogive-mutate-"))
     try:
         bench = Bench(folder)
-        for kind in kinds:
+        for kind in TRIALS:
             tally = Tally(kind)
             tallies.append(tally)
             with warnings.catch_warnings():
                 warnings.simplefilter("ignore")
-                for number in range(count // len(kinds)):
+                for number in range(count // len(TRIALS)):
                     _one(bench, tally, f"{seed}/{kind}/{number}")
     finally:
         shutil.rmtree(folder)

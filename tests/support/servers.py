@@ -416,16 +416,14 @@ class _ProxyHandler(_Handler):
 
 
 @contextlib.contextmanager
-def stac_server(
-    items: Iterable[pystac.Item], *, missing: Collection[str] = (), fail_first: int = 0, timeout: float = 60.0
-) -> Iterator[Server]:
+def stac_server(items: Iterable[pystac.Item], *, fail_first: int = 0, timeout: float = 60.0) -> Iterator[Server]:
     """A real STAC API (rustac, in memory) over some items, behind a proxy that logs and fails as told.
 
     Parameters
     ----------
     items : iterable of pystac.Item
         With a `collection`; collections are made from them.
-    missing, fail_first : as in `range_server`
+    fail_first : as in `range_server`
     timeout : float
         Seconds to wait for the start.
 
@@ -444,8 +442,9 @@ def stac_server(
         (folder / "items.json").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
         (port,) = free_ports(1)
         log = Server("")
-        faults = {"missing": frozenset(missing), "fail_first": fail_first}
-        log.url = stack.enter_context(_running(_handler(_ProxyHandler, server_log=log, port=port, **faults)))
+        log.url = stack.enter_context(
+            _running(_handler(_ProxyHandler, server_log=log, port=port, fail_first=fail_first))
+        )
         # The server writes the proxy's address into its links, so that the next page passes it too.
         command = [_rustac(), "serve", "items.json", "--create-collections", "-a", log.url, "-b", f"127.0.0.1:{port}"]
         output = stack.enter_context((folder / "log").open("w+b"))

@@ -17,9 +17,9 @@ def coordinates(t1: NDArray[np.datetime64], t2: NDArray[np.datetime64], box: Geo
     return {"mid_date": t1 + (t2 - t1) // 2, **dates, **grid.coordinates(box), "mapping": grid.mapping(box)}
 
 
-def noisy_flow(shape: tuple[int, int, int] = (3, 23, 19), chip: int = 640, seed: int = 5) -> xr.Dataset:
+def noisy_flow(shape: tuple[int, int, int] = (3, 23, 19), chip: int = 640) -> xr.Dataset:
     """Smooth flow with 5 % wild vectors and 20 % holes; cells of 80 m."""
-    rng = np.random.default_rng(seed)
+    rng = np.random.default_rng(5)
     y, x = np.mgrid[: shape[1], : shape[2]]
     smooth = 300 + 3.0 * x + 2.0 * y
     vx = smooth + rng.normal(0, 2, shape)

@@ -6,9 +6,9 @@ from .. import flags
 from ._observations import Variable
 
 
-def window_variable(units: str, long_name: str, dtype: type = np.float32, **attrs: str) -> Variable:
+def window_variable(units: str, long_name: str, **attrs: str) -> Variable:
     """Define a variable with one value for each window and pixel."""
-    return Variable("t", dtype, {"units": units, "grid_mapping": "mapping", **attrs, "long_name": long_name})
+    return Variable("t", np.float32, {"units": units, "grid_mapping": "mapping", **attrs, "long_name": long_name})
 
 
 def pixel_variable(units: str, long_name: str, dtype: type = np.float32) -> Variable:

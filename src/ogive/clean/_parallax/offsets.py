@@ -23,7 +23,6 @@ from ...track import _orbits as orbits
 
 Float = NDArray[np.float64]
 Single = NDArray[np.float32]
-Rows = NDArray[np.intp]
 
 MAX_ERROR_RATIO = 1.3
 """An offset is used if it raises the error of a typical vector by at most this factor."""

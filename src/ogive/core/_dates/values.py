@@ -73,7 +73,7 @@ def parse_datetime(value: Any, what: str, error_class: type[OgiveError] = Parame
     return parse_span(value, what, error_class).to_datetime()
 
 
-def parse_timestamps(values: Any, what: str, error_class: type[OgiveError] = ParameterError) -> Dates:
+def parse_timestamps(values: Any, what: str) -> Dates:
     """Parse dates to their starts, as (N,) datetime64[ns] in UTC; see `parse_spans`.
 
     Examples
@@ -83,10 +83,10 @@ def parse_timestamps(values: Any, what: str, error_class: type[OgiveError] = Par
     array(['2017-01-01T00', '2017-06-01T00', '2019-12-31T15'], dtype=...)
     """
     if isinstance(values, np.ndarray) and values.dtype.kind == "M" and values.size:
-        spans_of_ends = parse_spans([values.min(), values.max()], what, error_class)  # NaT if any is
-        as_timestamps([span.start for span in spans_of_ends], what, error_class)
+        spans_of_ends = parse_spans([values.min(), values.max()], what)  # NaT if any is
+        as_timestamps([span.start for span in spans_of_ends], what)
         return values.astype("M8[ns]").ravel()
-    return as_timestamps([span.start for span in parse_spans(values, what, error_class)], what, error_class)
+    return as_timestamps([span.start for span in parse_spans(values, what)], what)
 
 
 def parse_timestamp(value: Any, what: str, error_class: type[OgiveError] = ParameterError) -> np.datetime64:

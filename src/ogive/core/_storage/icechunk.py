@@ -8,7 +8,6 @@ Every snapshot carries its ledger, the files of `<store>.ledger` as one object, 
 """
 
 import json
-import logging
 import os
 import zipfile
 from collections.abc import Iterator
@@ -29,8 +28,6 @@ from . import credentials
 from ._ledger import ROOT, pack_zip, unpack_zip
 from .lock import only_writer
 from .objects import Bucket, Folder, Storage, UnwritableError, _first_line, folder_or_bucket
-
-log = logging.getLogger("ogive")
 
 MAIN, _WORK_BRANCH_PREFIX = "main", "ogive-"
 _LEDGER_KEY = "ledger/files/c/0"

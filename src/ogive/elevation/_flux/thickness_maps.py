@@ -55,9 +55,9 @@ _PERCENT = re.compile(r"\s*(\d+(?:\.\d*)?)\s*%\s*")
 _NUMBER = re.compile(r"\s*[-+]?\d+(?:\.\d*)?\s*")
 
 
-def read_error(error: Any, thickness: xr.DataArray, units: str | None, name: str = "error") -> xr.DataArray:
+def read_error(error: Any, thickness: xr.DataArray, units: str | None) -> xr.DataArray:
     """Return an error [m] on the grid of a thickness: from a number [m], a percentage as in "20%", or a map."""
-    fix = advise("give 1 sigma, such as {$name=30} [m]", "{$name='20%'}", "a map", name=name)
+    fix = advise("give 1 sigma, such as {error=30} [m]", "{error='20%'}", "a map")
     fraction = None
     if isinstance(error, str) and (match := _PERCENT.fullmatch(error)):
         error = fraction = float(match[1]) / 100
@@ -65,14 +65,14 @@ def read_error(error: Any, thickness: xr.DataArray, units: str | None, name: str
         error = float(error)
     if isinstance(error, int | float | np.integer | np.floating):
         if isinstance(error, bool) or not 0 < float(error) < np.inf:
-            raise ParameterError(name, rule="must be above 0: no thickness is exact", value=repr(error), fix=fix)
+            raise ParameterError("error", rule="must be above 0: no thickness is exact", value=repr(error), fix=fix)
         return xr.full_like(thickness, float(error)) if fraction is None else abs(thickness) * np.float32(fraction)
-    values = select_map(open_maps(error, name), ["thickness_error", "errbed", "error"], name)
+    values = select_map(open_maps(error, "error"), ["thickness_error", "errbed", "error"], "error")
     geobox = grid.geobox_of(thickness)
-    require_overlap(geobox, grid.geobox_of(values), f"{name} and its map")
+    require_overlap(geobox, grid.geobox_of(values), "error and its map")
     if values.attrs.get("units") in ("%", "percent"):
         return resample(values, geobox) / 100 * abs(thickness)
-    return resample(to_metres(values, name, None if values.attrs.get("units") else units), geobox)
+    return resample(to_metres(values, "error", None if values.attrs.get("units") else units), geobox)
 
 
 def complete_error(thickness: xr.DataArray, error: xr.DataArray | None) -> tuple[xr.DataArray, xr.DataArray]:

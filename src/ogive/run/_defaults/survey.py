@@ -1,6 +1,5 @@
 """A rough estimate of the ice speed, from a few pairs matched on reduced images before a run chooses its pairs."""
 
-import logging
 import math
 from dataclasses import dataclass
 
@@ -20,8 +19,6 @@ from ...kernels import Multipass
 from ...track import track
 from ...track.ladder import ANNUAL, on_rung
 from ..config import CubeSection
-
-log = logging.getLogger("ogive")
 
 MAX_SHIFT_PX = 512
 """Largest displacement that a run searches for by itself [px]; the halo of its blocks grows with it."""
