@@ -15,7 +15,7 @@ from ogive.core.blocks import BlockCost, BlockJob, find_jobs
 from ogive.errors import ClusterError, StoreError
 from ogive.store import search_warning
 from ogive.store._preflight.shared_files import find_scene_files
-from ogive.store._preflight.workers import resources_of
+from ogive.store._runner import resources_of
 from ogive.store.explain import TASK, UNUSED, assert_fits
 from ogive.testing.velocity_cubes import velocity_cube
 

@@ -23,7 +23,7 @@ from ogive.cube._io import aligned, cache_policy, environment, handles
 from ogive.cube._io.backscatter import RadarFile
 from ogive.cube._io.cache_policy import TileCachePolicy
 from ogive.cube._io.environment import read_environment
-from ogive.cube._io.hedging import addresses, hedge, hosts, race
+from ogive.cube._io.hedging import hedge, hosts, race
 from ogive.cube._io.prefetch import prefetch_assets
 from ogive.cube._io.rasters import OwnFile, OwnReader
 from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
@@ -75,11 +75,9 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HeldServ
     spend = hosts.Host.spend
     with held_server(tmp_path) as server:
         monkeypatch.setattr(hosts.Host, "delay", lambda *_: DELAY_S)
-        monkeypatch.setattr(
-            hosts.Host, "spend", lambda host: bool(server.held) and not addresses._stalled and spend(host)
-        )
+        monkeypatch.setattr(hosts.Host, "spend", lambda host: bool(server.held) and not race._stalled and spend(host))
         yield server
-    assert_soon(lambda: not addresses._stalled and not handles.CLOSER._pending and not handles.CLOSER._late_reads)
+    assert_soon(lambda: not race._stalled and not handles.CLOSER._pending and not handles.CLOSER._late_reads)
 
 
 def assert_soon(condition) -> None:
@@ -187,7 +185,7 @@ def test_the_loser_neither_blocks_later_reads_nor_changes_a_result(scene: Path, 
     waiting = list(handles.CLOSER._pending)
     save(scene, seed=1)
     server.release.set()
-    assert_soon(lambda: not addresses.is_stalled(url) and all(dataset.closed for dataset in waiting))
+    assert_soon(lambda: not race.is_stalled(url) and all(dataset.closed for dataset in waiting))
     np.testing.assert_array_equal(values, expected)
 
 
@@ -203,7 +201,7 @@ def test_a_second_request_reads_nothing_of_an_earlier_run(scene: Path, server: H
         assert len(server.held) == 1
         server.rule = lambda _: ""
         server.release.set()
-        assert_soon(lambda: not addresses.is_stalled(url))
+        assert_soon(lambda: not race.is_stalled(url))
 
 
 def test_a_server_that_is_slow_for_all_gets_two_more_requests(scene: Path, server: HeldServer, monkeypatch) -> None:

@@ -20,7 +20,7 @@ from ogive.kernels._correlation.geometry import Pass
 from ogive.kernels._gpu import device, ncc
 from ogive.kernels._gpu.device import GpuError
 from ogive.kernels._gpu.scenes import SHELF
-from ogive.store._preflight.workers import resources_of
+from ogive.store._runner import resources_of
 from support.cuda import Cpu
 from support.cupy_on_cpu import CuPy, install
 from support.error_fields import raises_with

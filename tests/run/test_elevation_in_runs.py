@@ -19,7 +19,7 @@ from ogive import cli, run, store, view
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import runfile, summary
 from ogive.run._analyses.base import Results
-from ogive.run._analyses.elevation import analysis, wording
+from ogive.run._analyses.elevation import analysis, report
 from ogive.run._schema.elevation import ElevationSection
 from ogive.run._steps import records
 from ogive.run._steps.checks import RunCheck
@@ -157,7 +157,7 @@ def test_the_results_hold_the_truth_within_their_errors(result: run.RunResult) -
 @pytest.mark.slow
 def test_the_report_shows_them_and_the_methods_cite_their_sources(result: run.RunResult) -> None:
     page = result.report.read_text(encoding="utf-8")
-    for title, _ in wording.FIGURES.values():
+    for title, _ in report.FIGURES.values():
         assert f'alt="{title}"' in page
     assert "&lt;i&gt;007" in page
     assert "<i>007" not in page
@@ -174,7 +174,7 @@ def test_the_report_shows_them_and_the_methods_cite_their_sources(result: run.Ru
 @pytest.mark.slow
 def test_every_flag_of_the_maps_has_plain_words(result: run.RunResult) -> None:
     for maps in (result.open_dhdt(), result.open_thickness(), result.open_mass_balance()):
-        assert set(maps["flag"].attrs["flag_meanings"].split()) - {"not_computed"} <= set(wording.REASONS)
+        assert set(maps["flag"].attrs["flag_meanings"].split()) - {"not_computed"} <= set(report.REASONS)
 
 
 @pytest.mark.long

@@ -22,7 +22,7 @@ from ogive.core.kinds import kind_of
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import summary
 from ogive.run._analyses.base import Results
-from ogive.run._analyses.structure import analysis, wording
+from ogive.run._analyses.structure import analysis, report
 from ogive.run._schema.structure import StructureSection
 from ogive.run._steps.checks import RunCheck
 from ogive.run.script import script
@@ -153,7 +153,7 @@ def test_no_velocity_is_delivered_beyond_the_front(result: run.RunResult) -> Non
 def test_the_report_shows_them_and_the_methods_cite_their_sources(result: run.RunResult) -> None:
     page = result.report.read_text(encoding="utf-8")
     for name in ("strain.png", "crevassing.png", "fractures.png", "front_positions.png"):
-        assert f'alt="{wording.FIGURES[name][0]}"' in page
+        assert f'alt="{report.FIGURES[name][0]}"' in page
     assert 'alt="Calving fronts, model-labelled"' in page
     assert "&lt;i&gt;fjord" in page
     assert "<i>fjord" not in page
@@ -165,7 +165,7 @@ def test_the_report_shows_them_and_the_methods_cite_their_sources(result: run.Ru
     assert {"grinsted2024", "moon2008"} <= set(methods.keys)
     assert "Vectors beyond the calving front of their dates were removed" in methods.text
     for maps in (result.open_strain(), result.open_crevassing(), result.open_fractures()):
-        assert set(kind_of(maps).flags.values()) - {"not_computed"} <= set(wording.REASONS)
+        assert set(kind_of(maps).flags.values()) - {"not_computed"} <= set(report.REASONS)
 
 
 @pytest.mark.long
@@ -271,7 +271,7 @@ def test_outlines_come_from_other_bands_than_the_matches(tmp_path: Path, plain: 
     assert row["debris_share"] > 0.1
     assert "model-labelled outlines" in result.notes["Structure"]
     assert "paul2020" in og.methods(result).keys
-    assert set(kind_of(result.open_ice_cover()).flags.values()) - {"not_computed"} <= set(wording.REASONS)
+    assert set(kind_of(result.open_ice_cover()).flags.values()) - {"not_computed"} <= set(report.REASONS)
 
 
 @pytest.mark.long

@@ -16,7 +16,7 @@ from ogive.errors import ParameterError
 from ogive.structure import find_fronts, flag_beyond_front, front_positions
 from ogive.testing.calving import Fjord
 from ogive.validate._why import coverage
-from ogive.view._reasons import reason_entries, reasons
+from ogive.view.maps import reason_entries, reasons
 from support import DATA
 
 FJORD = Fjord(seed=7, retreat=1500)

@@ -11,7 +11,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from itertools import count
@@ -21,15 +21,17 @@ from platform import python_version
 from queue import Empty, SimpleQueue
 from typing import Any
 from uuid import uuid4
+from weakref import WeakSet
 
 from ..core import options
+from ..core._runtime.interrupts import abandon_when
+from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.unreadable import IN_LEDGER_ROW
 from ..core._runtime.words import format_count
 from ..errors import ClusterError
 from ._affinity import Rows, Task
 from ._connect import SCHEDULER, described, differences, mismatch, run_on_nodes, silent_of, some_of, workers_of
 from ._turns import let_others_run
-from ._waits import PROCESS_ID, send_wait, share_waits, show_waits
 
 log = logging.getLogger("ogive")
 
@@ -49,6 +51,12 @@ SHARED_FOLDER_FIX = "put it into a folder that all workers share, or into a buck
 """The fix for a folder that workers do not see."""
 _warnings: ContextVar[list[tuple[int, str]] | None] = ContextVar("ogive_warnings", default=None)
 """Levels and texts of the warnings that this thread's task has logged."""
+
+PROCESS_ID = uuid4().hex
+"""Distinguishes this process from others; workers may be threads of it."""
+_WAITS_TOPIC = "ogive-waits"
+_worker: ContextVar[Any] = ContextVar("ogive_worker", default=None)
+_subscribed: WeakSet[Any] = WeakSet()
 
 
 def run_capturing_warnings(function: Callable[..., Any], *arguments: Any) -> tuple[Any, str, list[tuple[int, str]]]:
@@ -373,3 +381,42 @@ def _list_folders(files: Iterable[str]) -> str:
     '/home/jo/scenes, /home/jo/v.zarr'
     """
     return some_of(sorted({str(Path(file).parent).removesuffix(".ledger") for file in files}))
+
+
+# --- waits ------------------------------------------------------------------------------------------------------------
+# Tasks that wait for a busy service on a worker: the client shows the wait at once, and can end it.
+
+
+def show_waits(client: Any) -> None:
+    """Log the waits of a cluster's workers in this process."""
+    if client not in _subscribed:
+        client.subscribe_topic(_WAITS_TOPIC, _log_event)
+        _subscribed.add(client)
+
+
+@contextmanager
+def share_waits() -> Iterator[None]:
+    """Send the waits of this thread's task to the client, and end them once the client has released the task."""
+    from distributed import get_worker
+
+    with ExitStack() as stack:
+        with suppress(ValueError):  # not on a worker
+            worker = get_worker()
+            task = worker.state.tasks.get(worker.get_current_task())
+            stack.callback(_worker.reset, _worker.set(worker))
+            stack.enter_context(abandon_when(lambda: task is None or task.state == "cancelled"))
+        yield
+
+
+def send_wait(record: logging.LogRecord) -> bool:
+    """Send a record to the client if it announces a wait of a task; return whether it was sent."""
+    if (worker := _worker.get()) is None or not hasattr(record, IS_WAITING):
+        return False
+    worker.log_event(_WAITS_TOPIC, {"process": PROCESS_ID, "text": record.getMessage()})
+    return True
+
+
+def _log_event(event: tuple[float, dict[str, str]]) -> None:
+    _, message = event
+    if message["process"] != PROCESS_ID:
+        log.warning("%s", message["text"])

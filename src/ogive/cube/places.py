@@ -5,7 +5,7 @@ features for their callers.
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from os import PathLike
 from typing import Any, NamedTuple
 
@@ -24,7 +24,6 @@ from ..errors import MaskError, ParameterError, listed
 from ..scenes._antimeridian import project_to_lonlat
 from ..scenes._places.features import is_name, read_features
 from ..scenes._places.files import LINES, POINTS, POLYGONS, Dimensions
-from ..scenes._places.lines import align_parts
 from ..scenes._places.systems import AMBIGUITY_FIX, CRS_FIX, check_degrees, choose_crs
 from ..scenes._places.tables import START
 from ._clip import select_near
@@ -36,6 +35,10 @@ NAME_COLUMNS = ("rgi_id", "rgiid", "name", "glac_id", "glimsid", "glac_name", "i
 """Columns that name a place, in any case; the first that names every place differently is taken."""
 NO_GEOMETRY, REPAIRED, OUTSIDE = "no geometry", "geometry repaired", "outside the grid"
 _ONE_LINE = "must be one line with a length above 0"
+
+_PARALLEL_COSINE = 0.5
+_MAX_GAP_RATIO = 3.0
+"""Parts run side by side if their far ends are at most so many times as far apart as their near ends."""
 
 
 class Line(NamedTuple):
@@ -251,7 +254,7 @@ def read_line(line: Any, geobox: GeoBox) -> Line:
     parts = shapely.get_parts(shapes[dimensions == 1] if 1 in dimensions else shapely.boundary(shapes[dimensions == 2]))
     parts = parts[np.isfinite(shapely.length(parts)) & (shapely.length(parts) > 0)]
     if len(parts) > 1:
-        parts = np.array(align_parts(list(parts))) if len(shapes) == 1 else parts
+        parts = np.array(_align_parts(list(parts))) if len(shapes) == 1 else parts
         parts = shapely.get_parts(shapely.line_merge(shapely.multilinestrings(parts), directed=True))
     if len(parts) != 1:
         fix = "select one row, as in lines.iloc[[0]]" if len(parts) else "give two or more different points"
@@ -317,7 +320,7 @@ def _repaired(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
             shapes[k] = shapely.union_all(valid) if valid else None
             notes[k] = REPAIRED if polygons[k] or not shapely.is_valid(areas).all() else ""
         else:
-            lines = align_parts(lines)
+            lines = _align_parts(lines)
             shapes[k] = None if not lines else lines[0] if len(lines) == 1 else shapely.MultiLineString(lines)
         if shapes[k] is None:
             notes[k] = NO_GEOMETRY
@@ -331,3 +334,42 @@ def _is_ring(part: Any) -> bool:
 def _parts(shapes: Any) -> list[Any]:
     """Single geometries, also of collections that hold collections."""
     return [part for part in shapely.get_parts(shapely.get_parts(shapes)) if not part.is_empty]
+
+
+# --- lines in parts ---------------------------------------------------------------------------------------------------
+# One direction for a line in parts, so that the flow across one part does not cancel that across another.
+
+
+def _align_parts(parts: Sequence[shapely.LineString]) -> list[shapely.LineString]:
+    """Give all parts the direction of the first, and drop those that are repeated.
+
+    Each part continues the nearest one, also around a bend or past a nunatak; parts side by side point the same way.
+
+    Examples
+    --------
+    >>> _align_parts([shapely.LineString([(0, 0), (0, 4)]), shapely.LineString([(0, 9), (0, 5)])])
+    [<LINESTRING (0 0, 0 4)>, <LINESTRING (0 5, 0 9)>]
+    """
+    unique: dict[bytes, shapely.LineString] = {}
+    for part in parts:
+        unique.setdefault(part.normalize().wkb, part)
+    lines = list(unique.values())
+    ends = np.array([[complex(*line.coords[end][:2]) for end in (0, -1)] for line in lines])
+    distance, neighbour, is_aligned = np.full(len(lines), np.inf), np.zeros(len(lines), int), np.zeros(len(lines), bool)
+    k = 0
+    for _ in lines[1:]:
+        # Prim's spanning tree: the next part is the one nearest to any that is aligned.
+        is_aligned[k] = True
+        to_last = np.abs(ends[:, :, None] - ends[k]).min(axis=(1, 2))
+        neighbour[to_last < distance] = k
+        np.minimum(distance, to_last, out=distance)
+        k = int(np.where(is_aligned, np.inf, distance).argmin())
+
+        gaps = np.abs(ends[k, :, None] - ends[neighbour[k]])
+        end, other_end = divmod(int(gaps.argmin()), 2)
+        turn = np.diff(ends[k])[0] * np.diff(ends[neighbour[k]])[0].conjugate()
+        is_parallel = abs(turn.real) > _PARALLEL_COSINE * abs(turn)
+        is_beside = is_parallel and 0 < gaps[1 - end, 1 - other_end] <= _MAX_GAP_RATIO * gaps.min()
+        if turn.real < 0 if is_beside else end == other_end:
+            lines[k], ends[k] = lines[k].reverse(), ends[k, ::-1].copy()
+    return lines

@@ -6,6 +6,7 @@ sources ──► dates, units, datums ──► tiles of one date joined ──
 import logging
 import math
 import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
@@ -16,11 +17,13 @@ from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
 from ..core import grid as grids
-from ..core import provenance
+from ..core import ground, provenance
 from ..core._advice import advise
+from ..core._affine import apply_affine
+from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._tables.units import metres_per
-from ..cube._dem_stack import DemStack, Layer
+from ..cube._dem_stack import DemStack, Layer, SmoothField
 from ..cube._io.rasters import adapt_to_grid, window_offset
 from ..cube._open import to_datetime64
 from ..cube._open_stack import check_arguments, check_grid_arguments, choose_stack_grid, make_scene
@@ -28,14 +31,17 @@ from ..cube._stack import Scene
 from ..errors import ItemError, ParameterError, enough_memory, listed
 from ..scenes._remote.signing import Sign
 from ._dems.listing import Dem, list_dems, values_by_dem
-from ._dems.one_datum import choose_datum, make_shifts, settle_datums
 from ._dems.units import check_heights, settle_units
-from .datums import ATTRIBUTE
+from .datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, datum_in_name, datum_shift, find_geoids, parse_datum
 
 log = logging.getLogger("ogive")
 
 _MAX_TILE_OVERLAP = 0.05
 """Files of one date that share more than this fraction of the smaller one are separate DEMs, not tiles."""
+
+_NODE_SPACING_M, _MAX_NODES = 500.0, 1024
+"""The shift is computed at nodes this far apart, a ninth of the spacing of EGM2008, and travels with the stack: workers
+need no grid file. Beyond 500 km a side the nodes lie further apart."""
 
 
 @standard_input(directions="unused")
@@ -136,15 +142,15 @@ def open_dems(
     check_grid_arguments(grid, aoi, buffer, resolution)
     # 1. Describe the DEMs, and find what makes their heights comparable.
     dems = _with_errors(list_dems(sources, dates, band, sign, mask=mask), errors)
-    dem_units, datums = settle_units(dems, units), settle_datums(dems, datum)
+    dem_units, datums = settle_units(dems, units), _settle_datums(dems, datum)
     groups = _group_tiles(dems, datums)
     firsts = [dems[group[0]] for group in groups]
     _check_dates(firsts)
-    target = choose_datum(dems, datums, to_datum)
+    target = _choose_datum(dems, datums, to_datum)
     scenes = [_scene_in_metres(dem, unit, nodata) for dem, unit in zip(dems, dem_units, strict=True)]
     # 2. Choose the grid, and prepare the conversions on it.
     geobox = choose_stack_grid(scenes, grid, aoi, buffer, resolution)
-    shifts = make_shifts(datums, target, geobox, geoid)
+    shifts = _make_shifts(datums, target, geobox, geoid)
     # "All in metres" is easily said of a folder, so it is checked, too.
     is_blanket = isinstance(units, str) and metres_per(units) == 1
     is_stated = [bool(dem.raster.file.unit or (dem.is_item and dem.product)) for dem in dems]
@@ -237,3 +243,90 @@ def _check_dates(layers: Sequence[Dem]) -> None:
                 )
                 raise ItemError(f"DEM {dem.name}", rule=f"{rule}, and has no date for a series", fix=fix)
             log.info("%s %s; its time is the middle of these years", dem.name, rule)
+
+
+# --- datums -----------------------------------------------------------------------------------------------------------
+# The vertical datum of each DEM, the one datum of the stack, and the shifts between them.
+
+
+def _settle_datums(dems: Sequence[Dem], datum: Any) -> list[str]:
+    """Return the datum of each DEM: the user's for it, else that of its coordinate system, its name or its product.
+
+    Raises
+    ------
+    ParameterError
+        One datum is given for all, but all have another.
+    """
+    own = [_own_datum(dem) for dem in dems]
+    if hasattr(datum, "items") or isinstance(datum, list | tuple):
+        named = values_by_dem(datum, dems, "datum")
+        return [known if name is None else parse_datum(name) for known, name in zip(own, named, strict=True)]
+    common = parse_datum(datum)
+    if common != UNKNOWN and UNKNOWN not in own and set(own) != {common}:
+        other = next(k for k, known in enumerate(own) if known != common)
+        raise ParameterError(
+            "datum",
+            rule="is for DEMs whose own is unknown, and all have one",
+            value=f"{dems[other].name} above {own[other]}",
+            fix=advise(
+                "pass {to_datum=$common} to convert",
+                "{datum={$name: $common}} to correct it",
+                common=repr(common),
+                name=repr(dems[other].name),
+            ),
+        )
+    return [common if known == UNKNOWN else known for known in own]
+
+
+def _own_datum(dem: Dem) -> str:
+    if dem.raster.vertical_crs:
+        return parse_datum(dem.raster.vertical_crs)
+    named = datum_in_name(dem.name)
+    return dem.product.datum if named == UNKNOWN and dem.product else named
+
+
+def _choose_datum(dems: Sequence[Dem], datums: Sequence[str], to_datum: Any) -> str:
+    """Return the datum of the stack: the user's, else the ellipsoid if any DEM has it, else that of most DEMs.
+
+    Raises
+    ------
+    ItemError
+        A DEM of unknown datum would have to be converted, or lies beside DEMs of a known one.
+    """
+    examples = {datum: dem.name for dem, datum in zip(reversed(dems), reversed(datums), strict=True)}
+    described = ", ".join(f"{name}: {datum}" for datum, name in sorted(examples.items()))
+    if to_datum is not None:
+        target = parse_datum(to_datum, "to_datum")
+    else:
+        known = Counter(datum for datum in datums if datum != UNKNOWN)
+        target = ELLIPSOID if ELLIPSOID in known else max(sorted(known), key=known.__getitem__, default=UNKNOWN)
+    if target != UNKNOWN and UNKNOWN in examples:
+        raise ItemError(
+            "DEMs",
+            rule="must all have a known vertical datum, as geoid and ellipsoid are up to 100 m apart",
+            value=described,
+            fix=advise(
+                "name it with {datum='ellipsoid'} or 'EGM96' or 'EGM2008'",
+                "pass {to_datum='unknown'} to leave all heights as they are",
+            ),
+        )
+    if len(examples) > 1 and target == UNKNOWN:
+        log.warning("vertical datums are mixed (%s): coregistration removes their offset, not their tilt", described)
+    elif len(examples) > 1:
+        log.log(logging.INFO if to_datum else logging.WARNING, "heights are converted to %s (%s)", target, described)
+    return target
+
+
+def _make_shifts(datums: Sequence[str], target: str, grid: GeoBox, geoid: Any) -> dict[str, SmoothField]:
+    """Compute the metres to add on the grid, for each datum that has to be converted."""
+    sources = sorted(set(datums) - {target})
+    if target == UNKNOWN or not sources:
+        return {}
+    files = find_geoids({*sources, target}, geoid)
+    spacing = _NODE_SPACING_M / 111_000 if grid.crs and grid.crs.geographic else ground.on_map(_NODE_SPACING_M, grid)
+    step = max(1, int(spacing / abs(grid.resolution.x)), math.ceil(max(grid.shape) / _MAX_NODES))
+    rows, columns = (np.arange((size - 1) // step + 2) * step + 0.5 for size in grid.shape)
+    lon, lat = get_transformer(str(grid.crs), 4326).transform(*apply_affine(grid.affine, *np.meshgrid(columns, rows)))
+    return {
+        source: SmoothField(datum_shift(lon, lat, source, target, files).astype(np.float32), step) for source in sources
+    }

@@ -5,7 +5,7 @@ All three give the same kind of dataset, which `discharge` and `mass_balance` ta
 
 import logging
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import xarray as xr
@@ -17,15 +17,15 @@ from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_span
 from ..cube.windows import map_windows
-from ..errors import MaskError
+from ..errors import MaskError, ParameterError
 from ._flux import shallow_ice
 from ._flux import thickness_maps as bits
-from ._flux.bed import Heights, find_datum, subtract_bed
 from ._flux.inputs import average_flow, check_velocity, has_errors
-from ._flux.physics import check_number
+from ._flux.physics import THICKNESS_PER_FREEBOARD, check_number
 from ._flux.rasters import as_map, find_map, open_maps, select_map, to_metres
 from ._flux.resampling import read_ice, require_overlap, resample
 from ._flux.smoothing import TILE_CELLS
+from .datums import ELLIPSOID, UNKNOWN, datum_of, parse_datum
 
 log = logging.getLogger("ogive")
 
@@ -38,6 +38,15 @@ _ROUNDING_M = 1.0
 """A thickness this far below zero is a rounded zero."""
 _ASSUMED_SPEED_ERROR = 10.0
 """[m/yr]; as much as a mosaic of 10 m images has."""
+
+_BEDMACHINE_GEOID = "EIGEN-6C4"
+_GLOBAL_GEOIDS = ("EGM96", "EGM2008", _BEDMACHINE_GEOID)
+_GEOID_DIFFERENCE_M = 2.0
+"""1 sigma that is added where heights above two models of the geoid are subtracted."""
+_HIGHEST_SEA_M = 86.0
+"""The geoid lies nowhere higher above the ellipsoid."""
+_FIRN_AIR_M = 10.0
+"""1 sigma of the air in floating ice: none in bare ice, up to 20 m and more on Antarctic shelves."""
 
 
 @standard_input(directions="unused", north_up=True, decode=False)
@@ -114,7 +123,7 @@ def read_thickness(
     heights = {name: find_map(maps, [name], name) for name in ("surface", "bed", "geoid")}
     heights = {k: resample(to_metres(v, k, units), geobox, "height") for k, v in heights.items() if v is not None}
     attrs = {
-        "vertical_datum": find_datum(maps, "surface"),
+        "vertical_datum": _find_datum(maps, "surface"),
         "reference_time": _read_date(date, maps),
         "error_note": bits.ASSUMED_NOTE if error is None else None if replaced else maps.attrs.get("error_note"),
         "provenance": maps.attrs.get("provenance") if is_result else None,
@@ -178,9 +187,9 @@ def thickness_from_bed(
     top = to_metres(select_map(surfaces, _SURFACE_NAMES, "surface"), "surface")
     geobox = grids.geobox_of(floor)[require_overlap(grids.geobox_of(floor), grids.geobox_of(top), "bed and surface")]
     geoid = find_map(beds, ["geoid"], "bed")
-    column = subtract_bed(
-        Heights(resample(floor, geobox), find_datum(beds, "bed", bed_datum)),
-        Heights(resample(top, geobox, "height"), find_datum(surfaces, "surface", surface_datum)),
+    column = _subtract_bed(
+        _Heights(resample(floor, geobox), _find_datum(beds, "bed", bed_datum)),
+        _Heights(resample(top, geobox, "height"), _find_datum(surfaces, "surface", surface_datum)),
         None if geoid is None else resample(to_metres(geoid, "geoid"), geobox),
         sea_level,
     )
@@ -276,7 +285,7 @@ def thickness_from_velocity(
     thickness, sigma, flag = (as_map(maps[name].data, geobox) for name in ("thickness", "thickness_error", "flag"))
     is_valid = flag & (bits.TOO_FLAT | bits.SLIDING) == 0
     layers = {"thickness": thickness, "thickness_error": sigma, "surface": top, "bed": top - thickness.where(is_valid)}
-    attrs = {"vertical_datum": find_datum(surfaces, "surface"), "reference_time": _read_date(date, surfaces)}
+    attrs = {"vertical_datum": _find_datum(surfaces, "surface"), "reference_time": _read_date(date, surfaces)}
     result = bits.assemble(layers, flag, geobox, attrs | {"error_note": note})
     return provenance.record(result, "elevation.thickness_from_velocity", surface=_describe(surface), **constants)
 
@@ -315,3 +324,85 @@ def _read_date(date: Any, maps: xr.Dataset) -> str | None:
 def _describe(value: Any) -> Any:
     """Describe an argument for the provenance; `write` tells arrays apart by their values."""
     return "map" if isinstance(value, xr.Dataset | xr.DataArray) else value
+
+
+# --- the bed ----------------------------------------------------------------------------------------------------------
+# Surface minus bed: on one vertical datum, and only where the ice rests on its bed.
+
+
+class _Heights(NamedTuple):
+    """A map of heights [m], and its vertical datum."""
+
+    values: xr.DataArray
+    datum: str
+
+
+class _Column(NamedTuple):
+    """The ice between two maps of heights, both now in `datum`; `datum_error` is the 1 sigma of that step [m]."""
+
+    thickness: xr.DataArray
+    flag: xr.DataArray
+    surface: xr.DataArray
+    bed: xr.DataArray
+    datum: str
+    datum_error: float
+    note: str
+
+    def spread(self, surface_error: Any) -> xr.DataArray:
+        """Return the error of the thickness that does not come from the bed [m]."""
+        is_floating = self.flag & bits.FLOATING != 0
+        variance = surface_error**2 + self.datum_error**2 + is_floating * _FIRN_AIR_M**2
+        # Most of floating ice is under water, so an error of its freeboard is multiplied.
+        error: xr.DataArray = variance**0.5 * (1 + is_floating * (THICKNESS_PER_FREEBOARD - 1))
+        return error
+
+
+def _find_datum(maps: xr.Dataset, what: str, stated: str | None = None) -> str:
+    """Return the vertical datum that maps declare, or else the one that the user has stated."""
+    holders = [maps[name] for name in maps.data_vars if maps[name].ndim >= 2] + [maps]
+    declared = next((datum for datum in map(datum_of, holders) if datum != UNKNOWN), UNKNOWN)
+    if declared == UNKNOWN and {"errbed", "geoid"} <= set(maps):
+        declared = _BEDMACHINE_GEOID
+    if stated is None:
+        return declared
+    if declared not in (UNKNOWN, datum := parse_datum(stated, f"{what}_datum")):
+        rule = f"must be the one that the map declares, {declared!r}"
+        raise ParameterError(f"{what}_datum", rule=rule, value=repr(stated), fix="leave it out")
+    return datum
+
+
+def _subtract_bed(bed: _Heights, surface: _Heights, geoid: xr.DataArray | None, sea_level: float | None) -> _Column:
+    """Compute the thickness; `geoid` is the height of the bed's geoid above the ellipsoid, if the bed brings it."""
+    floor, datum_error, note = _convert_bed(bed, surface.datum, geoid)
+    top, sea = surface.values, sea_level
+    if sea is None and surface.datum not in (UNKNOWN, ELLIPSOID):
+        sea = 0.0
+    level = geoid if sea is None and surface.datum == ELLIPSOID else sea
+    grounded = top - floor
+    # Ice floats where a column that stands this high above the sea does not reach the bed.
+    afloat = THICKNESS_PER_FREEBOARD * (top - (_HIGHEST_SEA_M if level is None else level))
+    is_floating = (afloat < grounded) & (grounded > 0)
+    flag = is_floating * (bits.MAY_FLOAT if level is None else bits.FLOATING)
+    thickness = grounded.where(~is_floating, afloat)
+    flag = flag | (grounded < 0) * bits.BELOW_BED | (thickness > bits.MAX_THICKNESS_M) * bits.IMPLAUSIBLE
+    return _Column(thickness.clip(min=0), flag, top, floor, surface.datum, datum_error, note)
+
+
+def _convert_bed(bed: _Heights, datum: str, geoid: xr.DataArray | None) -> tuple[xr.DataArray, float, str]:
+    """Return the bed in the datum of the surface, the error of the conversion [m], and a note."""
+    if bed.datum == datum == UNKNOWN:
+        note = "Neither bed nor surface names a vertical datum, so they are taken to share one."
+        log.warning("thickness: %s Geoid and ellipsoid are up to 100 m apart.", note)
+        return bed.values, 0.0, note
+    if bed.datum == datum:
+        return bed.values, 0.0, ""
+    if bed.datum in _GLOBAL_GEOIDS and datum in _GLOBAL_GEOIDS:
+        note = f"The geoids {bed.datum} and {datum} are taken as equal, with an error of {_GEOID_DIFFERENCE_M:g} m."
+        return bed.values, _GEOID_DIFFERENCE_M, note
+    if bed.datum in _GLOBAL_GEOIDS and datum == ELLIPSOID and geoid is not None:
+        return bed.values + geoid, 0.0, ""
+    fix = advise("convert the surface to the datum of the bed, with {to_datum=} of {ogive.elevation.open_dems}")
+    if UNKNOWN in (bed.datum, datum):
+        fix = advise("name the datum that is unknown, as in {bed_datum='EGM2008'}", "{surface_datum='ellipsoid'}")
+    value = f"bed: {bed.datum}, surface: {datum}"
+    raise ParameterError("bed and surface", rule="must have the same vertical datum", value=value, fix=fix)

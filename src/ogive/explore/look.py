@@ -6,27 +6,36 @@ are those of `ogive.why`.
 """
 
 import html
+import os
 import threading
+from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pandas as pd
+import pystac
 import traitlets
 import xarray as xr
 from matplotlib.colors import LogNorm
+from odc.geo.geobox import GeoBox
 
 from ..core import grid
 from ..core._affine import apply_affine
 from ..core._dates import parse_timestamp
 from ..core._velocity.median_map import map_at
+from ..cube import open_cube
+from ..cube._io.loaders import with_overviews
 from ..errors import OgiveError, ParameterError, get_message
 from ..products.fuse import regrid
+from ..run import find
 from ..scenes._places.features import read_features
+from ..scenes.sensors import cloud_cover
 from ..view import maps, style
 from ..view.layers import Layer, difference, layer
-from . import _backdrop, _bookmark, _results
+from . import _bookmark, _results
 from ._further import FurtherLayer, FurtherMap
 from ._look_controls import NO_DIFFERENCE
 from ._look_places import Places
@@ -41,6 +50,10 @@ _REPORT = "report.html"
 _NONE = "nothing"
 _FIRST = ("series", "velocity", "matches")
 """Which store is shown first."""
+
+_MAX_BACKDROP_PIXELS = 1400
+"""Along the longer side of the image."""
+_BACKDROP_PIXELS_PER_CELL = 8
 
 
 class Look(Places):
@@ -196,12 +209,12 @@ class Look(Places):
     def _offer_scenes(self) -> None:
         """Offer the scenes of the run as the image under the map, at first the clearest."""
         assert self.source is not None
-        items = _backdrop.list_scenes(self.session, self.source)
+        items = _list_scenes(self.session, self.source)
         by_id, shown = {item.id: item for item in items}, self.scene.value
         chosen = by_id.get(shown.id) if shown is not None else None
         if items and chosen is None:
             pairs = self.opened("velocity").maps if "velocity" in self.session.stores else None
-            chosen = _backdrop.choose_clearest(items, pairs)
+            chosen = _choose_clearest(items, pairs)
         with self._silently():
             self.scene.options = [(f"image {str(item.datetime or item.id)[:10]}", item) for item in items]
             self.scene.value = chosen
@@ -214,7 +227,7 @@ class Look(Places):
 
     def _draw_backdrop(self) -> None:
         item, source = self.scene.value, self.source
-        self.session.backdrop = None if item is None or source is None else _backdrop.read_image(item, source)
+        self.session.backdrop = None if item is None or source is None else _read_image(item, source)
         self.map.set_backdrop(self.session.backdrop)
 
     def _read_outlines(self, source: Source, folder: Path | None) -> None:
@@ -393,3 +406,42 @@ class Look(Places):
         other = None if self.when is None else second.nearest(first.dates[self.when])
         speed = map_at(first.coarse(), ["v"], when=self.when)
         return difference(speed, regrid(second.coarse(), first.coarse(), when=other))
+
+
+# --- backdrop ---------------------------------------------------------------------------------------------------------
+# The satellite image under the velocities of a run.
+
+
+def _list_scenes(session: Session, source: Source) -> list[pystac.Item]:
+    """List the scenes of the run that made a store. An archive on the network is not searched for them."""
+    folder = _results.run_of(source.path)
+    if folder is None:
+        return []
+    if session.items is not None and session.results == str(folder):
+        return [item for item in session.items if item.id in session.chosen]
+    config = _results.config_in(folder)
+    return list(find(config)) if os.access(config.search.source, os.F_OK) else []
+
+
+def _choose_clearest(items: Sequence[pystac.Item], pairs: xr.Dataset | None) -> pystac.Item:
+    """Choose the scene whose pairs have most vectors; without pairs, the one with least cloud."""
+    if pairs is None or "image_id1" not in pairs.variables:
+        return min(items, key=lambda item: float(np.nan_to_num(cloud_cover(item) or 0.0)))
+    valid = np.tile(pairs["vx"].notnull().mean(("y", "x")).values, 2)
+    names = np.concatenate([pairs[f"image_id{k}"].values for k in (1, 2)])
+    scores = pd.Series(valid).groupby(names).mean()
+    return max(items, key=lambda item: float(scores.get(item.id, 0.0)))
+
+
+def _read_image(item: pystac.Item, source: Source) -> xr.DataArray:
+    """Read a scene (y, x) over the grid of a store, as finely as a screen shows it."""
+    cells, folder = grid.geobox_of(source.full), _results.run_of(source.path)
+    # Never a whole number of pixels in a cell: a grid that almost coincides with a scene's is refused.
+    factor = min(_MAX_BACKDROP_PIXELS / max(cells.shape), _BACKDROP_PIXELS_PER_CELL - 1.5)
+    rows, columns = (max(2, int(factor * n)) for n in cells.shape.yx)
+    box = GeoBox.from_bbox(cells.boundingbox, shape=(rows, columns), tight=True)
+    box = GeoBox.from_bbox(cells.boundingbox, resolution=abs(box.resolution.x), tight=True)
+    options = {} if folder is None else _results.config_in(folder).cube.model_dump(include={"band", "sign"})
+    cube = open_cube([item], grid=box, loader=with_overviews("odc"), cloud_mask=False, **options)
+    image = cube["image"].isel(time=0).compute()
+    return image.mean("band") if "band" in image.dims else image

@@ -4,9 +4,8 @@ A run is a list of calls of the functions below. For another workflow, print the
 """
 
 from ..track._ice import choose_step
-from ._analyse import analyse
 from ._analyses.steps import write_analyses, write_masks
-from ._dispatch import run
+from ._dispatch import analyse, run
 from ._run import (
     aligned,
     apply_filters,

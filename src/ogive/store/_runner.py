@@ -27,7 +27,6 @@ from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
 from ._preflight.archives import assert_readable
 from ._preflight.shared_files import sample_shared_files
-from ._preflight.workers import check_workers, resources_of
 from ._tasks import BlockGrid, describe_failure, run_block, run_packed
 from ._warning import record_warning
 from .explain import Explanation, read_first_pair
@@ -242,3 +241,28 @@ def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
                 yield lambda: bar.update(task, advance=1, description=name)
         finally:
             bar.refresh()  # the last frame: in a notebook rich draws none at the end
+
+
+# --- workers ----------------------------------------------------------------------------------------------------------
+# The demands of jobs on their workers: Dask resources, and a trial before anything is written.
+
+
+def resources_of(ds: xr.Dataset) -> dict[str, float]:
+    """Return the resources that a block of a dataset needs; its jobs run one after the other."""
+    demands = [context.job.resources() for context in find_jobs(ds)]
+    return {name: max(other.get(name, 0) for other in demands) for demand in demands for name in demand}
+
+
+def check_workers(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, Any]]]) -> None:
+    """Run the `worker_check` of each job on a worker, and raise the error that it returns."""
+    checks = dict.fromkeys(filter(None, (context.job.worker_check() for context in find_jobs(ds))))
+    tasks = [(f"trial.{k}", (check,)) for k, check in enumerate(checks)]
+    for _, outcome in execute(_collect_errors, tasks) if tasks else ():
+        # Anything but a list means that the worker died, which the blocks then report.
+        if isinstance(outcome, list) and outcome:
+            raise outcome[0]
+
+
+def _collect_errors(check: Callable[[], Exception | None]) -> list[Exception]:
+    error = check()
+    return [] if error is None else [error]

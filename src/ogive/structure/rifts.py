@@ -6,6 +6,7 @@ start ──► nearest dark line ──► followed to both ends ──► ends
 """
 
 import logging
+from numbers import Real
 from os import PathLike
 from typing import Any
 
@@ -14,17 +15,24 @@ import numpy as np
 import pandas as pd
 import shapely
 import xarray as xr
+from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, ground
 from ..core._advice import advise
 from ..core._datasets import standard_input
+from ..core._dates.values import parse_timestamp
+from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
+from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.extras import assert_installed
+from ..cube.places import as_point, name_places, read_line
+from ..errors import ParameterError
+from ..scenes._places.files import POINTS_OR_LINES
 from ._fractures.images import read_scenes
-from ._rifts import inputs, ridges
-from ._rifts.curves import as_geometry, heading_at, place_at
+from ._rifts import ridges
+from ._rifts.curves import Places, as_geometry, heading_at, place_at
 from ._rifts.motion import Flow
-from ._rifts.pixels import Scene, ground_length, to_map
+from ._rifts.pixels import Scene, ground_length, to_map, to_pixels
 from ._rifts.series import HIDDEN_START, Record, Tracker, has_tip
 from ._velocity import read_velocity
 
@@ -58,6 +66,8 @@ _END_NOTES = {
     "short": "the {} is not seen as far as before: cloud or snow may hide it",
     "blunt": "the {} is blunt: cloud or snow may hide more",
 }
+
+_Times = NDArray[np.datetime64]
 
 
 @standard_input()
@@ -145,11 +155,11 @@ def track_rift(
     geobox = grid.geobox_of(scenes)
     pixel = ground.pixel_size(geobox)
     tolerance = _TOLERANCE_PX * pixel if tolerance is None else tolerance
-    inputs.check_positive(tolerance=tolerance, max_speed=max_speed, max_opening=max_opening)
-    is_bright = inputs.is_bright(shade, scenes)
-    times, order = inputs.order_times(scenes)
-    place = inputs.read_start(start, geobox)
-    towards = None if tip is None else inputs.read_tip(tip, geobox)
+    _check_positive(tolerance=tolerance, max_speed=max_speed, max_opening=max_opening)
+    is_bright = _is_bright(shade, scenes)
+    times, order = _order_times(scenes)
+    place = _read_start(start, geobox)
+    towards = None if tip is None else _read_tip(tip, geobox)
 
     def open_scene(index: int) -> Scene:
         pixels, mask = (scenes[name].variable for name in ("image", "mask"))
@@ -164,7 +174,7 @@ def track_rift(
         tolerance=min(tolerance / pixel, max(geobox.shape)),
         top=ridges.scale_for(max_opening / pixel),
     )
-    index = inputs.choose_scene(times, date)
+    index = _choose_scene(times, date)
     known = tracker.find_start(place, index, towards)
     if isinstance(known, str):
         reason = known + ("" if pd.isna(times[index]) else f" on {pd.Timestamp(times[index]):%Y-%m-%d}")
@@ -213,3 +223,77 @@ def _describe(record: Record, geobox: GeoBox) -> dict[str, Any]:
         row |= {"opening": record.opening.width * across, "opening_error": record.opening.error * across}
         row |= {"opening_x": point.real, "opening_y": point.imag}
     return row | {"note": "; ".join([*notes, *record.notes])}
+
+
+# --- arguments --------------------------------------------------------------------------------------------------------
+# The arguments of `track_rift`, checked, and with places in pixels.
+
+
+def _check_positive(**numbers: Any) -> None:
+    """Refuse what is no positive number."""
+    for name, value in numbers.items():
+        if isinstance(value, bool) or not isinstance(value, Real) or not 0 < float(value) < np.inf:
+            unit = "metres a year" if name == "max_speed" else "metres"
+            raise ParameterError(name, rule="must be a positive number", value=repr(value), fix=f"give it in {unit}")
+
+
+def _is_bright(shade: Any, scenes: xr.Dataset) -> bool:
+    """Tell whether rifts are brighter than the ice, as their walls are to a radar."""
+    if not isinstance(shade, str) or shade not in ("auto", "dark", "bright"):
+        raise ParameterError(
+            "shade", rule="must be auto, dark or bright", value=repr(shade), fix=advise("leave {shade=} out")
+        )
+    return shade == "bright" or (shade == "auto" and scenes["image"].attrs.get("units") == "dB")
+
+
+def _order_times(scenes: xr.Dataset) -> tuple[_Times, NDArray[np.intp]]:
+    """Return the sorted times of the scenes, and their positions; a single image may lack its time."""
+    times = np.atleast_1d(scenes["time"].values) if "time" in scenes.coords else np.array([np.nan])
+    if times.dtype.kind != "M" or np.isnat(times).any():
+        if scenes.sizes.get("time", 1) > 1:
+            fix = "give it a coordinate time of dates, or open the files with open_cube"
+            raise ParameterError("image", rule="needs a date for each scene", value=times.dtype.name, fix=fix)
+        times = np.array(["NaT"], "M8[ns]")
+    order = np.argsort(times, kind="stable")
+    return times[order].astype("M8[ns]"), order
+
+
+def _choose_scene(times: _Times, date: Any) -> int:
+    """Return the index of the scene nearest to a date; without one, of the first."""
+    return 0 if date is None else int(np.abs(times - parse_timestamp(date, "date")).argmin())
+
+
+def _read_start(start: Any, geobox: GeoBox) -> Places:
+    """Return one point, or the vertices of one line within the image."""
+    if (point := _find_point(start, "start", geobox)) is not None:
+        x, y = np.array([point]).T
+    else:
+        try:
+            curve = read_line(start, geobox).curve
+        except ParameterError as error:
+            rule, fix = "must be one point or one line", "give (x, y) on the rift, or a line along it"
+            raise ParameterError("start", rule=rule, value=error.value or error.rule, fix=fix) from error
+        if curve.is_closed:
+            raise ParameterError(
+                "start", rule="must be one point or one line", value="a ring", fix="draw along the rift"
+            )
+        inside = max(shapely.get_parts(curve.intersection(geobox.extent.geom)), key=shapely.length, default=None)
+        x, y = shapely.get_coordinates(inside if inside is not None and inside.length else curve).T
+    if not is_on_grid(geobox, x.mean(), y.mean()):
+        fix = suggest_coordinate_fix(geobox, x, y) or "give coordinates on the image's map, or longitude and latitude"
+        raise ParameterError("start", rule="must lie on the image", value=f"({x[0]:.8g}, {y[0]:.8g})", fix=fix)
+    return to_pixels(x + 1j * y, geobox)
+
+
+def _read_tip(tip: Any, geobox: GeoBox) -> complex:
+    """Return the place near the end that is to count as the tip."""
+    if (point := _find_point(tip, "tip", geobox)) is None:
+        raise ParameterError("tip", rule="must be one point", value=type(tip).__name__, fix="give (x, y) near that end")
+    return complex(to_pixels(complex(*point), geobox))
+
+
+def _find_point(place: Any, name: str, geobox: GeoBox) -> tuple[float, float] | None:
+    with wrap_parse_errors(name, ParameterError):
+        places = list(name_places(place, geobox, prefer=POINTS_OR_LINES).values())
+    point = as_point(places[0], geobox) if len(places) == 1 else None
+    return point if point is not None and np.isfinite(point).all() else None

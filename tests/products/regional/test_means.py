@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 
 from ogive import flags
-from ogive.products.regional import _sides, _table
+from ogive.products.regional import _table, _vectors
 from ogive.products.regional._means import estimate_means
 from ogive.products.regional._vectors import FIELDS, SUN_ERROR, Vectors
 from ogive.products.regional.layout import Quality, describe_months
@@ -122,8 +122,8 @@ def test_a_point_beside_the_edge_takes_nothing_from_the_other_side():
     vx = np.broadcast_to(np.float32([0, 0, 0, 50, 60, 70, 80]), (1, 7, 7))
     maps = {f"{name}{field}": 0 * vx for name in ("vx", "vy") for field in FIELDS}
     rows, columns = np.full(3, 3.3), np.array([2.4, 2.4, 1.2])
-    is_own = (_sides.list_neighbours(rows, columns)[1] >= 3) == [True, False, True]
-    out = _sides.sample_own_side(maps | {"vx": vx, "flag": np.zeros(vx.shape, "u2")}, rows, columns, is_own)
+    is_own = (_vectors.list_neighbours(rows, columns)[1] >= 3) == [True, False, True]
+    out = _vectors.sample_own_side(maps | {"vx": vx, "flag": np.zeros(vx.shape, "u2")}, rows, columns, is_own)
     np.testing.assert_allclose(out["vx"][0], [44, 0, np.nan], atol=0.2)
     assert out["flag"][0].tolist() == [0, 0, flags.TOO_NARROW]
 

@@ -1,1 +1,1 @@
-"""The machinery of `open_dems`: which files are DEMs, and their dates, errors, units and datums."""
+"""The machinery of `open_dems`: which files are DEMs, and their dates, errors and units."""

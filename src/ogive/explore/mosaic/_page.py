@@ -8,16 +8,25 @@ from contextlib import suppress
 from typing import Any
 
 import ipywidgets
+import numpy as np
 import xarray as xr
 from matplotlib.colors import Normalize
 from matplotlib.figure import Figure
+from numpy.typing import NDArray
 
+from ... import flags
+from ...core import grid
+from ...core._affine import apply_affine
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._runtime.words import format_count
 from ...core._storage import storage_of
+from ...core._storage._ledger import COMPLETE, STATUS
+from ...core._velocity.median_map import locate
 from ...errors import ParameterError
 from ...products._levels import Pyramid, Window
+from ...products.regional.layout import MARGIN_M, Quality, describe_months
 from ...view import style
-from ...view._mosaic import describe_cells, plot_years
+from ...view._mosaic import describe_cells, find_remarks, plot_years
 from .._bookmark import parse_finite
 from .._session import Session
 from .._widgets.areas import Picture
@@ -25,7 +34,6 @@ from .._widgets.forms import button, parse_limit
 from .._widgets.grid_map import HEIGHT, WIDTH
 from .._widgets.notice import Notice, complaint, guarded
 from .._widgets.page import columns, height, line, named
-from ._cell import describe_cell, read_cell
 from ._glaciers import TABLE, Glaciers
 from ._map import NEEDED, PyramidMap, make_layer, values_of
 
@@ -38,6 +46,20 @@ _GLACIER_SHARE = 0.85
 """Of the map's width or height that a glacier fills after going to it."""
 _MIN_VIEW_CELLS = 20
 _BOOKMARKED = ("year", "layer", "scale", "low", "high", "arrows", "hatch")
+
+_GAPS = {
+    flags.OUTSIDE: "no scene covers it",
+    flags.GAP: "no pair in this year",
+    flags.TOO_FEW_PAIRS: "too few pairs have a match here",
+    flags.TOO_NARROW: "the ice is too narrow to measure",
+}
+"""Flags that mean something more specific in a mosaic."""
+_REMARKS = {
+    Quality.INCOMPLETE: "Incomplete: a unit that covers this cell has failed, or a scene cannot be read.",
+    Quality.NO_STABLE_GROUND: "Most pairs had no stable ground in their unit, so the error is larger.",
+    Quality.MARGIN: f"Within {MARGIN_M:g} m of the edge of the ice, where speeds are less certain.",
+    Quality.RIM: "Outside the outlines.",
+}
 
 
 class Mosaic:
@@ -281,3 +303,60 @@ class Mosaic:
             if "place" in self._fields:
                 x, y = map(parse_finite, self._fields["place"].split())
                 self._reader.submit(self._report, self._show_place, x, y, 0)
+
+
+# --- one cell ---------------------------------------------------------------------------------------------------------
+# The cell under a click, and what the mosaic says of it.
+
+
+def read_cell(pyramid: Pyramid, x: float, y: float, level: int) -> xr.Dataset:
+    """Read all years of the cell at a place, at full resolution.
+
+    A cell of a coarse `level` is coloured even if most of it is rock. A click on it takes a mapped cell nearby in it.
+
+    Raises
+    ------
+    ParameterError
+        The place lies outside the grid.
+    """
+    (row,), (column,) = locate(xr.Dataset(coords=grid.georeference(pyramid.grids[0])), {"here": (x, y)})
+    exact = pyramid.read(Window(0, range(row, row + 1), range(column, column + 1)))
+    if not level or _find_mapped(exact).size:
+        return exact.isel(y=0, x=0)
+    row, column = row >> level, column >> level
+    for finer in reversed(range(level)):
+        geobox = pyramid.grids[finer]
+        rows, columns = (range(2 * k, min(2 * k + 2, n)) for k, n in zip((row, column), geobox.shape, strict=True))
+        mapped = _find_mapped(pyramid.read(Window(finer, rows, columns), ("flag", "quality")))
+        if not mapped.size:
+            return exact.isel(y=0, x=0)
+        mapped += (rows.start, columns.start)
+        distance = np.hypot(*(mapped + 0.5 - apply_affine(~geobox.affine, x, y)[::-1]).T)
+        row, column = mapped[distance.argmin()]
+    return pyramid.read(Window(0, range(row, row + 1), range(column, column + 1))).isel(y=0, x=0)
+
+
+def _find_mapped(cells: xr.Dataset) -> NDArray[np.intp]:
+    """Return the rows and columns (cell, 2) that are mapped in any year."""
+    remarks = find_remarks(cells, None)
+    assert remarks is not None
+    return np.argwhere(remarks.mapped)
+
+
+def describe_cell(cell: xr.Dataset, when: int) -> str:
+    """Put one year of a cell into words: value, error and months, or the reason for a gap."""
+    at = cell.isel(time=when)
+    year, flag, quality, count = (int(at[name]) for name in ("year", "flag", "quality", "count"))
+    months = describe_months(int(at["months"]))
+    if np.isfinite(speed := float(at["v"])):
+        digits = 1 if speed >= 10 and float(at["v_error"]) >= 0.1 else 2
+        text = f"{speed:.{digits}f} ± {float(at['v_error']):.{digits}f} {style.SPEED_UNIT} (1σ) from "
+        text += f"{format_count(count, 'pair')}. "
+        text += f"Seasonal mean of {months}, not of the year." if quality & Quality.SEASONAL else f"Months: {months}."
+    elif flag == flags.NOT_COMPUTED and not quality & Quality.INCOMPLETE:
+        is_finished = cell.attrs.get(STATUS) == COMPLETE
+        text = "not mapped: beyond the outlines and their rim" + ("." if is_finished else ", or not computed yet.")
+    else:
+        reason = _GAPS.get(flag) or ", ".join(flags.explain(flag)).replace("_", " ")
+        text = f"no value: {reason}."
+    return " ".join([f"{year}: {text}", *(words for bit, words in _REMARKS.items() if quality & bit)])

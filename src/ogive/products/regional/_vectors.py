@@ -1,8 +1,10 @@
 """The vectors of one unit at cells of the mosaic: registered, filtered, interpolated, and turned to its axes."""
 
 import dataclasses
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
+from itertools import product
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,6 +14,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...clean._parallax.offsets import remove_parallax
+from ...clean._scales import scales_of
 from ...core import grid as grids
 from ...core._attrs import GEOMETRIES
 from ...core._crs import get_transformer
@@ -20,11 +23,9 @@ from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
 from ...track._geometries import describe_mixed
-from ._margins import judge_margins, measure_exposure, measure_radius
 from ._matches import open_matches
 from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning, read_sunlight
 from ._registration.table import COMPONENTS, REGISTRATION, label_pairs, read_table
-from ._sides import list_neighbours, sample_own_side
 from .ownership import UnitArea
 
 Float = NDArray[np.float64]
@@ -35,6 +36,27 @@ FIELDS = ("", "_error", "_smoothing_error", "_smoothing_estimate")
 SUN_ERROR = "v_sun_drift_error"
 """Column of pairs that are corrected for sunlight; see `correct.sunlight`."""
 _LABELS = [f"{name}_img{k}" for name in ("mission", "satellite", "orbit", "geometry") for k in (1, 2)]
+
+_SLOPE_DAMPING = 1e-3
+"""Keeps the plane level along an axis on which the cells do not spread [cells^2]."""
+_REACH_CELLS = 1.25
+"""A point needs a cell of its side within this distance."""
+_EXTRAPOLATION_FRACTION = 0.5
+"""The part of the step from the nearest cell to the point that counts as an error, alike in all pairs."""
+
+Cells = tuple[NDArray[np.intp], NDArray[np.intp]]
+
+_STILL_PX, _APART_PX = 1.0, 2.0
+"""A vector shorter than the first is that of the rock; from the second on, ice and rock make separate peaks."""
+_MIN_NEIGHBOURS = 2
+"""So many cells of a chip must show that the ice there has gone or moved."""
+_MIN_FRACTION_WITH_STRIPS = 0.25
+"""Single strips also fail on ice that lasts, so it takes this part of the cells: half of the ice, on the outline."""
+_NOISE_SIGMAS = 3.0
+"""The largest of a chip's differences that noise alone gives, in sigmas of one vector."""
+_SQUARE = (np.indices((8, 8)) - 3.5) / 8
+_DISC = _SQUARE[:, np.hypot(*_SQUARE) < 0.5]
+"""Points (2, n) in a disc of diameter 1."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -218,3 +240,102 @@ def correct_across_orbits(vectors: Vectors) -> Vectors:
     return Vectors(
         pairs, values | new | {"flag": np.where(corrected.dropped, np.uint16(flags.NO_DATA), values["flag"])}
     )
+
+
+# --- sides ------------------------------------------------------------------------------------------------------------
+# Interpolation beside the edge of the ice, for units that have matched ice and rock apart.
+# A point takes only cells of its own side. These all lie farther from the edge than it does, where the ice is faster,
+# so their mean would be too fast: the point gets the value of a plane through them.
+
+
+def list_neighbours(rows: Float, columns: Float) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
+    """Return rows and columns of the cells around points, each (16, points); they may lie beyond the grid."""
+    down, right = np.indices((4, 4)).reshape(2, -1, 1) - 1
+    return rows.astype(np.intp) + down, columns.astype(np.intp) + right
+
+
+def sample_own_side(
+    maps: Mapping[str, NDArray[Any]], rows: Float, columns: Float, is_own: NDArray[np.bool_]
+) -> dict[str, NDArray[Any]]:
+    """Sample maps (pairs, y, x) at points; `is_own` marks those of `list_neighbours` that are on a point's side.
+
+    Flag, gaps and errors are those of the nearest such cell.
+    """
+    y, x = list_neighbours(rows, columns)
+    down, right, (height, width) = y - rows, x - columns, maps["vx"].shape[1:]
+    distance = np.where(is_own & (y >= 0) & (y < height) & (x >= 0) & (x < width), np.hypot(down, right), np.inf)
+    y, x, nearest = y.clip(0, height - 1), x.clip(0, width - 1), (distance.argmin(0), np.arange(rows.size))
+    out = {name: values[:, y[nearest], x[nearest]] for name, values in maps.items()}
+    is_alone = distance[nearest] > _REACH_CELLS
+    out["flag"][:, is_alone] = flags.TOO_NARROW
+    # The slopes of a plane through the nearest cell. Sums run cell by cell, so their order is fixed.
+    dy, dx = down - down[nearest], right - right[nearest]
+    weights = [np.isfinite(maps["vx"][:, y[k], x[k]]) / (0.5 + distance[k] ** 2) ** 3 for k in range(len(y))]
+    yy, xx, xy = (sum(map(np.multiply, weights, product)) for product in (dy * dy, dx * dx, dy * dx))
+    yy, xx = yy + _SLOPE_DAMPING, xx + _SLOPE_DAMPING
+    per_dy = (xy * right[nearest] - xx * down[nearest]) / (yy * xx - xy**2)
+    per_dx = (xy * down[nearest] - yy * right[nearest]) / (yy * xx - xy**2)
+    for name in COMPONENTS:
+        step = sum(
+            weight * (per_dy * dy[k] + per_dx * dx[k]) * np.nan_to_num(maps[name][:, y[k], x[k]] - out[name])
+            for k, weight in enumerate(weights)
+        )
+        out[name] = np.where(is_alone, np.nan, out[name] + step)
+        for error in (f"{name}_error", f"{name}_smoothing_error"):
+            out[error] = np.hypot(out[error], _EXTRAPOLATION_FRACTION * step)
+    return out
+
+
+# --- margins ----------------------------------------------------------------------------------------------------------
+# Vectors near the edge of the ice, whose chips hold rock too, and may follow either.
+# Such a chip finds the rock whenever the ice has moved far or changed, so long pairs would call the margin of a fast
+# glacier stagnant, with tiny errors. Those vectors are dropped. The errors of the others grow by the range of the
+# velocity across the chip: that part is alike in all pairs, like the chip's smoothing, and is counted with it.
+# A strip holds no rock, but the edge of the ice stands still in the images too, and no outline is exact. So the same
+# holds for strips on the outline, and fades away from it.
+
+
+def measure_radius(velocity: xr.Dataset) -> int:
+    """Return the cells around a vector that its smallest chip reaches into."""
+    return math.ceil(scales_of(velocity).min_chip / 2)
+
+
+def measure_exposure(velocity: xr.Dataset, rows: Any, columns: Any, is_own: Callable[[Any, Any], Any]) -> Real:
+    """Return the part of a chip's error that strips have at points: 1 on a straight outline, 0 half a chip from it.
+
+    `is_own` tests whether rows and columns (any, points) lie on the side of their point.
+    """
+    down, right = scales_of(velocity).min_chip * _DISC[..., None]
+    return np.asarray(np.minimum(2 - 2 * is_own(rows + down, columns + right).mean(0), 1), np.float32)
+
+
+def judge_margins(velocity: xr.Dataset, cells: Cells, *, strips: bool) -> tuple[NDArray[np.bool_], dict[str, Real]]:
+    """Examine the vectors at some cells of a filtered velocity.
+
+    Returns
+    -------
+    follows_rock : (pairs, cells) bool
+        The vector stands still, while ice in its chip moves or is lost.
+    errors : dict of (pairs, cells)
+        For each component, 1 sigma of a value that may be that of any place in the chip [meter/year].
+    """
+    per_pixel = (scales_of(velocity).pixel * grids.YEAR_DAYS / grids.pair_days(velocity).values)[:, None]
+    maps: dict[str, Any] = {name: velocity[name].values for name in (*COMPONENTS, "flag")}
+    own, radius = {name: maps[name][:, *cells] for name in COMPONENTS}, measure_radius(velocity)
+    witnesses, spread = np.zeros(own["vx"].shape, np.int64), {name: np.zeros_like(own[name]) for name in COMPONENTS}
+    for steps in product(range(-radius, radius + 1), repeat=2):
+        at = tuple(np.clip(k + step, 0, n - 1) for k, step, n in zip(cells, steps, maps["vx"].shape[1:], strict=True))
+        other = {name: maps[name][:, *at] for name in maps}
+        witnesses += flags.failed(other["flag"]) | (np.hypot(other["vx"], other["vy"]) > _APART_PX * per_pixel)
+        spread = {name: np.fmax(spread[name], np.abs(other[name] - own[name])) for name in COMPONENTS}
+    errors = {}
+    for name in COMPONENTS:
+        names = (f"{name}_{kind}" for kind in ("error_px", "registration_error", "smoothing_error"))
+        arrays = (velocity.variables[error].values for error in names if error in velocity)
+        total, *shared = (np.nan_to_num(array[:, *cells] if array.ndim == 3 else array[:, None]) for array in arrays)
+        noise_variance = np.maximum(total**2 - sum(part**2 for part in shared), 0)
+        # A uniform distribution over the range.
+        errors[name] = np.sqrt(np.maximum(spread[name] ** 2 - _NOISE_SIGMAS**2 * noise_variance, 0) / 3)
+    is_still = np.hypot(own["vx"], own["vy"]) < _STILL_PX * per_pixel
+    needed = _MIN_FRACTION_WITH_STRIPS * (2 * radius + 1) ** 2 if strips else _MIN_NEIGHBOURS
+    return is_still & (witnesses >= needed), errors

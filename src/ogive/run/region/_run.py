@@ -21,13 +21,16 @@ from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
 from ...errors import StoreError, command, listed
 from ...products.regional._cogs import renew_cogs
-from ...products.regional._registration.cleaning import DEFAULT_CLEANING
-from ...products.regional._registration.table import Source
+from ...products.regional._matches import MATCHES, UNITS
+from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
+from ...products.regional._registration.table import REGISTRATION, ROCK, Source
 from ...products.regional._stac import write_catalog
 from ...products.regional._store import MosaicStore
+from ...products.regional._table import CSV, PARQUET
 from ...products.regional._tasks import STATE, Executor, has_object, hash_values, read_state, write_state
 from ...products.regional._vectors import UnitState, describe_mixed_pairs
 from ...products.regional.build import MatchedUnit, Registered, build_mosaic, register_units, renew_sunlight
+from ...products.regional.layout import MOSAIC
 from ...scenes import sensors
 from ...scenes._antimeridian import project_to_lonlat
 from ...scenes._remote.kept import keep_searches
@@ -36,15 +39,14 @@ from .._paper import FILES, describe_region
 from .._paper.phrases import name_with_parameters
 from .._run import client_of
 from .._schema.region import RUN
-from .._steps.unit_series import renew_series
+from .._steps.unit_series import remove_outdated_series, renew_series
 from ..config import RunConfig
 from ._ice import rasterize_outlines
 from ._logs import only_new_warnings
 from ._matching import Outcome, Watch, identify_matches, match_units
-from ._overwrite import clear_region
 from ._report import write_report
-from ._settings import SETTINGS, list_fixed_settings, open_output, read_cleaning, save_settings
-from ._units import Unit, save_unit
+from ._settings import SETTINGS, find_changes, list_fixed_settings, open_output, read_cleaning, save_settings
+from ._units import RECORD, Unit, load_unit, save_unit
 from .plan import UNIT_NAMES, RegionPlan, make_plan
 from .result import OUTCOMES, RegionResult
 
@@ -307,3 +309,38 @@ def _list_notes(
             "stable.ice, or the rock in stable.rock."
         )
     return notes
+
+
+# --- overwriting ------------------------------------------------------------------------------------------------------
+# Make room for a new run in the output of a region; files that no run wrote stay.
+
+
+def clear_region(plan: RegionPlan, output: Storage) -> None:
+    """Delete the products of an earlier run, and its matches of other settings or cells; the caller holds the lock."""
+    if not (names := read_state(output, UNIT_NAMES).get("names", [])):
+        return
+    # Products first: none may outlive the matches that it shows.
+    for name in ("report.html", "map.png", CSV, PARQUET):
+        output.delete(name)
+    store.remove(storage_of(f"{output.name}/{MOSAIC}"))
+    remove_outdated_series(output, {})
+    for key in storage_of(f"{output.name}/{STATE}").objects():
+        name = key.removesuffix(".json")
+        if name not in (UNIT_NAMES, SETTINGS) and read_state(output, name):
+            output.delete(f"{STATE}/{name}.json")
+    has_other_settings = find_changes(output, list_fixed_settings(plan.config, plan.outlines))
+    for name in names:
+        if has_other_settings or not _has_same_cells(output, plan.members.get(name)):
+            store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{MATCHES}"))
+        for file in (ROCK, REGISTRATION, SUNLIGHT, RECORD):
+            output.delete(f"{UNITS}/{name}/{file}")
+
+
+def _has_same_cells(output: Storage, unit: Unit | None) -> bool:
+    try:
+        old = None if unit is None else load_unit(output, unit.name)
+    except StoreError:  # its record is damaged
+        return False
+    if unit is None or old is None:
+        return False
+    return (old.cells, old.ice, old.rock) == (unit.cells, unit.ice, unit.rock)

@@ -1,1 +1,1 @@
-"""Checks before the first block: archives, workers and shared files."""
+"""Checks before the first block: archives and shared files."""

@@ -1,7 +1,6 @@
 """Hedged requests: a slow open or read of a remote file is sent a second time, and the first answer counts.
 
-`race` runs the two, `hosts` decides what is slow and how many second requests a host gets, `addresses` keeps GDAL from
-merging them, and `threads` lets the slower one be left behind.
+`race` runs the two; `hosts` decides what is slow and how many second requests a host gets.
 """
 
 from .race import allow_hedging, hedge

@@ -5,11 +5,17 @@ into its own array. The slower one runs on until its answer or its timeout, and 
 """
 
 import logging
+import os
+import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, as_completed, wait
 from contextlib import contextmanager
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
+from functools import cache, partial
+from itertools import count
+from queue import Empty, SimpleQueue
 from typing import Any, Generic, TypeVar
 
 import rasterio
@@ -19,9 +25,7 @@ from rasterio.session import DummySession, Session
 from ....core._inputs.urls import is_http, is_web, strip_secrets
 from ..handles import CLOSER
 from ..refusals import require_whole_header
-from .addresses import free_address, is_stalled, mark_stalled
 from .hosts import Host, host_of
-from .threads import run_in_background
 
 log = logging.getLogger("ogive")
 
@@ -30,6 +34,16 @@ _POLL_S = 0.05
 """A slow request that the budget cannot pay for asks again after this time."""
 _Result = TypeVar("_Result")
 _is_allowed: ContextVar[bool] = ContextVar("ogive_hedging", default=False)
+
+_GDAL_CHUNK_BYTES = 16384
+"""GDAL downloads multiples of this size."""
+_stalled_lock = threading.Lock()
+_stalled: Counter[str] = Counter()
+"""Address -> the number of its requests that were overtaken and are still running."""
+
+_IDLE_TIMEOUT_S = 60.0
+"""A thread ends after this time without a request."""
+_Inbox = SimpleQueue[tuple[Callable[[], Any], Future[Any]]]
 
 
 @contextmanager
@@ -124,3 +138,109 @@ def _pick_winner(first: _Request[_Result], second: _Request[_Result]) -> _Reques
     if winner is second:
         mark_stalled(first.address, first.future)
     return winner
+
+
+# --- addresses --------------------------------------------------------------------------------------------------------
+# Other spellings of a file's address, which keep a request from waiting for a stalled one.
+# A thread of GDAL that wants the same bytes of the same URL as another sends no request, and waits for the other's
+# answer (`NotifyStartDownloadRegion` in its `cpl_vsil_curl.cpp`). So either the URL or the range has to differ.
+
+
+def respell(href: str, number: int) -> str:
+    """Return one of many addresses of a remote file; number 0 is `href`.
+
+    Examples
+    --------
+    >>> respell("https://host/a.tif?sig=1", 2), respell("s3://bucket/a.tif", 1)
+    ('https://host/././a.tif?sig=1', '/vsicached?chunk_size=507904&file=/vsis3/bucket/a.tif')
+    """
+    if number == 0:
+        return href
+    scheme, _, rest = href.partition("://")
+    if is_http(href):
+        # curl removes the dots: the server sees the same path, and a signature stays valid.
+        return f"{scheme}://{rest.replace('/', '/' + './' * number, 1)}"
+    # In a bucket the path is signed as written. Chunks of an odd size shift the ranges instead.
+    escaped = rest.replace("%", "%25").replace("&", "%26").replace("+", "%2B")
+    return f"/vsicached?chunk_size={(29 + 2 * number) * _GDAL_CHUNK_BYTES}&file=/vsi{scheme.lower()}/{escaped}"
+
+
+def free_address(href: str, taken: str = "") -> str:
+    """Return the first address of a file that is neither stalled nor `taken`."""
+    addresses = (respell(href, number) for number in count())
+    return next(address for address in addresses if address != taken and not is_stalled(address))
+
+
+def is_stalled(address: str) -> bool:
+    """Check whether a request to an address was overtaken and is still running."""
+    return address in _stalled
+
+
+def mark_stalled(address: str, request: Future[Any]) -> None:
+    """Avoid an address until a request to it has ended."""
+
+    def release(_: Future[Any]) -> None:
+        with _stalled_lock:
+            _stalled[address] -= 1
+            if not _stalled[address]:
+                del _stalled[address]
+
+    with _stalled_lock:
+        _stalled[address] += 1
+    request.add_done_callback(release)
+
+
+# --- threads ----------------------------------------------------------------------------------------------------------
+# Threads for requests that may be left behind: GDAL cannot cancel one.
+# They are daemons, because the process would wait for a `ThreadPoolExecutor` at exit. They are reused, the most recent
+# first, because GDAL keeps its connections per thread.
+
+
+def run_in_background(function: Callable[[], _Result]) -> Future[_Result]:
+    """Call a function at once in another thread, with the context variables of this one."""
+    future: Future[_Result] = Future()
+    _pool(os.getpid()).take_thread().put((partial(copy_context().run, function), future))
+    return future
+
+
+class _Pool:
+    """As many threads as there are calls at a time."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._idle: list[_Inbox] = []
+
+    def take_thread(self) -> _Inbox:
+        """Return the inbox of an idle or a new thread."""
+        with self._lock:
+            if self._idle:
+                return self._idle.pop()
+        inbox: _Inbox = SimpleQueue()
+        threading.Thread(target=self._serve, args=(inbox,), name="ogive-request", daemon=True).start()
+        return inbox
+
+    def _serve(self, inbox: _Inbox) -> None:
+        while True:
+            try:
+                self._call(inbox, *inbox.get(timeout=_IDLE_TIMEOUT_S))
+            except Empty:
+                with self._lock:
+                    if inbox in self._idle:  # else it has just been taken
+                        self._idle.remove(inbox)
+                        return
+
+    def _call(self, inbox: _Inbox, function: Callable[[], Any], future: Future[Any]) -> None:
+        try:
+            finish = partial(future.set_result, function())
+        except BaseException as error:  # the caller raises it
+            finish = partial(future.set_exception, error)
+        # Idle before the caller wakes up, so that its next request finds this thread's connection.
+        with self._lock:
+            self._idle.append(inbox)
+        finish()
+
+
+@cache
+def _pool(_process: int) -> _Pool:
+    """Return the pool of a process; a forked process needs a new one."""
+    return _Pool()

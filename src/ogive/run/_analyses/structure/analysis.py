@@ -9,6 +9,7 @@ import pandas as pd
 import xarray as xr
 
 from .... import store, structure, view
+from ....core import grid, ground
 from ....core._advice import advise, advise_in, register_stored, translate
 from ....core._runtime.progress import begin_step
 from ....core._runtime.words import format_count
@@ -28,7 +29,6 @@ from ..._steps.series_update import is_finished_store
 from ...config import MATCHES, RunConfig
 from ...report import Chapter
 from ..base import Analysis, Results, is_lasting
-from .facts import measure_fractures, measure_rates, measure_stress
 from .inputs import KEYS, Inputs
 from .report import describe_results
 
@@ -36,6 +36,11 @@ _NO_ICE_FIX = register_stored(advise("set {stable.ice}"))
 _NO_ICE = f"the run names no ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"
 _FRONT_METHOD = 2
 """Raise it when `find_fronts` gives other lines: runs then find their saved fronts again."""
+
+_THRESHOLD = 0.5
+"""The probability from which a fracture is mapped, or crevasses are likely."""
+_MAX_VALUES = 2_000_000
+"""Quantiles come from a regular sample of about this many cells."""
 
 
 class Structure(Analysis):
@@ -232,3 +237,45 @@ def _average_pairs(velocity: xr.Dataset) -> xr.Dataset:
     first, last = velocity["acquisition_date_img1"].values.min(), velocity["acquisition_date_img2"].values.max()
     period = {"time_coverage_start": str(first.astype("M8[s]")), "time_coverage_end": str(last.astype("M8[s]"))}
     return mosaic(velocity, "weighted").assign_attrs(period)
+
+
+# --- facts ------------------------------------------------------------------------------------------------------------
+# The few numbers that the report quotes from the maps; the record holds them, so that a report reads no map.
+
+
+def measure_rates(strain: xr.Dataset) -> dict[str, Any]:
+    """Return the width, the median and the 95th percentile of the effective rate, and its median error."""
+    rates = _sample(strain[["effective", "effective_error"]])
+    typical, high = _find_quantiles(rates["effective"], 0.5, 0.95)
+    (error,) = _find_quantiles(rates["effective_error"], 0.5)
+    return {"width": strain.attrs["width"], "median": typical, "high": high, "error": error}
+
+
+def measure_stress(crevassing: xr.Dataset) -> dict[str, Any]:
+    """Return the temperature, and the share of the cells with a value in which crevasses are likely, if any has one."""
+    likelihood = crevassing["crevassing"]
+    n_valid = int(likelihood.count())
+    share = int((likelihood >= _THRESHOLD).sum()) / n_valid if n_valid else None
+    return {"temperature": crevassing.attrs["temperature"], "share": share}
+
+
+def measure_fractures(fractures: xr.Dataset) -> dict[str, list[Any]]:
+    """Return for each scene the area with a value [km2], and the share of it that is fractured."""
+    probability = fractures["fracture"].variable
+    pixels = xr.Dataset({"valid": probability.notnull(), "broken": probability >= _THRESHOLD}).sum(["y", "x"]).compute()
+    counts = zip(pixels["broken"].values.tolist(), pixels["valid"].values.tolist(), strict=True)
+    return {
+        "time": fractures["time"].values.astype("M8[D]").astype(str).tolist(),
+        "area": (pixels["valid"].values * ground.pixel_size(grid.geobox_of(fractures)) ** 2 / 1e6).tolist(),
+        "share": [broken / valid if valid else None for broken, valid in counts],
+    }
+
+
+def _sample(maps: xr.Dataset) -> xr.Dataset:
+    stride = int(np.sqrt(maps["effective"].size / _MAX_VALUES)) + 1
+    return maps.isel(y=slice(None, None, stride), x=slice(None, None, stride)).compute()
+
+
+def _find_quantiles(values: xr.DataArray, *levels: float) -> list[float | None]:
+    finite = values.values[np.isfinite(values.values)]
+    return [float(np.quantile(finite, level)) if finite.size else None for level in levels]
