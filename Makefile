@@ -27,7 +27,7 @@ npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel
 folders = $(wildcard $(addprefix tests/,$(1)) $(addprefix src/ogive/,$(1)))
 SCIENCE := $(call folders,kernels track clean invert products areas validate elevation structure radar testing)
 IO := $(call folders,scenes cube formats core store catalog faults)
-APPS := $(call folders,run view explore learn cli *.py)
+APPS := $(call folders,run view explore learn cli _compat *.py)
 RELEASE := $(call folders,project cluster support golden)
 # Files that `make quick` leaves out: they cannot be imported without PyTorch, Voila, moto or the packages of a hub.
 NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/learn/test_finetune.py \

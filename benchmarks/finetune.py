@@ -16,7 +16,7 @@ import ogive as og
 from ogive.core.grid import geobox_of
 from ogive.kernels import FlowNet
 from ogive.kernels._networks.weights import card
-from ogive.learn.finetune import Tuning, finetune, judged, loaded
+from ogive.learn.finetune import Tuning, finetune, load_trainable, make_validator
 from ogive.learn.scenes import Scenes, Split, triplets_of
 from ogive.run.demo import pair_scores
 from ogive.testing.flow_pairs import LEVELS, flow_pair
@@ -79,7 +79,7 @@ def row(world: Any, later: Any, weights: str) -> dict[str, float]:
     pairs = og.make_pairs(later, days=DAYS, same_orbit=False)
     scenes = Scenes(later, tuning.size, tuning.search)
     triplets = tuple(tuple(map(int, dates)) for dates in triplets_of(pairs))
-    closed = judged(scenes, Split((), triplets, ()), tuning, about.passes)(loaded(about)[0], 0)
+    closed = make_validator(scenes, Split((), triplets, ()), tuning, about.passes)(load_trainable(about)[0], 0)
     velocity = og.track(later, pairs, FlowNet(weights=weights)).compute()
     rock = velocity["vx"].isel(mid_date=0, drop=True).copy(data=~world.glacier.ice(geobox_of(velocity)))
     # Scenes lie up to 3 m beside each other, which closure cannot see and which every user corrects.

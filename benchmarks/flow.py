@@ -25,7 +25,7 @@ from ogive.kernels import KERNELS, Kernel
 from ogive.run import demo
 from ogive.scenes.local import local_items, write_items
 from ogive.testing.flow_pairs import FlowPair, flow_pair
-from ogive.testing.flow_scores import figures, prepared
+from ogive.testing.flow_scores import figures, prepare_image
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 
@@ -171,7 +171,7 @@ def cost(quick: bool) -> Table:
             took = []
             for _ in range(1 if quick else 3):
                 start = time.process_time()
-                kernel.match(prepared(kernel, image), prepared(kernel, image2))
+                kernel.match(prepare_image(kernel, image), prepare_image(kernel, image2))
                 took.append(time.process_time() - start)
             row[figure] = min(took)
         row["s/Mpx"] = row["s, large"] / (size / 1000) ** 2

@@ -310,7 +310,7 @@ def memory(name: str) -> float:
 def without_outliers(dy: Image, dx: Image, chip: NDArray[np.uint16], step: int) -> Vectors:
     """Three rounds of agreement, two of the normalised median test, holes filled: `filters.outliers` in pixels."""
     stride = np.rint(chip / (2 * step)).clip(1, 4).astype(np.int64)
-    for test, *limits in 3 * [(_neighbours.agreement, 1.6)] + 2 * [(_neighbours.normalised_median, 2.0, 0.1)]:
+    for test, *limits in 3 * [(_neighbours.agreement, 1.6)] + 2 * [(_neighbours.find_median_outliers, 2.0, 0.1)]:
         wrong = test(dy, dx, stride, *limits) == _neighbours.REJECTED
         dy, dx = (np.where(wrong, np.float32(np.nan), d) for d in (dy, dx))
     hole = ~np.isfinite(dy)

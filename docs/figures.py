@@ -18,7 +18,7 @@ from ogive import elevation, structure
 from ogive.kernels import KERNELS, enhance
 from ogive.kernels._correlation.reference import peak, surface
 from ogive.testing.flow_pairs import flow_pair
-from ogive.testing.flow_scores import EDGE, prepared
+from ogive.testing.flow_scores import EDGE, prepare_image
 from ogive.testing.glacier import Glacier
 from ogive.testing.itslive import itslive_cube
 from ogive.testing.mass import GlacierMass
@@ -129,7 +129,7 @@ def flow() -> Figure:
     panels = (axes[1, 1], axes[0, 2], axes[1, 2], axes[0, 3], axes[1, 3])
     for ax, name in zip(panels, ("ncc", "hs_reference", "hs_robust", "raft", "flow_net"), strict=True):
         kernel = KERNELS[name](search=6)
-        found = kernel.match(prepared(kernel, pair.image1), prepared(kernel, pair.image2))
+        found = kernel.match(prepare_image(kernel, pair.image1), prepare_image(kernel, pair.image2))
         off = np.hypot(found["dy"] - truth[0], found["dx"] - truth[1])
         ax.set_facecolor("0.75")
         shown = ax.imshow(np.where(ice, off, np.nan), cmap="magma_r", vmin=0, vmax=1)

@@ -33,17 +33,17 @@ _short_repr.maxset = _short_repr.maxfrozenset = ENTRIES
 
 
 class Quoted(str):
-    """Text that `quoted` leaves unchanged, because its parts (a path, a library's message) are already shortened."""
+    """Text that `quote_value` leaves unchanged: its parts (a path, a library's message) are already shortened."""
 
 
-def quoted(value: Any) -> str:
+def quote_value(value: Any) -> str:
     """Shorten a value, or a library's exception, for use in a message.
 
     Examples
     --------
-    >>> quoted(["a", "b"]), quoted(range(17)), quoted(list(range(17)))
+    >>> quote_value(["a", "b"]), quote_value(range(17)), quote_value(list(range(17)))
     ("['a', 'b']", 'range(0, 17)', '[0, 1, 2, 3, 4] and 12 more')
-    >>> len(quoted("8.0 46.4 " * 10_000))
+    >>> len(quote_value("8.0 46.4 " * 10_000))
     200
     """
     if isinstance(value, Quoted):
@@ -86,15 +86,15 @@ def diagnosis(text: str) -> str:
     text = text.replace(_SEE_CAUSE, "")
     if len(text) > QUOTED and _FIX_SEPARATOR not in text:
         text = _FOLDERS.sub("/...", _shorten(text, _MAX_NESTED_CHARS))
-    return quoted(text)
+    return quote_value(text)
 
 
-def listed(names: Any) -> str:
+def join_names(names: Any) -> str:
     """Join the first few names with commas, and count the rest.
 
     Examples
     --------
-    >>> listed("abc"), listed("abcdefgh")
+    >>> join_names("abc"), join_names("abcdefgh")
     ('a, b, c', 'a, b, c, d, e and 3 more')
     """
     texts = list(map(str, names))
@@ -154,7 +154,7 @@ class OgiveError(Exception):
     rule : str, optional
         The rule that it breaks.
     value : Any, optional
-        The value found, quoted by `quoted`; left out of the message when None.
+        The value found, quoted by `quote_value`; left out of the message when None.
     fix : str, optional
         What to do about it; never shortened.
 
@@ -176,7 +176,7 @@ class OgiveError(Exception):
     def __init__(self, what: str, *, rule: str = "", value: Any = None, fix: str = "") -> None:
         self.what = _shorten(what, QUOTED)
         self.rule = _shorten(rule, _MAX_RULE_CHARS)
-        self.value = None if value is None else quoted(value)
+        self.value = None if value is None else quote_value(value)
         self.fix = fix
         super().__init__(str(self._format_message()))
 

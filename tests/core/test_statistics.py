@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from scipy.stats import median_abs_deviation
 
-from ogive.core._statistics import nmad, quick_median, weighted_median
+from ogive.core._statistics import compute_weighted_median, nmad, quick_median
 from ogive.core._velocity.median_map import median_valid
 
 
@@ -25,7 +25,7 @@ def test_a_weight_counts_like_repeats_of_its_value(axis, tie, method):
     weights[-1] = 0
     values = np.where(weights > 0, rng.integers(20, size=weights.shape), np.nan)
     expected = [np.quantile(np.repeat(v, w), 0.5, method=method) for v, w in zip(values[:-1], weights)]
-    medians = weighted_median(values.swapaxes(axis, 1), weights.swapaxes(axis, 1), axis=axis, tie=tie)
+    medians = compute_weighted_median(values.swapaxes(axis, 1), weights.swapaxes(axis, 1), axis=axis, tie=tie)
     np.testing.assert_array_equal(medians, [*expected, np.nan])
 
 

@@ -15,7 +15,7 @@ from ogive import grid, limits, masks
 from ogive.cube import _clip
 from ogive.cube.places import read_frame
 from ogive.errors import GridError, MaskError, ParameterError
-from ogive.scenes.aoi import projected, resolve_aoi
+from ogive.scenes.aoi import project_area, resolve_aoi
 from support import DATA
 
 BOX = GeoBox((40, 50), Affine(10, 0, 600000, 0, -10, 5000400), "EPSG:32632")
@@ -183,7 +183,7 @@ def test_bounds_of_a_grown_region(tmp_path):
     discs = shapely.buffer(shapely.points(rng.uniform((8, 45), (9, 46), (200, 2))), rng.uniform(0.01, 0.05, 200))
     region = gpd.GeoDataFrame(geometry=discs, crs=4326)
     region.to_file(tmp_path / "region.gpkg")
-    united = projected(resolve_aoi(region), "EPSG:32632")
+    united = project_area(resolve_aoi(region), "EPSG:32632")
     for margin in (0.0, 10.0, 5000.0):
         expected = united.buffer(margin).bounds if margin else united.bounds
         for aoi in (region, str(tmp_path / "region.gpkg"), region.union_all(), region.union_all().__geo_interface__):

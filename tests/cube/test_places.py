@@ -63,7 +63,7 @@ def test_layers_are_chosen_by_type(project, caplog):
         lambda source: og.masks.ice(source, GRID).sum() / 100,
         lambda source: read_places(source, GRID).area.max() / 1e6,
         lambda source: Outlines(source).table["area_km2"].max(),
-        lambda source: og.aoi.projected(resolve_aoi(source), GRID.crs).area / 1e6,
+        lambda source: og.aoi.project_area(resolve_aoi(source), GRID.crs).area / 1e6,
     ],
 )
 def test_a_layer_can_be_named_and_merging_is_announced(project, square_km, caplog):

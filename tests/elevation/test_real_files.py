@@ -112,7 +112,7 @@ def test_other_voids_are_named_even_in_a_small_survey(tmp_path, caplog, void):
 
 
 @pytest.mark.parametrize("folder", ["columbia", "yahtse_srtm50m", "exploradores_aster_20120318", "nevados_de_chillan"])
-def test_sound_dems_and_the_sea_raise_no_doubt(caplog, folder):
+def test_sound_dems_and_the_sea_raise_no_warning(caplog, folder):
     elevation.open_dems(DATA / "dem" / folder, dates=2010)
     assert "nodata=" not in caplog.text
 

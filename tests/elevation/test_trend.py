@@ -170,7 +170,7 @@ def test_every_gap_has_its_reason():
     assert fit(years, heights, min_count=4)["flag"][0, 3] == model.TOO_FEW_DATES
 
 
-def test_doubts_about_the_stack_are_reported(caplog):
+def test_warnings_about_the_stack_are_reported(caplog):
     dems = make_stack([0, 1.5], thinning([0, 1.5]))
     del dems["elevation"].attrs["units"]
     rates = elevation.trend(dems, errors=1.0)

@@ -18,7 +18,7 @@ from ogive.explore._estimate import describe_cost
 from ogive.explore._session import Session
 from ogive.explore._widgets.areas import AreaMap, choice
 from ogive.explore._widgets.forms import Form
-from ogive.explore._widgets.notice import Notice, guarded
+from ogive.explore._widgets.notice import Notice, show_errors
 from ogive.explore._widgets.table import PAGE, TickTable
 from ogive.explore.pairs import Pairs
 from ogive.explore.parameters import OWN, READY, Parameters
@@ -101,14 +101,14 @@ def test_an_area_is_typed_drawn_or_picked(app: App) -> None:
     assert app.session.config.search.aoi == "RGI60-00.00001"
     typed = app.session.aoi
     assert "32TMS" in app.where.told.value
-    app.where.drawn(None, action="created", geo_json={"geometry": mapping(box(8.0, 46.4, 8.1, 46.5))})
+    app.where.on_draw(None, action="created", geo_json={"geometry": mapping(box(8.0, 46.4, 8.1, 46.5))})
     assert app.session.aoi.equals(box(8.0, 46.4, 8.1, 46.5))
     feature = {"properties": {"RGIId": "RGI60-00.00001"}, "geometry": mapping(box(0, 0, 1, 1))}
-    app.where.picked(event="click", feature=feature)
+    app.where.on_pick(event="click", feature=feature)
     assert app.session.aoi.equals(typed)
-    app.where.picked(feature={"properties": {}, "geometry": mapping(box(0, 0, 1, 1))})
+    app.where.on_pick(feature={"properties": {}, "geometry": mapping(box(0, 0, 1, 1))})
     assert app.session.aoi.equals(box(0, 0, 1, 1))
-    app.where.drawn(None, action="created", geo_json={"geometry": mapping(box(179.8, 66, 180.2, 66.2))})
+    app.where.on_draw(None, action="created", geo_json={"geometry": mapping(box(179.8, 66, 180.2, 66.2))})
     assert app.session.aoi.area == pytest.approx(0.08)
     assert "179.800 … 180.200 °E" in app.where.told.value
     assert app.where.map.center == pytest.approx([66.1, 180])
@@ -228,10 +228,10 @@ def test_every_pair_rule_has_a_control(app: App) -> None:
 def test_the_form_of_a_kernel_is_the_kernel(name: str) -> None:
     form = Form(KERNELS[name])
     assert KERNELS[name](**form.values()) == KERNELS[name]()
-    assert form.changed() == {}
+    assert form.get_changes() == {}
     reach, value = ("max_shift", 99) if name == "multipass" else ("search", 9)
     form.controls[reach].value = value
-    assert form.changed() == {reach: value}
+    assert form.get_changes() == {reach: value}
     assert getattr(KERNELS[name](**form.values()), reach) == value
 
 
@@ -591,7 +591,7 @@ def test_what_a_callback_raises_is_shown() -> None:
     class Step:
         notice, session = Notice(), Session()
 
-        @guarded
+        @show_errors
         def act(self, error: Exception | None) -> str:
             if error is not None:
                 raise error

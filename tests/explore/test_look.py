@@ -230,7 +230,7 @@ def test_arrows_point_where_the_ice_flows(look: Look) -> None:
 def test_a_difference_is_one_less_the_other(look: Look) -> None:
     look.minus.value = "other"
     assert look.source is not None
-    maps = [og.export.map_at(look.opened(n).full, ["v"], when=look.when) for n in ("series", "other")]
+    maps = [og.export.map_at(look.open_store(n).full, ["v"], when=look.when) for n in ("series", "other")]
     np.testing.assert_array_equal(shown(look), layers.difference(*maps).rgb())
     assert "series minus other" in look.map.title.value
 
@@ -247,7 +247,7 @@ def test_a_click_shows_the_series_and_the_pairs_behind_it(look: Look, session: S
     one = look.source.full[["vx", "vy"]].isel(y=4, x=5)
     np.testing.assert_allclose(line.get_ydata(), np.hypot(one["vx"], one["vy"]), rtol=1e-6)
     bars = next(c for c in ax.collections if c.get_label() == "pairs")
-    behind = look.opened("velocity").full["vx"].isel(y=4, x=5)
+    behind = look.open_store("velocity").full["vx"].isel(y=4, x=5)
     assert len(bars.get_segments()) == int(behind.notnull().sum())
     look.pairs.value = False
     assert "pairs" not in look.figure.axes[0].get_legend_handles_labels()[1]
@@ -259,7 +259,7 @@ def test_every_missing_pixel_has_a_reason_in_words(look: Look) -> None:
     click(look, 9, 3)
     assert look.source is not None
     when = look.source.full["time"].values[look.when]
-    behind = look.opened("velocity").full
+    behind = look.open_store("velocity").full
     assert og.why(look.source.full, *place_of(look, 9, 3), time=when, velocity=behind) in look.words.value
     assert "peak on rim" in look.words.value
 

@@ -60,7 +60,7 @@ def test_a_picked_outline_without_an_id_is_taken_as_the_file_has_it(region: Path
     where = Where(Session(), outlines=region)
     assert where.drawn_outlines is not None
     feature = where.drawn_outlines.layer.data["features"][0]
-    where.picked(feature=feature)
+    where.on_pick(feature=feature)
     assert shapely.get_num_coordinates(where.session.aoi) > 390
 
 
@@ -73,7 +73,7 @@ def test_outlines_without_a_place(tmp_path: Path) -> None:
 
 def test_a_clicked_glacier_survives_set_area(region: Path) -> None:
     where = Where(Session(), outlines=region)
-    where.picked(feature=where.drawn_outlines.layer.data["features"][0])
+    where.on_pick(feature=where.drawn_outlines.layer.data["features"][0])
     glacier = where.session.aoi
     click = {"event": "interaction", "type": "click", "coordinates": [glacier.centroid.y, glacier.centroid.x]}
     where.map._handle_leaflet_event(where.map, click, [])

@@ -59,9 +59,9 @@ def download(app: Any, name: str) -> Path:
 @pytest.mark.slow
 def test_places_are_clicked_named_drawn_and_typed(app: Any, series: xr.Dataset) -> None:
     step, gate = app.steps["regions"], LineString([centre(series, 9, 5), centre(series, 2, 5)])
-    step.clicked(*centre(series, 5, 2))
+    step.on_click(*centre(series, 5, 2))
     step.text.value = "east"
-    step.drawn(action="created", geo_json={"geometry": mapping(gate)})
+    step.on_draw(action="created", geo_json={"geometry": mapping(gate)})
     assert (step.notice.text, list(step.places)) == ("", ["<b>West</b>", "East", "line 1"])
     expected = og.areas.mean(series, step.places)
     assert expected["v"].notnull().any("time").all()

@@ -5,7 +5,7 @@ from itertools import product
 import numpy as np
 
 from ogive.core._jit.simd import TWO
-from ogive.invert._numerics.banded import PIVOTS, factorise, padded, solve
+from ogive.invert._numerics.banded import PIVOTS, factorise, pad_width, solve
 from ogive.invert._numerics.median import median
 
 
@@ -13,7 +13,7 @@ def test_bands_of_any_size():
     rng = np.random.default_rng(0)
     for n, width in product((1, 2, 3, 4, 5, 11, 30), range(1, 20)):
         root = np.triu(np.tril(rng.normal(size=(n, n)), width - 1))
-        dense, stride = root.T @ root + np.eye(n), padded(width)
+        dense, stride = root.T @ root + np.eye(n), pad_width(width)
         matrix, band = np.zeros((2, (n + PIVOTS) * stride))
         i, j = np.triu(dense).nonzero()
         matrix[i * stride + j - i] = dense[i, j]

@@ -90,14 +90,14 @@ def test_cells_and_coarse_pixels_become_fine_ones_without_a_shift() -> None:
         inner = (at > 8.5) & (at < 96)
         np.testing.assert_allclose(got[:, inner][:, :, inner], field(at[inner][:, None], at[inner]) / pixel, atol=1e-4)
     coarse = np.pad(field(2 * i[:, None] + 0.5, 2 * i + 0.5) / 2, ((0, 0), (1, 1), (1, 1)), mode="edge").astype(F)
-    fine = _flow_field.doubled(coarse)[:, 2:-2, 2:-2]
+    fine = _flow_field.upsample(coarse)[:, 2:-2, 2:-2]
     np.testing.assert_allclose(fine, field(np.arange(1, 23)[:, None], np.arange(1, 23)), atol=1e-5)
 
 
 def test_missing_starts_come_from_their_neighbours() -> None:
     cells = np.full((2, 9, 9), np.nan, F)
     cells[:, 2, 2:5] = [[1, 2, 9], [1, 1, 4]]
-    got = _flow_field.mended(cells, 4)
+    got = _flow_field.fill_gaps(cells, 4)
     assert got[:, 2, 3].tolist() == [2, 1]  # median
     assert got[0, 6, 3] == 4  # mean of all three, too far for a median
     assert got[:, 8, 8].tolist() == [0, 0]  # nothing near
@@ -201,7 +201,7 @@ def test_the_effective_resolution_grows_where_there_is_less_texture() -> None:
 @pytest.mark.parametrize("kernel", [HornSchunck(search=3), FlowNet(search=3), Raft(search=3)], ids=type)
 def test_where_an_image_shows_nothing_no_field_is_looked_for(kernel, monkeypatch) -> None:
     """As in the many blocks of a large area that a scene does not reach, or that lie under cloud."""
-    for part in ((HornSchunck, "relaxed"), (FlowNet, "_refined"), (Raft, "_flow")):
+    for part in ((HornSchunck, "relaxed"), (FlowNet, "_refine_flow"), (Raft, "_flow")):
         monkeypatch.setattr(*part, None)
     side = 2 * kernel.halo() + 16
     image, every = np.random.default_rng(0).standard_normal((side, side)).astype(F), np.ones((side, side), bool)

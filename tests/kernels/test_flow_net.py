@@ -22,7 +22,7 @@ from ogive.errors import OgiveError, ParameterError
 from ogive.kernels import FlowNet, HornSchunck
 from ogive.kernels._networks import cost_volume, weights
 from ogive.testing.flow_pairs import LEVELS, flow_pair
-from ogive.testing.flow_scores import figures, prepared
+from ogive.testing.flow_scores import figures, prepare_image
 from ogive.testing.textures import fractal_scene
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
@@ -81,7 +81,7 @@ def test_what_is_masked_has_a_flag_and_no_vector() -> None:
     kernel = FlowNet()
     clear = np.ones((200, 200), bool)
     clear[80:120, 80:120] = clear[:, 140:] = False
-    windows = [prepared(kernel, image, clear) for image in (one, two)]
+    windows = [prepare_image(kernel, image, clear) for image in (one, two)]
     found, kept = kernel.match(*windows), dataclasses.replace(kernel, fill="keep").match(*windows)
     hole = np.s_[11:14, 11:14]
     for name in ("dy", "dx", "dy_error", "dx_error"):

@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.core._jit.simd import WIDTH, filled
+from ogive.core._jit.simd import WIDTH, round_to_vectors
 from ogive.kernels import NCC
 from ogive.kernels._correlation import direct, peaks, reference, sweep
 from ogive.kernels._correlation.geometry import Geometry, Pass, Scene
-from ogive.kernels._correlation.products import Window
+from ogive.kernels._correlation.products import ShiftRange
 from ogive.kernels._correlation.search import Pair
 from ogive.kernels.subpixel import quadric
 from ogive.testing.pairs import TruthPair, truth_pair
@@ -192,9 +192,9 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
     layout, side = sweep.plan_layout(geometry, radius, False, 1), 2 * radius + 1
     sums, points = pair.begin(geometry, Pass(radius, np.ones((1, 1, 1), bool)), layout, NCC(c, radius, c)._rules(1))
     surface = peaks.allocate_surface(side)
-    assert direct.correlate(sums, points, Window(-radius, -radius, side, side), (0, 0, 0), surface)
+    assert direct.correlate(sums, points, ShiftRange(-radius, -radius, side, side), (0, 0, 0), surface)
     size = search.shape[0] - c + 1
-    return surface[: side * filled(side)].reshape(side, -1)[:size, :size]
+    return surface[: side * round_to_vectors(side)].reshape(side, -1)[:size, :size]
 
 
 def reference_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float64]:
@@ -261,7 +261,7 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
         out, rows = np.empty((8, 2), np.float32), peaks.allocate_surface(2 * size)
         peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, (0, 0), out[:, :1])
         rows[:] = peaks.NOTHING
-        rows[: 2 * size * filled(2 * size)].reshape(2 * size, -1)[:, : 2 * size] = apart[..., 0]
+        rows[: 2 * size * round_to_vectors(2 * size)].reshape(2 * size, -1)[:, : 2 * size] = apart[..., 0]
         peaks.read_peak(rows, 2 * size, (0, 0), out[:, 1])
         for peak in out.T:
             assert (peak[:2] / 2).tolist() == meta["params"]["row_col_0based"]

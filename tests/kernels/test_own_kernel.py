@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 import ogive as og
 from ogive.kernels import Kernel, KernelBase
-from ogive.track import described
+from ogive.track import describe_kernel
 from ogive.track.blocks import outputs
 
 
@@ -79,7 +79,7 @@ def test_its_code_is_part_of_the_provenance() -> None:
         def halo(self) -> int:
             return super().halo() + 1
 
-    first, second = described(LeastDifference()), described(Closer())
-    assert described(LeastDifference()) == first
+    first, second = describe_kernel(LeastDifference()), describe_kernel(Closer())
+    assert describe_kernel(LeastDifference()) == first
     changed = {name for name in first if first[name] != second[name]}
     assert changed == {"name", f"python {sys.version_info[0]}.{sys.version_info[1]} code"}

@@ -48,9 +48,9 @@ def features() -> Any:
     """Features of two images at half a cell, the pooled ones, and flows of up to 9 px."""
     rng = np.random.default_rng(3)
     fine, fine2 = (rng.standard_normal((5, 24, 28)).astype(F) for _ in range(2))
-    cells, cells2 = raft_lookup.pooled(fine), raft_lookup.pooled(fine2)
+    cells, cells2 = raft_lookup.pool(fine), raft_lookup.pool(fine2)
     flow = rng.uniform(-9, 9, (2, 12, 14)).astype(F)
-    return fine, fine2, cells, cells2, raft_lookup.smoothed(cells2), flow
+    return fine, fine2, cells, cells2, raft_lookup.smooth_features(cells2), flow
 
 
 def by_hand(features: Any, i: int, j: int, level: int) -> NDArray[Any]:
@@ -90,7 +90,7 @@ def test_a_lookup_is_what_is_found_by_hand(features) -> None:
 def test_training_looks_up_the_same_in_the_correlations_of_all_pairs(features) -> None:
     fine, fine2, *_, flow = (torch.from_numpy(a)[None] for a in features)
     volumes = [learn.Volume(level) for level in learn.correlations(fine, fine2)]
-    seen = torch.cat([learn.looked_up(volume, flow, s) for volume, s in zip(volumes, SPACINGS)], 1)
+    seen = torch.cat([learn.look_up(volume, flow, s) for volume, s in zip(volumes, SPACINGS)], 1)
     found, size = raft_lookup.lookup(*features, 0), (2 * RADIUS + 1) ** 2
     np.testing.assert_allclose(seen[0, size:], found[size:], atol=1e-5)
     # Patches across the upper or left edge are left out in training.
@@ -268,7 +268,7 @@ def test_a_part_of_a_sample_is_where_its_truth_says() -> None:
     made, rng = sample((3, 1, 4), 160), np.random.default_rng(0)
     agree, shifts = [], []
     for _ in range(4):
-        one, two, truth, weight = learn.shown(made, rng)
+        one, two, truth, weight = learn.crop_sample(made, rng)
         n = learn.SIZE // CELL
         assert truth.shape == (2, n, n)
         flow = field.spread(truth, 0, CELL, 1, (learn.SIZE, learn.SIZE))[:, 1:-1, 1:-1]

@@ -48,7 +48,7 @@ SPEC = WorldSpec(
 QUICK = tuned.Tuning(steps=4, every=2, size=64, synthetic=1, rate=5e-3)
 
 SHORT = functools.lru_cache(functools.partial(flow_pair, size=64))
-KNOWN = functools.lru_cache(judge._known)
+KNOWN = functools.lru_cache(judge._make_synthetic_tile)
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +73,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
         "judge.LEVELS": {"easy": LEVELS["easy"]},
         "judge.SEEDS": range(200, 201),
         "judge.SIZE": 96,
-        "judge._known": KNOWN,
+        "judge._make_synthetic_tile": KNOWN,
         "card.SEEDS": range(100, 101),
         "card.flow_pair": SHORT,
         "finetune.JUDGED": 2,
@@ -195,8 +195,8 @@ def test_masked_pixels_have_no_part(cube: xr.Dataset, start: Path) -> None:
         spoiled["image"].values = np.where(hole, F(value), cube["image"].values)
         source = scenes.Scenes(spoiled, 128, 8)
         parts.append(source.tile((0, 1, 2), np.random.default_rng(3), back=True))
-    net = tuned.loaded(FlowNet(weights=str(start))._card)[0]
-    found = [tuned.unsupervised(net, part, HornSchunck(), QUICK, 1, "cpu").item() for part in parts]
+    net = tuned.load_trainable(FlowNet(weights=str(start))._card)[0]
+    found = [tuned.compute_unsupervised_loss(net, part, HornSchunck(), QUICK, 1, "cpu").item() for part in parts]
     assert not parts[0].valid.all()
     assert found[0] == found[1] == found[2] > 0
 

@@ -188,7 +188,7 @@ def test_vectors_turn_with_the_pixels(turn) -> None:
     sigma = np.broadcast_to(np.float32([0.1, 0.2])[:, None, None], flow.shape)
     mask = rng.integers(0, 9, (3, 2, 12, 12)).astype(np.uint8)
     given_tiles = learn.Tiles(np.stack([first, second], 1), mask, first > 0.5, flow, sigma)
-    laid = learn.turned(given_tiles, turn)
+    laid = learn.turn_tiles(given_tiles, turn)
     assert [a.dtype for a in laid] == [a.dtype for a in given_tiles]
     for k in range(3):
         move = laid.displacement[k, :, 0, 0].astype(int)
@@ -204,12 +204,12 @@ def test_eight_turns_are_eight_different_ones_and_four_bring_a_tile_back() -> No
     rng = np.random.default_rng(0)
     image, flow = rng.random((1, 2, 6, 6)).astype("f4"), rng.random((1, 2, 3, 3)).astype("f4")
     one = learn.Tiles(image, (9 * image).astype("u1"), image[:, 0] > 0.5, flow, flow + 1)
-    assert len({learn.turned(one, k).image.tobytes() for k in range(8)}) == 8
-    assert len({learn.turned(one, k).displacement.tobytes() for k in range(8)}) == 8
+    assert len({learn.turn_tiles(one, k).image.tobytes() for k in range(8)}) == 8
+    assert len({learn.turn_tiles(one, k).displacement.tobytes() for k in range(8)}) == 8
     again = one
     for _ in range(4):
-        again = learn.turned(again, 1)
-    for a, b, c in zip(one, again, learn.turned(learn.turned(one, 4), 4), strict=True):
+        again = learn.turn_tiles(again, 1)
+    for a, b, c in zip(one, again, learn.turn_tiles(learn.turn_tiles(one, 4), 4), strict=True):
         assert a.tobytes() == b.tobytes() == c.tobytes()
 
 

@@ -79,7 +79,7 @@ def test_no_cell_is_silent_for_long(path: Path) -> None:
 def test_a_cell_says_that_it_is_at_work_and_ends_clean() -> None:
     cells = [
         "import ogive.view.patience as p\np.FIRST = p.STEP = 0.05\n%load_ext ogive.view.patience",
-        "said = _patience.said\nsaid.clear()\nprint(said.wait(60))",
+        "said = _cell_timer.said\nsaid.clear()\nprint(said.wait(60))",
         "1 + 1",
     ]
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])

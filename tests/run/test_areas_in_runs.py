@@ -125,7 +125,7 @@ def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
 def test_errors_that_fail_their_check_lead_the_report(result: run.RunResult, tmp_path: Path, caplog: Any) -> None:
     output = shutil.copytree(result.report.parent, tmp_path / "result")
     config = run.open_results(output)[0]
-    run.keep(run.RunConfig(**config.model_dump(exclude={"areas", "change", "invert"}), invert=None), output)
+    run.save_config(run.RunConfig(**config.model_dump(exclude={"areas", "change", "invert"}), invert=None), output)
     velocity = result.open_velocity()
     names = [name for name in velocity.data_vars if str(name).endswith(("_error", "_error_px"))]
     flattering = velocity.assign({name: (velocity[name] / 10).assign_attrs(velocity[name].attrs) for name in names})

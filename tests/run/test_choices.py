@@ -105,7 +105,7 @@ def test_clear_scenes_are_preferred_and_other_rules_hold() -> None:
     assert len(ladder_pairs(table, rules=og.PairRules(max_per_scene=1))) == 2
 
 
-def test_scenes_on_no_rung_form_a_chain_and_tiles_of_one_overpass_no_pair() -> None:
+def test_scenes_in_no_range_form_a_chain_and_tiles_of_one_overpass_no_pair() -> None:
     assert ladder_pairs(scenes([0, 700, 1500, 11000]))["date_dt"].tolist() == [700, 800, 9500]
     assert ladder_pairs(scenes([0, 0.25]))["date_dt"].tolist() == [0.25]
     assert len(ladder_pairs(scenes([0, 0.0001, 200]))) == 2
@@ -158,9 +158,9 @@ def test_the_survey_reads_with_either_loader(tmp_path: Path) -> None:
 
 def test_an_unknown_speed_gets_both_and_very_fast_ice_daily_pairs() -> None:
     candidates = pd.DataFrame({"date_dt": [1.0, 5.0, 20.0, 60.0, 365.0]})
-    assert ANNUAL in choices.choose_rungs(candidates, None, None)
-    assert ANNUAL in choices.choose_rungs(candidates, 1.0, None)
-    assert choices.choose_rungs(candidates, 10.0, False)[0] == DAILY
+    assert ANNUAL in choices.choose_baselines(candidates, None, None)
+    assert ANNUAL in choices.choose_baselines(candidates, 1.0, None)
+    assert choices.choose_baselines(candidates, 10.0, False)[0] == DAILY
 
 
 @pytest.mark.slow
@@ -322,7 +322,7 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_a_pair_that_lost_its_rung_can_still_be_repaired(tmp_path: Path) -> None:
+def test_a_pair_that_lost_its_place_can_still_be_repaired(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 20, 24], valley(900.0))
     quick = {"kernel": {"search": 16, "refine": "quadric"}, "invert": None}
     measure(tmp_path, **quick)

@@ -18,7 +18,7 @@ from ogive.run._paper import Methods, methods, phrases
 from ogive.run._paper.document import load_references
 from ogive.run._steps.alignment import Alignment, Shift, save_alignment
 from ogive.testing.fakes.stores import lazy_velocity
-from ogive.track._track import described
+from ogive.track._track import describe_kernel
 
 ROOT = Path(__file__).parents[2]
 
@@ -29,7 +29,7 @@ def describe(**history) -> Methods:
 
 @pytest.mark.parametrize("name", KERNELS)
 def test_every_kernel_has_its_sentence(name):
-    text = describe(kernel=described(KERNELS[name]())).text
+    text = describe(kernel=describe_kernel(KERNELS[name]())).text
     assert "matched by the method" not in text
     assert f" {KERNELS[name]().step} px" in text
 
@@ -71,7 +71,7 @@ def test_images_that_a_run_has_moved_are_counted(tmp_path, east, described_as_mo
     og.write(lazy_velocity(), tmp_path / "matches.zarr")
     shifts = {"new": Shift(measured=True), "old": Shift(east, 0.0, True), "in no pair": Shift(9.0, 9.0, True)}
     save_alignment(Alignment("new", shifts), tmp_path)
-    history = {"kernel": described(og.NCC()), "items": ["old", "new"]}
+    history = {"kernel": describe_kernel(og.NCC()), "items": ["old", "new"]}
     matches = og.open_velocity(tmp_path / "matches.zarr").assign_attrs(provenance=json.dumps(history))
     text = methods(matches).text
     assert ("1 image was aligned with the image “new”" in text) == ("aligned" in text) == described_as_moved

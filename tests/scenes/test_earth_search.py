@@ -109,7 +109,7 @@ def test_a_run_from_the_old_collection_resumes_and_gains_only_the_missing_scene(
         run.run(config, progress=False, watch=interrupt, items=run.find(config))
     before = list_matched_scenes("out")
     assert before == {"S2A_32TMS_20220723_0_L2A", "S2B_32TMS_20220817_0_L2A"}
-    with mock.patch.object(run._run, "keep", interrupt), pytest.raises(KeyboardInterrupt):
+    with mock.patch.object(run._run, "save_config", interrupt), pytest.raises(KeyboardInterrupt):
         run.run(config, progress=False)
     archive.requests.clear()
     run.run(config, progress=False)

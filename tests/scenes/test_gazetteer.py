@@ -40,7 +40,7 @@ def warned(caplog):
 
 @pytest.mark.parametrize("name", PLACES)
 def test_real_glaciers_are_not_doubted(name):
-    assert gazetteer.doubt(shapely.Point(PLACES[name])) == ""
+    assert gazetteer.check_location(shapely.Point(PLACES[name])) == ""
 
 
 def test_swapped_coordinates_are_named_and_still_searched(caplog):
@@ -53,7 +53,7 @@ def test_swapped_coordinates_are_named_and_still_searched(caplog):
 
 
 def test_an_area_without_glaciers_is_named():
-    text = gazetteer.doubt(shapely.box(10, 18, 11, 19))
+    text = gazetteer.check_location(shapely.box(10, 18, 11, 19))
     assert "in Niger, far from" in text
     assert "swapped" not in text
 

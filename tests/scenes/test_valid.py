@@ -6,7 +6,7 @@ from pathlib import Path
 import pystac
 import pytest
 
-from ogive.scenes._stac_schema import used_extensions
+from ogive.scenes._stac_schema import list_used_extensions
 from ogive.scenes.local import local_items, write_items
 from ogive.scenes.search import search
 from ogive.scenes.sensors import product_of, sensors
@@ -112,7 +112,7 @@ def test_a_collection_stays_beside_its_file(tmp_path):
 def test_extensions_of_others_stay():
     others = "https://stac-extensions.github.io/file/v2.1.0/schema.json"
     item = make_item(1, "2021-07-01").to_dict() | {"stac_extensions": [others]}
-    assert used_extensions(item) == [others]
+    assert list_used_extensions(item) == [others]
 
 
 @pytest.mark.real

@@ -117,7 +117,7 @@ def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
 
 @pytest.mark.slow
 def test_a_scene_is_prepared_once_and_its_tables_are_freed_before_the_refinement(items, monkeypatch) -> None:
-    cube, allocate, refined, tables, kept = og.open_cube(items), search.allocate_table, _ncc_cpu._refined, [], []
+    cube, allocate, refined, tables, kept = og.open_cube(items), search.allocate_table, _ncc_cpu._refine_matches, [], []
     scenes, prepare = [], og.NCC.prepare
     monkeypatch.setattr(og.NCC, "prepare", lambda *given: scenes.append(prepare(*given)) or scenes[-1])
 
@@ -131,7 +131,7 @@ def test_a_scene_is_prepared_once_and_its_tables_are_freed_before_the_refinement
         refined(*given)
 
     monkeypatch.setattr(search, "allocate_table", noted_table)
-    monkeypatch.setattr(_ncc_cpu, "_refined", noted_refinement)
+    monkeypatch.setattr(_ncc_cpu, "_refine_matches", noted_refinement)
     pairs = og.make_pairs(cube).query("i2 == i1 + 1")
     og.track(cube, pairs, og.NCC(chip=16, search=4, backend="numba"), tile=999)["vx"].compute()
     assert len(scenes) == 3

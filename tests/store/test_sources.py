@@ -10,7 +10,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.clean.align import moved
+from ogive.clean.align import shift_item
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import COMPUTATION, Ledger, seal
 from ogive.core._tokenize.graphs import code_of, make_tokenizer
@@ -79,7 +79,7 @@ def test_a_band_is_known_by_any_name_and_after_a_filter(images, tmp_path, caplog
 
 def test_a_scene_cannot_be_moved_between_appends(images, tmp_path):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
-    shifted = [moved(item, 40.0, 0.0, GRID) for item in og.local_items(images)]
+    shifted = [shift_item(item, 40.0, 0.0, GRID) for item in og.local_items(images)]
     with pytest.raises(StoreError) as caught:
         og.append(matches(shifted, slice(1, None), grid=GRID), path, progress=False)
     assert re.search("by 40, 0.*by 0, 0", caught.value.value)
@@ -128,12 +128,12 @@ def test_large_files_are_sampled_from_end_to_end(tmp_path, changed):
     record = scene_files.record_files([file], scene_files.sample_size(10**6))
     assert record[file.name]["sampled"] < data.size / 3
     file.touch()
-    assert scene_files.changed_files([file], record) == []
+    assert scene_files.find_changed_files([file], record) == []
     data[changed] += 1
     file.unlink()
-    assert scene_files.changed_files([file], record) == []
+    assert scene_files.find_changed_files([file], record) == []
     file.write_bytes(data)
-    assert scene_files.changed_files([file], record) == [file.name]
+    assert scene_files.find_changed_files([file], record) == [file.name]
 
 
 def test_a_world_file_belongs_to_its_image(tmp_path, caplog):

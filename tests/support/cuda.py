@@ -24,7 +24,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from ogive.errors import OgiveError, Quoted
 from ogive.kernels._gpu import source as _gpu_source
-from ogive.kernels._gpu.device import typed
+from ogive.kernels._gpu.device import cast_argument
 
 GUARD = 256
 """Bytes before and after every array that nobody may write."""
@@ -93,7 +93,7 @@ class Cpu:
             The launch could not work on a device, or the kernel broke a rule.
         """
         library = compiled(self.code or _gpu_source.source())
-        args = tuple(map(typed, args))
+        args = tuple(map(cast_argument, args))
         given = "".join(a.dtype.char + "*" * isinstance(a, np.ndarray) for a in args)
         takes = library[f"signature_{name}"]
         takes.restype = ctypes.c_char_p

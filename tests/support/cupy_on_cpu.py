@@ -80,4 +80,4 @@ class CuPy:
 def install(cupy: Any) -> None:
     """Give this process that module; None: none."""
     sys.modules["cupy"] = cupy
-    ncc._tried.cache_clear()
+    ncc._probe_gpu.cache_clear()

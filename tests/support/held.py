@@ -8,7 +8,7 @@ from pathlib import Path
 
 from support.servers import Faults, Server, _handler, _RangeHandler, _running
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """A test that waits longer for an event has failed."""
 
 
@@ -38,7 +38,7 @@ class HeldServer(Server):
     def wait_for_held(self, count: int) -> None:
         """Wait until so many requests are held."""
         with self.changed:
-            assert self.changed.wait_for(lambda: len(self.held) >= count, PATIENCE_S)
+            assert self.changed.wait_for(lambda: len(self.held) >= count, TIMEOUT_S)
 
 
 class _HoldingHandler(_RangeHandler):
@@ -54,7 +54,7 @@ class _HoldingHandler(_RangeHandler):
                 return action
             server.held.append(arrival)
             server.changed.notify_all()
-        server.release.wait(PATIENCE_S)
+        server.release.wait(TIMEOUT_S)
         with server.changed:
             server.held.remove(arrival)
         return ""

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.testing.flow_scores import prepared
+from ogive.testing.flow_scores import prepare_image
 from ogive.testing.pairs import TruthPair, truth_pair
 from ogive.testing.textures import fractal_scene
 
@@ -30,7 +30,7 @@ def match(kernel: Any, one: Any, two: Any, valid1: Any = None, valid2: Any = Non
 
 def match_all(kernel: Any, one: Any, two: Any, valid: Any = None) -> Answers:
     """All cells of two images, whatever the halo; beyond the images is no data."""
-    found: Answers = kernel.match(*(prepared(kernel, image, valid) for image in (one, two)))
+    found: Answers = kernel.match(*(prepare_image(kernel, image, valid) for image in (one, two)))
     return found
 
 

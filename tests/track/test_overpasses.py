@@ -91,7 +91,7 @@ def test_two_tiles_are_paired_where_nothing_else_shows_their_overlap() -> None:
     assert "1 by having no common ground" in pairs.attrs["report"]
 
 
-def test_a_neighbouring_tile_takes_no_place_on_a_rung() -> None:
+def test_a_neighbouring_tile_takes_no_place_in_a_range() -> None:
     items = [tile("32TNS", DATES[0], 0), tile("32TPS", "2021-07-06T10:20", 80), tile("32TNS", DATES[1], 0)]
     assert places(ladder_pairs(cube_of(items, area(0, 240)), [(5, 12, 1)])) == ["NS-NS", "NS-PS", "PS-NS"]
 

@@ -155,7 +155,7 @@ def test_coverage_says_that_few_pairs_make_wide_errors(cube):
     assert not rest
 
 
-def test_why_names_doubts(series):
+def test_why_names_warnings(series):
     doubtful = series.copy(deep=True)
     at = place(series, 3, 4)
     for name, value in (("residual", 2.4), ("kappa", 2.0), ("dt_max", 180.0), ("n_screened", 100), ("n_rejected", 300)):

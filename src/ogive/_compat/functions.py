@@ -4,11 +4,13 @@ from typing import Any
 
 import dask.array as da
 import numpy as np
+import pandas as pd
 from numpy.typing import NDArray
 
 from ..core._velocity.speed import _speed_error
 from ..core.blocks import pick as pick_output
 from ..track.blocks import MatchJob
+from ..track.ladder import BaselineRange
 
 
 def pick(base: Any = None, name: str = "", dtype: Any = None, *, blocks: Any = None) -> da.Array:
@@ -16,6 +18,11 @@ def pick(base: Any = None, name: str = "", dtype: Any = None, *, blocks: Any = N
     if (base is None) == (blocks is None) or not name:
         raise TypeError("pick() takes base, name and dtype")
     return pick_output(blocks if base is None else base, name, dtype)
+
+
+def on_rung(pairs: pd.DataFrame, rung: BaselineRange) -> "pd.Series[bool]":
+    """Return which pairs have a baseline in this range."""
+    return rung.contains(pairs)
 
 
 def match_block(*inputs: Any, **fields: Any) -> dict[str, NDArray[Any]]:

@@ -96,6 +96,10 @@ def _add_old_attributes(module: ModuleType) -> None:
         class_name, _, member = old.rpartition(".")
         if class_name:
             setattr(getattr(module, class_name), member, _OldMember(new))
+        elif new in vars(module):  # `from module import *` sees only the namespace and `__all__`
+            vars(module)[old] = vars(module)[new]
+            if new in getattr(module, "__all__", ()):
+                module.__all__.append(old)
 
 
 class _OldMember:

@@ -31,7 +31,7 @@ _UNSEEN_CHANGE = 0.25
 """Change of ice that is never seen, as a share of how far its velocity may differ from that of the rest."""
 
 
-def seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
+def find_seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
     """Which cells of `block` (layers, T, n) are valid at enough of these times."""
     count = np.zeros(block.shape[2], np.int64)
     for part in _slabs(len(times), block.shape[2]):
@@ -114,7 +114,7 @@ class Place:
             return self._read(part, self._seen)
         return Vectors._make(layer[..., part, :] for layer in self._whole)
 
-    def _filled(self, vectors: Vectors, part: Any) -> tuple[Float, Float]:
+    def _fill_gaps(self, vectors: Vectors, part: Any) -> tuple[Float, Float]:
         """Values (2, t, n) without gaps, and the noise (t, n) that varies from cell to cell."""
         noise = np.sqrt((vectors.noise**2).mean(axis=0) * self._local[part, None])
         if self._pattern is None:
@@ -139,7 +139,7 @@ class Place:
             memory = np.expm1(np.log1p(vectors.memory) @ weights / divisor)  # that of a stagnant margin has no bound
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
             variance += self._common[part] * noise**2
-            (values, local), filling = self._filled(vectors, part), np.zeros(variance.shape)
+            (values, local), filling = self._fill_gaps(vectors, part), np.zeros(variance.shape)
             precision = cover / np.maximum((noise**2 + registration**2).sum(axis=0), 1e-12)
             flow, flow_noise = flow + precision @ values, flow_noise + precision**2 @ local**2
             total += precision.sum()
@@ -164,7 +164,7 @@ class Place:
         ]
         for part in self._parts:
             errors = Errors(noise[:, part] + series.jump[part, 0] ** 2, series.smoothing[:, part, 0] ** 2)
-            rows.append(self._columns(*self._filled(self._vectors(part), part), errors, self._filling[:, part, 0]))
+            rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))
         columns = {name: np.concatenate([row[name] for row in rows]) for name in rows[0]}
         return columns | {"cover": self._share * self._cover[:, 0]}
 
@@ -230,7 +230,7 @@ class Place:
         average = period.average(series, self._sizes[:, at], months)
         shares, field, noise = average.weights[:, 0], np.zeros((2, 1, len(self._seen))), np.zeros((1, len(self._seen)))
         for part in _slabs(len(at), len(self._seen)):
-            values, local = self._filled(self._vectors(at[part]), at[part])
+            values, local = self._fill_gaps(self._vectors(at[part]), at[part])
             field[:, 0] += shares[part] @ values
             noise += shares[part] @ local
         # The cells gain from the mean over time as much as the place does.
@@ -249,8 +249,8 @@ class Place:
 
     def _speed(self, field: Float, noise: Float, errors: Errors) -> tuple[Float, Float]:
         """The mean speed (t,), and the variance that bends below the noise add to it."""
-        speed, doubt = self._squares.speed(field, noise)
-        return without_noise(speed, errors.noise.sum(axis=0)), doubt**2
+        speed, unresolved = self._squares.speed(field, noise)
+        return without_noise(speed, errors.noise.sum(axis=0)), unresolved**2
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""

@@ -16,7 +16,7 @@ from ..core._datasets import standard_input
 from ..cube.masks import as_shapes
 from ..cube.places import read_places
 from ..errors import ParameterError, enough_memory
-from ._average import AT_ONCE, Columns, Place, seen_cells
+from ._average import AT_ONCE, Columns, Place, find_seen_cells
 from ._footprint import Footprint
 from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of, within
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
@@ -146,7 +146,7 @@ def change_table(
     frame = read_places(as_shapes(outlines, dataset), source.geobox, names=names, crs=crs)
 
     def compare(cells: Footprint, block: NDArray[Any]) -> Columns | None:
-        seen = seen_cells(source, block, periods[0].members) & seen_cells(source, block, periods[1].members)
+        seen = find_seen_cells(source, block, periods[0].members) & find_seen_cells(source, block, periods[1].members)
         if not seen.any():
             return None
         # Each period fills its gaps from its own pattern, which may be what has changed.

@@ -85,16 +85,16 @@ def _edges(array: xr.Variable) -> tuple[list[int], ...]:
     """Borders along time, y and x of what is read together: always borders of chunks."""
     chunks = array.chunks or tuple((1,) * size for size in array.shape)
     side = min(_TILE, int(np.sqrt(AT_ONCE / max(chunks[0]))))
-    rows, columns = _merged(chunks[1], side), _merged(chunks[2], side)
-    return _merged(chunks[0], AT_ONCE // int(np.diff(rows).max() * np.diff(columns).max())), rows, columns
+    rows, columns = _merge_chunks(chunks[1], side), _merge_chunks(chunks[2], side)
+    return _merge_chunks(chunks[0], AT_ONCE // int(np.diff(rows).max() * np.diff(columns).max())), rows, columns
 
 
-def _merged(sizes: Sequence[int], most: int) -> list[int]:
+def _merge_chunks(sizes: Sequence[int], most: int) -> list[int]:
     """Borders of runs of chunks that are no longer than `most`, or are one chunk.
 
     Examples
     --------
-    >>> _merged((2, 2, 2, 9, 1), 5)
+    >>> _merge_chunks((2, 2, 2, 9, 1), 5)
     [0, 4, 6, 15, 16]
     """
     borders, end = [0], 0

@@ -21,7 +21,7 @@ from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory
 from ..invert._pairs import to_epoch_days
-from ._average import AT_ONCE, Columns, Place, seen_cells
+from ._average import AT_ONCE, Columns, Place, find_seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
 from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
@@ -189,7 +189,7 @@ def _mean(
     periods = [Period(edge, source.times.spans, time == "mid_date") for edge in ([] if edges is None else edges)]
 
     def average(cells: Footprint, block: NDArray[Any]) -> Columns | None:
-        if not (seen := seen_cells(source, block, times)).any():
+        if not (seen := find_seen_cells(source, block, times)).any():
             return None
         place = Place(source, cells, block, times, seen)
         return place.over(periods) | {"note": remark} if periods else place.at_times()
@@ -303,7 +303,7 @@ def over_places(
             continue
         step = max(1, AT_ONCE // block.shape[1])
         parts = [block[:, :, start : start + step] for start in range(0, block.shape[2], step)]
-        if any(source.times.filled(part).any() for part in parts):
+        if any(source.times.is_filled(part).any() for part in parts):
             reasons[k] += "; filled cells do not count"
         for part in parts if screened else ():
             source.times.drop_outlasted(part)
@@ -341,7 +341,7 @@ def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], sourc
     shapes = frame.geometry.to_numpy()
     bounds, kind = shapely.bounds(shapes), shapely.get_dimensions(shapes)
     middle = np.nan_to_num((bounds[:, :2] + bounds[:, 2:]) / 2)
-    stretch = ground.rounded(ground.stretch_at(str(source.geobox.crs), *middle.T), source.geobox.crs)
+    stretch = ground.round_scale(ground.stretch_at(str(source.geobox.crs), *middle.T), source.geobox.crs)
     scale = stretch[0] * stretch[2] - stretch[1] ** 2
     frame["area"] = np.where(kind == 2, shapely.area(shapes) * scale, np.nan)
     frame["length"] = np.where(kind == 1, shapely.length(shapes) * np.sqrt(scale), np.nan)

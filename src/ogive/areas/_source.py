@@ -103,10 +103,10 @@ class Times:
         """Which vectors in `block` (layers, T, n) are measured, have errors if any has, and no flag against them."""
         valid: NDArray[np.bool_] = np.isfinite(block[: 4 if "vx_error" in self.layers else 2]).all(axis=0)
         if "flag" in self.layers:
-            valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16)) & ~self.filled(block)
+            valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16)) & ~self.is_filled(block)
         return valid
 
-    def filled(self, block: NDArray[Any]) -> NDArray[np.bool_]:
+    def is_filled(self, block: NDArray[Any]) -> NDArray[np.bool_]:
         """Which vectors in `block` (layers, T, n) are filled in from their neighbours."""
         if "flag" not in self.layers:
             return np.zeros(block.shape[1:], bool)
@@ -148,7 +148,7 @@ class Times:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
         if self.baselines is not None:
             # A filled vector confirms no other, and its match has still failed.
-            block[0][self.filled(block)] = np.nan
+            block[0][self.is_filled(block)] = np.nan
             flag = block[self.layers.index("flag")].T.astype(np.uint16) & ~np.uint16(flags.INTERPOLATED)
             block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
 
@@ -275,7 +275,9 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
         chip = cell[1] * (scales.min_chip if scales.pixel_known and scales.min_chip > 1 else _USUAL_CHIP)
         correlation = Correlation(chip, CAUTIOUS_SHARE, CAUTIOUS_CHIPS * chip)
     times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
-    return Source([_ordered(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note)
+    return Source(
+        [_order_axes(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note
+    )
 
 
 def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], str]:
@@ -298,7 +300,7 @@ def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], st
     return {}, "The dataset states no errors, so its means have none. Add vx_error and vy_error, 1 sigma in m/yr."
 
 
-def _ordered(layer: xr.Variable, time: str | None) -> xr.Variable:
+def _order_axes(layer: xr.Variable, time: str | None) -> xr.Variable:
     """A layer on (time, y, x), of length 1 along what it does not depend on."""
     dims = (time or "time", "y", "x")
     return cast("xr.Variable", layer.set_dims(dims))  # type: ignore[no-untyped-call]

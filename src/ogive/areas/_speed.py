@@ -84,29 +84,31 @@ class Squares:
         if self._turn is not None:
             turned = (values[0] + 1j * values[1]) * self._turn
             values = np.stack([turned.real, turned.imag])
-        speeds, doubt, levels = self._climb(values, noise)
-        return np.where(levels[-1].bent, speeds, np.hypot(*levels[-1].sums))[:, 0], doubt[:, 0]
+        speeds, unresolved, levels = self._climb(values, noise)
+        return np.where(levels[-1].bent, speeds, np.hypot(*levels[-1].sums))[:, 0], unresolved[:, 0]
 
     def _climb(self, values: Float, noise: Float) -> tuple[Float, Float, list[_Level]]:
-        """From the cells to the one square that holds them all: its speed and doubt (T, 1), and all levels."""
+        """Merge the cells to one square; return its speed, the excess that noise may hide (T, 1), and all levels."""
         sums = np.concatenate([values, noise[None]]) * self._weights
         squares, variance = sums[0] ** 2 + sums[1] ** 2, sums[2] ** 2
-        speeds, doubt = np.sqrt(np.maximum(squares - variance, 0.0)), np.zeros(squares.shape)
+        speeds, unresolved = np.sqrt(np.maximum(squares - variance, 0.0)), np.zeros(squares.shape)
         levels = [_Level(np.zeros(0, np.int64), sums[:2], np.zeros(squares.shape, bool))]
         for starts, alone, correlation in self._nesting:
             # What noise adds to the speed of a quarter in one square of a hundred: sigma^2 / speed on fast ice, which
             # is twice the mean, and up to two sigmas on stagnant ice.
             sigma = np.sqrt(variance)
             by_chance = variance / np.maximum(np.sqrt(squares) - 2 * sigma, sigma / 2 + 1e-300)
-            quarters, by_chance, doubt = np.add.reduceat(np.array([speeds, by_chance, doubt]), starts, axis=-1)
+            quarters, by_chance, unresolved = np.add.reduceat(
+                np.array([speeds, by_chance, unresolved]), starts, axis=-1
+            )
             sums = np.add.reduceat(sums, starts, axis=-1)
             squares, variance = sums[0] ** 2 + sums[1] ** 2, sums[2] ** 2 * correlation
             whole = np.sqrt(np.maximum(squares - variance, 0.0))
             bent = np.where(alone, levels[-1].bent[:, starts], quarters - whole > by_chance)
             speeds = np.where(bent, quarters, whole)
-            doubt = np.where(bent | alone, doubt, np.maximum(quarters - whole, 0.0))
+            unresolved = np.where(bent | alone, unresolved, np.maximum(quarters - whole, 0.0))
             levels.append(_Level(starts, sums[:2], bent))
-        return speeds, doubt, levels
+        return speeds, unresolved, levels
 
 
 def without_noise(speed: Any, variance: Any) -> Float:

@@ -148,7 +148,7 @@ def check(
             gives = _GIVES.get(type(readers[name]), "a table")
             fix = f"use one of {', '.join(archives)}"
             raise SearchError(f"catalog entry {name!r}", rule="must be an archive of scenes", value=gives, fix=fix)
-    yield from _tried([task for name in chosen for task in _tasks(name, archives[name], usual, asked)], limit)
+    yield from _run_trials([task for name in chosen for task in _tasks(name, archives[name], usual, asked)], limit)
 
 
 def _entries(names: Iterable[str] | None) -> dict[str, Any]:
@@ -174,7 +174,7 @@ def _tasks(name: str, reader: Any, usual: Mapping[str, Any], asked: Mapping[str,
     return [{**common, "query": {**usual, **query, **asked, "sensor": level}} for level in levels]
 
 
-def _tried(tasks: list[dict[str, Any]], limit: float) -> Iterator[Trial]:
+def _run_trials(tasks: list[dict[str, Any]], limit: float) -> Iterator[Trial]:
     """The trials, each when it is done; at last those of which nothing was heard until the process has ended."""
     if not tasks:
         return

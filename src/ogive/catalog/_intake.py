@@ -23,7 +23,7 @@ from ..core._files import expand_home
 from ..core._inputs.text import load_plain_yaml, read_yaml_file
 from ..core._inputs.untrusted import assert_image, check_href, wrap_parse_errors
 from ..core._inputs.urls import is_http
-from ..errors import ParameterError, SearchError, listed
+from ..errors import ParameterError, SearchError, join_names
 from ..scenes.sensors import catalog_folder
 
 OWN_FOLDER = "OGIVE_CATALOGS"
@@ -125,7 +125,7 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
     """
     files = catalog_files()
     if name_or_path is None:
-        doc, name = _united({key: _document(path) for key, path in files.items()}), "all catalogs"
+        doc, name = _merge_catalogs({key: _document(path) for key, path in files.items()}), "all catalogs"
     else:
         path = files.get(str(name_or_path)) or Path(expand_home(name_or_path))
         if not path.is_file():
@@ -133,7 +133,7 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
             raise SearchError(f"catalog {str(name_or_path)!r}", rule="must be a file on this machine", fix=fix)
         doc, name = _document(path), str(path)
     with wrap_parse_errors(f"catalog {name}", SearchError):
-        doc = {**doc, "user_parameters": _filled_in(doc["user_parameters"], parameters, _choices(doc))}
+        doc = {**doc, "user_parameters": _override_defaults(doc["user_parameters"], parameters, _choices(doc))}
         # Again: values given here may be templates, too.
         check_catalog(doc, name)
         return Catalog.from_dict(doc)
@@ -152,7 +152,7 @@ def _document(path: Path) -> dict[str, Any]:
     return checked
 
 
-def _united(docs: Mapping[str, dict[str, Any]]) -> dict[str, Any]:
+def _merge_catalogs(docs: Mapping[str, dict[str, Any]]) -> dict[str, Any]:
     """Several catalogs as one; what two of them call alike must be one thing."""
     levels = ("user_parameters", "aliases", "data", "entries")
     united: dict[str, Any] = {"version": 2, "metadata": {"user_parameters": {}}, **{level: {} for level in levels}}
@@ -179,7 +179,9 @@ def _choices(doc: Mapping[str, Any]) -> dict[str, Any]:
     return choices if isinstance(choices, dict) else {}
 
 
-def _filled_in(defaults: Mapping[str, Any], values: Mapping[str, Any], choices: Mapping[str, Any]) -> dict[str, Any]:
+def _override_defaults(
+    defaults: Mapping[str, Any], values: Mapping[str, Any], choices: Mapping[str, Any]
+) -> dict[str, Any]:
     """Parameters with some values in place of their defaults; intake would take any name, any type and any value."""
     given = {key: str(value) if isinstance(value, Path) else value for key, value in values.items()}
     for key, value in given.items():
@@ -233,7 +235,9 @@ def check_catalog(doc: Any, name: str) -> None:
         for field in sorted(_LEVELS[level] - set(entry))
     ]
     if lacking:  # intake would only fail on use, with an AttributeError
-        raise SearchError(f"catalog {name}", rule="lacks fields", value=listed(lacking), fix="add them, empty ones too")
+        raise SearchError(
+            f"catalog {name}", rule="lacks fields", value=join_names(lacking), fix="add them, empty ones too"
+        )
     circular = [
         key for key, entry in doc["entries"].items() if key in doc["data"] and f"{{data({key})}}" in _strings(entry)
     ]
@@ -268,7 +272,9 @@ def check_catalog(doc: Any, name: str) -> None:
         bad += [text] if "{{" in text or "{%" in text else []
     if bad:
         fix = "remove them; a catalog is code, so open only those that you trust"
-        raise SearchError(f"catalog {name}", rule="names code outside the allowed lists", value=listed(bad), fix=fix)
+        raise SearchError(
+            f"catalog {name}", rule="names code outside the allowed lists", value=join_names(bad), fix=fix
+        )
 
 
 def _strings(node: Any) -> Iterator[str]:

@@ -6,8 +6,8 @@ from typing import Any
 import geopandas as gpd
 
 from ..core._inputs.arguments import accepts_text
-from ..errors import SearchError, listed
-from ..scenes.aoi import projected, resolve_aoi
+from ..errors import SearchError, join_names
+from ..scenes.aoi import project_area, resolve_aoi
 from ._intake import open_catalog
 
 _WHOLE = "EPSG:6933"
@@ -59,13 +59,13 @@ def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = 
     # The table exists with column names of ten letters, too, as a shapefile leaves them.
     codes = [name for name in ("epsg", "data_epsg") if name in cubes]
     if "zarr_url" not in cubes or not codes:
-        value = listed(cubes.columns)
+        value = join_names(cubes.columns)
         raise SearchError("ITS_LIVE cubes", rule="must have the columns zarr_url and epsg or data_epsg", value=value)
     exists = [name for name in cubes if str(name).startswith("datacube_e")]
     if exists:
         cubes = cubes[cubes[exists[0]] == 1]
     cubes = cubes[cubes.intersects(area)]
-    place = projected(area, _WHOLE)
+    place = project_area(area, _WHOLE)
     inside = cubes.geometry.to_crs(_WHOLE).intersection(place)
     share = inside.area / place.area if place.area > 0 else inside.area + 1.0  # a point or a line is inside or not
     epsg = cubes[codes[0]].astype(str).str.removeprefix("EPSG:").astype(int)

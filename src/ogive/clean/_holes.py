@@ -50,7 +50,7 @@ def interpolate(velocity: xr.Dataset, donors: xr.DataArray, radius: float, *, en
     out = {}
     for name in ("vx", "vy"):
         values = as_layers(velocity[name].where(donors))
-        errors = as_layers(_stated_error(velocity, name).fillna(0.0) + xr.zeros_like(velocity[name]))
+        errors = as_layers(_get_error(velocity, name).fillna(0.0) + xr.zeros_like(velocity[name]))
         for key, part in ((name, 0), (f"{name}_error", 1)):
             options = {"radius": radius, "enclosed": enclosed, "part": part}
             out[key] = from_layers(map_with_halo(_fill_block, [values, errors], int(radius), values.dtype, **options))
@@ -85,7 +85,7 @@ def find_donors(velocity: xr.Dataset) -> xr.DataArray:
     return xr.DataArray(velocity["vx"].notnull() & velocity["vy"].notnull() & ~was_filled)
 
 
-def _stated_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
+def _get_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
     """Return the error of measured cells; of a mosaic, the standard error of its pairs."""
     if f"{name}_error" in velocity:
         return total_error(velocity, name) if "mid_date" in velocity.dims else velocity[f"{name}_error"]

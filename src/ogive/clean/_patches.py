@@ -78,8 +78,8 @@ def small_patches(
     # Matched cells above and left of each corner.
     matched = np.zeros((height + 1, width + 1), np.int64)
     matched[1:, 1:] = (valid | failed).cumsum(0).cumsum(1)
-    down = _linked(dy, dx, links)
-    right = np.ascontiguousarray(_linked(dy.T, dx.T, links).T)
+    down = _find_links(dy, dx, links)
+    right = np.ascontiguousarray(_find_links(dy.T, dx.T, links).T)
     weight = np.ceil(_WHOLE / chip**2).astype(np.int64)
     limits = (ceil(area * _WHOLE), ceil(LENGTH * area * widest), ceil(widest))
     small, queue = np.zeros(valid.shape, np.bool_), np.empty((valid.size, 2), np.int32)
@@ -87,7 +87,7 @@ def small_patches(
     return small
 
 
-def _linked(dy: Field, dx: Field, links: Links) -> Mask:
+def _find_links(dy: Field, dx: Field, links: Links) -> Mask:
     """Whether each cell is of one patch with the cell below it."""
     v, u = np.diff(dy, axis=0), np.diff(dx, axis=0)
     squared = v * v + u * u

@@ -24,8 +24,8 @@ from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
 from ._geometry import GEOMETRY_ERROR, add_geometry_error
 from ._ground.calibration import MIN_VALUES, fit_errors
-from ._ground.doubt import MOTION_THRESHOLD_PX
 from ._ground.offsets import Network, errors_from_ice, errors_from_shifts, widen_outlier_errors
+from ._ground.stationarity import MOTION_THRESHOLD_PX
 from ._ground.statistics import MISMATCH_SIGMAS
 from ._ground.steady import Complex, Float, SteadyFit, fit_steady
 from ._smoothing import add_smoothing_error

@@ -210,7 +210,7 @@ def _align_pair(
         "south" if north > 0 else "north",
         partner.id,
     )
-    return moved(item, east, north, grid)
+    return shift_item(item, east, north, grid)
 
 
 def _choose_offset(attempts: Iterable[_Offset | None]) -> _Offset | None:
@@ -230,7 +230,9 @@ def _measure_offset(
     east = north = agreement = 0.0
     for coarse, search in _pyramid_levels(grid, reach):
         unmoved = (north / coarse.resolution.y, east / coarse.resolution.x)
-        shift = _match_stable_ground([partner, moved(item, east, north, grid)], coarse, search, outlines, band, unmoved)
+        shift = _match_stable_ground(
+            [partner, shift_item(item, east, north, grid)], coarse, search, outlines, band, unmoved
+        )
         if shift is None:
             return None
         east, north = east - shift[1] * coarse.resolution.x, north - shift[0] * coarse.resolution.y
@@ -292,7 +294,7 @@ def _match_stable_ground(
         return None
     matched = stable & np.isfinite(matches["dy"])
     shifts = np.stack([matches["dy"][matched], matches["dx"][matched]], 1)
-    shift = agreed(shifts, int(stable.sum()))
+    shift = find_common_shift(shifts, int(stable.sum()))
     if shift is None:
         return None
     # 3. Drifting sea ice can outvote the rock, whose shift is then closer to the original georeferencing.
@@ -304,7 +306,7 @@ def _match_stable_ground(
     return *shift, float((np.abs(shifts - shift) < _INLIER_TOLERANCE_PX).all(1).mean())
 
 
-def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | None:
+def find_common_shift(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | None:
     """Return the shift on which most chips agree; None if too few do.
 
     Parameters
@@ -315,9 +317,9 @@ def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | No
 
     Examples
     --------
-    >>> agreed(np.array([[3.0, 4.0]] * 7 + [[9.0, -20.0], [-30.0, 1.0]]), 10)
+    >>> find_common_shift(np.array([[3.0, 4.0]] * 7 + [[9.0, -20.0], [-30.0, 1.0]]), 10)
     (3.0, 4.0)
-    >>> agreed(np.array([[3.0, 4.0], [9.0, -20.0], [-30.0, 1.0]]), 10) is None
+    >>> find_common_shift(np.array([[3.0, 4.0], [9.0, -20.0], [-30.0, 1.0]]), 10) is None
     True
     """
     # Subsample: a few thousand are enough, and the comparison is quadratic.
@@ -333,7 +335,7 @@ def agreed(shifts: NDArray[np.floating], chips: int) -> tuple[float, float] | No
     return float(down), float(right)
 
 
-def moved(item: pystac.Item, east: float, north: float, grid: GeoBox) -> pystac.Item:
+def shift_item(item: pystac.Item, east: float, north: float, grid: GeoBox) -> pystac.Item:
     """Return a copy of an item whose georeferencing is shifted.
 
     Parameters

@@ -26,10 +26,10 @@ from ..errors import MaskError, ParameterError
 from ._correlation import Correlation
 from ._geometry import add_geometry_error
 from ._ground.calibration import scale as scale
-from ._ground.doubt import warn_of_drift, warn_of_ground
 from ._ground.find import find_stable_ground as find_stable_ground
 from ._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
 from ._ground.rigid import largest_offsets
+from ._ground.stationarity import warn_of_drift, warn_of_ground
 from ._masks import read_mask
 from ._parallax.step import parallax as parallax
 from ._registration import (
@@ -75,7 +75,7 @@ def stable_ground(
 ) -> xr.Dataset:
     """Subtract the median velocity of stable ground from every pair, and take the errors from its scatter.
 
-    A pair whose stable ground is too small or doubtful stays uncorrected, and a warning counts such pairs. Their errors
+    A pair whose stable ground is too small or suspect stays uncorrected, and a warning counts such pairs. Their errors
     grow by the size of the other pairs' shifts, or as in `add_registration_error` if no pair is corrected.
 
     Parameters

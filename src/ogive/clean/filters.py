@@ -44,7 +44,7 @@ Form = Literal["normalised", "mad"]
 THRESHOLDS: dict[Form, float] = {"normalised": 2.0, "mad": 4.0}
 """Usual thresholds: 2 in particle image velocimetry (Westerweel & Scarano 2005), 4 unscaled MAD in glacier tracking."""
 MEDIANS: dict[Form, Callable[..., NDArray[np.uint8]]] = {
-    "normalised": neighbours.normalised_median,
+    "normalised": neighbours.find_median_outliers,
     "mad": neighbours.mad,
 }
 TOLERANCE = 16.0
@@ -146,7 +146,7 @@ def outliers(
         max_stride=max_stride,
     )
     velocity, plan, lengths_m = plan_filter(velocity, "outliers", parameters, "tolerance", "noise")
-    test = partial(neighbours.normalised_median, threshold=threshold, noise=lengths_m["noise"], few=min_neighbours)
+    test = partial(neighbours.find_median_outliers, threshold=threshold, noise=lengths_m["noise"], few=min_neighbours)
     steps = [agreement_step(plan, lengths_m["tolerance"], share, min_neighbours)] * 3 + [Step(test, flags.OUTLIER)] * 2
     return apply_plan(velocity, plan._replace(steps=steps))
 
@@ -519,6 +519,6 @@ def neighbour_test(
     >>> neighbour_test(d, d, np.ones((1, 5, 5), np.int64))[0, 2].tolist()
     [0, 0, 256, 0, 0]
     """
-    test = neighbours.normalised_median if scaled else neighbours.mad
+    test = neighbours.find_median_outliers if scaled else neighbours.mad
     bound_test = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
     return rejections(dy, dx, stride, steps=[Step(bound_test, flags.OUTLIER, half)])

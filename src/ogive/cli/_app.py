@@ -21,7 +21,7 @@ from ..core._advice import advise_in, translate
 from ..core._files import expand_home, write_file
 from ..core._runtime.progress import show_steps
 from ..core._runtime.words import format_count
-from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quoted
+from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quote_value
 from ._advice import make_vocabulary
 from ._areas import areas, change
 from ._export import export
@@ -59,7 +59,7 @@ class _Commands(TyperGroup):
             message, code = str(error if known else full), 1
         except (OgiveError, OSError) as error:  # OSError: a full disk; the system's own words name the file
             # Failing while reading (OSError), writing or computing is a failed run; all else kept it from starting.
-            message = str(error) if isinstance(error, OgiveError) else quoted(error)
+            message = str(error) if isinstance(error, OgiveError) else quote_value(error)
             code = 1 if isinstance(error, OSError | StoreError | ClusterError) else 2
         # One line, even where a library put its own lines into the message; paths in commands keep their spaces.
         aside(f"ogive: {' '.join(line.strip() for line in message.splitlines())}")

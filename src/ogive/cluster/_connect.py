@@ -173,7 +173,7 @@ def mismatch(found: dict[str, list[str]]) -> ClusterError:
     return ClusterError(
         "cluster",
         rule="must have the versions of the client",
-        value=described(found),
+        value=describe_differences(found),
         fix="use one environment or image for client, scheduler and workers",
     )
 
@@ -271,12 +271,13 @@ def silent_of(unlike: dict[str, list[str]]) -> set[str]:
     return {node for node, texts in unlike.items() if texts[-1].startswith("no answer")}
 
 
-def described(found: dict[str, list[str]]) -> str:
+def describe_differences(found: dict[str, list[str]]) -> str:
     """Format the result of `differences`; nodes with the same difference are listed together.
 
     Examples
     --------
-    >>> described({"tcp://a:1": ["zarr 3.0 (here 3.1)"], "tcp://b:1": ["zarr 3.0 (here 3.1)", "no numba (here 0.68)"]})
+    >>> found = {"tcp://a:1": ["zarr 3.0 (here 3.1)"], "tcp://b:1": ["zarr 3.0 (here 3.1)", "no numba (here 0.68)"]}
+    >>> describe_differences(found)
     'zarr 3.0 (here 3.1) on tcp://a:1, tcp://b:1; no numba (here 0.68) on tcp://b:1'
     """
     by_text: dict[str, list[str]] = defaultdict(list)

@@ -30,7 +30,16 @@ from ..core._runtime.unreadable import IN_LEDGER_ROW
 from ..core._runtime.words import format_count
 from ..errors import ClusterError
 from ._affinity import Rows, Task
-from ._connect import SCHEDULER, described, differences, mismatch, run_on_nodes, silent_of, some_of, workers_of
+from ._connect import (
+    SCHEDULER,
+    describe_differences,
+    differences,
+    mismatch,
+    run_on_nodes,
+    silent_of,
+    some_of,
+    workers_of,
+)
 from ._turns import let_others_run
 
 log = logging.getLogger("ogive")
@@ -314,7 +323,7 @@ class Dispatch:
         """Check the versions of new nodes, and their access to the run's files."""
         mismatches = differences(self._client, new, timeout=min(_QUERY_TIMEOUT_S, options.current().timeout))
         for node, texts in mismatches.items():
-            log.warning("%s gets no block: %s", node, described({node: texts}))
+            log.warning("%s gets no block: %s", node, describe_differences({node: texts}))
         unresponsive = silent_of(mismatches)
         self._unresponsive = {node: queried_at for node, queried_at in self._unresponsive.items() if node not in new}
         self._unresponsive |= dict.fromkeys(unresponsive, time.monotonic())
@@ -359,7 +368,7 @@ class Dispatch:
         return ClusterError(
             "cluster",
             rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._timeout_s:g} s",
-            value=f"{workers}; {described(self._mismatches)}" if self._mismatches else workers,
+            value=f"{workers}; {describe_differences(self._mismatches)}" if self._mismatches else workers,
             fix=fix,
         )
 

@@ -27,7 +27,9 @@ def quick_median(values: NDArray[Any]) -> Any:
     return parted[middle] if values.size % 2 else (parted[:middle].max() + parted[middle]) / 2
 
 
-def weighted_median(values: NDArray[Any], weights: NDArray[Any], *, axis: int, tie: float = 0.0) -> NDArray[Any]:
+def compute_weighted_median(
+    values: NDArray[Any], weights: NDArray[Any], *, axis: int, tie: float = 0.0
+) -> NDArray[Any]:
     """Return the lowest value along an axis at which the cumulative weight reaches half of the total.
 
     Parameters
@@ -43,7 +45,7 @@ def weighted_median(values: NDArray[Any], weights: NDArray[Any], *, axis: int, t
     Examples
     --------
     >>> values, weights = np.array([4.0, np.nan, 1.0, 2.0]), np.array([2, 0, 1, 1])
-    >>> [float(weighted_median(values, weights, axis=0, tie=tie)) for tie in (0.0, 1e-9)]
+    >>> [float(compute_weighted_median(values, weights, axis=0, tie=tie)) for tie in (0.0, 1e-9)]
     [2.0, 3.0]
     """
     # Stable, so that the weights of equal values are added in the same order on every processor.

@@ -116,12 +116,12 @@ def stretch_at(crs: str, x: ArrayLike, y: ArrayLike) -> Float:
         return matrix
 
 
-def rounded(at: NDArray[Any], crs: Any, tolerance: float = TRUE) -> Float:
+def round_scale(at: NDArray[Any], crs: Any, tolerance: float = TRUE) -> Float:
     """Replace S by the nominal scale wherever it differs by less than `tolerance`, so that numbers stay round.
 
     Examples
     --------
-    >>> rounded(np.array([0.9996, 0.0, 0.9996]), "EPSG:32632").tolist()
+    >>> round_scale(np.array([0.9996, 0.0, 0.9996]), "EPSG:32632").tolist()
     [1.0, 0.0, 1.0]
     """
     nominal = map_unit(crs) * np.array([1.0, 0.0, 1.0]).reshape(3, *[1] * (at.ndim - 1))

@@ -78,7 +78,7 @@ def _collect_docs(what: Any) -> dict[str, tuple[str, str]]:
     family = reversed(what.__mro__) if inspect.isclass(what) else (what,)
     docs: dict[str, tuple[str, str]] = {}
     for member in family:
-        docs |= documented(inspect.cleandoc(member.__doc__ or ""))
+        docs |= parse_docstring(inspect.cleandoc(member.__doc__ or ""))
     for name, (type_text, help_text) in docs.items():
         reference = re.search(r"[Aa]s (?:for|in) `(\w+)`\.?$", help_text)
         if reference:
@@ -95,7 +95,7 @@ def _read_defaults(what: Any) -> dict[str, Any]:
     return {name: p.default for name, p in inspect.signature(what).parameters.items()}
 
 
-def documented(text: str) -> dict[str, tuple[str, str]]:
+def parse_docstring(text: str) -> dict[str, tuple[str, str]]:
     """Parse the type and help of every parameter in a docstring.
 
     Parameters
@@ -105,7 +105,7 @@ def documented(text: str) -> dict[str, tuple[str, str]]:
 
     Examples
     --------
-    >>> documented(inspect.getdoc(documented))
+    >>> parse_docstring(inspect.getdoc(documented))
     {'text': ('str', 'A docstring in NumPy style.')}
     """
     section = re.search(r"^Parameters\n-+\n(.*?)(?=^\S[^\n]*\n-{3,}$|\Z)", text, re.MULTILINE | re.DOTALL)

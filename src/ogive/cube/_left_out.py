@@ -12,7 +12,7 @@ from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
 from ..core._advice import advise
-from ..errors import listed
+from ..errors import join_names
 from ..scenes._footprints import reproject_shapes
 from ..scenes.aoi import resolve_aoi
 from ._clip import aoi_parts
@@ -51,7 +51,7 @@ def warn_if_beyond_scenes(aoi: Any, footprints: Iterable[str], grid: GeoBox) -> 
         text += f": {is_cut.sum():,} of {len(parts):,} {'glaciers' if is_table else 'separate outlines'}"
         text += f", {whole:,} of them wholly"
     if (ids := _read_ids(aoi)) is not None and len(ids) == len(parts):
-        text += f" ({listed(ids[is_cut])})"
+        text += f" ({join_names(ids[is_cut])})"
     log.warning("open_cube: %s. Fix: add scenes that cover it; %s", text, REGION_FIX)
 
 

@@ -134,7 +134,7 @@ def open_cube(
 
     * A busy service (429, 502, 503, 504, or any error that states a wait) is asked again for `patience` (300 s). ogive
       logs the wait, and keeps to `Retry-After` or "Try again in 23 seconds", except for `s3://` addresses. A stated
-      wait beyond the patience fails at once. After giving up on a host, ogive waits only briefly for it during the next
+      wait beyond that limit fails at once. After giving up on a host, ogive waits only briefly for it during the next
       minute.
     * Other failures get `attempts` (4), with a pause that doubles from `backoff` (0.5 s); `attempts=1` turns all
       retries off. As a last resort ogive downloads the whole file, to tell a bad connection from a bad file. On S3 that
@@ -285,17 +285,17 @@ def _scene_from_item(
         keys = [sensors.band_asset(item, name) for name in (selected if isinstance(selected, tuple) else (selected,))]
         describe_asset = radar_asset if sensor.radar else asset_from_item
         bands = tuple(
-            Band(describe_asset(item, key, partial(_checked_href, item)), *sensors.scale_offset(item, key))
+            Band(describe_asset(item, key, partial(_check_href, item)), *sensors.scale_offset(item, key))
             for key in keys
         )
         mask_key = sensors.mask_asset(item)
-        mask = None if mask_key is None else asset_from_item(item, mask_key, partial(_checked_href, item))
+        mask = None if mask_key is None else asset_from_item(item, mask_key, partial(_check_href, item))
         sign = item.properties.get(signing.SIGNER_PROPERTY) if sign is None else sign
         sign = signing.signer(sign) if isinstance(sign, str) else sign
         return Scene(bands, mask, sensor.mask_decoder or "", sign)
 
 
-def _checked_href(item: pystac.Item, key: str) -> str:
+def _check_href(item: pystac.Item, key: str) -> str:
     return check_asset_href(item, key, _acquisitions.asset_href(item, key))
 
 

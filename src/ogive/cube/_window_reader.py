@@ -123,7 +123,7 @@ class Windows:
 
     def scenes(self) -> list[Scene] | None:
         """Return the scenes in the order of the cube; None unless image and mask are read from the same files."""
-        image_scenes, mask_scenes = _selected_scenes(self.image), _selected_scenes(self.mask)
+        image_scenes, mask_scenes = _list_selected_scenes(self.image), _list_selected_scenes(self.mask)
         return image_scenes if image_scenes == mask_scenes else None
 
     def _clip(self, y: Span, x: Span) -> tuple[slice, slice]:
@@ -194,7 +194,7 @@ def _region_margins(blocks: Blocks, y: int, x: int) -> Margins:
     return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
 
 
-def _selected_scenes(variable: xr.Variable) -> list[Scene] | None:
+def _list_selected_scenes(variable: xr.Variable) -> list[Scene] | None:
     """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
     lazy = object_state(variable)["_data"]  # `.data` would read the pixels
     while not isinstance(getattr(lazy, "array", None), SceneStack):

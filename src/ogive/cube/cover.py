@@ -24,7 +24,7 @@ from ..scenes import sensors
 from ..scenes._places.features import read_features
 from ..scenes._places.files import names_file
 from ..scenes._remote.signing import Sign
-from ..scenes.aoi import projected, resolve_aoi
+from ..scenes.aoi import project_area, resolve_aoi
 from . import masks, quality
 from ._io.assets import Reader
 from ._io.loaders import with_overviews
@@ -169,7 +169,7 @@ SHARES = ("valid", *_BITS, "usable")
 
 def _coarse_grid(area: BaseGeometry, crs: Any, pixels: int, finest: float = 0.0, *, tight: bool) -> GeoBox:
     """Build a coarse grid over an area, with at most `pixels` along its longer side."""
-    left, bottom, right, top = projected(area, crs).bounds
+    left, bottom, right, top = project_area(area, crs).bounds
     resolution = max(max(right - left, top - bottom) / pixels, finest)
     return GeoBox.from_bbox(BoundingBox(left, bottom, right, top, crs), resolution=resolution, tight=tight)
 

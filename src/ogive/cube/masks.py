@@ -121,7 +121,7 @@ def _mask_inside(
             value=f"{format_count(count, 'polygon')} near it",
             fix=fix,
         )
-    return _georeferenced(inside, geobox, "inside the outlines")
+    return _georeference(inside, geobox, "inside the outlines")
 
 
 def as_shapes(source: Any, grid: Any, *, margin: float = 0.0, inventory: Any = None) -> Any:
@@ -141,7 +141,7 @@ def as_mask(source: Any, grid: xr.Dataset | xr.DataArray, name: str = "mask") ->
     if isinstance(source, xr.DataArray):
         return source
     if isinstance(source, np.ndarray) and source.shape == grids.geobox_of(grid).shape.yx:
-        return _georeferenced(source.astype(bool), grids.geobox_of(grid), name)
+        return _georeference(source.astype(bool), grids.geobox_of(grid), name)
     return _mask_inside(source, grid, crs=None)
 
 
@@ -276,7 +276,7 @@ def stable(
     if not is_stable.any():
         rule = "the masks cover everything: no stable ground is left"
         raise MaskError("stable", rule=rule, value=f"buffer {buffer:g} m", fix="use a larger area or a smaller buffer")
-    mask = _georeferenced(is_stable, geobox, "stable ground")
+    mask = _georeference(is_stable, geobox, "stable ground")
     mask.name = "stable"
     return mask
 
@@ -370,13 +370,13 @@ def slope(dem: Any, grid: xr.Dataset | xr.DataArray | GeoBox) -> xr.DataArray:
         resample_elevations(heights.squeeze(drop=True), geobox), geobox.resolution.y, geobox.resolution.x
     )
     # A metre of height over a unit of the map; the same matrix that makes steps shorter makes slopes steeper.
-    rise = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), right, up)
+    rise = ground.to_map(ground.round_scale(ground.stretch(geobox), geobox.crs), right, up)
     steepness = np.degrees(np.arctan(np.hypot(*rise))).astype(np.float32)
-    out = _georeferenced(steepness, geobox, "slope of the ground")
+    out = _georeference(steepness, geobox, "slope of the ground")
     out.attrs["units"] = "degree"
     return out
 
 
-def _georeferenced(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:
+def _georeference(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:
     attrs = {"long_name": long_name, "grid_mapping": "mapping"}
     return xr.DataArray(values, grids.georeference(geobox), ("y", "x"), attrs=attrs)

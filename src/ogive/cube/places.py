@@ -20,7 +20,7 @@ from ..core import ground
 from ..core._advice import advise
 from ..core._crs import get_transformer
 from ..core._inputs.off_map import is_on_grid
-from ..errors import MaskError, ParameterError, listed
+from ..errors import MaskError, ParameterError, join_names
 from ..scenes._antimeridian import project_to_lonlat
 from ..scenes._places.features import is_name, read_features
 from ..scenes._places.files import LINES, POINTS, POLYGONS, Dimensions
@@ -278,11 +278,11 @@ def _read_rows(
     frame = read_frame(source, what, geobox, prefer=prefer, crs=crs, names=names)
     shapes = shapely.force_2d(frame.geometry.to_numpy())
     if not (shapely.get_dimensions(shapes[~shapely.is_empty(shapes)]) > 0).any():
-        kinds = listed(sorted(set(frame.geom_type.dropna()))) or "nothing"
+        kinds = join_names(sorted(set(frame.geom_type.dropna()))) or "nothing"
         fix = "draw an outline or a line; " + advise("{ogive.export.to_points} gives the values at points")
         raise MaskError(what, rule="must hold a polygon or a line", value=kinds, fix=fix)
     target = frame.crs if geobox is None else str(geobox.crs)
-    shapes, notes = _repaired(gpd.GeoSeries(shapes, crs=frame.crs).to_crs(target).to_numpy())
+    shapes, notes = _repair_shapes(gpd.GeoSeries(shapes, crs=frame.crs).to_crs(target).to_numpy())
     return gpd.GeoDataFrame({"name": _names(frame, what, names), "note": notes}, geometry=shapes, crs=target)
 
 
@@ -290,7 +290,7 @@ def _names(frame: gpd.GeoDataFrame, what: str, column: str | None) -> list[str]:
     """A text for every row; its number where it has none."""
     columns = [c for c in frame.columns if c != frame.geometry.name]
     if column is not None and column not in columns:
-        fix = f"choose one of {listed(list(map(str, columns)))}" if columns else "leave it out"
+        fix = f"choose one of {join_names(list(map(str, columns)))}" if columns else "leave it out"
         raise ParameterError("names", rule=f"must be a column of {what}", value=repr(column), fix=fix)
     candidates = [frame[c] for name in NAME_COLUMNS for c in columns if str(c).lower() == name]
     if frame.index.name is not None or pd.api.types.is_string_dtype(frame.index):
@@ -300,7 +300,7 @@ def _names(frame: gpd.GeoDataFrame, what: str, column: str | None) -> list[str]:
     return [str(number if pd.isna(name) or name == "" else name) for number, name in enumerate(chosen, 1)]
 
 
-def _repaired(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
+def _repair_shapes(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
     """Each shape as valid polygons or as lines, None where it is neither; and what was wrong with it."""
     shapes, notes = shapes.copy(), [""] * len(shapes)
     polygons = np.isin(shapely.get_type_id(shapes), (3, 6)) & ~shapely.is_empty(shapes)

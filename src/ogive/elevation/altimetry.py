@@ -20,7 +20,7 @@ from ..core._datasets.values import LENGTH, decode_array, decode_values
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._tables.dates import parse_date_columns
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ..scenes._places.files import names_file
 from ..scenes.aoi import resolve_aoi
 from ._altimetry.atl06 import NoPointsError, read_granule
@@ -152,7 +152,7 @@ def _read_sources(
         else:
             parts.append(part.to_crs(parts[0].crs) if parts else part)
     if not parts:
-        reasons = (f"{listed(names)}: {text}" for text, names in empty.items())
+        reasons = (f"{join_names(names)}: {text}" for text, names in empty.items())
         rule = ". ".join(["must hold a point with a height and a position", *reasons])
         raise ParameterError("altimetry", rule=rule, fix="check the files and the area")
     for text, names in empty.items():
@@ -161,7 +161,7 @@ def _read_sources(
         log.warning(
             "read_altimetry: the median errors that these granules state are too large to check a DEM: %s. In release "
             "001, sigma_geo_h allows for a position that is 100 m off. Fix: use the latest release of ATL06",
-            listed(imprecise),
+            join_names(imprecise),
         )
     return pd.concat(parts, ignore_index=True)
 

@@ -28,7 +28,7 @@ from ..cube._io.rasters import adapt_to_grid, window_offset
 from ..cube._open import to_datetime64
 from ..cube._open_stack import check_arguments, check_grid_arguments, choose_stack_grid, make_scene
 from ..cube._stack import Scene
-from ..errors import ItemError, ParameterError, enough_memory, listed
+from ..errors import ItemError, ParameterError, enough_memory, join_names
 from ..scenes._remote.signing import Sign
 from ._dems.listing import Dem, list_dems, values_by_dem
 from ._dems.units import check_heights, settle_units
@@ -154,8 +154,8 @@ def open_dems(
     # "All in metres" is easily said of a folder, so it is checked, too.
     is_blanket = isinstance(units, str) and metres_per(units) == 1
     is_stated = [bool(dem.raster.file.unit or (dem.is_item and dem.product)) for dem in dems]
-    doubts = [not unit or (is_blanket and not stated) for unit, stated in zip(dem_units, is_stated, strict=True)]
-    check_heights(scenes, doubts, geobox)
+    lacks_unit = [not unit or (is_blanket and not stated) for unit, stated in zip(dem_units, is_stated, strict=True)]
+    check_heights(scenes, lacks_unit, geobox)
     # 3. Wrap the layers in a lazy array.
     layers = [Layer(tuple(scenes[k] for k in group), shifts.get(datums[group[0]])) for group in groups]
     attrs = {"long_name": "surface elevation", "units": "m", ATTRIBUTE: target, "grid_mapping": "mapping"}
@@ -176,7 +176,7 @@ def open_dems(
     if vague := [f"{dem.name} ({dem.raster.time:%Y-%m-%d})" for dem in firsts if dem.time_error]:
         log.warning(
             "DEMs without a day get the middle of their year or month: %s. Fix: %s",
-            listed(vague),
+            join_names(vague),
             advise("pass {dates=}"),
         )
         about = {"long_name": "error of the DEM's date (1 sigma)", "units": "yr"}

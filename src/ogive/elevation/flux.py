@@ -27,7 +27,7 @@ from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import accepts_text
 from ..core._velocity.median_map import time_dimension
 from ..core.kinds import attach_definition
-from ..errors import MaskError, ParameterError, enough_memory, listed
+from ..errors import MaskError, ParameterError, enough_memory, join_names
 from ._flux import gate_flux
 from ._flux.gate_flux import DISCHARGE, FLAGS, INVALID, Job, measure_gate
 from ._flux.inputs import Rates, check_velocity, lengths_of, read_rates, require_common_span, require_errors, span_of
@@ -269,7 +269,7 @@ def _warn(result: xr.Dataset) -> None:
     flags = np.bitwise_and.reduce(result["flag"].values.reshape(result.sizes["name"], -1), axis=1)
     for bit, (_, sentence) in FLAGS.items():
         if bit & (INVALID | gate_flux.OPEN_END | gate_flux.THICKNESS_GAPS | gate_flux.NO_FLOW) and (flags & bit).any():
-            log.warning("discharge of %s: %s", listed(result["name"].values[flags & bit != 0]), sentence)
+            log.warning("discharge of %s: %s", join_names(result["name"].values[flags & bit != 0]), sentence)
 
 
 @accepts_text
@@ -324,7 +324,7 @@ def sum_gates(result: xr.Dataset, add: Any = None, *, subtract: Any = None, name
 def _select_gates(result: xr.Dataset, names: Any, what: str) -> xr.Dataset:
     wanted, known = np.atleast_1d(np.asarray(names, object)).tolist(), result["name"].values.tolist()
     if unknown := [name for name in wanted if name not in known]:
-        raise ParameterError(what, rule="must name gates", value=unknown, fix=f"choose of {listed(known)}")
+        raise ParameterError(what, rule="must name gates", value=unknown, fix=f"choose of {join_names(known)}")
     return result.isel(name=np.array([known.index(name) for name in dict.fromkeys(wanted)], np.int64))
 
 

@@ -16,7 +16,7 @@ from ..core import grid, ground
 from ..core._datasets import standard_input
 from ..core._velocity.median_map import map_at
 from ..cube.places import as_point, name_places, read_line, read_shapes
-from ..errors import MaskError, ParameterError, listed
+from ..errors import MaskError, ParameterError, join_names
 from ..products.flowline import flowline
 from ..scenes._places.files import LINES, POINTS_OR_LINES
 from ._flux.inputs import check_velocity
@@ -45,7 +45,10 @@ def read_gates(gates: Any, geobox: GeoBox, names: str | None = None, crs: Any = 
     """
     frame = read_shapes(gates, geobox, LINES, names=names, crs=crs)
     if (is_polygon := shapely.get_dimensions(frame.geometry.to_numpy()) == 2).any():
-        value, fix = listed(frame["name"][is_polygon]), "draw an open line across the glacier, from margin to margin"
+        value, fix = (
+            join_names(frame["name"][is_polygon]),
+            "draw an open line across the glacier, from margin to margin",
+        )
         raise MaskError("gates", rule="must be lines, not polygons or rings", value=value, fix=fix)
     rows, frame = [], _drop_repeated(frame)
     for name, note, shape in zip(frame["name"], frame["note"], frame.geometry, strict=True):
@@ -63,9 +66,9 @@ def _drop_repeated(gates: gpd.GeoDataFrame) -> gpd.GeoDataFrame:
     is_repeated = keys["line"].notna() & keys["line"].duplicated()
     is_dropped = is_repeated & (is_numbered | keys.duplicated())
     if is_dropped.any():
-        log.warning("gates listed twice count once: %s", listed(gates["name"][is_dropped]))
+        log.warning("gates listed twice count once: %s", join_names(gates["name"][is_dropped]))
     if len(renamed := gates["name"][is_repeated & ~is_dropped]):
-        log.warning("gates repeat the line of another gate, so leave them out of a sum: %s", listed(renamed))
+        log.warning("gates repeat the line of another gate, so leave them out of a sum: %s", join_names(renamed))
     return gates[~is_dropped]
 
 

@@ -12,7 +12,7 @@ from ..core import grid as grids
 from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tables.units import same_unit, unit_of
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ._trend.bands import REJECTED_NOTE, band_table, check_options, read_outlines
 from ._trend.correlation import Variogram, measure_correlation
 
@@ -94,8 +94,10 @@ def mean_change(
     table = band_table(
         rates, outlines, "dhdt", band=band, names=names, min_cover=min_cover, covariance=variogram.covariance
     )
-    if len(doubtful := table["name"][table["note"].str.contains(REJECTED_NOTE)].unique()):
-        log.warning("mean_change: a part of %s %s, which may bias the mean: see note", listed(doubtful), REJECTED_NOTE)
+    if len(affected := table["name"][table["note"].str.contains(REJECTED_NOTE)].unique()):
+        log.warning(
+            "mean_change: a part of %s %s, which may bias the mean: see note", join_names(affected), REJECTED_NOTE
+        )
     # A square kilometre that thins by a metre loses 0.001 km3, and a km3 of water weighs a gigatonne.
     dhdt, error, km3_per_m = table["dhdt"], table["dhdt_error"], table["area"] / 1000
     specific = dhdt * density / _WATER_KG_PER_M3

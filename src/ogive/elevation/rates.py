@@ -20,7 +20,7 @@ from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
 from ..core._tables.units import unit_of
 from ..core.kinds import Kind, register_own_kind
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ._coregistration.blocks import by_windows
 from ._trend import model, noise
 from ._trend.job import MASKS, map_blocks
@@ -88,7 +88,7 @@ def trend(
     """Fit a weighted line to the heights of each pixel, lazily, without clouds.
 
     A year has 365.25 days. Up to twelve windows of 128 pixels are read at once, to measure the noise and its growth
-    with slope on stable ground; with `errors` and without stable ground nothing is read. Doubts about the stack, such
+    with slope on stable ground; with `errors` and without stable ground nothing is read. Faults of the stack, such
     as mixed seasons, are logged and stored in the attribute `note`.
 
     Parameters
@@ -160,7 +160,7 @@ def trend(
         min_span=float(usual_span if min_span is None else min_span),
         max_rate=math.nan if max_rate is None else float(max_rate),
     )
-    # 2. Measure the noise, and report what is doubtful.
+    # 2. Measure the noise, and report the faults of the stack.
     dates, settings, noise_note = _calibrate(maps, dates, settings, is_declared=errors is not None)
     unaligned = all_dems - dems.sizes["time"]
     notes = [
@@ -281,7 +281,7 @@ def _check_stack(dems: xr.Dataset) -> None:
         raise ParameterError("dems", rule="must have a variable elevation (time, y, x)", value=value, fix=_OPEN_FIX)
     times = dems["time"].values
     if times.dtype.kind != "M" or np.isnat(times).any():
-        raise ParameterError("dems", rule="must have a date for every DEM", value=listed(times), fix=_OPEN_FIX)
+        raise ParameterError("dems", rule="must have a date for every DEM", value=join_names(times), fix=_OPEN_FIX)
 
 
 def _select_usable(dems: xr.Dataset) -> xr.Dataset:
@@ -330,7 +330,7 @@ def _read_errors(dems: xr.Dataset, errors: Any) -> Float:
     if isinstance(errors, Mapping):
         names = [str(name) for name in dems["scene_id"].values] if "scene_id" in dems.variables else []
         if missing := [name for name in names if name not in errors] or not names:
-            value = f"none for {listed(missing)}" if isinstance(missing, list) else "a stack without scene_id"
+            value = f"none for {join_names(missing)}" if isinstance(missing, list) else "a stack without scene_id"
             raise ParameterError("errors", rule="must name every DEM", value=value, fix=fix)
         errors = [errors[name] for name in names]
     try:

@@ -14,7 +14,7 @@ from ._widgets.charts import ChartDownloads
 from ._widgets.forms import button
 from ._widgets.grid_map import GridMap
 from ._widgets.notice import Notice
-from ._widgets.page import columns, height, named
+from ._widgets.page import columns, height, set_aria_label
 from ._widgets.page import line as row_of
 
 FIGURES = ("series", "flow line", "through time", "pairs")
@@ -40,20 +40,24 @@ class Controls:
 
     def _make_map_controls(self) -> None:
         narrow = {"width": "150px"}
-        self.store = named(ipywidgets.Dropdown(layout={"width": "125px"}), "Result")
-        self.quantity = named(ipywidgets.Dropdown(options=[VELOCITY], layout={"width": "90px"}), "Quantity")
+        self.store = set_aria_label(ipywidgets.Dropdown(layout={"width": "125px"}), "Result")
+        self.quantity = set_aria_label(ipywidgets.Dropdown(options=[VELOCITY], layout={"width": "90px"}), "Quantity")
         self.quantity.layout.display = "none"
         self.layer = ipywidgets.ToggleButtons(options=list(_LAYERS), style={"button_width": "auto"})
         self.scale = ipywidgets.Dropdown(options=style.SCALES, description="Colours", layout=narrow)
         self.arrows = ipywidgets.Checkbox(True, description="arrows", indent=False, layout={"width": "80px"})
-        self.minus = named(ipywidgets.Dropdown(options=[NO_DIFFERENCE], layout=narrow), "Difference to another result")
+        self.minus = set_aria_label(
+            ipywidgets.Dropdown(options=[NO_DIFFERENCE], layout=narrow), "Difference to another result"
+        )
         self.low, self.high = (
-            named(
+            set_aria_label(
                 ipywidgets.Text(description=word, continuous_update=False, layout={"width": width}), f"Colours {word}"
             )
             for word, width in (("from", "106px"), ("to", "90px"))
         )
-        self.time = named(ipywidgets.IntSlider(0, 0, 0, readout=False, layout={"flex": "1 1 0", "width": "0"}), "Time")
+        self.time = set_aria_label(
+            ipywidgets.IntSlider(0, 0, 0, readout=False, layout={"flex": "1 1 0", "width": "0"}), "Time"
+        )
         self.date = ipywidgets.Text(
             description="Date", placeholder="yyyy-mm-dd", continuous_update=False, layout=narrow
         )
@@ -82,11 +86,11 @@ class Controls:
         self.report = button("Open the report", "report", icon="external-link")
         self.report.layout.display = "none"
         self.report_link = ipywidgets.HTML()
-        self.scene = named(ipywidgets.Dropdown(layout={"width": "150px"}), "Image under the velocities")
+        self.scene = set_aria_label(ipywidgets.Dropdown(layout={"width": "150px"}), "Image under the velocities")
         self.map.blending.children = (self.scene, *self.map.blending.children)
         self.scene.layout = {"width": "150px", "margin": "0 6px"}
         self.downloads = ChartDownloads(self.notice, lambda: (self.what.value, self.figure))
-        named(self.beside, "Other stores in the chart")
+        set_aria_label(self.beside, "Other stores in the chart")
 
     def _lay_out(self) -> None:
         for name in (

@@ -33,7 +33,7 @@ from ._look_controls import FIGURES, VELOCITY, Controls
 from ._session import Session
 from ._source import Source, open_source
 from ._traces import POSITIONS, RIFTS, Traces
-from ._widgets.notice import complaint, guarded
+from ._widgets.notice import complaint, show_errors
 
 HERE = "here"
 """The name of the place clicked last; kept ones are A, B, C."""
@@ -68,7 +68,7 @@ class Places(Controls):
             self.what.options, self.what.value = figures, figure if figure in figures else FIGURES[0]
         self._show_quantities(bool(variables))
 
-    def opened_further(self, variable: str) -> FurtherMap:
+    def open_further(self, variable: str) -> FurtherMap:
         """A further map of the run, opened once."""
         assert self.source is not None
         assert self._folder is not None
@@ -82,7 +82,7 @@ class Places(Controls):
         try:
             if self.quantity.value == VELOCITY[1]:
                 return None
-            return self.opened_further(self.quantity.value).select(self._day)
+            return self.open_further(self.quantity.value).select(self._day)
         except OgiveError as error:
             self.notice.error(complaint(error, "Look.further"))
             with self._silently():
@@ -91,7 +91,7 @@ class Places(Controls):
 
     def _has_dates(self) -> bool:
         try:
-            return bool(self.opened_further(self.quantity.value).dates.size > 1)
+            return bool(self.open_further(self.quantity.value).dates.size > 1)
         except OgiveError:  # `further` reports it
             return False
 
@@ -108,7 +108,7 @@ class Places(Controls):
         except OgiveError as error:
             self.notice.error("The map lacks lines. " + get_message(error))
 
-    def opened(self, name: str) -> Source:
+    def open_store(self, name: str) -> Source:
         """A store of the session, opened once."""
         if name not in self.sources:
             self.sources[name] = open_source(name, self.session.stores[name])
@@ -134,7 +134,7 @@ class Places(Controls):
             self.session.view = View(name, layer, self.when, dict(self.points), traced)
             self.session.bookmark = _bookmark.fields_of(self)
 
-    @guarded
+    @show_errors
     def place(self) -> None:
         """The session's point has changed: a stake next to it, or the place itself."""
         point = self.session.point
@@ -159,8 +159,8 @@ class Places(Controls):
         row = self.stakes.iloc[int(away.to_numpy().argmin())]
         return str(row["name"]), (float(row["x"]), float(row["y"]))
 
-    @guarded
-    def typed(self) -> None:
+    @show_errors
+    def on_type(self) -> None:
         """Coordinates were typed."""
         parts = self.at.value.replace(";", ",").split(",")
         try:
@@ -173,7 +173,7 @@ class Places(Controls):
         if not self.points or [round(c) for c in self.last[1]] != [round(x), round(y)]:
             self.session.point = (x, y)
 
-    @guarded
+    @show_errors
     def keep_point(self) -> None:
         """Give the last place a letter and keep it beside the next ones."""
         if HERE in self.points:
@@ -182,7 +182,7 @@ class Places(Controls):
             self._pins()
             self._draw_figure()
 
-    @guarded
+    @show_errors
     def forget_points(self) -> None:
         """Start anew."""
         self._forget()
@@ -232,10 +232,10 @@ class Places(Controls):
         wanted = self.pairs.value and "velocity" in self.session.stores
         if self.source is None or "time" not in self.source.full.dims or not wanted:
             return None
-        behind = self.opened("velocity").full
+        behind = self.open_store("velocity").full
         return behind if "mid_date" in behind.dims else None
 
-    @guarded
+    @show_errors
     def draw_figure(self) -> None:
         """Draw what is wanted beside the map."""
         self._draw_figure()
@@ -269,12 +269,12 @@ class Places(Controls):
 
     def _series(self, source: Source) -> Figure:
         self.line = None
-        sources = {source.name: source.full, **{name: self.opened(name).full for name in self.beside.value}}
+        sources = {source.name: source.full, **{name: self.open_store(name).full for name in self.beside.value}}
         stakes = None if self.stakes is None else self.stakes[self.stakes["name"].isin(list(self.points))]
         together = len(self.points) > 1
         return plot_series(sources, self.points, pairs=self._velocity(), stakes=stakes, together=together)
 
-    def _traced(self, source: Source) -> pd.DataFrame:
+    def _trace_flowline(self, source: Source) -> pd.DataFrame:
         """The flow line through the last place, in the median of all dates."""
         if source.maps is None:
             raise ParameterError("flow line", rule="needs the overview", fix="wait until it is made")
@@ -283,13 +283,13 @@ class Places(Controls):
         return self.line
 
     def _profile(self, source: Source) -> Figure:
-        line = self._traced(source)[["x", "y"]].to_numpy()
+        line = self._trace_flowline(source)[["x", "y"]].to_numpy()
         velocity = source.median_flow if self.when is None else source.coarse()
         title = f"Along the flow line, {maps.time_text(source.full, self.when)}"
         return speed_profile(velocity, line, when=self.when, title=title)
 
     def _ice_profile(self, source: Source) -> Figure:
-        line, thickness = self._traced(source), self.opened_further("thickness").dataset
+        line, thickness = self._trace_flowline(source), self.open_further("thickness").dataset
         return ice_profile(source.median_flow, thickness, line, title="Along the flow line, median speed")
 
     def _chart_table(self, _: Source) -> Figure:
@@ -298,7 +298,7 @@ class Places(Controls):
         return plot(self._folder / file)
 
     def _hovmoller(self, source: Source) -> Figure:
-        line = self._traced(source)
+        line = self._trace_flowline(source)
         return hovmoller(source.coarse(), line, anomaly=self.anomaly.value, scale=self.scale.value)
 
     def _network(self, source: Source) -> Figure:
@@ -311,8 +311,8 @@ class Places(Controls):
         valid = pairs["vx"].isel(y=row, x=column).notnull().values
         return pair_network(pairs.isel(mid_date=valid)[["acquisition_date_img1", "acquisition_date_img2"]])
 
-    @guarded
-    def uploaded(self) -> None:
+    @show_errors
+    def on_upload(self) -> None:
         """A table of stakes was uploaded."""
         if self.upload.value:
             with tempfile.TemporaryDirectory() as folder:

@@ -13,7 +13,7 @@ from ..errors import ParameterError
 from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
 from ..run import MATCHES, SERIES, VELOCITY
-from ..run.config import RunConfig, checked
+from ..run.config import RunConfig, validate_config
 from ..scenes._places.files import names_file
 
 _SETTINGS = "run.json"
@@ -86,7 +86,9 @@ def config_in(folder: Path) -> RunConfig:
         raise ParameterError("results", rule=f"must be a folder with {_SETTINGS}", value=str(folder), fix=fix)
     path = folder / _SETTINGS
     with wrap_parse_errors(str(path), ParameterError):
-        return checked({**json.loads(decode_text(path.read_bytes(), str(path))), "output": str(folder)}, str(path))
+        return validate_config(
+            {**json.loads(decode_text(path.read_bytes(), str(path))), "output": str(folder)}, str(path)
+        )
 
 
 def outlines_of(config: RunConfig) -> str | None:

@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 import traitlets
 
-from ..run.config import RunConfig, checked
+from ..run.config import RunConfig, validate_config
 from ..scenes.sensors import sensor_of
 from ..track.radar import is_radar
 
@@ -121,7 +121,7 @@ class Session(traitlets.HasTraits):
             part = content.get(name)
             merged = name in _MERGED and isinstance(value, Mapping) and isinstance(part, dict)
             content[name] = {**(part or {}), **value} if merged else value
-        self.config = checked(content, "run file")
+        self.config = validate_config(content, "run file")
 
     def look_at(self, name: str, store: Any) -> None:
         """Add a store to `stores`; observers see a new dict."""

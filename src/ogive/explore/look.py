@@ -42,7 +42,7 @@ from ._look_places import Places
 from ._session import Session
 from ._source import Source
 from ._widgets.forms import parse_limit
-from ._widgets.notice import complaint, guarded
+from ._widgets.notice import complaint, show_errors
 from ._widgets.page import file_link
 
 _RESULTS = {"series": "time series", "velocity": "filtered pairs", "matches": "raw matches"}
@@ -85,7 +85,7 @@ class Look(Places):
     title = "Look"
 
     def __init__(self, session: Session, *, stakes: Any = None, outlines: Any = None) -> None:
-        super().__init__(session, self._moved)
+        super().__init__(session, self._on_move)
         self.making: threading.Thread | None = None
         self._stakes_given, self._outlines_given = stakes, outlines
         self.outlines: Any = None
@@ -110,11 +110,11 @@ class Look(Places):
             self.choose: [self.store],
             self.draw_backdrop: [self.scene],
             self.draw: on_map,
-            self.typed: [self.at],
-            self.uploaded: [self.upload],
+            self.on_type: [self.at],
+            self.on_upload: [self.upload],
             self._other_layer: (self.layer, self.minus, self.quantity),
             self._other_time: [self.time],
-            self._dated: [self.date],
+            self._on_date: [self.date],
             self.draw_figure: (self.what, self.beside, self.pairs, self.anomaly),
         }
         for call, controls in calls.items():
@@ -159,12 +159,12 @@ class Look(Places):
         self.beside.disabled = not others
         self._fit_controls()
 
-    @guarded
+    @show_errors
     def choose(self) -> None:
         """Show another store; of a large one without an overview that is made first, in the background."""
         if self.store.value is None:
             return
-        self.source = self.opened(self.store.value)
+        self.source = self.open_store(self.store.value)
         last = len(self.source.order) - 1
         with self._silently():
             self.time.max = self.play.max = last
@@ -213,14 +213,14 @@ class Look(Places):
         by_id, shown = {item.id: item for item in items}, self.scene.value
         chosen = by_id.get(shown.id) if shown is not None else None
         if items and chosen is None:
-            pairs = self.opened("velocity").maps if "velocity" in self.session.stores else None
+            pairs = self.open_store("velocity").maps if "velocity" in self.session.stores else None
             chosen = _choose_clearest(items, pairs)
         with self._silently():
             self.scene.options = [(f"image {str(item.datetime or item.id)[:10]}", item) for item in items]
             self.scene.value = chosen
         self._draw_backdrop()
 
-    @guarded
+    @show_errors
     def draw_backdrop(self) -> None:
         """Lay the chosen scene under the map."""
         self._draw_backdrop()
@@ -264,7 +264,7 @@ class Look(Places):
         else:
             self.session.mark("look", "done", "Click on the map for the series of a place.")
 
-    def _moved(self) -> None:
+    def _on_move(self) -> None:
         """Another part is in view. The first time, chart a place on fast ice: only now, so that the map comes first."""
         self.sharpen()
         self._tell()
@@ -277,7 +277,7 @@ class Look(Places):
                 row, column = divmod(int(np.nanargmin(distance)), distance.shape[1])
                 self.session.point = apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
 
-    @guarded
+    @show_errors
     def open_report(self) -> None:
         """Show the report of the run in a new tab."""
         if self.source is not None and (folder := _results.run_of(self.source.path)):
@@ -293,8 +293,8 @@ class Look(Places):
             self.median.value = False
         self.draw()
 
-    @guarded
-    def _dated(self) -> None:
+    @show_errors
+    def _on_date(self) -> None:
         """A date was typed: show the time next to it."""
         if self.source is None or not self.date.value.strip():
             return
@@ -314,7 +314,7 @@ class Look(Places):
         return replace(shown, norm=norm)
 
     def _make_overview(self, source: Source) -> None:
-        """Make the overview, then draw the map. Not `guarded`, which would clear the notice before anyone reads it."""
+        """Make the overview, then draw the map. Not `show_errors`, which would clear the notice too soon."""
         try:
             source.make_overview()
             if source is self.source:
@@ -324,7 +324,7 @@ class Look(Places):
             self.session.message = text = complaint(error, "Look._make_overview")
             self.notice.error(text)
 
-    @guarded
+    @show_errors
     def draw(self) -> None:
         """Draw the map, and the figure if it shows this date."""
         self._draw()
@@ -339,7 +339,7 @@ class Look(Places):
             shown: Layer = further.make_layer(self.layer.value)
             text = further.title
         elif self.minus.value != _NONE:
-            shown = self._difference(source, self.opened(self.minus.value))
+            shown = self._difference(source, self.open_store(self.minus.value))
             text = f"{source.name} minus {self.minus.value}, {text}"
         elif self.when is None and source.median_is_quick(self.layer.value):
             shown = source.median(self.layer.value)
@@ -363,7 +363,7 @@ class Look(Places):
         if self.what.value == "flow line":
             self._draw_figure()
 
-    @guarded
+    @show_errors
     def _show_median(self, source: Source, name: str) -> None:
         source.median(name)
         if source is self.source and self.when is None:
@@ -381,7 +381,7 @@ class Look(Places):
         else:
             self.reading = self._reader.submit(self._show_part, part, self.when, self._turn)
 
-    @guarded
+    @show_errors
     def _show_part(self, part: xr.Dataset, when: int | None, turn: int) -> None:
         whole = self.map.layer
         if turn != self._turn or whole is None:

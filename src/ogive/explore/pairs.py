@@ -9,7 +9,7 @@ from ..core._runtime.words import format_count
 from ..core.parameters import parameters
 from ..errors import OgiveError
 from ..run._defaults.choices import Choices, chooses_pairs
-from ..run.config import as_begun
+from ..run.config import apply_stored_defaults
 from ..scenes.sensors import sensor_of
 from ..store.explain import explain
 from ..track import radar
@@ -19,10 +19,10 @@ from ._estimate import describe_cost
 from ._session import MATCHING, Session
 from ._widgets import areas
 from ._widgets.forms import label
-from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, fill_column, height, line, named
+from ._widgets.notice import Notice, show_errors
+from ._widgets.page import columns, fill_column, height, line, set_aria_label
 from ._widgets.wording import describe
-from .scenes import chosen_items, prepared
+from .scenes import get_chosen_items, prepare_scenes
 
 _MONTHS = ("any", "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 _SUMMER = (("summer", "summer"),)
@@ -73,14 +73,14 @@ class Pairs:
                 part.continuous_update = False
                 part.layout.width = "50%" if rule.name == "season" else "230px"
                 part.tooltip = explanation
-                part.observe(self.changed, "value")
+                part.observe(self.on_change, "value")
             caption += f" ({unit})" if unit not in ("", rule.name) else ""
-            lines.append(line(label(caption, "190px", explanation), named(control, caption)))
+            lines.append(line(label(caption, "190px", explanation), set_aria_label(control, caption)))
         self.shortest, self.longest = (self._day_field(end) for end in range(2))
         lines.insert(1, line(label("", "190px"), self.shortest, ipywidgets.HTML("to"), self.longest))
         given = session.config is not None and "days" in session.config.pairs
         self.automatic = ipywidgets.Checkbox(not given, description="choose the days automatically", indent=False)
-        self.automatic.add_class("ogive-pairs-automatic").observe(self.changed, "value")
+        self.automatic.add_class("ogive-pairs-automatic").observe(self.on_change, "value")
         lines.insert(0, line(self.automatic))
         self.count = ipywidgets.HTML().add_class("ogive-pair-count")
         self.picture = areas.Picture("network", height(0), "The pairs along the time axis")
@@ -101,14 +101,14 @@ class Pairs:
         slider = self.controls["days"]
         field = ipywidgets.BoundedIntText(slider.value[end], min=0, max=_CENTURY, layout={"width": "100px"})
 
-        def typed(_: Any) -> None:
+        def on_type(_: Any) -> None:
             days, (shortest, longest) = field.value, slider.value
             slider.max = max(slider.max, days)
             slider.value = (min(shortest, days), days) if end else (days, max(longest, days))
 
-        field.observe(typed, "value")
+        field.observe(on_type, "value")
         slider.observe(lambda _: setattr(field, "value", slider.value[end]), "value")
-        return named(field, f"{('shortest', 'longest')[end]} pair in days")
+        return set_aria_label(field, f"{('shortest', 'longest')[end]} pair in days")
 
     def rules(self) -> dict[str, Any]:
         """What the controls say, as `config.pairs`: the fields that are not at their defaults."""
@@ -130,7 +130,7 @@ class Pairs:
         is_default["days"] = self.automatic.value
         return {k: v for k, v in rules.items() if not is_default[k]}
 
-    @guarded
+    @show_errors
     def scenes_changed(self, _: Any = None) -> None:
         """Offer the platforms and scenes that there are, and pair them anew."""
         if not self.session.chosen:
@@ -138,7 +138,7 @@ class Pairs:
                 self._drop("")
                 self.session.mark("pairs", "outdated", "No scene is ticked. Go back to step 2.")
             return
-        items = chosen_items(self.session)
+        items = get_chosen_items(self.session)
         platforms = sorted({str(item.properties.get("platform", "")) for item in items} - {""})
         excluded, reference = (self.controls[name] for name in ("exclude_platforms", "reference"))
         without, only = [name for name in excluded.value if name in platforms], reference.value
@@ -153,8 +153,8 @@ class Pairs:
         self._filling = False
         self._pair()
 
-    @guarded
-    def changed(self, change: Any = None) -> None:
+    @show_errors
+    def on_change(self, change: Any = None) -> None:
         """Follow a control; days that the user sets are no longer chosen."""
         if self._filling:
             return
@@ -169,8 +169,8 @@ class Pairs:
 
     def _pair(self) -> None:
         self.session.configure(pairs=self.rules())
-        items = chosen_items(self.session)
-        config = as_begun(self.session.config).for_sensors(sensor_of(item).name for item in items)
+        items = get_chosen_items(self.session)
+        config = apply_stored_defaults(self.session.config).for_sensors(sensor_of(item).name for item in items)
         self._remark = _ADAPTED if chooses_pairs(config) else ""
         try:
             pairs = Choices().pairs(config, items)
@@ -192,7 +192,7 @@ class Pairs:
         self.picture.clear()
 
     def _price(self) -> None:
-        cost = "<br>".join(map(html.escape, describe_cost(explain(prepared(self.session)[1]))))
+        cost = "<br>".join(map(html.escape, describe_cost(explain(prepare_scenes(self.session)[1]))))
         self.count.value = f"<b>{format_count(len(self.session.pairs), 'pair')}.</b> {cost}{self._remark}"
         self._priced = self.session.settings(*MATCHING)
 
@@ -203,7 +203,7 @@ class Pairs:
     def refresh(self) -> None:
         """The step is opened: compute the cost anew if another step has changed it."""
         if self.session.pairs is not None and not self._priced:
-            guarded(Pairs._price)(self)
+            show_errors(Pairs._price)(self)
 
 
 _LIMITS = ("max_sun_difference", "max_cloud", "max_cloud_land")

@@ -15,18 +15,18 @@ from ..errors import OgiveError, PairError, ParameterError
 from ..kernels import KERNELS, Custom, Kernel
 from ..run._schema.sections import AreasSection, ChangeSection, CorrectSection
 from ..run._steps.ice import choose_ice
-from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, as_begun
+from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, apply_stored_defaults
 from ..run.summary import FILTERS
 from ..store import open_velocity
-from ..track import described
+from ..track import describe_kernel
 from ..track.tile import try_tile
 from ..view.jobs import tile_map
 from ._session import Session
 from ._widgets import areas
 from ._widgets.forms import Form, button, label
-from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, fill_column, height, line, named
-from .scenes import prepared
+from ._widgets.notice import Notice, show_errors
+from ._widgets.page import columns, fill_column, height, line, set_aria_label
+from .scenes import prepare_scenes
 
 READY = "its_live"
 """The choice that matches nothing: velocities that somebody has made."""
@@ -67,17 +67,17 @@ class Parameters:
         self.session, self.notice, self.own, self.cubes = session, Notice(), kernel, cubes
         config = session.config
         given = {key: value for key, value in config.kernel.items() if key != "name"}
-        name = as_begun(config).kernel_name()
+        name = apply_stored_defaults(config).kernel_name()
         self._optical = name if name in _NOT_FOR_RADAR else "multipass"
         options = [(_NAMES.get(key, key), key) for key in sorted(KERNELS, key=lambda key: key != "multipass")]
         options += [("a function of your own", OWN)] * (kernel is not None) + [("ITS_LIVE, ready-made", READY)]
         self.choice = ipywidgets.Dropdown(options=options, value=OWN if kernel is not None else name)
-        named(self.choice, "Matching method").add_class("ogive-kernel").layout.margin = "2px 2px 2px 12px"
+        set_aria_label(self.choice, "Matching method").add_class("ogive-kernel").layout.margin = "2px 2px 2px 12px"
         self.given, self.forms = {name: given}, dict[str, Form]()
         self.ready = ipywidgets.Combobox(
             placeholder="path or address of an ITS_LIVE cube", ensure_option=False, layout={"width": "330px"}
         ).add_class("ogive-its-live")
-        named(self.ready, "ITS_LIVE cube")
+        set_aria_label(self.ready, "ITS_LIVE cube")
         self.find_button = button(
             "Find", "find-its-live", self.find_ready, icon="search", tooltip="cubes over the area"
         )
@@ -103,7 +103,7 @@ class Parameters:
         self._was_radar = False
         self._follow_sensor()
         self._watch()
-        self.changed()
+        self.on_change()
         if session.pairs is not None:
             self.trial.offer()
 
@@ -136,18 +136,18 @@ class Parameters:
 
     def _watch(self) -> None:
         self.session.observe(self._follow_sensor, "chosen")
-        self.choice.observe(self.changed, "value")
+        self.choice.observe(self.on_change, "value")
         for form in (self.cube, self.stable, self.correct, self.series, self.areas, self.change, self.whole):
-            form.on_change(self.changed)
+            form.on_change(self.on_change)
         for box in (*self.filter_on.values(), self.series_on):
-            box.observe(self.changed, "value")
+            box.observe(self.on_change, "value")
 
     def form(self, name: str) -> Form:
         """The form of a kernel or filter, made when it is first needed: hundreds of controls take a second."""
         if name not in self.forms:
             what = KERNELS[name] if name in KERNELS else getattr(filters, name)
             self.forms[name] = Form(what, self.given.get(name), ("velocity", *_SET_BY_TRACK))
-            self.forms[name].on_change(self.changed)
+            self.forms[name].on_change(self.on_change)
         return self.forms[name]
 
     def kernel(self) -> Kernel:
@@ -166,8 +166,8 @@ class Parameters:
             return self.own if isinstance(self.own, Kernel) else Custom(self.own)
         return KERNELS[self.choice.value](**self.form(self.choice.value).values())
 
-    @guarded
-    def changed(self, _: Any = None) -> None:
+    @show_errors
+    def on_change(self, _: Any = None) -> None:
         """Take over every form."""
         try:
             self._take_forms()
@@ -191,14 +191,14 @@ class Parameters:
         if name != READY:
             kernel = self.kernel()
             self.session.kernel = kernel if name == OWN else None
-            written = {"name": name, **self.form(name).changed()} if name in KERNELS else described(kernel)
+            written = {"name": name, **self.form(name).get_changes()} if name in KERNELS else describe_kernel(kernel)
             if name == self.session.config.kernel_name() == "multipass" and "step" in self.session.config.kernel:
                 written["step"] = kernel.step  # also the default, which the run would otherwise adapt to the ice
             self.session.configure(
                 kernel=written,
                 cube=self.cube.values(),
                 stable=self.stable.values(),
-                filters={key: self.form(key).changed() for key in used},
+                filters={key: self.form(key).get_changes() for key in used},
                 correct=self.correct.values(),
                 invert=self.series.values() if self.series_on.value else None,
                 areas={k: self.areas.fields[k].default if v is None else v for k, v in self.areas.values().items()},
@@ -206,7 +206,7 @@ class Parameters:
                 **{k: self.whole.fields[k].default if v is None else v for k, v in self.whole.values().items()},
             )
 
-    @guarded
+    @show_errors
     def find_ready(self) -> None:
         """Offer the cubes of ITS_LIVE over the area, the one that covers most of it first."""
         if self.session.aoi is None:
@@ -219,7 +219,7 @@ class Parameters:
         where = f"; of the area they cover {shares}." if shares else " over this area."
         self.notice.news(f"{format_count(len(cubes), 'cube')}{where}")
 
-    @guarded
+    @show_errors
     def open_ready(self) -> None:
         """Look at velocities of ITS_LIVE."""
         ds = open_velocity(self.ready.value.strip())
@@ -252,7 +252,11 @@ class Trial:
         self.again = button("Try again", "try-again", lambda: self.run(*self._place))
         self.outdated = line(ipywidgets.HTML('<span class="ogive-outdated">This tile is outdated.</span>'), self.again)
         head = ipywidgets.HTML("<b>Try on one tile</b>: choose a pair and click on the map.")
-        row = line(named(self.pair, "Pair to try"), label("width in cells"), named(self.size, "Cells along the tile"))
+        row = line(
+            set_aria_label(self.pair, "Pair to try"),
+            label("width in cells"),
+            set_aria_label(self.size, "Cells along the tile"),
+        )
         self.widget = ipywidgets.VBox([head, row, self.map, self.outdated, self.picture.widget]).add_class(
             "ogive-column"
         )
@@ -272,7 +276,7 @@ class Trial:
         self.outdated.layout.display = "" if outdated else "none"
         (self.picture.widget.add_class if outdated else self.picture.widget.remove_class)("ogive-faded")
 
-    @guarded
+    @show_errors
     def offer(self, _: Any = None) -> None:
         """Offer the pairs that there are, the one in the middle of the list first."""
         pairs = self.session.pairs
@@ -291,7 +295,7 @@ class Trial:
         self.pair.options = options
         self.pair.value = len(options) // 2
 
-    @guarded
+    @show_errors
     def show_scene(self, _: Any = None) -> None:
         """Put image 1 of the pair on the map."""
         area, k = self.session.aoi, self.pair.value
@@ -303,13 +307,13 @@ class Trial:
         self.map.put(areas.scene_picture(item, area, "image 1", pixels=800))
         self.map.put_area(area, 300)
 
-    @guarded
+    @show_errors
     def run(self, lon: float, lat: float) -> None:
         """Match the tile around a point."""
         if self.session.pairs is None or self.pair.value is None:
             raise PairError("pairs", rule="there are none yet", fix="make them in step 3")
         self.notice.news("Matching one tile … The first time on a machine, compiling takes a minute or two.")
-        cube, _ = prepared(self.session)
+        cube, _ = prepare_scenes(self.session)
         ice, step = choose_ice(self.session.config, cube, self.session.kernel)
         kernel = self.kernel() if step is None else replace(self.kernel(), step=step)
         pair, cells = self.pair.value, self.size.value

@@ -19,9 +19,9 @@ from .. import areas
 from ..areas._source import bounds_of
 from ..core import grid, provenance
 from ..core._velocity.median_map import time_dimension
-from ..errors import MaskError, ParameterError, listed
+from ..errors import MaskError, ParameterError, join_names
 from ..run._html.areas import describe_change, readable_table
-from ..run.config import checked
+from ..run.config import validate_config
 from ..run.report import headings, rows
 from ..run.script import Regions
 from ..scenes._places.features import parse_places
@@ -35,9 +35,9 @@ from ._widgets import areas as _areas
 from ._widgets.charts import ChartDownloads
 from ._widgets.forms import button, label
 from ._widgets.grid_map import GridMap
-from ._widgets.notice import Notice, guarded
+from ._widgets.notice import Notice, show_errors
 from ._widgets.outlines import IDS, NAMES
-from ._widgets.page import columns, format_guide, height, line, named
+from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 MOST_PLACES = 4
 """In the chart and on the map; the table of glaciers has no limit."""
@@ -80,26 +80,28 @@ class Areas:
         self._periods: dict[str, Any] = {}
         self._glaciers: gpd.GeoDataFrame | None = None
         self._outlines: str | None = None
-        self.map = GridMap(self.clicked, lambda: None)
+        self.map = GridMap(self.on_click, lambda: None)
         self.map.leaflet.layout.height = height(200)
         self.map.leaflet.add_class("ogive-areas-map")
         # Leaflet would measure lengths as if the coordinates were degrees.
         drawing = {"shapeOptions": _areas.AREA, "showLength": False}
         self.draw = ipyleaflet.DrawControl(polygon=drawing, polyline=drawing, circlemarker={}, edit=False, remove=False)
-        self.draw.on_draw(self.drawn)
+        self.draw.on_draw(self.on_draw)
         self.map.leaflet.add(self.draw)
         self._widgets()
 
     def _widgets(self) -> None:
         def text(name: str, placeholder: str, **layout: str) -> Any:
-            return named(ipywidgets.Text(placeholder=placeholder, continuous_update=False, layout=layout), name)
+            return set_aria_label(
+                ipywidgets.Text(placeholder=placeholder, continuous_update=False, layout=layout), name
+            )
 
         wide = {"flex": "1 1 0", "width": "0"}
         self.text = text("Glacier, file or points", "glacier, file, or x,y x,y …", **wide)
         self.before, self.after = text("Period before", "2021", **wide), text("Period after", "2022", **wide)
-        self.every = named(_areas.choice(_EVERY, None), "Means by")
+        self.every = set_aria_label(_areas.choice(_EVERY, None), "Means by")
         self.every.layout.width = "165px"
-        self.cover = named(ipywidgets.BoundedIntText(50, min=0, max=100, step=5), "Least cover in percent")
+        self.cover = set_aria_label(ipywidgets.BoundedIntText(50, min=0, max=100, step=5), "Least cover in percent")
         self.cover.layout.width = "60px"
         self.layer = ipywidgets.ToggleButtons(options=("speed", "change"), style={"button_width": "auto"})
         self.picture = _areas.Picture("areas-picture", height(395), "Chart of the mean speed of the areas")
@@ -109,7 +111,7 @@ class Areas:
         self.what = ipywidgets.ToggleButtons(options=_CHARTS, style={"button_width": "auto"})
         self.what.observe(lambda _: self.draw_chart(), "value")
         self.downloads = ChartDownloads(self.notice, lambda: (self.what.value, self.figure))
-        self.text.observe(lambda _: self.typed(), "value")
+        self.text.observe(lambda _: self.on_type(), "value")
         self.layer.observe(lambda _: self.draw_map(), "value")
         for control in (self.every, self.cover):
             control.observe(lambda change: self.recompute(periods=change["owner"] is self.cover), "value")
@@ -133,7 +135,7 @@ class Areas:
         self._guide.layout.display = "none" if self.places else None
         self.what.layout.display = self.downloads.widget.layout.display = None if self.places else "none"
 
-    @guarded
+    @show_errors
     def refresh(self) -> None:
         """The step is opened: follow the store that Look shows. Places on its grid stay."""
         if self.session.shown is None:
@@ -170,21 +172,21 @@ class Areas:
             raise ParameterError("store", rule="there is none to look at yet", fix="run step 5")
         return self.source.full
 
-    @guarded
-    def drawn(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
+    @show_errors
+    def on_draw(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
         """A polygon or a line was drawn."""
         if action == "created":
             self.draw.clear()
             self._add_shape(shape(geo_json["geometry"]))
 
-    @guarded
-    def clicked(self, x: float, y: float) -> None:
+    @show_errors
+    def on_click(self, x: float, y: float) -> None:
         """Add the glacier under a click."""
         if self._glaciers is not None:
             self._add_glaciers(self._glaciers[self._glaciers.intersects(shapely.Point(x, y))].head(1))
 
-    @guarded
-    def typed(self) -> None:
+    @show_errors
+    def on_type(self) -> None:
         """Add a glacier by its name or id, the features of a file, or points."""
         text = self.text.value.strip()
         if not text:
@@ -214,29 +216,29 @@ class Areas:
         inside = places[places.intersects(grid.geobox_of(self.dataset).extent.geom)]
         if inside.empty:
             fix = "draw it on the map, or type x,y as the map shows them, or longitude,latitude"
-            raise MaskError("place", rule="must lie on the map", value=listed(places["name"]), fix=fix)
+            raise MaskError("place", rule="must lie on the map", value=join_names(places["name"]), fix=fix)
         if len(inside) > MOST_PLACES:
             fix = "name fewer; Take away writes the table of all glaciers"
-            raise MaskError("places", rule=f"must be at most {MOST_PLACES}", value=listed(inside["name"]), fix=fix)
+            raise MaskError("places", rule=f"must be at most {MOST_PLACES}", value=join_names(inside["name"]), fix=fix)
         names = inside["name"]
         if not names.is_unique:
             names = names + [f" ({k + 1})" for k in range(len(names))]
         added = dict(zip(names, inside.geometry, strict=True))
         self._take(dict([*{**self.places, **added}.items()][-MOST_PLACES:]))
 
-    @guarded
+    @show_errors
     def forget(self) -> None:
         """Remove all places."""
         self._take({})
 
-    @guarded
+    @show_errors
     def recompute(self, *, periods: bool = False) -> None:
         """The windows or the least cover have changed; the latter changes the map of `periods`, too."""
         if periods and self._periods:
             self._compare(self._periods)
         self._take(self.places)
 
-    @guarded
+    @show_errors
     def compare(self) -> None:
         """Map the change between the two periods."""
         self._compare({"before": self.before.value.strip(), "after": self.after.value.strip()})
@@ -250,7 +252,7 @@ class Areas:
         self.notice.clear()
         self._draw_map()
 
-    @guarded
+    @show_errors
     def draw_map(self) -> None:
         """Show the median speed or the change."""
         self._draw_map()
@@ -305,7 +307,7 @@ class Areas:
     def _lines(self) -> list[str]:
         return [name for name, place in self.places.items() if shapely.get_dimensions(place) == 1]
 
-    @guarded
+    @show_errors
     def draw_chart(self) -> None:
         """Chart the means of all places, or the speed along the last line."""
         self._draw_chart()
@@ -336,7 +338,7 @@ class Areas:
         )
         wanted = {"polygons": polygons or None, "gates": gates or None, "glaciers": self._outlines}
         wanted |= {"every": self.every.value, "min_cover": self.cover.value / 100}
-        config = checked({"areas": wanted, "change": self._periods}, "areas")
+        config = validate_config({"areas": wanted, "change": self._periods}, "areas")
         self.session.regions = Regions(self.source.name, config.areas, config.change)
         if self.places or self._periods:
             self.session.mark("regions", "done", "The next step downloads these means, all glaciers and the change.")

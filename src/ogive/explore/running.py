@@ -25,9 +25,9 @@ from ._estimate import describe_cost
 from ._session import MATCHING, Session
 from ._widgets import areas
 from ._widgets.forms import button, label
-from ._widgets.notice import Notice, complaint, guarded
-from ._widgets.page import columns, file_link, fill_column, height, line, named
-from .scenes import chosen_items, prepared
+from ._widgets.notice import Notice, complaint, show_errors
+from ._widgets.page import columns, file_link, fill_column, height, line, set_aria_label
+from .scenes import get_chosen_items, prepare_scenes
 
 _REDRAW = 3.0
 """Least time between two pictures of the blocks [s]: drawing takes a core from the run."""
@@ -79,7 +79,7 @@ class Running:
         self.start_button = button("Run", "run", self.start, icon="play")
         self.stop_button = button("Stop", "stop", self.stop, icon="stop")
         self.start_button.button_style, self.stop_button.disabled = "primary", True
-        self.bar = named(ipywidgets.IntProgress(layout={"width": "auto"}), "Blocks done")
+        self.bar = set_aria_label(ipywidgets.IntProgress(layout={"width": "auto"}), "Blocks done")
         self.told = ipywidgets.HTML().add_class("ogive-progress")
         self.picture = areas.Picture("blocks", height(0), "Map of the blocks that are done")
         self.map = areas.AreaMap("run-map", "auto")
@@ -89,7 +89,7 @@ class Running:
         self.report.layout.display = "none"
         fields = {"title": self.name, "folder": self.folder, "where": self.where, "workers": self.threads}
         for name, control in fields.items():
-            named(control, name).add_class(f"ogive-{name}").layout = {"flex": "1 1 0", "width": "auto"}
+            set_aria_label(control, name).add_class(f"ogive-{name}").layout = {"flex": "1 1 0", "width": "auto"}
         left = [
             *(line(label(name, "70px"), control) for name, control in fields.items()),
             ipywidgets.HBox([self.measure, self.minutes]),
@@ -135,23 +135,23 @@ class Running:
             text = "Settings have changed since the run. Run again; other scenes, pairs or matching need a new folder."
             self.session.mark("running", "outdated", text)
 
-    @guarded
+    @show_errors
     def explain(self, calibrate: bool = False) -> None:
         """Say what the run costs; with minutes, compute one block."""
         self.notice.news("Computing one block …" if calibrate else "Estimating …")
         config = self._config()
-        cost = explain(prepared(self.session)[1], self.client, workers=config.workers, calibrate=calibrate)
+        cost = explain(prepare_scenes(self.session)[1], self.client, workers=config.workers, calibrate=calibrate)
         parts = describe_cost(cost)
         self.price.value = "<ul>" + "".join(f"<li>{html.escape(part)}</li>" for part in parts) + "</ul>"
         self._priced = self._cost_settings()
         self.notice.clear()
 
-    @guarded
+    @show_errors
     def start(self) -> None:
         """Begin, or go on with what is there."""
         if self.thread is not None and self.thread.is_alive():
             raise ParameterError("run", rule="has already started", fix="press “Stop” first")
-        chosen_items(self.session)
+        get_chosen_items(self.session)
         config = self._config()
         path = Path(config.output)
         if not path.parent.is_dir():
@@ -168,13 +168,13 @@ class Running:
         self.thread = threading.Thread(target=copy_context().run, args=work, daemon=True)
         self.thread.start()
 
-    @guarded
+    @show_errors
     def stop(self) -> None:
         """Stop after the blocks that are being computed; the same button goes on later."""
         self._stop.set()
         self.notice.news("Stopping after the blocks that are being computed …")
 
-    @guarded
+    @show_errors
     def open_report(self) -> None:
         """Show the report of the last run in a new tab."""
         self.report_link.value = file_link(Path(self.session.results) / "report.html", show=True)
@@ -183,7 +183,7 @@ class Running:
         progress = _Progress(self, config)
         try:
             result = runs.run(
-                config, client=self.client, progress=False, kernel=self.session.kernel, watch=progress.seen
+                config, client=self.client, progress=False, kernel=self.session.kernel, watch=progress.count_block
             )
         except CancelledError as stopped:
             self.notice.news(str(stopped))
@@ -238,7 +238,7 @@ class _Progress:
         self.step, self.config, self.store, self.drawn = step, config, "", 0.0
         self.began, self.first, self.failed = 0.0, 0, 0
 
-    def seen(self, store: str, row: dict[str, Any] | None) -> None:
+    def count_block(self, store: str, row: dict[str, Any] | None) -> None:
         """Take a block into account; raises where the user wants to stop."""
         count = status(store) if row is None else None
         step = self.step

@@ -22,8 +22,8 @@ from ..scenes.search import scene_table
 from ._session import Session
 from ._widgets import areas
 from ._widgets.forms import Form, button, label
-from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, height, named
+from ._widgets.notice import Notice, show_errors
+from ._widgets.page import columns, height, set_aria_label
 from ._widgets.table import TickTable
 from ._widgets.wording import describe
 
@@ -81,12 +81,14 @@ class Scenes:
         self.form.controls["source"] = source.add_class("ogive-source")
         self.search_button = button("Search", "search", self.search, icon="search", button_style="primary")
         self.cover_button = button("Check cloud and snow", "cover", self.cover, icon="cloud")
-        self.progress = named(ipywidgets.IntProgress(layout={"width": "60px", "visibility": "hidden"}), "Scenes read")
-        self.table = TickTable(COLUMNS, self.ticked, self.show)
+        self.progress = set_aria_label(
+            ipywidgets.IntProgress(layout={"width": "60px", "visibility": "hidden"}), "Scenes read"
+        )
+        self.table = TickTable(COLUMNS, self.on_tick, self.show)
         self.map = areas.AreaMap("scene-map", height(150), basemap)
         self.map.follow(session)
         self.shown = ipywidgets.HTML().add_class("ogive-shown")
-        fields = [self._labelled(name) for name in ("source", "datetime", "sensor", "max_cloud")]
+        fields = [self._add_label(name) for name in ("source", "datetime", "sensor", "max_cloud")]
         self.widget = ipywidgets.VBox(
             [
                 ipywidgets.HBox(
@@ -102,7 +104,7 @@ class Scenes:
         self._table_layout.flex, self._table_layout.display = "50 1 640px", "none"
         self._searched: list[Any] = []
         self.form.on_change(self._mark)
-        session.observe(self._moved, "aoi")
+        session.observe(self._on_move, "aoi")
         if session.aoi is not None:
             self.map.put_area(session.aoi, 340)
         session.observe(self._search_folder, "folder")
@@ -114,7 +116,7 @@ class Scenes:
             self.form.controls["source"].value = self.session.folder
             self.search()
 
-    @guarded
+    @show_errors
     def search(self) -> None:
         """Search the archive; every scene that is found is ticked."""
         self.notice.news("Searching …")
@@ -130,7 +132,7 @@ class Scenes:
         if self._table_layout.display and self.session.aoi is not None:
             self.map.refit(self.session.aoi)
         self._table_layout.display = None
-        self.ticked()
+        self.on_tick()
         notes = "".join(f" {note[0].upper()}{note[1:]}." for note in items.extra_fields.get(NOTES, ()))
         self.notice.news(f"{format_count(len(items), 'scene')} found.{notes}")
         if any(is_billed(item, self.session.config) for item in items):
@@ -142,7 +144,7 @@ class Scenes:
             except OgiveError as error:  # the search has succeeded all the same
                 self.shown.value = html.escape(f"No preview. {error}")
 
-    @guarded
+    @show_errors
     def cover(self) -> None:
         """Read each scene coarsely: cloud and snow on the ice."""
         if self.session.items is None:
@@ -162,7 +164,7 @@ class Scenes:
         where = "the area" if self.outlines is None else "the ice in the area"
         self.notice.news(f"Cloud and snow of {format_count(len(self.frame) - unknown, 'scene')} over {where}{lacking}.")
 
-    def ticked(self) -> None:
+    def on_tick(self) -> None:
         """Use the ticked scenes."""
         use = [name for name in self.frame.index if name in self.table.ticked]
         self.session.configure(search={"leave_out": [name for name in self.frame.index if name not in set(use)]})
@@ -185,7 +187,7 @@ class Scenes:
                 f"{count} of {format_count(len(self.frame), 'scene')} ticked.",
             )
 
-    @guarded
+    @show_errors
     def show(self, name: str) -> None:
         """Show one scene on the map: its footprint and a small picture."""
         self._show(name)
@@ -201,29 +203,29 @@ class Scenes:
             self.map.show_area(area.bounds)
         self.shown.value = f"<b>{html.escape(item.id)}</b><br>Click on a date to see another scene."
 
-    def _moved(self, _: Any) -> None:
+    def _on_move(self, _: Any) -> None:
         """The scenes of another area must not reach a run."""
         if self.session.items is not None:
             self.session.items = self.session.scene = None
             self.frame, self.shown.value = self.frame.iloc[:0], ""
             self.table.put(self.frame, ())
             self._table_layout.display = "none"
-            self.ticked()
+            self.on_tick()
             self.map.drop("scene", "footprint")
             self.notice.clear()
             self.session.mark("scenes", "outdated", "The area has changed. Press Search.")
         if self.session.aoi is not None:
             self.map.put_area(self.session.aoi, 340)
 
-    def _labelled(self, name: str) -> ipywidgets.VBox:
+    def _add_label(self, name: str) -> ipywidgets.VBox:
         control = self.form.controls[name]
         control.layout.width = "175px" if name in ("source", "datetime") else "125px"
         caption, unit, control.tooltip = describe(self.form.fields[name])
         caption += f" ({unit})" if unit else ""
-        return ipywidgets.VBox([label(caption), named(control, caption)])
+        return ipywidgets.VBox([label(caption), set_aria_label(control, caption)])
 
 
-def chosen_items(session: Session) -> pystac.ItemCollection:
+def get_chosen_items(session: Session) -> pystac.ItemCollection:
     """The ticked scenes.
 
     Raises
@@ -237,6 +239,6 @@ def chosen_items(session: Session) -> pystac.ItemCollection:
     return pystac.ItemCollection(ticked, clone_items=False)
 
 
-def prepared(session: Session) -> tuple[xr.Dataset, xr.Dataset]:
+def prepare_scenes(session: Session) -> tuple[xr.Dataset, xr.Dataset]:
     """Cube and lazy velocity of the ticked scenes, as `run.prepare` gives them."""
-    return prepare(session.config, check=False, items=chosen_items(session), kernel=session.kernel)
+    return prepare(session.config, check=False, items=get_chosen_items(session), kernel=session.kernel)

@@ -33,8 +33,8 @@ from ._session import FILES, Session
 from ._source import Source, open_source
 from ._widgets.areas import choice, data_url
 from ._widgets.forms import button
-from ._widgets.notice import Notice, guarded
-from ._widgets.page import columns, file_link, fill_column, line, named
+from ._widgets.notice import Notice, show_errors
+from ._widgets.page import columns, file_link, fill_column, line, set_aria_label
 
 _FORMATS = [("tables as CSV", ".csv"), ("tables as GeoPackage", ".gpkg"), ("tables as GeoParquet", ".parquet")]
 _CONTENTS = {
@@ -74,7 +74,7 @@ class TakeAway:
         self.link, self.preview = ipywidgets.HTML(), ipywidgets.HTML()
         for name in ("folder", "replace", "said", "list", "link", "preview"):
             getattr(self, name).add_class(f"ogive-take-{name}")
-        self.format = named(choice(_FORMATS, ".csv"), "Format of the tables of areas")
+        self.format = set_aria_label(choice(_FORMATS, ".csv"), "Format of the tables of areas")
         self.format.layout.width = "210px"
         self.buttons: dict[str, ipywidgets.Button] = {}
         kinds: dict[str, list[tuple[str, str, Callable[[Path], Any]]]] = {
@@ -88,9 +88,9 @@ class TakeAway:
                 ("places.parquet", "table (Parquet)", self._points),
             ],
             "Areas and change": [
-                ("areas.csv", "means of the chosen areas", self._chosen_areas),
+                ("areas.csv", "means of the chosen areas", self._write_areas),
                 ("glaciers.csv", "means of all glaciers", self._glaciers),
-                ("areas-change.csv", "change of the chosen areas", partial(self._chosen_areas, change=True)),
+                ("areas-change.csv", "change of the chosen areas", partial(self._write_areas, change=True)),
                 ("glaciers-change.csv", "change of all glaciers", partial(self._glaciers, change=True)),
                 ("change.tif", "change as a GeoTIFF", self._change),
             ],
@@ -123,13 +123,13 @@ class TakeAway:
         self.buttons[name] = widget
         return widget
 
-    @guarded
+    @show_errors
     def refresh(self) -> None:
         """The step is opened: preview the map, if its overview gives it quickly."""
         self.preview.value = ""
         if self._view() is None:
             return
-        view, source = self._shown()
+        view, source = self._get_view()
         if source.maps is not None and (view.when is not None or source.median_is_quick(view.layer)):
             self._show_preview(style.png(self._draw_map(view, source.maps), dpi=110, **style.TIGHT))
         else:
@@ -138,19 +138,19 @@ class TakeAway:
     def _show_preview(self, png: bytes) -> None:
         self.preview.value = f'<img alt="Preview of the map" src="{data_url(png)}">'
 
-    @guarded
+    @show_errors
     def say(self) -> None:
         """Say what will be written."""
         view = self._view()
         if view is None:
             self.said.value = "There is no result yet: run step 5."
             return
-        when = maps.time_text(self._shown()[1].full, view.when)
+        when = maps.time_text(self._get_view()[1].full, view.when)
         places = ", ".join(view.points) or "none"
         further = f" Map, GeoTIFF and netCDF: {self.session.further[0].title}." if self.session.further else ""
         self.said.value = html.escape(f"Result: {view.store}, {view.layer}, {when}. Places: {places}.{further}")
 
-    @guarded
+    @show_errors
     def take(self, name: str, make: Callable[[Path], Any]) -> None:
         """Write one file."""
         folder = Path(self.folder.value).expanduser()
@@ -177,7 +177,7 @@ class TakeAway:
             return view
         return View(next(iter(self.session.stores))) if self.session.stores else None
 
-    def _shown(self) -> tuple[View, Source]:
+    def _get_view(self) -> tuple[View, Source]:
         view = self._view()
         if view is None:
             raise ParameterError("results", rule="there are none yet", fix="run step 5")
@@ -187,7 +187,7 @@ class TakeAway:
         return view, self._open[view.store]
 
     def _map(self, path: Path) -> None:
-        view, source = self._shown()
+        view, source = self._get_view()
         with replacing(path, overwrite=self.replace.value) as part:
             self._draw_map(view, source.full).savefig(part, dpi=style.DPI, bbox_inches="tight")
 
@@ -203,7 +203,7 @@ class TakeAway:
         return layer_map(velocity, view.layer, when=view.when, **self.session.drawing, **image)
 
     def _gif(self, path: Path) -> None:
-        speed_animation(self._shown()[1].coarse(), path, overwrite=self.replace.value)
+        speed_animation(self._get_view()[1].coarse(), path, overwrite=self.replace.value)
 
     def _geotiff(self, path: Path) -> None:
         if self.session.further:
@@ -211,16 +211,16 @@ class TakeAway:
             names = [variable for variable in (name, f"{name}_error") if variable in dataset]
             export.to_geotiff(dataset, path, variable=names, overwrite=self.replace.value)
             return
-        view, source = self._shown()
+        view, source = self._get_view()
         names = ["v", "vx", "vy", *(["v_error"] if "v_error" in source.full else [])]
         export.to_geotiff(source.full, path, variable=names, when=view.when, overwrite=self.replace.value)
 
     def _netcdf(self, path: Path) -> None:
-        dataset = self.session.further[0].stored if self.session.further else self._shown()[1].full
+        dataset = self.session.further[0].stored if self.session.further else self._get_view()[1].full
         export.to_netcdf(dataset, path, overwrite=self.replace.value)
 
     def _points(self, path: Path) -> None:
-        view, source = self._shown()
+        view, source = self._get_view()
         if not view.points:
             raise ParameterError("places", rule="there are none yet", fix="click on the map in Look")
         export.to_points(source.full, path, view.points, overwrite=self.replace.value)
@@ -230,12 +230,12 @@ class TakeAway:
         regions = self.session.regions
         if regions is None or regions.store not in self.session.stores:
             outlines = None if self.session.shown is None else self.session.shown[2]
-            regions = Regions(self._shown()[0].store, AreasSection(glaciers=outlines), ChangeSection())
+            regions = Regions(self._get_view()[0].store, AreasSection(glaciers=outlines), ChangeSection())
         if change and not regions.change.wanted:
             raise ParameterError("change", rule="needs two periods", fix="enter them in Areas, and press “Compare”")
         return regions, open_velocity(self.session.stores[regions.store])
 
-    def _chosen_areas(self, path: Path, *, change: bool = False) -> None:
+    def _write_areas(self, path: Path, *, change: bool = False) -> None:
         regions, dataset = self._regions(change=change)
         places = {**(regions.areas.polygons or {}), **(regions.areas.gates or {})}
         if not places:
@@ -261,7 +261,7 @@ class TakeAway:
         change = areas.change(dataset, **dict(regions.change), min_cover=regions.areas.min_cover).compute()
         export.to_geotiff(change, path, variable=CHANGE_BANDS, overwrite=self.replace.value)
 
-    def _chosen_regions(self) -> Regions | None:
+    def _get_regions(self) -> Regions | None:
         """The choices of the step Areas, if any were made; else those of the run stay."""
         regions: Regions | None = self.session.regions
         if regions is None or regions.store not in self.session.stores:
@@ -271,7 +271,7 @@ class TakeAway:
     def _run_file(self, path: Path) -> None:
         if self.session.config is None:
             raise ParameterError("run file", rule="needs a run", fix="press “Python program” instead")
-        config, regions = self.session.config, self._chosen_regions()
+        config, regions = self.session.config, self._get_regions()
         if regions is not None:
             config = config.model_copy(update={"areas": regions.areas, "change": regions.change})
         self._write(path, strip_secrets(dump(config)))
@@ -281,7 +281,7 @@ class TakeAway:
         # Stores in the folder of the run were made by it; others were opened as they are.
         home = None if config is None else Path(config.output).resolve()
         ran = any(Path(place).resolve().parent == home for place in stores.values())
-        self._write(path, script(config if ran else None, stores, self._view(), self._chosen_regions()))
+        self._write(path, script(config if ran else None, stores, self._view(), self._get_regions()))
 
     def _write(self, path: Path, text: str) -> None:
         write_file(path, text, overwrite=self.replace.value)

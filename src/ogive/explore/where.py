@@ -14,16 +14,16 @@ from shapely.geometry import Point, mapping, shape
 from ..errors import SearchError
 from ..scenes._antimeridian import join_at_antimeridian
 from ..scenes.aoi import read_aoi, resolve_aoi
-from ..scenes.gazetteer import doubt
+from ..scenes.gazetteer import check_location
 from ..scenes.pathrow import query_pathrow
 from . import _folder
 from ._session import Session
 from ._widgets import areas
 from ._widgets import basemap as _ground
 from ._widgets.forms import button, label
-from ._widgets.notice import Notice, guarded
+from ._widgets.notice import Notice, show_errors
 from ._widgets.outlines import IDS, NAMES, Outlines
-from ._widgets.page import columns, format_guide, height, line, named
+from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 _HOW = "For any area, draw on the map, or type it below."
 _EXAMPLES = {
@@ -53,7 +53,7 @@ class Where:
     def __init__(self, session: Session, *, outlines: Any = None, basemap: Any = None) -> None:
         self.session, self.notice, self.outlines = session, Notice(), outlines
         self.drawn_outlines: Outlines | None = None
-        self.map = areas.AreaMap("where-map", height(40), None, self._pointed)
+        self.map = areas.AreaMap("where-map", height(40), None, self._on_click)
         if basemap is not None:
             session.basemap = _ground.tiles(basemap)
         self.map.follow(session)
@@ -63,25 +63,31 @@ class Where:
         self.draw = ipyleaflet.DrawControl(
             rectangle=drawing, polygon=drawing, polyline={}, circlemarker={}, edit=False, remove=False
         )
-        self.draw.on_draw(self.drawn)
+        self.draw.on_draw(self.on_draw)
         self.map.add(self.draw)
         self.text = ipywidgets.Text(placeholder="Name, RGI id, coordinates or file", continuous_update=False)
-        named(self.text, "Glacier or area").add_class("ogive-aoi").layout = {"flex": "1 1 0", "width": "auto"}
-        self.text.observe(lambda change: change["new"] in ("", self._suggested) or self.typed(), "value")
-        self.button = button("Set area", "set-area", self.typed, icon="crosshairs", button_style="primary")
-        self.matches = named(ipywidgets.Select(rows=5, layout={"display": "none", "width": "auto"}), "Glaciers found")
-        self.matches.observe(lambda change: change["new"] and self.picked(feature=change["new"]), "value")
+        set_aria_label(self.text, "Glacier or area").add_class("ogive-aoi").layout = {"flex": "1 1 0", "width": "auto"}
+        self.text.observe(lambda change: change["new"] in ("", self._suggested) or self.on_type(), "value")
+        self.button = button("Set area", "set-area", self.on_type, icon="crosshairs", button_style="primary")
+        self.matches = set_aria_label(
+            ipywidgets.Select(rows=5, layout={"display": "none", "width": "auto"}), "Glaciers found"
+        )
+        self.matches.observe(lambda change: change["new"] and self.on_pick(feature=change["new"]), "value")
         examples = _EXAMPLES | (_WITHOUT_OUTLINES if outlines is None else {})
         self.told = ipywidgets.HTML(format_guide("You can type", examples)).add_class("ogive-pathrow")
         self.background = self._backgrounds()
         by_name = "" if outlines is None else "<p>Type the name of a glacier, or click on it.</p>"
         self.heading = ipywidgets.HTML(f"<h3>Glacier or area</h3>{by_name}<p class='ogive-help'>{_HOW}</p>")
-        self.pixel_size = named(ipywidgets.Text(continuous_update=False, layout={"width": "70px"}), "Pixel size")
-        self.pixel_size.observe(lambda _: self.sized(), "value")
-        self._sizing = line(label("Pixel size"), self.pixel_size, label("m"), button("Open", "open-folder", self.sized))
+        self.pixel_size = set_aria_label(
+            ipywidgets.Text(continuous_update=False, layout={"width": "70px"}), "Pixel size"
+        )
+        self.pixel_size.observe(lambda _: self.on_size(), "value")
+        self._sizing = line(
+            label("Pixel size"), self.pixel_size, label("m"), button("Open", "open-folder", self.on_size)
+        )
         self._sizing.layout.display = "none"
         self._typing, self._behind = line(self.text, self.button), line(label("Background"), self.background)
-        self._images, self._pictures, self._doubt = Path(), False, ""
+        self._images, self._pictures, self._location_warning = Path(), False, ""
         side = [
             self.heading,
             self._typing,
@@ -102,11 +108,11 @@ class Where:
         options: list[tuple[str, Any]] = [("coasts and outlines (offline)", None)]
         options += [(f"{name} (online, from {source.name})", name) for name, source in _ground.BASEMAPS.items()]
         options += [] if own is None else [(own.name or "your basemap", own)]
-        choice = named(areas.choice(options, own), "Background").add_class("ogive-basemap")
+        choice = set_aria_label(areas.choice(options, own), "Background").add_class("ogive-basemap")
         choice.observe(lambda _: setattr(self.session, "basemap", _ground.tiles(choice.value)), "value")
         return choice
 
-    @guarded
+    @show_errors
     def _begin(self) -> None:
         """Show the outlines, and the area that a run file names."""
         if self.outlines is not None:
@@ -123,8 +129,8 @@ class Where:
             else:
                 self._show_folder(list(items))
 
-    @guarded
-    def sized(self) -> None:
+    @show_errors
+    def on_size(self) -> None:
         """Open pictures without a georeference at the typed pixel size."""
         items = _folder.place_pictures(self.session, self._images, self.pixel_size.value)
         self.map.layout.visibility = "visible"
@@ -155,19 +161,19 @@ class Where:
     def _add_outlines(self) -> None:
         self.drawn_outlines = Outlines(self.outlines, self.map)
         self.session.configure(search={"outlines": str(self.outlines)})
-        self.drawn_outlines.layer.on_click(self.picked)
+        self.drawn_outlines.layer.on_click(self.on_pick)
         self.map.add(self.drawn_outlines.layer)
         self.map.show_area(self.drawn_outlines.bounds)
         west, south, east, north = self.drawn_outlines.bounds
         if self.session.aoi is None and 0 < east - west < 180:  # across 180 degrees, the bounds give no middle
             self.told.value += _ground.locator((west + east) / 2, (south + north) / 2)
 
-    @guarded
-    def typed(self) -> None:
+    @show_errors
+    def on_type(self) -> None:
         """Take what is in the text field; while that names the chosen area, the area stays."""
         if self.text.value == self._label:
-            if self._doubt:
-                self.notice.news(self._doubt)
+            if self._location_warning:
+                self.notice.news(self._location_warning)
             return
         self.matches.layout.display = "none"
         aoi = read_aoi(self.text.value)
@@ -180,27 +186,27 @@ class Where:
         if self.drawn_outlines is None:
             fix = "type coordinates or a file in “Glacier or area”, or restart with ogive explore --outlines FILE"
             raise SearchError(repr(name), rule="is no file, and names are looked up in glacier outlines", fix=fix)
-        glaciers = self.drawn_outlines.called(name)
+        glaciers = self.drawn_outlines.find_by_name(name)
         if not glaciers:
             fix = "type a part of the name, or click on the glacier: many have no name in the RGI"
             raise SearchError(repr(name), rule=f"is neither a file nor a name in {self.outlines}", fix=fix)
         if len(glaciers) == 1:
-            self.picked(feature=glaciers[0])
+            self.on_pick(feature=glaciers[0])
             return
         self.matches.index = None
         self.matches.options = [(_caption(glacier), glacier) for glacier in glaciers]
         self.matches.layout.display = ""
         self.notice.news("Several glaciers match, the largest first. Choose one.")
 
-    @guarded
-    def drawn(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
+    @show_errors
+    def on_draw(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
         """Take what was drawn."""
         if action == "created":
             self.draw.clear()
             self.choose(geo_json["geometry"], "Drawn area")
 
-    @guarded
-    def picked(self, *, feature: dict[str, Any], **_: Any) -> None:
+    @show_errors
+    def on_pick(self, *, feature: dict[str, Any], **_: Any) -> None:
         """Take the outline that was clicked: its id if it has one, else its shape."""
         properties = feature.get("properties", {})
         glacier = next((properties[name] for name in IDS if properties.get(name)), None)
@@ -224,11 +230,11 @@ class Where:
         self.session.aoi = area
         self._label = name or (aoi if isinstance(aoi, str) else "Chosen area")
         self._suggest(self._label)
-        self._doubt = "" if self._pictures or is_outline else doubt(area)
-        remark = " Check the warning above." if self._doubt else ""
+        self._location_warning = "" if self._pictures or is_outline else check_location(area)
+        remark = " Check the warning above." if self._location_warning else ""
         self.session.mark("where", "done", f"{self._label}: {_size(area)}.{remark}")
-        if self._doubt:
-            self.notice.news(self._doubt)
+        if self._location_warning:
+            self.notice.news(self._location_warning)
 
     def show(self, _: Any = None) -> None:
         """Draw the area and say which scenes can show it."""
@@ -240,9 +246,9 @@ class Where:
             self.told.value = f"<p><b>{_size(area)}</b></p>"
             return
         at = area.representative_point()
-        self.told.value = _told(area, query_pathrow(at.x, at.y)) + _ground.locator(at.x, at.y)
+        self.told.value = _describe_area(area, query_pathrow(at.x, at.y)) + _ground.locator(at.x, at.y)
 
-    def _pointed(self, lon: float, lat: float) -> None:
+    def _on_click(self, lon: float, lat: float) -> None:
         """Offer the coordinates of a click, unless it picked a glacier or ended a drawing: the map hears those too."""
         if self._pictures:
             return
@@ -269,7 +275,7 @@ def _size(area: Any) -> str:
     return f"{gpd.GeoSeries([area], crs=4326).to_crs('+proj=cea +datum=WGS84').area.iloc[0] / 1e6:,.1f} km²"
 
 
-def _told(area: Any, scenes: pd.DataFrame) -> str:
+def _describe_area(area: Any, scenes: pd.DataFrame) -> str:
     names = {"landsat": "Landsat path/row", "sentinel-2": "Sentinel-2 tile"}
     rows = "".join(
         f"<tr><td>{names[sensor]}</td><td><b>{name}</b></td><td>{inside:.0f} km</td></tr>"

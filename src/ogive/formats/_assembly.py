@@ -57,12 +57,12 @@ def assemble(
     if "v" not in maps:
         maps["v"] = (maps["vx"] ** 2 + maps["vy"] ** 2) ** 0.5
     data: dict[str, Any] = {n: (axes, maps[n].data.astype(np.float32), map_attributes(n)) for n in MAPS if n in maps}
-    data |= {n: (axes, maps[n].data.astype(np.float32), {**RATE, **_named(n)}) for n in ERRORS if n in maps}
+    data |= {n: (axes, maps[n].data.astype(np.float32), {**RATE, **_get_long_name(n)}) for n in ERRORS if n in maps}
     data |= {n: (axes, maps[n].data.astype(np.float32), {**RATE, "long_name": RADAR[n]}) for n in RADAR if n in maps}
     data |= {n: (axes, maps[n].data, map_attributes(n)) for n in INTEGERS if n in maps}
     data["flag"] = (axes, flag.data, {**flags.attributes(), "grid_mapping": "mapping"})
     # 2. What each pair has one of.
-    pairs = _ordered(dict(pairs))
+    pairs = _normalise_pairs(dict(pairs))
     count = len(pairs["acquisition_date_img1"])
     dates = [pairs[f"acquisition_date_img{k}"] for k in (1, 2)]
     centre = microseconds(pairs.get("date_center", dates[0] + (dates[1] - dates[0]) // 2))
@@ -80,7 +80,11 @@ def assemble(
     for name, values in pairs.items():
         if PER_PAIR.fullmatch(name):
             units = {"units": "meter/year"} if name[0] == "v" else {}
-            data[name] = ("mid_date", np.asarray(values, np.float32 if name[0] == "v" else None), units | _named(name))
+            data[name] = (
+                "mid_date",
+                np.asarray(values, np.float32 if name[0] == "v" else None),
+                units | _get_long_name(name),
+            )
     # Not coordinates: those are computed with every map.
     data |= {n: ("mid_date", pairs[n], PAIR_ATTRIBUTES[n]) for n in ("image_id1", "image_id2") if n in pairs}
     # 3. All of it, on the grid.
@@ -90,7 +94,7 @@ def assemble(
     return provenance.record(out, "open_velocity", **origin)
 
 
-def _named(name: str) -> dict[str, str]:
+def _get_long_name(name: str) -> dict[str, str]:
     """The long name of what a pair has one of; how others made it, only they know."""
     return {"long_name": ATTRIBUTES.get(name, {}).get("long_name", name.replace("_", " "))}
 
@@ -106,7 +110,7 @@ def attributes(kind: str) -> dict[str, Any]:
     }
 
 
-def _ordered(pairs: dict[str, Any]) -> dict[str, Any]:
+def _normalise_pairs(pairs: dict[str, Any]) -> dict[str, Any]:
     """Dates exact to a microsecond, image 1 before image 2, codes as texts.
 
     Where the file has the later image first its velocity still counts from the earlier to the later image: in such a

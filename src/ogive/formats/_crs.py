@@ -38,7 +38,7 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
     GridError
         The file states none, or only CF parameters that cannot be trusted.
     """
-    mapping, code = find_mapping(raw), recorded_code(raw)
+    mapping, code = find_mapping(raw), read_epsg_code(raw)
     codes = [code] if code else []
     if crs := _from_text(mapping, codes):
         return crs
@@ -55,7 +55,7 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
     raise GridError(path, rule="has no coordinate system", value=problem or None, fix=fix)
 
 
-def recorded_code(raw: xr.Dataset) -> int | None:
+def read_epsg_code(raw: xr.Dataset) -> int | None:
     """Return the EPSG code that a file was written with: that of the map along whose axes its components point."""
     stated = (raw.attrs.get("projection"), find_mapping(raw).get("spatial_epsg"), raw.attrs.get("spatial_epsg"))
     return next(filter(None, map(_parse_code, stated)), None)

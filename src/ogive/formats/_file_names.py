@@ -20,13 +20,13 @@ _SPELLINGS = {
     "vy_error": "errory error_y erry err_y stdy std_y ey northing_stddev surface_north_stddev",
 }
 """ESA CCI's "east" and "north" are the axes of its grid, as are the "easting" and "northing" of PROMICE."""
-_DOUBTS = ("error", "err", "std", "stddev", "sigma")
+_ERROR_SUFFIXES = ("error", "err", "std", "stddev", "sigma")
 COMPONENTS = {spelling: name for name, spellings in _SPELLINGS.items() for spelling in spellings.split()}
 """Lower-case spellings of `vx`, `vy` and their errors."""
 COMPONENTS |= {
-    f"{spelling}_{doubt}": f"{name}_error"
+    f"{spelling}_{suffix}": f"{name}_error"
     for spelling, name in COMPONENTS.items()
-    for doubt in _DOUBTS
+    for suffix in _ERROR_SUFFIXES
     if not name.endswith("_error")
 }
 _LONGEST_FIRST = "|".join(sorted(COMPONENTS, key=len, reverse=True))

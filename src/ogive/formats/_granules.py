@@ -12,7 +12,7 @@ from ..core._dates import parse_timestamp
 from ..core.ground import LENGTHS
 from ..errors import StoreError
 from ._assembly import INTEGERS, MAPS, RADAR, assemble
-from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stacked
+from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stack_maps
 from ._readings import Given, Reading, open_raw, read_lengths, reading_of
 
 _TYPES: dict[str, tuple[Any, Any]] = {**dict.fromkeys((*MAPS, *RADAR), (np.float32, np.nan)), **INTEGERS}
@@ -38,7 +38,7 @@ def open_granules(paths: list[str], given: Given) -> xr.Dataset:
         sheets.append(Sheet(maps, readings, box, path, projection=projection, lengths=read_lengths(raw)[LENGTHS]))
         pairs.append(_pair(raw, path, readings))
     table = pd.DataFrame(pairs)
-    cubes, box = stacked(sheets, _TYPES)
+    cubes, box = stack_maps(sheets, _TYPES)
     values = {str(name): table[name].to_numpy() for name in table}
     velocity = assemble(cubes, values, box, np.array("ITS_LIVE"), layout="image pairs", path=", ".join(paths[:3]))
     return velocity.assign_attrs(common_projection(sheets) | common_lengths(sheets))

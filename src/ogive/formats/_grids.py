@@ -24,7 +24,7 @@ from ..core._advice import advise
 from ..core._chunks import max_block_side
 from ..core.ground import GROUND, LENGTHS, MAP
 from ..errors import GridError
-from ._crs import find_mapping, is_in_kilometres, read_crs, recorded_code
+from ._crs import find_mapping, is_in_kilometres, read_crs, read_epsg_code
 from ._pictures import restore_crs
 from ._readings import Reading
 
@@ -121,7 +121,7 @@ def _even(values: NDArray[np.float64]) -> NDArray[np.float64]:
 
 def projection_of(raw: xr.Dataset, crs: Any = None) -> dict[str, str]:
     """The attribute `projection` of a file, which outlasts a reprojection; none where the caller names the system."""
-    code = recorded_code(raw) if crs is None else None
+    code = read_epsg_code(raw) if crs is None else None
     return {"projection": str(code)} if code else {}
 
 
@@ -159,7 +159,7 @@ def blocks(vx: xr.DataArray) -> dict[str, int]:
     return {**dict.fromkeys(others, -1), **{d: min(max(side // n, 1) * n, vx.sizes[d]) for d, n in unit.items()}}
 
 
-def stacked(sheets: Sequence[Sheet], types: Mapping[str, tuple[Any, Any]]) -> tuple[dict[str, xr.DataArray], GeoBox]:
+def stack_maps(sheets: Sequence[Sheet], types: Mapping[str, tuple[Any, Any]]) -> tuple[dict[str, xr.DataArray], GeoBox]:
     """The maps of all pairs, (mid_date, y, x), and their grid.
 
     Parameters

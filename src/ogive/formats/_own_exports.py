@@ -61,7 +61,7 @@ def is_other_result(raw: xr.Dataset) -> bool:
 def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> xr.Dataset:
     """Such a result with lazy maps; the arguments are those of `open_saved`."""
     _assert_readable(raw, name, partial)
-    out = upright(name_mapping(_decoded(raw)))
+    out = upright(name_mapping(_decode(raw)))
     out = out.assign({n: out[n].variable.chunk({"y": 512, "x": 512}) for n in out if {"y", "x"} <= set(out[n].dims)})
     out.attrs = _own_attributes(out)
     return decode_values(out.drop_encoding(), name)
@@ -93,11 +93,11 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
         Cells without a coordinate system.
     """
     _assert_readable(raw, name, partial)
-    out = name_mapping(_decoded(raw))
+    out = name_mapping(_decode(raw))
     _assert_whole(out, name, given)
     # 1. Lazy in blocks, then with the axes that a selection of one pair, time, row or column has lost.
     series = "time" in {*out.dims, *out.variables}
-    out = _chunked(out)
+    out = _chunk_maps(out)
     for axis in ("x", "y", "time" if series else "mid_date"):
         if axis in out.variables and out[axis].ndim == 0:
             out = _with_axis(out, axis)
@@ -139,7 +139,7 @@ def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
         )
 
 
-def _decoded(raw: xr.Dataset) -> xr.Dataset:
+def _decode(raw: xr.Dataset) -> xr.Dataset:
     """The dataset with its dates, texts and numbers; what is counted stays as it is: each value is a statement."""
     raw = raw.copy()
     for name in _WHOLE & set(raw.data_vars):
@@ -163,18 +163,20 @@ def _assert_whole(out: xr.Dataset, name: str, given: Given) -> None:
     """Refuse what is no velocity any more, and name what is lost."""
     if lost := [n for n in ("vx", "vy") if n not in out.data_vars]:
         fix = "save vx and vy together, or open it with xarray"
-        raise StoreError(name, rule=f"has no {' and no '.join(lost)}", value=_listed(out), fix=fix)
+        raise StoreError(name, rule=f"has no {' and no '.join(lost)}", value=_list_variables(out), fix=fix)
     if "mid_date" in out["vx"].dims and given.dates is None and (lost := [n for n in _DATES if n not in out.variables]):
         fix = advise(
             "save these variables, too", "give them: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}"
         )
-        raise StoreError(name, rule=f"has no dates of its images: {', '.join(lost)}", value=_listed(out), fix=fix)
+        raise StoreError(
+            name, rule=f"has no dates of its images: {', '.join(lost)}", value=_list_variables(out), fix=fix
+        )
     placed = {"y", "x"} <= set(out["vx"].dims)
     if placed and (lost := [n for n in ("y", "x") if n not in out.variables]):
         raise GridError(name, rule=f"has no coordinate {' and no '.join(lost)}", fix="save it with its coordinates")
 
 
-def _listed(out: xr.Dataset) -> str:
+def _list_variables(out: xr.Dataset) -> str:
     return f"variables {', '.join(sorted(map(str, out.data_vars))[:12]) or 'none'}"
 
 
@@ -184,7 +186,7 @@ def _is_placed(out: xr.Dataset) -> bool:
     return bool(wkt) and not wkt.startswith(f'LOCAL_CS["{PICTURE_GRID}')
 
 
-def _chunked(out: xr.Dataset) -> xr.Dataset:
+def _chunk_maps(out: xr.Dataset) -> xr.Dataset:
     """Maps lazy, in whole chunks of the file; all else in memory, its dates exact to a microsecond."""
     lazy = [str(n) for n, v in out.data_vars.items() if v.ndim > 1 or n in _maps(out)]
     rest = [out.variables[n] for n in out.variables.keys() - set(lazy)]

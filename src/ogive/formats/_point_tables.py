@@ -21,7 +21,7 @@ from ..core._attrs import RATE, TIME
 from ..core._crs import get_transformer
 from ..core._datasets.lengths import lengths_attribute
 from ..core._tables.table import Table
-from ..errors import StoreError, listed
+from ..errors import StoreError, join_names
 from ._assembly import ERRORS, MAPS, assemble, attributes
 from ._pictures import export_crs, restore_crs
 from ._readings import NOTHING, UNDERSTOOD, Given, reading_of
@@ -77,7 +77,7 @@ def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
     dates = _ACQUISITIONS if "mid_date" in table.names else PERIOD if "time" in table.names else ()
     missing = [column for column in (*_OWN_NEEDED, *dates) if column not in table.names]
     if missing or table.index.empty:
-        value = f"no {listed(missing)}" if missing else "no row"
+        value = f"no {join_names(missing)}" if missing else "no row"
         raise StoreError(name, rule="must be a table of export.to_points", value=value, fix="export the data with it")
     # 1. The layer and the cell of each row.
     box, rows, columns = _locate_rows(table, name)
@@ -85,7 +85,7 @@ def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
     for column in dates:
         (keys[column],) = table.dates(column)
     if keys.isna().to_numpy().any():
-        raise StoreError(name, rule=f"needs {listed(keys)} in every row", fix="delete the other rows")
+        raise StoreError(name, rule=f"needs {join_names(keys)} in every row", fix="delete the other rows")
     layers = keys.groupby(list(keys)).ngroup().to_numpy()
     first_rows = np.unique(layers, return_index=True)[1]
     cells, shape = np.stack([layers, rows, columns]), (first_rows.size, *box.shape)
@@ -136,7 +136,9 @@ def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
 def _read_constant(table: Table, column: str, name: str) -> str:
     entries = pd.unique(table.labels(column) if column in _TEXTS else table.numbers(column))
     if len(entries) != 1:
-        raise StoreError(name, rule=f"must have one {column}", value=listed(entries), fix="open each export for itself")
+        raise StoreError(
+            name, rule=f"must have one {column}", value=join_names(entries), fix="open each export for itself"
+        )
     return str(entries[0])
 
 
@@ -177,7 +179,7 @@ def _open_itslive(table: Table, name: str, given: Given) -> xr.Dataset:
     missing = [c for c in _NEEDED if c not in table.names]
     if missing:
         rule = f"is no point table of ITS_LIVE: columns {missing} are missing"
-        raise StoreError(name, rule=rule, value=listed(table.raw_headings), fix=f"understood are {UNDERSTOOD}")
+        raise StoreError(name, rule=rule, value=join_names(table.raw_headings), fix=f"understood are {UNDERSTOOD}")
     table.drop_remarks(["lon", "lat"], ["mid_date"])
     places = pd.DataFrame(
         {"lon": table.numbers("lon", "degree"), "lat": table.numbers("lat", "degree"), "epsg": table.numbers("epsg")}

@@ -32,7 +32,7 @@ from ._cf import (
     read_periods,
 )
 from ._file_names import component_in, dates_in, product_of
-from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stacked
+from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stack_maps
 from ._own_rasters import PERIOD as PERIOD
 from ._own_rasters import split_dates
 from ._readings import Given, open_geotiff, open_raw, periods, read_lengths, reading_of
@@ -80,13 +80,13 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
         No coordinate system, or files on several grids.
     """
     sheets, dates = [], []
-    for group in _grouped(paths):
+    for group in _group_files(paths):
         found = _sheets([_parts(path, given) for path in group])
         sheets += found
         if given.dates is None:
             dates += [_dates(group, sheet, len(found)) for sheet in found]
     bounds = np.stack(dates) if given.dates is None else periods(given.dates, len(sheets))
-    maps, box = stacked(sheets, _TYPES)
+    maps, box = stack_maps(sheets, _TYPES)
     if any(sheet.geographic for sheet in sheets):
         maps = _along_axes(maps, box, [sheet.geographic for sheet in sheets])
     products = [product_of(sheet.path) for sheet in sheets]
@@ -118,7 +118,7 @@ def _convergence(y: NDArray[Any], x: NDArray[Any], crs: str) -> NDArray[Any]:
     return np.asarray(np.radians(factors.meridian_convergence))
 
 
-def _grouped(paths: Sequence[str]) -> list[list[str]]:
+def _group_files(paths: Sequence[str]) -> list[list[str]]:
     """The files of each map: the given ones, and those beside them that hold its other components."""
     groups: dict[str, list[str]] = defaultdict(list)
     for path in paths:

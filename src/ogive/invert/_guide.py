@@ -15,7 +15,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._statistics import weighted_median
+from ..core._statistics import compute_weighted_median
 from ..errors import ParameterError
 from ._robust_fit.season import OMEGA
 
@@ -103,7 +103,7 @@ def smoothness(kappa: NDArray[Any]) -> Float:
     """
     log_kappa = np.log2(_neighbours(kappa, kappa))
     weights = np.where(np.isfinite(log_kappa), WEIGHTS[:, None, None], 0)
-    median = weighted_median(log_kappa, weights, axis=0)
+    median = compute_weighted_median(log_kappa, weights, axis=0)
     weights = np.where(np.abs(log_kappa - median) <= np.log2(MAX_KAPPA_RATIO), weights, 0)
     with np.errstate(invalid="ignore"):
         mean: Float = np.exp2(sum_in_order(weights * np.nan_to_num(log_kappa)) / sum_in_order(weights))

@@ -171,7 +171,7 @@ def _solve_batch(
     count = _overlaps(edges, mid_day, pairs).sum(0)
     valid = inside[:, None] & (count >= max(np.floor(limits.min_count), 1.0))
     if limits.min_coverage:
-        valid &= _covered_fraction(edges, mid_day, pairs) >= limits.min_coverage
+        valid &= _measure_cover(edges, mid_day, pairs) >= limits.min_coverage
     displacement, error = predict(edges)
     per_year = YEAR_DAYS / np.diff(edges)
     outputs = {"vx": displacement[0] * per_year, "vy": displacement[1] * per_year, "vx_error": error * per_year}
@@ -363,7 +363,7 @@ def _overlaps(spans: Float, mid_day: Float, pairs: Pairs) -> NDArray[np.bool_]:
     return np.asarray(pairs.filled[:, None] & (pairs.times[0][:, None] < end) & (pairs.times[1][:, None] > start))
 
 
-def _covered_fraction(spans: Float, mid_day: Float, pairs: Pairs) -> Float:
+def _measure_cover(spans: Float, mid_day: Float, pairs: Pairs) -> Float:
     """Return the fraction of each span that pairs cover, (F, C)."""
     ends = spans[:, :1] + np.diff(spans) * np.linspace(0.0, 1.0, N_WINDOW_PARTS + 1)
     parts = np.stack([ends[:, :-1], ends[:, 1:]], -1).reshape(-1, 2)

@@ -27,7 +27,7 @@ from .. import flags
 from ..core._jit.cache import njit
 from ..core._jit.references import borrow
 from ..core.grid import YEAR_DAYS
-from ._numerics.median import copy, filled, median
+from ._numerics.median import copy, make_full, median
 from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
 from ._robust_fit.pixel import ENOUGH
@@ -192,7 +192,7 @@ def _classify_pixels(data: Arrays, candidates: Any, test_pairs: _TestPairs, min_
     """Fill `states` (P, N) at the test pairs: 1 on ice, -1 on water."""
     data, test_pairs = borrow(data), borrow(test_pairs)
     size = test_pairs.pair.size
-    scores, random, switched = filled(size, 0.0), filled(size, 0), filled(2 * size, 0)
+    scores, random, switched = make_full(size, 0.0), make_full(size, 0), make_full(2 * size, 0)
     for pixel in range(states.shape[0]):
         count = _select_test_pairs(data, pixel, candidates[pixel], test_pairs, min_error, states[pixel])
         if count <= N_NEIGHBOURS:
@@ -272,7 +272,7 @@ def _score_neighbours(values: Any, count: Any, scores: Any) -> Any:
 @njit(**JIT)
 def _score_directions(values: Any, size: Any, first: Any, stop: Any, scores: Any) -> Any:
     """Score the test pairs of a run, of `size` in all, by whether they point along the flow."""
-    scratch = filled(2 * N_CONSENSUS, 0.0)
+    scratch = make_full(2 * N_CONSENSUS, 0.0)
     for k in range(first, stop):
         # At a jump only the faster side shows the direction; near an end, the side with more test pairs.
         east, north = _median_velocity(values, max(k - 2 * N_CONSENSUS, 0), k, k, scratch)
@@ -306,12 +306,12 @@ def _median_velocity(values: Any, first: Any, stop: Any, skipped: Any, scratch: 
 @njit(**JIT)
 def _score_consensus(values: Any, size: Any, first: Any, stop: Any, scores: Any) -> Any:
     """Score the test pairs of a run, of `size` in all, by their distance from the median of many."""
-    scratch = filled(2 * N_CONSENSUS, 0.0)
+    scratch = make_full(2 * N_CONSENSUS, 0.0)
     for k in range(first, stop):
         east, north = _median_velocity(values, max(k - N_CONSENSUS, 0), min(k + N_CONSENSUS + 1, size), k, scratch)
         scores[k] = _misfit(values[0, k], values[1, k], east, north, RETEST_ERROR_FACTOR**2 * values[2, k])
     # The wider the matches scatter, the more it means if some agree. Squares have an upper quartile of 2 ln 4.
-    padded = filled(2 * (3 * (stop - first) // 4) + 1, np.inf)  # so that the quartile is the median
+    padded = make_full(2 * (3 * (stop - first) // 4) + 1, np.inf)  # so that the quartile is the median
     copy(scores[first:stop], padded)
     ratio = max(median(padded, padded.size) / (2.0 * np.log(4.0)), 9.0)
     for k in range(first, stop):

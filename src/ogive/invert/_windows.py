@@ -75,7 +75,7 @@ def windows(
         bounds = touching_windows(first, last, every, length)
         bounds = bounds[(bounds[:, 0] >= first.to_datetime64()) & (bounds[:, 1] <= last.to_datetime64())]
     else:
-        bounds = _checked(lambda: _windows_from_dates(every, length), every, length)
+        bounds = _make_checked(lambda: _windows_from_dates(every, length), every, length)
     if not len(bounds):
         raise no_window_fits(first, last, every, length)
     return bounds
@@ -92,20 +92,20 @@ def read_span(
 
 def touching_windows(first: pd.Timestamp, last: pd.Timestamp, every: str, length: str | None) -> NDArray[np.datetime64]:
     """Make the windows (W, 2) of an offset that overlap a span. Only calendar periods can begin before it."""
-    return _checked(lambda: _windows_from_offset(first, last, every, length), every, length)
+    return _make_checked(lambda: _windows_from_offset(first, last, every, length), every, length)
 
 
 def no_window_fits(first: pd.Timestamp, last: pd.Timestamp, every: Any, length: str | None) -> ParameterError:
     """Make the error for a span without a window."""
     rule, fix = f"no window fits into {first:%Y-%m-%d} to {last:%Y-%m-%d}", NO_WINDOW_FIX
-    return ParameterError("every", rule=rule, value=_shown(every, length), fix=fix)
+    return ParameterError("every", rule=rule, value=_format_arguments(every, length), fix=fix)
 
 
-def _shown(every: Any, length: str | None) -> str:
+def _format_arguments(every: Any, length: str | None) -> str:
     return textwrap.shorten(repr(every) if length is None else f"{every!r}, {length!r}", 100)
 
 
-def _checked(make: Callable[[], NDArray[np.datetime64]], every: Any, length: str | None) -> NDArray[np.datetime64]:
+def _make_checked(make: Callable[[], NDArray[np.datetime64]], every: Any, length: str | None) -> NDArray[np.datetime64]:
     """Make windows, and turn whatever is wrong with `every` or `length` into a `ParameterError`."""
     try:
         bounds = make()
@@ -113,9 +113,11 @@ def _checked(make: Callable[[], NDArray[np.datetime64]], every: Any, length: str
         raise
     except (ValueError, TypeError, OverflowError) as error:
         rule = f"not understood: {error}"
-        raise ParameterError("every", rule=rule, value=_shown(every, length), fix=_EVERY_FIX) from error
+        raise ParameterError("every", rule=rule, value=_format_arguments(every, length), fix=_EVERY_FIX) from error
     if not (bounds[:, 1] > bounds[:, 0]).all():
-        raise ParameterError("every", rule="edges must increase", value=_shown(every, length), fix="sort the dates")
+        raise ParameterError(
+            "every", rule="edges must increase", value=_format_arguments(every, length), fix="sort the dates"
+        )
     return bounds
 
 

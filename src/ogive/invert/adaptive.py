@@ -32,7 +32,7 @@ from ..core.grid import YEAR_DAYS
 from ._drift import DRIFT_VARIABLES, add_drift_error
 from ._guide import combine_seasons
 from ._numerics.banded import PIVOTS
-from ._numerics.median import filled
+from ._numerics.median import make_full
 from ._numerics.structs import GAP, JIT, Cell, Network, Reads, Tuning
 from ._observations import Arrays, Method, Observations, Options, Screening, Variable
 from ._radar import split_errors
@@ -40,7 +40,7 @@ from ._robust_fit.gap_errors import add_unseen
 from ._robust_fit.image_errors import variances
 from ._robust_fit.pixel import (
     MIN_PAIRS,
-    aligned,
+    allocate_aligned,
     by_time,
     collect,
     fit_cell,
@@ -346,8 +346,8 @@ def _plan_reads(positions: Float, intervals: int) -> Reads:
         PIVOTS * needed.nonzero()[1],
         np.ascontiguousarray(factors),
         np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(positions), -1)),
-        aligned(len(needed) * length).reshape(-1, length),
-        aligned(begin[-1] * PIVOTS * VECTOR),
+        allocate_aligned(len(needed) * length).reshape(-1, length),
+        allocate_aligned(begin[-1] * PIVOTS * VECTOR),
     )
 
 
@@ -373,7 +373,7 @@ def _fit_pixel(
         return
     task.per_pixel[0, pixel], task.per_pixel[1, pixel] = fitted.kappa, fitted.scale
     task.per_pixel[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
-    span_variance = filled(reads.factors.shape[0], 0.0)
+    span_variance = make_full(reads.factors.shape[0], 0.0)
     variances(cell, fitted, reads, span_variance)
     add_unseen(task.windows, task.times, cell, fitted, span_variance)
     _read_windows(cell, median_velocity, span_variance, tuning.min_count, pixel, task)
@@ -392,7 +392,7 @@ def _read_windows(
         cell.p,
         task.per_window,
         images_before.shape[0],
-        filled(cell.weight.size, 0.0),
+        make_full(cell.weight.size, 0.0),
         0,
     )
     for j in range(robust.size):

@@ -18,7 +18,7 @@ from ..core._jit.cache import njit
 from ..core._statistics import MAD_TO_SIGMA
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ._numerics.median import filled, median, median_of_copy
+from ._numerics.median import make_full, median, median_of_copy
 from ._numerics.structs import JIT
 from ._observations import DIRECTIONS, Arrays, Observations, Screening
 from ._pairs import GROUPS
@@ -251,8 +251,8 @@ def _find_decorrelated(data: Arrays, baselines: Any, rules: Rules, reasons: Any,
     """Run `_test_decorrelation` at `test_pixels`, on the pairs that are not yet left out."""
     (decorrelated, flow), size, image_pair = out, baselines.size, rules.witness
     # Velocity, baseline, image pair and first day, contiguous in memory.
-    x, y, days, scratch = filled(size, 0.0), filled(size, 0.0), filled(size, 0.0), filled(size, 0.0)
-    pair_ids, first_day = filled(size, 0), filled(size, 0)
+    x, y, days, scratch = make_full(size, 0.0), make_full(size, 0.0), make_full(size, 0.0), make_full(size, 0.0)
+    pair_ids, first_day = make_full(size, 0), make_full(size, 0)
     for pixel in test_pixels:
         count = 0
         for j in range(size):
@@ -311,7 +311,7 @@ def _test_same_interval(pairs: Any, flow: Any, short: Any, rules: Rules, scratch
         first, last = min(first, first_day[j]), max(last, first_day[j] + np.int64(days[j]))
     # Per day, first the change in the number of short pairs and in the sum of their speeds; then, in place, the
     # cumulative number of covered days and the distance moved on them.
-    coverage, distance = filled(last - first + 1, 0.0), filled(last - first + 1, 0.0)
+    coverage, distance = make_full(last - first + 1, 0.0), make_full(last - first + 1, 0.0)
     for j in range(first_day.size):
         if 0.0 < days[j] <= max_days:
             speed = min(max(flow[0] * x[j] + flow[1] * y[j], 0.0), 2.0 * short_speed)

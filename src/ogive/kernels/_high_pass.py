@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._jit.cache import njit
-from ..core._jit.simd import LEAN, WIDTH, absolute, allocate_padded, filled, load, store, where
+from ..core._jit.simd import LEAN, WIDTH, absolute, allocate_padded, load, round_to_vectors, store, where
 
 Image = NDArray[np.float32]
 TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
@@ -16,7 +16,7 @@ TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
 def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> tuple[Image, NDArray[np.bool_]]:
     """The image, or its narrow mean with the taps `fine`, minus its mean with `taps`; taps go from the centre out."""
     reach = taps.size - 1
-    line = filled(filled(image.shape[1]) + 2 * reach)
+    line = round_to_vectors(round_to_vectors(image.shape[1]) + 2 * reach)
     ring, out = allocate_padded((2, 2 * reach + 1, line)), allocate_padded(image.shape, blank=False)
     _less_mean(
         image, valid, taps, fine, ring, np.zeros(ring.shape[1], np.int64), allocate_padded((COLUMNS + 1, line)), out

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from scipy import fft
 
-from ..core._jit.simd import WIDTH, filled
+from ..core._jit.simd import WIDTH, round_to_vectors
 from ._correlation import dense, search
 from ._correlation import fft as _ncc_fft
 from ._correlation.geometry import Geometry
@@ -77,7 +77,7 @@ class Footprint:
         )
 
 
-def searched(
+def estimate_search(
     geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool, precise: bool
 ) -> Footprint:
     """The search of whole pixels, of one pair or of the mean of `pairs` surfaces.
@@ -116,7 +116,7 @@ def block_sums(
     """The caches of blocks and of their columns, for so many columns of cells."""
     layout = plan_layout(geometry, limit, guided, columns, reaches)
     surfaces = math.prod(layout.blocks) + layout.blocks[0] + 2
-    return 4 * products * surfaces * (layout.window[0] * filled(layout.window[1]) + WIDTH)
+    return 4 * products * surfaces * (layout.window[0] * round_to_vectors(layout.window[1]) + WIDTH)
 
 
 def _dense(geometry: Geometry, cells: Shape) -> float:
@@ -133,13 +133,13 @@ def _transforms(geometry: Geometry) -> float:
     return _ncc_fft._BATCH * (20 * window * window + 20 * n * n + 12 * (2 * geometry.search + 1) ** 2)
 
 
-def filtered(window: Shape) -> Footprint:
+def estimate_filter(window: Shape) -> Footprint:
     """A second filtered image with its mask."""
     n = window[0] * window[1]
     return Footprint(scene=5 * n, prepare=5 * n)
 
 
-def refined(window: Shape, cells: Shape, guided: bool) -> Footprint:
+def estimate_refinement(window: Shape, cells: Shape, guided: bool) -> Footprint:
     """The refinement: usable pixels and their integral image; gradients of image 1; spline of image 2."""
     n = window[0] * window[1]
     match = 2 * n + (JUDGED + REFINED + GUIDED * guided) * cells[0] * cells[1]

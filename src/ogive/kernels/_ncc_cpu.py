@@ -10,9 +10,9 @@ from .. import flags
 from ._contract import Displacements
 from ._correlation import reference
 from ._correlation.geometry import Geometry, Pass, Scene
-from ._correlation.quality import CLEAN, EMPTY, GRADIENT, MASKED, MIN_VALID, Rules, judged
+from ._correlation.quality import CLEAN, EMPTY, GRADIENT, MASKED, MIN_VALID, Rules, flag_peaks
 from ._correlation.search import Cells, Kinds, Pair, PairSearch, Peaks, search_stack
-from ._correlation.tables import eroded
+from ._correlation.tables import erode
 from ._neighbours import REJECTED, agreement
 from ._refinement import refine
 from ._refinement import scene as _refine_scene
@@ -31,7 +31,7 @@ def match(pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None,
     # 2. Refinement, which gives errors and strain.
     chosen |= {name: np.full(bad.shape, nan) for name in ("dy_error", "dx_error", *GRADIENT)}
     if fine is not None:
-        _refined(chosen, fine, pairs[0][0].geometry, rules)
+        _refine_matches(chosen, fine, pairs[0][0].geometry, rules)
     return chosen
 
 
@@ -62,22 +62,22 @@ def _choose_chips(searches: _Searches) -> Displacements:
     (sizes, ny, nx), rules = searches.passes[0].wanted.shape, searches.rules
     still_open, rim = np.zeros((ny, nx), np.bool_), 2 * rules.strides[-1] if sizes > 1 else 0
     still_open[rim : ny - rim, rim : nx - rim] = True
-    chosen = _judged(searches, 0, still_open)
+    chosen = _flag_matches(searches, 0, still_open)
     for size in range(1, sizes):
         still_open &= flags.invalid(chosen["flag"])
         if still_open.any():
-            larger = _judged(searches, size, still_open)
+            larger = _flag_matches(searches, size, still_open)
             chosen = {name: np.where(still_open, larger[name], values) for name, values in chosen.items()}
     return chosen
 
 
-def _judged(searches: _Searches, size: int, cells: Cells) -> Displacements:
+def _flag_matches(searches: _Searches, size: int, cells: Cells) -> Displacements:
     """Displacements, quality and flags with one chip size, at these cells."""
     pairs, rules, g = searches.pairs, searches.rules, searches.pairs[0].first.geometry.sizes[size]
     (chip,), shape = g.chips, (cells.shape[0], cells.shape[1])
-    masked = np.min([pair.first.masked(*g.corners(chip, shape), chip) / chip**2 for pair in pairs], axis=0)
+    masked = np.min([pair.first.count_masked(*g.corners(chip, shape), chip) / chip**2 for pair in pairs], axis=0)
     # A cell that can have a vector also needs the neighbours that judge it.
-    needed = ~eroded(~cells | (masked > 1 - MIN_VALID), 2 * rules.strides[size]) if len(rules.strides) > 1 else cells
+    needed = ~erode(~cells | (masked > 1 - MIN_VALID), 2 * rules.strides[size]) if len(rules.strides) > 1 else cells
     kind, peaks = np.full(shape, EMPTY, np.uint8), np.full((8, *shape), np.nan, np.float32)
     for index, search in enumerate(searches.passes):
         wanted = search.wanted[size] & needed
@@ -85,7 +85,7 @@ def _judged(searches: _Searches, size: int, cells: Cells) -> Displacements:
             more_kinds, more_peaks = searches.find_peaks(index, size, wanted, cells)
             np.copyto(kind, more_kinds, where=wanted)
             np.copyto(peaks, more_peaks, where=wanted)
-    table = judged(peaks, kind, rules.min_correlation, rules.max_peak_ratio)
+    table = flag_peaks(peaks, kind, rules.min_correlation, rules.max_peak_ratio)
     table["valid_fraction"] = (1 - masked).astype(np.float32)
     table["chip"] = np.full(shape, chip, np.uint16)
     if len(rules.strides) > 1:
@@ -99,8 +99,8 @@ def _classes(first: Scene, second: Scene, g: Geometry, centre: NDArray[np.int64]
     """CLEAN, MASKED or EMPTY for each cell, from its own chip and search window only."""
     (chip,), shape = g.chips, (centre.shape[1], centre.shape[2])
     kind, (y, x) = np.full(shape, CLEAN, np.uint8), g.corners(chip, shape)
-    in_chip = first.masked(y, x, chip)
-    in_window = second.masked(y + centre[0] - reach, x + centre[1] - reach, chip + 2 * reach)
+    in_chip = first.count_masked(y, x, chip)
+    in_window = second.count_masked(y + centre[0] - reach, x + centre[1] - reach, chip + 2 * reach)
     kind[(in_chip > 0) | (in_window > 0)] = MASKED
     kind[in_chip > (1 - MIN_VALID) * chip * chip] = EMPTY
     return kind
@@ -120,7 +120,7 @@ def _slow(pair: Pair, g: Geometry, kind: Kinds, least: int, centre: NDArray[np.i
     return out
 
 
-def _refined(chosen: Displacements, fine: Fine, g: Geometry, rules: Rules) -> None:
+def _refine_matches(chosen: Displacements, fine: Fine, g: Geometry, rules: Rules) -> None:
     """Replace displacements and correlation by the refined ones, where the refinement converged."""
     dy, dx = chosen["dy"], chosen["dx"]
     accepted = np.isfinite(dy)

@@ -62,7 +62,7 @@ def agreement(
     return _verdicts(dy, dx, stride, 2, AGREEMENT, tolerance, share, few)
 
 
-def normalised_median(
+def find_median_outliers(
     dy: Field, dx: Field, stride: ArrayLike, threshold: float, noise: float, *, half: int = 2, few: int = MIN_NEIGHBOURS
 ) -> Verdict:
     """Rejected where |d - median| > threshold * (MAD + noise) in either component, the centre excluded.

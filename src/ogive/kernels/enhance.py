@@ -115,7 +115,7 @@ def wallis(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
     Pixels where the window has no contrast become invalid.
     """
-    return _run(_standardised, image, valid, _box(WALLIS_WIDTH))
+    return _run(_standardise, image, valid, _box(WALLIS_WIDTH))
 
 
 def sobel_x(image: Image, valid: Mask) -> tuple[Image, Mask]:
@@ -179,10 +179,10 @@ def get(name: str) -> Filter:
         rule = f"must be one of {', '.join(FILTERS)}, or several joined by +"
         raise ParameterError("enhance", rule=rule, value=repr(name), fix="'high_pass'")
     parts = [FILTERS[part] for part in name.split("+")]
-    return parts[0] if len(parts) == 1 else Filter(partial(_chained, parts), sum(part.halo for part in parts))
+    return parts[0] if len(parts) == 1 else Filter(partial(_apply_in_turn, parts), sum(part.halo for part in parts))
 
 
-def _chained(parts: list[Filter], image: Image, valid: Mask) -> tuple[Image, Mask]:
+def _apply_in_turn(parts: list[Filter], image: Image, valid: Mask) -> tuple[Image, Mask]:
     """One filter after the other; what one cannot answer is masked for the next."""
     for part in parts:
         image, valid = part.apply(image, valid)
@@ -220,13 +220,13 @@ def fill_gaps(filtered: Image, valid: Mask, seed: int, origin: tuple[int, int]) 
     y, x = (part.astype(np.int64) + start for part, start in zip(np.nonzero(~valid), origin, strict=True))
     number = np.full(y.size, seed, np.int64).view(np.uint64)
     for coordinate in (y, x):
-        number = _mixed(number + coordinate.view(np.uint64))
+        number = _mix_bits(number + coordinate.view(np.uint64))
     # 53 bits at the centres of their intervals: never 0 or 1, where the normal quantile is infinite.
     out[~valid] = ndtri(((number >> np.uint64(11)).astype(np.float64) + 0.5) * 2.0**-53)
     return out
 
 
-def _mixed(number: NDArray[np.uint64]) -> NDArray[np.uint64]:
+def _mix_bits(number: NDArray[np.uint64]) -> NDArray[np.uint64]:
     """splitmix64 (Steele, Lea & Flood, 2014, doi:10.1145/2660193.2660195): a counter to independent bits."""
     number = number + np.uint64(0x9E3779B97F4A7C15)
     number = (number ^ (number >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
@@ -253,7 +253,7 @@ def _box(width: int) -> Image:
 
 
 @njit(**JIT)
-def _scaled(out: Any, tap: Any, row: Any) -> Any:
+def _scale_row(out: Any, tap: Any, row: Any) -> Any:
     """out = tap * row; also to copy a row, as the compiler takes three seconds over how `out[:] = row` may fail."""
     for x in range(U(out.size)):
         out[x] = tap * row[x]
@@ -267,17 +267,17 @@ def _add_pair(out: Any, tap: Any, one: Any, two: Any) -> Any:
 
 
 @njit(**JIT)
-def _convolved(ring: Any, y: Any, taps: Any, columns: Any, out: Any) -> Any:
+def _convolve_row(ring: Any, y: Any, taps: Any, columns: Any, out: Any) -> Any:
     """Row y of the convolution with taps x taps: down the columns, then along the row.
 
     `ring` holds row y in its slot y modulo its depth; `columns` is scratch as long as its rows.
     """
     depth, n = ring.shape[0], out.size
     left = (columns.size - n) // 2
-    _scaled(columns, taps[0], ring[y % depth])
+    _scale_row(columns, taps[0], ring[y % depth])
     for k in range(1, taps.size):
         _add_pair(columns, taps[k], ring[(y - k) % depth], ring[(y + k) % depth])
-    _scaled(out, taps[0], columns[left : left + n])
+    _scale_row(out, taps[0], columns[left : left + n])
     for k in range(1, taps.size):
         _add_pair(out, taps[k], columns[left - k : left - k + n], columns[left + k : left + k + n])
 
@@ -315,7 +315,7 @@ def _standard(centre: Any, keep: Any, total: Any, squares: Any, count: Any, n: A
 
 
 @njit(**JIT)
-def _standardised(image: Any, valid: Any, taps: Any) -> Any:
+def _standardise(image: Any, valid: Any, taps: Any) -> Any:
     """Image in standard deviations from its mean over the valid pixels of the box.
 
     In float32 the difference of the two means would leave little of a low contrast on bright snow.
@@ -326,7 +326,7 @@ def _standardised(image: Any, valid: Any, taps: Any) -> Any:
     ring = np.zeros((3, depth, w + 2 * reach))
     columns, sums, full = np.empty(w + 2 * reach), np.empty((3, w)), np.empty(w)
     ring[1, :, reach : reach + w] = 1.0
-    _convolved(ring[1], 0, taps, columns, full)
+    _convolve_row(ring[1], 0, taps, columns, full)
     ring[1] = 0.0
     out, ok = np.empty((h, w), np.float32), np.empty((h, w), np.bool_)
     gap = -1
@@ -341,12 +341,12 @@ def _standardised(image: Any, valid: Any, taps: Any) -> Any:
             _square(ring[0, slot], ring[2, slot])
         if y < 0:
             continue
-        _convolved(ring[0], y, taps, columns, sums[0])
-        _convolved(ring[2], y, taps, columns, sums[2])
+        _convolve_row(ring[0], y, taps, columns, sums[0])
+        _convolve_row(ring[2], y, taps, columns, sums[2])
         if gap >= y - reach:
-            _convolved(ring[1], y, taps, columns, sums[1])
+            _convolve_row(ring[1], y, taps, columns, sums[1])
         else:
-            _scaled(sums[1], np.float32(1), full)
+            _scale_row(sums[1], np.float32(1), full)
         slot = y % depth
         centre, keep = ring[0, slot, reach : reach + w], ring[1, slot, reach : reach + w]
         _standard(centre, keep, sums[0], sums[2], sums[1], float(depth * depth), out[y], ok[y])
@@ -390,7 +390,7 @@ def _directions(up: Any, mid: Any, low: Any, out: Any) -> Any:
 
 
 @njit(**JIT)
-def _settled(out: Any, count: Any, full: Any, ok: Any) -> Any:
+def _zero_invalid(out: Any, count: Any, full: Any, ok: Any) -> Any:
     """What is not a number, or saw a masked pixel, becomes 0 and not ok."""
     for x in range(U(out.size)):
         ok[x] = count[x] == full and out[x] == out[x]
@@ -421,7 +421,7 @@ def _stencil(image: Any, valid: Any, taps: Any, kind: Any) -> Any:
             row[reach + w :] = row[reach + w - 1]
         if y < -2:
             continue
-        _convolved(ring[0], y + 1, taps, columns, smooth[(y + 1) % 3])
+        _convolve_row(ring[0], y + 1, taps, columns, smooth[(y + 1) % 3])
         if y < 0:
             continue
         up, mid, low = smooth[(y - 1) % 3], smooth[y % 3], smooth[(y + 1) % 3]
@@ -439,6 +439,6 @@ def _stencil(image: Any, valid: Any, taps: Any, kind: Any) -> Any:
             _magnitude(out[y], other)
         count[:] = full
         if gap >= y - reach:
-            _convolved(ring[1], y, box, columns, count)
-        _settled(out[y], count, full, ok[y])
+            _convolve_row(ring[1], y, box, columns, count)
+        _zero_invalid(out[y], count, full, ok[y])
     return out, ok

@@ -32,7 +32,7 @@ from ._correlation.geometry import check_window
 from ._correlation.quality import MIN_VALID
 from ._dense_flow import field, solver
 from ._dense_flow import quality as judge
-from ._dense_flow.features import STRENGTH, features, halved, sampled_where, slopes
+from ._dense_flow.features import STRENGTH, can_sample, features, halve, slopes
 from ._memory import CHOSEN, Footprint
 from .ncc import NCC
 from .orientation import OrientationCorrelation
@@ -210,9 +210,9 @@ class HornSchunck(KernelBase):
         levels = []
         for k in range(self.levels):
             if k:
-                planes, ok = halved(planes, ok)
+                planes, ok = halve(planes, ok)
             rise, known = slopes(planes, ok)
-            levels.append(Level(planes, rise, known, sampled_where(ok)))
+            levels.append(Level(planes, rise, known, can_sample(ok)))
         start = None
         if self.start != "none":
             inner = tuple(slice(self._offset, n - self._offset) for n in valid.shape)
@@ -241,7 +241,7 @@ class HornSchunck(KernelBase):
         flow = self._first_guess(first, second)
         for k in range(self.levels - 1, -1, -1):
             if k < self.levels - 1:
-                flow = field.doubled(flow)
+                flow = field.upsample(flow)
             flow = self.relaxed(first.levels[k], second.levels[k], flow, k)
         if self.median:
             inner = slice(self._spare - self.median // 2, self.median // 2 - self._spare)
@@ -275,7 +275,7 @@ class HornSchunck(KernelBase):
             return field.still(shape)
         starter: Any = self._starter
         vectors = starter.match(first.start, second.start)
-        cells = field.mended(np.stack([vectors["dy"], vectors["dx"]]), FILL)
+        cells = field.fill_gaps(np.stack([vectors["dy"], vectors["dx"]]), FILL)
         first_cell = self._offset + self._starter.halo()
         return np.asarray(field.spread(cells, first_cell, self._starter.step, self._coarsest, shape))
 

@@ -19,7 +19,7 @@ from ._dense_flow import quality as judge
 from ._memory import Footprint
 from ._networks.base import Learned
 from ._networks.cost_volume import CELL, CHANNELS, REACH, SHIFTS, volume
-from ._networks.weights import SUFFIXES, network, patched
+from ._networks.weights import SUFFIXES, network, run_in_patches
 from .flow import Prepared
 
 PATCH = 64
@@ -109,11 +109,11 @@ class FlowNet(Learned):
         rest = self.halo() - start.halo()
         if start.blank(first, second):
             return start.match(first.inner(rest), second.inner(rest))
-        flow, sigma = self._refined(first, second, start.field(first, second))
+        flow, sigma = self._refine_flow(first, second, start.field(first, second))
         answers = start.judged(first.inner(rest), second.inner(rest), field.inner(flow, rest))
         return judge.with_errors(answers, field.inner(sigma, rest), start.halo(), self.step)
 
-    def _refined(self, first: Prepared, second: Prepared, flow: Planes) -> tuple[Planes, Planes]:
+    def _refine_flow(self, first: Prepared, second: Prepared, flow: Planes) -> tuple[Planes, Planes]:
         """The field after all passes, and the error of each component, where judgement needs them."""
         start, about = self._solver, self._card
         run, sigma = network(about, self.backend), np.ones_like(flow)
@@ -126,7 +126,7 @@ class FlowNet(Learned):
             level1, level2 = (window.inner(wider).levels[0] for window in (first, second))
             seen = volume(level1, level2, field.inner(flow, wider), start.limit(), start.fall)
             edge = about.reach
-            (answer,) = patched(lambda part: [run(part)], [seen[:, beyond:-beyond, beyond:-beyond]], edge, PATCH)
+            (answer,) = run_in_patches(lambda part: [run(part)], [seen[:, beyond:-beyond, beyond:-beyond]], edge, PATCH)
             # Zero where it would depend on what is beyond the window.
             answer = np.pad(answer, ((0, 0), (edge, edge), (edge, edge)))
             part = np.s_[:, margin : flow.shape[1] - margin, margin : flow.shape[2] - margin]

@@ -16,7 +16,7 @@ from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
 from ._correlation.geometry import Geometry, bounding_box, check_window
-from ._correlation.tables import zeroed
+from ._correlation.tables import zero_invalid
 from ._gpu import ncc
 from ._gpu.device import Device
 from ._multipass import guide, passes
@@ -139,13 +139,13 @@ class Multipass(KernelBase):
 
     def prepare_at(
         self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]
-    ) -> passes.Window:
+    ) -> passes.ScenePyramid:
         """Prepare a window with its origin, which aligns the coarse cells of all blocks."""
         return self.prepare(image, valid, origin)
 
     def prepare(
         self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
-    ) -> passes.Window:
+    ) -> passes.ScenePyramid:
         """Filter and reduce one window (h, w), whose first pixel is (y, x) = `origin` of its cube.
 
         Raises
@@ -157,12 +157,12 @@ class Multipass(KernelBase):
         highpassed = _apply_filter("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
         rim = max(0, self.halo() - reach_of_strips(self._plan, self.max_shift))
-        return passes.Window(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
+        return passes.ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
 
     def match(
         self,
-        first: passes.Window,
-        second: passes.Window,
+        first: passes.ScenePyramid,
+        second: passes.ScenePyramid,
         search: int | None = None,
         wanted: NDArray[np.bool_] | None = None,
     ) -> Displacements:
@@ -175,7 +175,7 @@ class Multipass(KernelBase):
 
     def match_stack(
         self,
-        pairs: Sequence[tuple[passes.Window, passes.Window]],
+        pairs: Sequence[tuple[passes.ScenePyramid, passes.ScenePyramid]],
         search: int | None = None,
         wanted: NDArray[np.bool_] | None = None,
     ) -> Displacements:
@@ -247,5 +247,5 @@ def _apply_filter(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_
     if valid.any():
         prefilter, (rows, columns) = enhance.get(name), bounding_box(valid)
         box = tuple(slice(max(0, span.start - prefilter.halo), span.stop + prefilter.halo) for span in (rows, columns))
-        pixels[box], usable[box] = prefilter.apply(*zeroed(image[box], valid[box]))
+        pixels[box], usable[box] = prefilter.apply(*zero_invalid(image[box], valid[box]))
     return Image(pixels, usable)

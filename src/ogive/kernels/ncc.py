@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._advice import advise
 from ..core._inputs.arguments import read_fields
-from ..core._jit.simd import as_padded
+from ..core._jit.simd import ensure_padded
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
 from ._correlation.geometry import Geometry, Pass, Scene, check_centred, check_limits, check_window
 from ._correlation.quality import GRADIENT, Rules, median_of_nine
-from ._correlation.tables import reduced, zeroed
+from ._correlation.tables import downsample, zero_invalid
 from ._gpu import ncc
 from ._gpu.device import Device
 from ._refinement import refine as _refine
@@ -206,7 +206,7 @@ class NCC(KernelBase):
         """
         description = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
         check_window(image, self.halo(), self.step, description)
-        clean, valid = zeroed(image, valid)
+        clean, valid = zero_invalid(image, valid)
         filtered = self._apply_filter(self.enhance, clean, valid)
         fine = prepare(*filtered) if self.refine != "quadric" else None
         searched = filtered if fine is None else (fine.image, filtered[1])
@@ -214,7 +214,7 @@ class NCC(KernelBase):
             searched = self._apply_filter(self.search_enhance, clean, valid)
         coarse = None
         if self._coarse_factor > 1:
-            coarse = self._coarse_kernel.prepare(*reduced(clean, valid, self._coarse_factor))
+            coarse = self._coarse_kernel.prepare(*downsample(clean, valid, self._coarse_factor))
         return Prepared(Scene(searched[0], searched[1], self._geometry), fine, coarse)
 
     def match(self, first: Prepared, second: Prepared, prior: NDArray[np.float32] | None = None) -> Displacements:
@@ -258,7 +258,7 @@ class NCC(KernelBase):
             passes, missing = self._coarse_to_fine(first, second)
         else:
             passes = [Pass(self.search, ~missing)]
-        return self._matched([(first, second)], passes, missing)
+        return self._match_passes([(first, second)], passes, missing)
 
     def match_stack(self, pairs: Sequence[tuple[Prepared, Prepared]]) -> Displacements:
         """Return the displacements common to several pairs of similar baselines, from their mean correlation surface.
@@ -278,7 +278,7 @@ class NCC(KernelBase):
             As `match`.
         """
         all_cells = np.ones(self._cells(pairs[0][0].search), np.bool_)
-        return self._matched(pairs, [Pass(self.search, all_cells)], ~all_cells)
+        return self._match_passes(pairs, [Pass(self.search, all_cells)], ~all_cells)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells, with `pairs` stacked pairs."""
@@ -286,11 +286,13 @@ class NCC(KernelBase):
         window = (cells[0] * self.step + 2 * self.halo(), cells[1] * self.step + 2 * self.halo())
         footprint = _memory.Footprint(match=(_memory.JUDGED * len(self.chips) + _memory.CHOSEN) * ny * nx)
         guided = pairs == 1 and (self.prior > 0 or self._coarse_factor > 1)
-        footprint += _memory.searched(self._geometry, window, (ny, nx), pairs, self.search, guided, self._unfiltered)
+        footprint += _memory.estimate_search(
+            self._geometry, window, (ny, nx), pairs, self.search, guided, self._unfiltered
+        )
         if self.search_enhance is not None and self.search_enhance != self.enhance:
-            footprint += _memory.filtered(window)
+            footprint += _memory.estimate_filter(window)
         if self.refine != "quadric":
-            footprint += _memory.refined(window, (ny, nx), guided)
+            footprint += _memory.estimate_refinement(window, (ny, nx), guided)
         if self._coarse_factor > 1:
             coarse = self._coarse_kernel
             coarse_cells = tuple((n // self._coarse_factor - 2 * coarse.halo()) // coarse.step for n in window)
@@ -355,7 +357,7 @@ class NCC(KernelBase):
 
     def _apply_filter(self, name: str, image: Planes, valid: NDArray[np.bool_]) -> tuple[Planes, NDArray[np.bool_]]:
         filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)
-        return as_padded(filtered, np.float32), np.ascontiguousarray(usable)
+        return ensure_padded(filtered, np.float32), np.ascontiguousarray(usable)
 
     # --- search ---
 
@@ -368,7 +370,7 @@ class NCC(KernelBase):
         """Return the device on which GPU code runs; None: the current device of CuPy."""
         return None
 
-    def _matched(
+    def _match_passes(
         self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
     ) -> Displacements:
         """Search, test and refine a pair or a stack; every cell belongs to one of the passes."""

@@ -131,8 +131,10 @@ class OrientationCorrelation(KernelBase):
         """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors."""
         n = self.chip * self.chip
         dy, dx, corr, second_peak, mean, rim, refined, searched = self._surfaces(first, second)
-        usable = 1 - self._masked(first.valid, 0) / np.float32(n)
-        usable_window = 1 - self._masked(second.valid, self.search) / np.float32((self.chip + 2 * self.search) ** 2)
+        usable = 1 - self._count_masked(first.valid, 0) / np.float32(n)
+        usable_window = 1 - self._count_masked(second.valid, self.search) / np.float32(
+            (self.chip + 2 * self.search) ** 2
+        )
         masked = (usable < MIN_VALID) | (usable_window < MIN_VALID)
         matched = (usable >= MIN_VALID) & (searched >= MIN_SEARCHED)
         ratio = np.maximum(second_peak, 0) / np.where(corr > 0, corr, 1)
@@ -159,15 +161,15 @@ class OrientationCorrelation(KernelBase):
     def _geometry(self) -> Geometry:
         return Geometry((self.chip,), self.step, self.search, self.halo() + (self.step - self.chip) // 2)
 
-    def _masked(self, scene: Scene, margin: int) -> NDArray[np.int32]:
+    def _count_masked(self, scene: Scene, margin: int) -> NDArray[np.int32]:
         """Masked pixels in the chip of every cell, widened by a margin."""
         y, x = scene.geometry.corners(self.chip, self.cells(scene.image))
-        return scene.masked(y - margin, x - margin, self.chip + 2 * margin)
+        return scene.count_masked(y - margin, x - margin, self.chip + 2 * margin)
 
     def _surfaces(self, first: Directions, second: Directions) -> NDArray[np.float32]:
         """Return the peaks of all cells, (8, ny, nx) as in `_correlation.peaks`."""
         g = self._geometry
-        aimless = self._masked(first.aimed, 0) + self._masked(second.aimed, self.search) > 0
+        aimless = self._count_masked(first.aimed, 0) + self._count_masked(second.aimed, self.search) > 0
         # A chip half masked by a straight edge loses one more row to the difference.
         least = np.float32(MIN_VALID * self.chip * self.chip - self.chip)
         layout = plan_layout(g, g.search, False, aimless.shape[1])

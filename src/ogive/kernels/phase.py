@@ -224,7 +224,7 @@ def _core(masks: Any, y1: Any, x1: Any, y2: Any, x2: Any, core: Any) -> Any:
 
 
 @njit(**_CHIP)
-def _weighted(weight: Any, row: Any) -> Any:
+def _sum_weighted(weight: Any, row: Any) -> Any:
     """Sum of the weights, and of weight x pixel, along a row."""
     total, s = np.float32(0), np.float32(0)
     for i in range(np.uint64(row.size)):
@@ -245,7 +245,7 @@ def _cut(image: Any, y: Any, x: Any, weight: Any, out: Any) -> Any:
     c = out.shape[0]
     total, s = np.float32(0), np.float32(0)
     for j in range(c):
-        more = _weighted(weight[j], image[y + j, x : x + c])
+        more = _sum_weighted(weight[j], image[y + j, x : x + c])
         total += more[0]
         s += more[1]
     mean = s / max(total, np.float32(1e-9))

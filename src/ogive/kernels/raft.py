@@ -18,8 +18,8 @@ from ._dense_flow import quality as judge
 from ._dense_flow.features import STRENGTH
 from ._memory import Footprint
 from ._networks.base import Learned
-from ._networks.raft_lookup import CELL, FARTHEST, lookup, pooled, smoothed
-from ._networks.weights import network, patched
+from ._networks.raft_lookup import CELL, FARTHEST, lookup, pool, smooth_features
+from ._networks.weights import network, run_in_patches
 from .flow import STEPS, Level, Prepared
 
 PATCH = 32
@@ -113,7 +113,7 @@ class Raft(Learned):
         flow, sigma, at = self._flow(first.levels[0], second.levels[0])
         first, second = first.inner(margin), second.inner(margin)
         if self.finish:
-            flow = field.mended(np.where(sigma.max(0) < UNSURE, flow, np.float32(np.nan)), FILL)
+            flow = field.fill_gaps(np.where(sigma.max(0) < UNSURE, flow, np.float32(np.nan)), FILL)
         flow, sigma = (field.inner(field.spread(a, at, CELL, 1, shape), margin) for a in (flow, sigma))
         if self.finish:
             return solver.judged(first, second, solver.relaxed(first.levels[0], second.levels[0], flow, 0))
@@ -126,9 +126,9 @@ class Raft(Learned):
         run: Any = network(about, "onnx")
         # 1. Features of both images, at half a cell, at cells and smoothed.
         images = [_inner(np.concatenate([level.planes, level.known[None]]), EDGE) for level in (one, two)]
-        (fine, state, context), (fine2, *_) = (_encoded(run, image) for image in images)
-        cells, cells2 = pooled(fine), pooled(fine2)
-        coarse2, first = smoothed(cells2), self._first
+        (fine, state, context), (fine2, *_) = (_encode(run, image) for image in images)
+        cells, cells2 = pool(fine), pool(fine2)
+        coarse2, first = smooth_features(cells2), self._first
         state, context = _inner(state, first), _inner(context, first)
         # 2. Updates, each right on fewer cells than the one before.
         flow = np.zeros((2, *state.shape[1:]), np.float32)
@@ -137,7 +137,7 @@ class Raft(Learned):
             first += BESIDE
             seen = lookup(fine, fine2, cells, cells2, coarse2, _inner(flow, BESIDE), first)
             state, context = _inner(state, BESIDE), _inner(context, BESIDE)
-            state, answer = _updated(run, [state, context, seen, _relative(flow)], about.reach)
+            state, answer = _update(run, [state, context, seen, _relative(flow)], about.reach)
             first += about.reach
             context, flow = _inner(context, about.reach), _inner(flow, BESIDE + about.reach)
             flow = (flow + np.float32(CELL) * answer[:2]).clip(-limit, limit)
@@ -164,13 +164,13 @@ def _relative(flow: Planes) -> Planes:
     return np.asarray(flow[:, 1:-1, 1:-1] - mean, np.float32)
 
 
-def _encoded(run: Any, image: Planes) -> list[Planes]:
+def _encode(run: Any, image: Planes) -> list[Planes]:
     """Features, first state and context of an image (`ogive.learn.raft.encode`), `ENCODED` cells less on each side."""
     idle = [np.zeros((channels, 1, 1), np.float32) for channels in run.channels[1:]]
-    return patched(lambda part: run(part, *idle)[:3], [image], ENCODED, PATCH, CELL)
+    return run_in_patches(lambda part: run(part, *idle)[:3], [image], ENCODED, PATCH, CELL)
 
 
-def _updated(run: Any, planes: list[Planes], reach: int) -> list[Planes]:
+def _update(run: Any, planes: list[Planes], reach: int) -> list[Planes]:
     """The next state, and what the flow lacks (`ogive.learn.raft.update`), `reach` cells less on each side."""
     idle = np.zeros((3, CELL, CELL), np.float32)
-    return patched(lambda *parts: run(idle, *parts)[3:], planes, reach, PATCH)
+    return run_in_patches(lambda *parts: run(idle, *parts)[3:], planes, reach, PATCH)

@@ -74,10 +74,10 @@ class Speckle(NCC):
         """Upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
         return super().memory(cells, pairs, bands) + Footprint(match=40 * _AT_ONCE + 100 * cells[0] * cells[1])
 
-    def _matched(
+    def _match_passes(
         self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
     ) -> Displacements:
-        vectors = _confirmed(super()._matched(pairs, passes, missing), self._apart, self._rules(len(pairs)))
+        vectors = _confirm(super()._match_passes(pairs, passes, missing), self._apart, self._rules(len(pairs)))
         scenes = [(first.search, second.search) for first, second in pairs]
         wanted = np.isfinite(vectors["dy"]) & np.isnan(vectors["dy_error"])
         reach = self._geometry.search - 1
@@ -92,19 +92,19 @@ class Speckle(NCC):
                 misfit = np.sum([_misfit(*pair, corners, corners + whole, chip) for pair in scenes], axis=0)
                 vectors["dy_error"][y, x], vectors["dx_error"][y, x] = _errors(misfit, shift - whole)
         # A ridge or a saddle does not say where the chip went.
-        return _rejected(vectors, wanted & np.isnan(vectors["dy_error"]), flags.AMBIGUOUS)
+        return _reject(vectors, wanted & np.isnan(vectors["dy_error"]), flags.AMBIGUOUS)
 
 
-def _confirmed(wider: Displacements, apart: int, rules: Rules) -> Displacements:
+def _confirm(wider: Displacements, apart: int, rules: Rules) -> Displacements:
     """The vectors within a rim of `apart` cells, less those that chance can give and that stand alone."""
     vectors = {name: values[apart:-apart, apart:-apart].copy() for name, values in wider.items()}
     dy, dx = (sliding_window_view(wider[c], vectors[c].shape)[::apart, ::apart] - vectors[c] for c in ("dy", "dx"))
     witnesses = (np.maximum(abs(dy), abs(dx)) <= min(rules.tolerance, 2)).sum((0, 1)) - 1
     weak = np.isfinite(vectors["dy"]) & (vectors["corr"] < 2 * rules.min_correlation)
-    return _rejected(vectors, weak & (witnesses < WITNESSES), flags.NEIGHBOURS)
+    return _reject(vectors, weak & (witnesses < WITNESSES), flags.NEIGHBOURS)
 
 
-def _rejected(vectors: Displacements, cells: NDArray[np.bool_], flag: int) -> Displacements:
+def _reject(vectors: Displacements, cells: NDArray[np.bool_], flag: int) -> Displacements:
     vectors["flag"][cells] |= flag
     for name in vectors.keys() & {"dy", "dx", "dy_error", "dx_error", *GRADIENT}:
         vectors[name][cells] = np.nan
@@ -113,8 +113,8 @@ def _rejected(vectors: Displacements, cells: NDArray[np.bool_], flag: int) -> Di
 
 def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip: int) -> NDArray[np.float64]:
     """Squared differences of standardised chips: (3, 3) displacements round `moved`, chips, parts of a chip."""
-    template, valid = _standardised(first, corners, chip)
-    window, valid_window = _standardised(second, moved - 1, chip + 2)
+    template, valid = _standardise(first, corners, chip)
+    window, valid_window = _standardise(second, moved - 1, chip + 2)
     shifted = {(j, i): np.s_[:, j : j + chip, i : i + chip] for j in range(3) for i in range(3)}
     for place in shifted.values():
         valid &= valid_window[place]
@@ -129,7 +129,7 @@ def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip:
     return misfit
 
 
-def _standardised(scene: Scene, corners: Corners, width: int) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
+def _standardise(scene: Scene, corners: Corners, width: int) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
     """Squares of a scene whose valid pixels have mean 0 and variance 1, and which pixels these are."""
     values, valid = (sliding_window_view(plane, (width, width))[*corners] for plane in (scene.image, scene.valid))
     count = np.maximum(valid.sum((1, 2), np.float32, keepdims=True), 1)

@@ -4,6 +4,6 @@ Its modules `train` and `finetune` need the extra `ogive[train]`; nothing here l
 """
 
 from ._dataset.sources import TileSource
-from .tiles import Tiles, export_tiles, read_tiles, tile_table, turned
+from .tiles import Tiles, export_tiles, read_tiles, tile_table, turn_tiles
 
-__all__ = ["TileSource", "Tiles", "export_tiles", "read_tiles", "tile_table", "turned"]
+__all__ = ["TileSource", "Tiles", "export_tiles", "read_tiles", "tile_table", "turn_tiles"]

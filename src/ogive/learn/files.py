@@ -77,14 +77,14 @@ class Graph:
             self.constants.append(self.onnx.numpy_helper.from_array(tensor.contiguous().numpy(), name))
         return name
 
-    def weighted(self, name: str, x: str, **attributes: Any) -> str:
+    def apply_layer(self, name: str, x: str, **attributes: Any) -> str:
         """The convolution of that name."""
         parts = [self.constant(f"{name}.{part}", tensor) for part, tensor in zip("wb", self.weights[name])]
         return self.node("Conv", x, *parts, **attributes)
 
     def convolve(self, name: str, x: str, apart: int) -> str:
         """A plain convolution."""
-        return self.weighted(name, x, dilations=[apart] * 2, pads=[apart] * 4, kernel_shape=[3, 3])
+        return self.apply_layer(name, x, dilations=[apart] * 2, pads=[apart] * 4, kernel_shape=[3, 3])
 
     def model(
         self, name: str, inputs: Mapping[str, int], outputs: Mapping[str, tuple[str, int]], height: str, width: str

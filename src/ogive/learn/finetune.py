@@ -36,7 +36,7 @@ from .judge import Judge, Score, best, fields, within
 from .progress import Progress
 from .samples import Sample
 from .scenes import CHAPTER, LEGS, REPEATS, Scenes, Split, Tile
-from .train import Recipe, batch, shuffled, supervised
+from .train import Recipe, batch, compute_loss, shuffle_samples
 
 FADE = 0.8
 """Weight of a pass by that of the next one."""
@@ -190,7 +190,7 @@ def finetune(
         Scenes(cube, tuning.size, tuning.search),
         Split.of(locate_pairs(cube, pairs), _positions(held_out, ids)),
     )
-    net, recipe = loaded(about)
+    net, recipe = load_trainable(about)
     conditions = {
         "parent": {"name": about.path.stem, "sha256": dict(about.sha256)},
         "tuning": asdict(tuning),
@@ -207,7 +207,7 @@ def finetune(
     # 2. Steps, and now and then a look at the scenes held out.
     run.resume()
     if not _over(run, tuning):
-        judge = judged(scenes, split, tuning, about.passes)
+        judge = make_validator(scenes, split, tuning, about.passes)
         samples, until = _samples(recipe, tuning), time.monotonic() + 60 * minutes
         tiles = _tiles(scenes, split, tuning)
         _look(run, judge, tuning, report)
@@ -231,24 +231,26 @@ def finetune(
 def _loss(
     net: FlowNetwork, part: Tile, samples: list[Sample], scenes: Scenes, tuning: Tuning, passes: int, device: str
 ) -> Tensor:
-    loss = unsupervised(net, part, scenes.kernel, tuning, passes, device)
-    return loss + supervised(net, samples, passes, device)[0] if samples else loss
+    loss = compute_unsupervised_loss(net, part, scenes.kernel, tuning, passes, device)
+    return loss + compute_loss(net, samples, passes, device)[0] if samples else loss
 
 
-def unsupervised(net: FlowNetwork, part: Tile, kernel: HornSchunck, tuning: Tuning, passes: int, device: str) -> Tensor:
+def compute_unsupervised_loss(
+    net: FlowNetwork, part: Tile, kernel: HornSchunck, tuning: Tuning, passes: int, device: str
+) -> Tensor:
     """What the dates of a tile say about the network's motion, the last pass counting most."""
     first, second = (list(k) for k in zip(*LEGS[len(part.images)]))
     images, valid = torch.from_numpy(part.images).to(device), torch.from_numpy(part.valid).to(device)
     inner, forward = within(part.valid.shape[1:]).to(device), len(first) // 2
     total = torch.zeros((), device=device)
     for k, flow in enumerate(fields(net, part, kernel, passes, device, half=True)):
-        back, usable = flow.roll(forward, 0), valid[first] & inner & losses.shown(valid[second], flow)
+        back, usable = flow.roll(forward, 0), valid[first] & inner & losses.can_sample(valid[second], flow)
         apart, seen = losses.consistency(flow, back, usable)
         loss = tuning.consistency * apart
         loss = loss + tuning.census * losses.census(images[first], images[second], seen, valid[second], flow)
         if forward == 3:
             ab, bc, ac = flow[:3, None]
-            around = seen[:1] & seen[2:3] & losses.shown(seen[1:2], ab)
+            around = seen[:1] & seen[2:3] & losses.can_sample(seen[1:2], ab)
             loss = loss + tuning.closure * losses.mean(losses.length(losses.closure(ab, bc, ac)), around)
         total = total + FADE ** (passes - 1 - k) * loss
     return total
@@ -286,7 +288,7 @@ def _positions(names: Sequence[str] | None, ids: list[str]) -> list[int] | None:
     return None if names is None else [ids.index(name) for name in names]
 
 
-def loaded(about: Card) -> tuple[FlowNetwork, Recipe]:
+def load_trainable(about: Card) -> tuple[FlowNetwork, Recipe]:
     """A network as it can be trained, and the recipe that it was made by."""
     network(about, "torch")  # whose checksum this is
     written = json.loads(about.path.read_text(encoding="utf-8"))["recipe"]
@@ -300,7 +302,7 @@ def loaded(about: Card) -> tuple[FlowNetwork, Recipe]:
     return net, recipe
 
 
-def judged(scenes: Scenes, split: Split, tuning: Tuning, passes: int) -> Judge:
+def make_validator(scenes: Scenes, split: Split, tuning: Tuning, passes: int) -> Judge:
     """What says after each epoch how good the network is, on scenes that it never learns from."""
     chosen = np.random.default_rng((tuning.seed, HELD)).permutation(len(split.judged))
     tiles = [
@@ -337,7 +339,7 @@ def _tiles(scenes: Scenes, split: Split, tuning: Tuning) -> Callable[[int], Tile
 
     def tile(step: int) -> Tile:
         number, k = divmod(step, CHAPTER * REPEATS)
-        made: Tile = chapter(number)[shuffled((tuning.seed, LEARNED, number), CHAPTER, REPEATS)[k]]
+        made: Tile = chapter(number)[shuffle_samples((tuning.seed, LEARNED, number), CHAPTER, REPEATS)[k]]
         return made
 
     return tile

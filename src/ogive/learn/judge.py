@@ -65,7 +65,7 @@ class Judge:
     def __init__(self, tiles: Sequence[Tile], kernel: HornSchunck, passes: int) -> None:
         self.tiles = [(part, _usable(part)) for part in tiles]
         self.kernel, self.passes = kernel, passes
-        self.known = {level: [_known(level, seed) for seed in SEEDS] for level in LEVELS}
+        self.known = {level: [_make_synthetic_tile(level, seed) for seed in SEEDS] for level in LEVELS}
 
     @property
     def pixels(self) -> int:
@@ -98,11 +98,11 @@ def _usable(part: Tile) -> Tensor:
     """Pixels (h, w) of date A that B shows, and C on both ways, by the field that the network starts from."""
     ok = torch.from_numpy(part.valid)
     ab, bc, ac = torch.from_numpy(part.starts[:, None, :, field.RIM : -field.RIM, field.RIM : -field.RIM])
-    around = losses.shown(ok[1:2] & losses.shown(ok[2:], bc), ab) & losses.shown(ok[2:], ac)
+    around = losses.can_sample(ok[1:2] & losses.can_sample(ok[2:], bc), ab) & losses.can_sample(ok[2:], ac)
     return (ok[:1] & around & within(ok[:1].shape))[0]
 
 
-def _known(level: str, seed: int) -> tuple[Tile, Any, Any]:
+def _make_synthetic_tile(level: str, seed: int) -> tuple[Tile, Any, Any]:
     """A synthetic pair as a tile; the motion (2, n) of its fast ice, and where that is."""
     pair, halo = flow_pair(level, seed, SIZE), START.halo()
     images = [np.pad(image.astype(np.float32), halo) for image in (pair.image1, pair.image2)]

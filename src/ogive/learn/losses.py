@@ -38,7 +38,7 @@ def spread(cells: Tensor) -> Tensor:
     return functional.interpolate(cells, scale_factor=float(CELL), mode="bilinear", align_corners=False)
 
 
-def sampled(planes: Tensor, flow: Tensor, mode: str = "bilinear") -> Tensor:
+def warp_planes(planes: Tensor, flow: Tensor, mode: str = "bilinear") -> Tensor:
     """Planes (n, c, h, w) where the flow leads; beyond the edge stands what is at the edge."""
     h, w = planes.shape[-2:]
     y = torch.arange(h, device=flow.device)[:, None] + flow[:, 0]
@@ -47,11 +47,11 @@ def sampled(planes: Tensor, flow: Tensor, mode: str = "bilinear") -> Tensor:
     return functional.grid_sample(planes, at, mode, padding_mode="border", align_corners=True)
 
 
-def shown(ok: Tensor, flow: Tensor) -> Tensor:
+def can_sample(ok: Tensor, flow: Tensor) -> Tensor:
     """Where the flow leads to pixels (n, h, w) that can be sampled: all of those around are usable and in the image."""
     bad = functional.pad((~ok).float()[:, None], (2, 2, 2, 2), value=1.0)
     bad = functional.max_pool2d(bad, 5, 1)
-    return sampled(bad, flow.detach(), "nearest")[:, 0] == 0
+    return warp_planes(bad, flow.detach(), "nearest")[:, 0] == 0
 
 
 def mean(values: Tensor, part: Tensor) -> Tensor:
@@ -71,8 +71,8 @@ def census(one: Tensor, two: Tensor, ok1: Tensor, ok2: Tensor, flow: Tensor) -> 
 
     Gain, offset and haze change no order. Of a pixel and its neighbour both must be usable in both images (n, h, w).
     """
-    moved = sampled(two, flow, "bicubic")
-    usable = ok1 & shown(ok2, flow)
+    moved = warp_planes(two, flow, "bicubic")
+    usable = ok1 & can_sample(ok2, flow)
     bands, h, w = one.shape[1:]
     total, count = torch.zeros((), device=flow.device), torch.zeros((), device=flow.device)
     for v, u in _SHIFTS:
@@ -90,7 +90,7 @@ def _ternary(difference: Tensor) -> Tensor:
     return difference / (TERNARY**2 + difference.square()).sqrt()
 
 
-def supervised(error: Tensor, scale: Tensor, weight: Tensor, soft: float) -> tuple[Tensor, float]:
+def compute_supervised_loss(error: Tensor, scale: Tensor, weight: Tensor, soft: float) -> tuple[Tensor, float]:
     """What is minimised where the truth is known; and the mean error [px].
 
     Of the field: the length of its error (n, 2, h, w), of which less than `soft` hardly counts [px]. Of the network's
@@ -105,14 +105,14 @@ def supervised(error: Tensor, scale: Tensor, weight: Tensor, soft: float) -> tup
 
 def consistency(there: Tensor, back: Tensor, ok: Tensor) -> tuple[Tensor, Tensor]:
     """How far from its start one comes there and back again [px]; and where both images show the same (n, h, w)."""
-    left = there + sampled(back, there)
+    left = there + warp_planes(back, there)
     seen = ok & (left.detach().norm(dim=1) < OCCLUDED)
     return mean(length(left), seen), seen
 
 
 def closure(ab: Tensor, bc: Tensor, ac: Tensor) -> Tensor:
     """What is left of A to B, from there to C, less A to C (n, 2, h, w) [px]."""
-    return ab + sampled(bc, ab) - ac
+    return ab + warp_planes(bc, ab) - ac
 
 
 def length(vectors: Tensor) -> Tensor:

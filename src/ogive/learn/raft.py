@@ -17,7 +17,7 @@ from torch.nn import functional
 
 from ..kernels._dense_flow.features import features
 from ..kernels._networks import layers as nets
-from ..kernels._networks.layers import ANSWER, Convolution, Kind, hidden, scalars, vector
+from ..kernels._networks.layers import ANSWER, Convolution, Kind, make_hidden_channels, scalars, vector
 from ..kernels._networks.raft_lookup import CELL, NODES, RADIUS, SCALES, SPACINGS
 from . import losses
 from .samples import START, Sample
@@ -109,7 +109,11 @@ class Raft(nets.Network):
 
     def __init__(self, width: int) -> None:
         super().__init__()
-        kind, feature, motion = hidden(width), hidden(FEATURES), hidden(MOTION)
+        kind, feature, motion = (
+            make_hidden_channels(width),
+            make_hidden_channels(FEATURES),
+            make_hidden_channels(MOTION),
+        )
         seen = Kind.of(*(around(RADIUS) for _ in SPACINGS))
         both = Kind.of(kind, kind, motion, vector(), *(vector() for _ in SPACINGS))
         self.parts = nn.ModuleDict(
@@ -141,7 +145,7 @@ class Raft(nets.Network):
         out = []
         for _ in range(passes):
             flow = flow.detach()
-            seen = torch.cat([looked_up(v, flow, s) for v, s in zip(volumes, SPACINGS)], 1)
+            seen = torch.cat([look_up(v, flow, s) for v, s in zip(volumes, SPACINGS)], 1)
             with half():
                 state, answer = update(net, state, context, seen, relative(flow))
             flow = flow + CELL * answer[:, :2].float()
@@ -196,7 +200,7 @@ class _Lookup(torch.autograd.Function):
         return (None if volume.lookups else volume.gradient), None, None
 
 
-def looked_up(volume: Volume, flow: Tensor, spacing: int) -> Tensor:
+def look_up(volume: Volume, flow: Tensor, spacing: int) -> Tensor:
     """Correlations of one level round where the flow leads (n, positions, h, w), row by row."""
     n, h, w, height, width = volume.values.shape
     whole = torch.floor(flow / spacing)
@@ -214,7 +218,7 @@ def looked_up(volume: Volume, flow: Tensor, spacing: int) -> Tensor:
     return values.flatten(3).permute(0, 3, 1, 2)
 
 
-def shown(one: Sample, rng: np.random.Generator) -> tuple[Any, ...]:
+def crop_sample(one: Sample, rng: np.random.Generator) -> tuple[Any, ...]:
     """Part of a sample, image 2 moved: both images, the true motion of the cells and its weight."""
     spare = len(one.one.known) - SIZE
     sy, sx = (int(s) for s in np.rint(rng.random() * rng.uniform(-FARTHEST, FARTHEST, 2)))
@@ -245,12 +249,12 @@ def loss(
     net: Raft, samples: list[Sample], passes: int, device: str, rng: np.random.Generator
 ) -> tuple[Tensor, list[float]]:
     """What is minimised, the last update counting most; and the mean error before and after the updates [px]."""
-    arrays = [torch.from_numpy(np.stack(part)).to(device) for part in zip(*(shown(s, rng) for s in samples))]
+    arrays = [torch.from_numpy(np.stack(part)).to(device) for part in zip(*(crop_sample(s, rng) for s in samples))]
     images1, images2, truth, weight = arrays
     weight = weight / weight.sum()
     total, errors = torch.zeros((), device=device), [float((truth.norm(dim=1) * weight).sum())]
     for k, (flow, scale) in enumerate(net(images1, images2, passes)):
-        loss, error = losses.supervised(flow - truth, scale, weight, SOFT)
+        loss, error = losses.compute_supervised_loss(flow - truth, scale, weight, SOFT)
         total = total + 0.8 ** (passes - 1 - k) * loss
         errors.append(error)
     return total, errors

@@ -37,7 +37,7 @@ class RaftGraph(Graph):
         """A convolution; of width 4 it halves the pixels."""
         wide = self.weights[name][0].shape[-1]
         strides = [2 if wide == 4 else 1] * 2
-        return self.weighted(name, x, pads=[(wide - 1) // 2] * 4, kernel_shape=[wide] * 2, strides=strides)
+        return self.apply_layer(name, x, pads=[(wide - 1) // 2] * 4, kernel_shape=[wide] * 2, strides=strides)
 
     def centres(self, seen: str) -> list[str]:
         """Where the correlations of each level have their centre."""

@@ -183,7 +183,7 @@ def tile(
         [window.inner(halo).levels[0] for window in prepared],
         np.stack(
             [
-                [_scaled(band[core], ok[core]) for band in image.reshape(-1, *ok.shape)]
+                [_normalise_band(band[core], ok[core]) for band in image.reshape(-1, *ok.shape)]
                 for image, ok in zip(images, valid)
             ]
         ),
@@ -192,7 +192,7 @@ def tile(
     )
 
 
-def _scaled(image: NDArray[np.float32], ok: NDArray[np.bool_]) -> NDArray[np.float32]:
+def _normalise_band(image: NDArray[np.float32], ok: NDArray[np.bool_]) -> NDArray[np.float32]:
     """A band in units of its mean difference between neighbours, 0 where masked."""
     clean = np.where(ok, image, np.float32(0))
     steps = np.concatenate([np.abs(np.diff(clean, axis=axis))[_both(ok, axis)] for axis in (0, 1)])

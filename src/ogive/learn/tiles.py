@@ -24,7 +24,7 @@ from ..core._files import replacing
 from ..errors import ParameterError
 from ._dataset.sources import IDS, TileSource, pairs_of, step_of, tiles_of, windows_of
 from ._dataset.split import SPLITS
-from ._dataset.store import Split, free, opened
+from ._dataset.store import Split, free, open_group
 
 TURNS = 8
 """Ways to lay a square: four quarter turns, and the same of its mirror image."""
@@ -159,7 +159,7 @@ def read_tiles(
     rows : slice or sequence of int, optional
         Which of them, as `row` of `tile_table` counts; default all.
     turn : int
-        0 ... 7: laid as `turned` does, for augmentation.
+        0 ... 7: laid as `turn_tiles` does, for augmentation.
 
     Raises
     ------
@@ -170,9 +170,9 @@ def read_tiles(
     """
     if split not in SPLITS:
         raise ParameterError("split", rule=f"must be one of {', '.join(SPLITS)}", value=repr(split))
-    group = opened(path)[split]
+    group = open_group(path)[split]
     chosen: Any = slice(None) if rows is None else rows if isinstance(rows, slice) else np.asarray(rows, np.int64)
-    return turned(Tiles(*(np.asarray(group[name].oindex[chosen]) for name in Tiles._fields)), turn)
+    return turn_tiles(Tiles(*(np.asarray(group[name].oindex[chosen]) for name in Tiles._fields)), turn)
 
 
 def tile_table(path: str | Path) -> pd.DataFrame:
@@ -194,7 +194,7 @@ def tile_table(path: str | Path) -> pd.DataFrame:
     StoreError
         There is no such store.
     """
-    root = opened(path)
+    root = open_group(path)
     about = ("glacier", *IDS, "date1", "date2", "days", "crs")
     tables = []
     for name in SPLITS:
@@ -214,7 +214,7 @@ def tile_table(path: str | Path) -> pd.DataFrame:
     return out.assign(**{c: pd.to_datetime(out[c]) for c in ("date1", "date2")})
 
 
-def turned(tiles: Tiles, turn: int) -> Tiles:
+def turn_tiles(tiles: Tiles, turn: int) -> Tiles:
     """Tiles laid another way, their displacements with them: exact, no pixel is resampled.
 
     Parameters
@@ -232,7 +232,7 @@ def turned(tiles: Tiles, turn: int) -> Tiles:
     --------
     >>> one = np.zeros((1, 2, 1, 1), np.float32)
     >>> east = Tiles(one, one, one[:, 0] > 0, one + np.float32([0, 3])[:, None, None], one)
-    >>> [turned(east, k).displacement.ravel().tolist() for k in (1, 4)]
+    >>> [turn_tiles(east, k).displacement.ravel().tolist() for k in (1, 4)]
     [[-3.0, 0.0], [0.0, -3.0]]
     """
     if turn not in range(TURNS):

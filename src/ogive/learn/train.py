@@ -176,17 +176,17 @@ def batch(recipe: Recipe, step: int) -> list[Sample]:
     """The samples of a step: those of its chapter in an order of their own for each repeat."""
     chapter, k = divmod(step, recipe.chapter * recipe.repeats // recipe.batch)
     samples = _chapter(recipe.seed, chapter, recipe.chapter, recipe.size, recipe.rough)
-    order = shuffled((recipe.seed, chapter), recipe.chapter, recipe.repeats)
+    order = shuffle_samples((recipe.seed, chapter), recipe.chapter, recipe.repeats)
     return [samples[i] for i in order[k * recipe.batch : (k + 1) * recipe.batch]]
 
 
-def shuffled(seed: tuple[int, ...], samples: int, repeats: int) -> NDArray[np.int64]:
+def shuffle_samples(seed: tuple[int, ...], samples: int, repeats: int) -> NDArray[np.int64]:
     """All samples of a chapter in one order after the other."""
     rng = np.random.default_rng(seed)
     return np.concatenate([rng.permutation(samples) for _ in range(repeats)])
 
 
-def supervised(
+def compute_loss(
     net: FlowNetwork, samples: list[Sample], passes: int, device: str, rng: np.random.Generator | None = None
 ) -> tuple[Tensor, list[float]]:
     """What is minimised, the last pass counting most; and the mean error before and after each pass [px]."""
@@ -199,7 +199,7 @@ def supervised(
         with torch.autocast(torch.device(device).type, torch.bfloat16):
             answers = net(torch.from_numpy(seen).to(device)).float()
         before = torch.from_numpy(np.stack([_cells(f) for f in flows])).to(device) - truth
-        loss, error = losses.supervised(before + answers[:, :2], answers[:, 2:], weight, SOFT)
+        loss, error = losses.compute_supervised_loss(before + answers[:, :2], answers[:, 2:], weight, SOFT)
         total = total + 0.8 ** (passes - 1 - k) * loss
         errors += [float((before.norm(dim=1) * weight).sum())] if k == 0 else []
         errors.append(error)
@@ -222,7 +222,7 @@ def _rate(recipe: Recipe, step: int) -> float:
 TASKS = {
     "flow_net": Task(
         lambda recipe: FlowNetwork(recipe.width, recipe.apart),
-        supervised,
+        compute_loss,
         files.write,
         lambda net: reach(net.apart),
         {},

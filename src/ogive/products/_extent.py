@@ -17,7 +17,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._affine import apply_affine, compose_affine
 from ..core._crs import get_transformer
-from ..errors import GridError, listed
+from ..errors import GridError, join_names
 from ._copies import read_satellites, read_sources
 
 log = logging.getLogger("ogive")
@@ -136,7 +136,7 @@ def warn_if_cut(boxes: Sequence[GeoBox], box: GeoBox, *, is_chosen: bool) -> Non
             else advise("{like=velocities[0]} says that the ground of the first is enough")
         )
         text = "fuse: ground outside the grid of the result is left out: %s. Fix: %s; %s"
-        log.warning(text, listed(cut), advise('{like="all"} holds every source'), keep)
+        log.warning(text, join_names(cut), advise('{like="all"} holds every source'), keep)
 
 
 def warn_if_disjoint(own: GeoBox, box: GeoBox) -> None:

@@ -54,7 +54,7 @@ class _Piece(NamedTuple):
 
 
 @contextmanager
-def _checked(part: Path) -> Iterator[None]:
+def _translate_gdal_errors(part: Path) -> Iterator[None]:
     """Turn a failure of GDAL into the OSError behind it, which a write from Python shows."""
     try:
         yield
@@ -140,7 +140,7 @@ def _write_geotiff(
     with TemporaryDirectory(dir=None if is_pipe else part.parent) as folder, rasterio.Env(GDAL_CACHEMAX=64 * 2**20):
         tiled = Path(folder, "tiled.tif")
         result = Path(folder, "cog.tif") if cog else tiled
-        with _checked(result):
+        with _translate_gdal_errors(result):
             with rasterio.open(tiled, "w", crs=export_crs(geobox.crs), dtype="float32", **layout, **packing) as out:
                 out.update_tags(**tags)
                 for number, band in enumerate(bands, 1):
@@ -187,7 +187,7 @@ def vector_table(maps: xr.Dataset, bounds: NDArray[Any] | None) -> pd.DataFrame:
 def write_points(tables: Iterable[pd.DataFrame], crs: Any, part: Path, metadata: Mapping[str, str]) -> None:
     """Write tables with `x` and `y` as one layer of points in a GeoPackage."""
     rows, system = 0, export_crs(crs)
-    with _checked(part):
+    with _translate_gdal_errors(part):
         for k, table in enumerate(tables):
             points = gpd.GeoDataFrame(table, geometry=gpd.points_from_xy(table["x"], table["y"]), crs=system)
             # Older versions of QGIS warn about version 1.4.

@@ -144,7 +144,7 @@ def _list_blocks(dataset: xr.Dataset) -> list[Block]:
     return [{"y": y, "x": x} for y, x in product(rows, columns)]
 
 
-def dated_layers(dataset: xr.Dataset, names: list[str], when: int | None, clip: Any) -> tuple[xr.Dataset, Any]:
+def select_layers(dataset: xr.Dataset, names: list[str], when: int | None, clip: Any) -> tuple[xr.Dataset, Any]:
     """Return variables as lazy float32 (date, y, x), NaN where invalid or clipped, and their `bounds_of`.
 
     Raises

@@ -30,7 +30,7 @@ _CACHE_BYTES = 2**28
 """Blocks that are kept, so that panning and another year read nothing twice."""
 
 
-class Window(NamedTuple):
+class LevelCells(NamedTuple):
     """Cells of one level."""
 
     level: int
@@ -74,7 +74,7 @@ class Pyramid:
         self._dates = {name: labels[name].variable for name in ("time", "time_bnds", "year")}
         self._block = lru_cache(_CACHE_BYTES // (4 * len(self.years) * BLOCK_CELLS**2))(self._read_block)
 
-    def window(self, bounds: Iterable[float], level: int) -> Window:
+    def window(self, bounds: Iterable[float], level: int) -> LevelCells:
         """Return the cells of a level that touch a box (west, south, east, north); there may be none."""
         west, south, east, north = bounds
         inverse, (height, width) = ~self.grids[level].affine, self.grids[level].shape
@@ -83,15 +83,15 @@ class Pyramid:
             range(max(0, math.floor(first)), min(size, math.ceil(last)))
             for first, last, size in ((top, bottom, height), (left, right, width))
         )
-        return Window(level, rows, columns)
+        return LevelCells(level, rows, columns)
 
-    def fit(self, bounds: Iterable[float], max_cells: int, finest: int = 0) -> Window:
+    def fit(self, bounds: Iterable[float], max_cells: int, finest: int = 0) -> LevelCells:
         """Return a box at the finest level that has at most `max_cells` along its sides, or else at the top."""
         top, box = len(self.grids) - 1, tuple(bounds)
         windows = [self.window(box, level) for level in range(min(finest, top), top + 1)]
         return next((w for w in windows if max(len(w.rows), len(w.columns)) <= max_cells), windows[-1])
 
-    def read(self, window: Window, names: Iterable[str] | None = None) -> xr.Dataset:
+    def read(self, window: LevelCells, names: Iterable[str] | None = None) -> xr.Dataset:
         """Read all years of a window that is not empty; by default all variables of its level."""
         level, rows, columns = window
         variables = PYRAMID_VARIABLES if level else VARIABLES

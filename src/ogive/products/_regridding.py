@@ -149,14 +149,14 @@ class Weights:
         keys = [[(source.name, 0, r, c) for c in range(left, right)] for r in range(top, bottom)]
         width = int(edges[1][right] - edges[1][left])
         local = (at[0] - edges[0][top]) * width + at[1] - edges[1][left]
-        return (_gathered, keys, local, target, shape)
+        return (_gather_tile, keys, local, target, shape)
 
 
 def _nothing(pairs: int, shape: tuple[int, int]) -> NDArray[np.float32]:
     return np.full((pairs, *shape), np.nan, np.float32)
 
 
-def _gathered(blocks: Any, source: Any, target: Any, shape: tuple[int, int]) -> NDArray[np.float32]:
+def _gather_tile(blocks: Any, source: Any, target: Any, shape: tuple[int, int]) -> NDArray[np.float32]:
     """One tile from the blocks that it needs."""
     # Only the cells that are used: a window of large blocks may hold many others.
     values = np.block(blocks).reshape(len(blocks[0][0]), -1)[:, source].T

@@ -16,7 +16,7 @@ from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ..formats._velocity_maps import PERIOD
 from ._gis import vector_table
-from ._layers import dated_layers, period_of, read_maps
+from ._layers import period_of, read_maps, select_layers
 from ._netcdf import spans
 
 _COLUMNS = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "vx_std", "vy_std", "count")
@@ -32,7 +32,7 @@ def vector_tables(
     dataset = _with_errors(dataset)
     names = [n for n in _COLUMNS if n == "v" or (n in dataset and {"y", "x"} <= set(dataset[n].dims))]
     if all_dates:
-        layers, bounds = dated_layers(dataset, names, when, clip)
+        layers, bounds = select_layers(dataset, names, when, clip)
         layers = layers.thin(y=stride, x=stride)
         for span in spans(layers["vx"]):
             yield vector_table(layers.isel(span).compute(), bounds[span["date"]])

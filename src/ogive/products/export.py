@@ -40,7 +40,7 @@ from ..formats._velocity_maps import PERIOD
 from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
 from ._gis import write_bands, write_map, write_points
-from ._layers import dated_layers, find_main_map, period_of, read_maps
+from ._layers import find_main_map, period_of, read_maps, select_layers
 from ._netcdf import COMPRESSED, spans, write_netcdf
 from ._vectors import vector_tables
 
@@ -125,7 +125,7 @@ def to_geotiff(
     units = {name: str(stated.get(name) or ("meter/year" if name.startswith("v") else "")) for name in names}
     with _saving(dataset, path, overwrite, clip) as part:
         if all_dates:
-            write_bands(*dated_layers(dataset, names, when, clip), part, _tags(dataset, when), units)
+            write_bands(*select_layers(dataset, names, when, clip), part, _tags(dataset, when), units)
         else:
             blocks = read_maps(dataset, names, when, clip)
             blocks = chain([next(blocks)], blocks)  # the first block checks `variable` and `when`

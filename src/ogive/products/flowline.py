@@ -106,7 +106,7 @@ def flowline(
     column, row = (round(float(place) - 0.5, 6) for place in apply_affine(~a, x, y))
     vx, vy = (maps[c].values.astype(np.float64) for c in ("vx", "vy"))
     slowest = _choose_slowest(vx + 1j * vy, row, column) if slowest is None else slowest
-    right, up = ground.to_map(ground.rounded(ground.stretch(geobox), geobox.crs), vx, vy)
+    right, up = ground.to_map(ground.round_scale(ground.stretch(geobox), geobox.crs), vx, vy)
     # Rows grow southwards: the components in cells for each metre on the ground.
     field = np.stack([up / a.e, right / a.a, vx, vy])
     sides = [

@@ -130,7 +130,7 @@ def fuse(
         count = velocity.sizes["mid_date"]
         labels = {name: _codes(velocity, name, count) for name in codes}
         labels["source"] = _copies.read_sources(velocity) if names is None else np.full(count, names[k], object)
-        placed = _placed(velocity, box, chunks, spread, per_vector)
+        placed = _place_on_grid(velocity, box, chunks, spread, per_vector)
         parts.append(placed.assign_coords({name: ("mid_date", values) for name, values in labels.items()}))
     # 2. One after the other; by position, as the labels of mid_date are neither unique nor sorted.
     out = xr.concat(parts, "mid_date", data_vars="all", coords="all", compat="override", join="override")
@@ -267,7 +267,7 @@ def _own_errors(velocity: xr.Dataset) -> list[str]:
     return kinds if kinds and (whole or np.isin(read_pair_fields(velocity)[0]["groups"], RADARS).any()) else []
 
 
-def _placed(
+def _place_on_grid(
     velocity: xr.Dataset, box: GeoBox, chunks: tuple[Any, Any], spread: bool, per_vector: list[str]
 ) -> xr.Dataset:
     """One source on the grid, with the variables of the result."""

@@ -25,7 +25,7 @@ from ..core import grid, kinds, provenance
 from ..core._datasets import standard_input
 from ..core._inputs.arguments import accepts_text
 from ..core._jit.cache import njit
-from ..core._storage import opened, storage_of
+from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, is_store
 from ..core._storage.objects import is_url
 from ..core.blocks import pick
@@ -147,7 +147,7 @@ def quick(source: Any, path: str | Path | None = None) -> xr.Dataset | None:
     maps = None if is_open and path is None else open_overview(source, path)
     if maps is None:
         ds = source if is_open else open_store(source)
-        if (first_map := ds[_required_maps(ds)[0]]).ndim < 3:
+        if (first_map := ds[_list_required_maps(ds)[0]]).ndim < 3:
             raise ParameterError("source", rule="must have maps along time", fix="pass a velocity or a series")
         maps = read_overview(source, _DEFAULT_SIDE_CELLS) if is_mosaic(ds.attrs) else None
         if maps is None and first_map.size <= SMALL:
@@ -182,7 +182,7 @@ def state(source: Any) -> str:
         is_path = isinstance(source, str | Path)
         # A store that was copied without its ledger is a file like any other.
         if not is_path or (is_store(storage_of(source)) and Ledger(storage_of(source)).plan() is not None):
-            return opened(source)[1].fingerprint
+            return open_ledger(source)[1].fingerprint
         source = open_store(source)
     return fingerprint(source)
 
@@ -194,7 +194,7 @@ def _read_attributes(path: str | Path) -> dict[str, Any] | None:
         if target.exists():
             raise StoreError(str(path), rule="is not an ogive store", fix="choose another path for the overview")
         return None
-    return dict(opened(path)[1].metadata["attributes"])
+    return dict(open_ledger(path)[1].metadata["attributes"])
 
 
 def _overview_kind(ds: xr.Dataset) -> kinds.Kind:
@@ -203,7 +203,7 @@ def _overview_kind(ds: xr.Dataset) -> kinds.Kind:
     return kind if kind.overview_variables else kinds.VELOCITY
 
 
-def _required_maps(ds: xr.Dataset) -> tuple[str, ...]:
+def _list_required_maps(ds: xr.Dataset) -> tuple[str, ...]:
     """Return the variables that must be finite in a valid pixel; refuse a dataset that lacks them."""
     kind = _overview_kind(ds)
     names = kinds.COMPONENTS if kinds.is_built_in(kind) else kind.overview_variables[:1]
@@ -219,7 +219,7 @@ def _required_maps(ds: xr.Dataset) -> tuple[str, ...]:
 
 def _choose_factor(ds: xr.Dataset, max_cells: int) -> int:
     """Choose the pixels along a cell: a divisor of the blocks, if there is one below twice the minimum."""
-    variable = ds[_required_maps(ds)[0]].variable
+    variable = ds[_list_required_maps(ds)[0]].variable
     sizes, chunks = variable.sizes, variable.chunksizes
     minimum = max(1, -(-max(sizes["y"], sizes["x"]) // max_cells))
     blocks = [chunks[dim][0] for dim in ("y", "x") if dim in chunks and chunks[dim][0] < sizes[dim]]
@@ -250,7 +250,7 @@ def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     >>> dict(cells.sizes), list(cells.data_vars)[:4]
     ({'mid_date': 100, 'y': 3, 'x': 3}, ['vx', 'vy', 'flag', 'valid_share'])
     """
-    kind, required = _overview_kind(velocity), _required_maps(velocity)
+    kind, required = _overview_kind(velocity), _list_required_maps(velocity)
     time = [dim for dim in velocity[required[0]].dims if dim not in ("y", "x")]
     dims = (*time, "y", "x")
     names = [name for name in kind.overview_variables if name in velocity and set(velocity[name].dims) == set(dims)]

@@ -15,7 +15,7 @@ from ..errors import ParameterError, command
 from ._advice import RUN_FILE
 from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
-from ._run import aligned, find, open_run_cube, without_empty
+from ._run import align_scenes, find, open_run_cube, without_empty
 from ._steps.fronts import has_current_flags
 from ._steps.scenes import select_items
 from ._steps.series_update import is_finished_store
@@ -106,6 +106,6 @@ def analyse(config: RunConfig, *, client: Any = None, progress: bool = True) -> 
 
 def _find_items(config: RunConfig) -> list[pystac.Item]:
     """Search for the scenes of a run, align them, and drop those without a usable pixel."""
-    items = aligned(config, find(config))
+    items = align_scenes(config, find(config))
     cube = open_run_cube(config, items)
     return select_items(items, without_empty(cube, usable_share(items, cube, config.cube.band, sign=config.cube.sign)))

@@ -28,7 +28,7 @@ from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..cube import open_cube, usable_share
-from ..errors import PairError, ParameterError, SearchError, StoreError, command, listed
+from ..errors import PairError, ParameterError, SearchError, StoreError, command, join_names
 from ..invert._end_windows import log_end_windows
 from ..kernels import Multipass
 from ..scenes import sensors
@@ -50,7 +50,7 @@ from ._schema.region import is_region
 from ._selection import NOTES, Selection
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods, choose_dataset
-from ._steps.changed_settings import changed_setting, refuse_change, saved_config
+from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
 from ._steps.checks import check_errors
 from ._steps.fronts import flag_velocity
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
@@ -58,10 +58,10 @@ from ._steps.overwrite import clear_results
 from ._steps.parallax import correct_parallax
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
-from ._steps.stable import check_masks, find_ground, ice_mask, outlined_ice_mask, save_ground, stable_mask
+from ._steps.stable import check_masks, find_ground, ice_mask, mask_outlined_ice, save_ground, stable_mask
 from ._steps.stored_pairs import label_stored_pairs, restore_stored_cube
 from ._steps.sunlight import correct_sunlight
-from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun
+from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults
 from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
 
 log = logging.getLogger("ogive")
@@ -96,7 +96,7 @@ def prepare(
         The run cannot start; nothing has been written.
     """
     cube_section = config.cube
-    config, items = settled(config, items, kernel)
+    config, items = resolve_config(config, items, kernel)
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
     if check:
@@ -155,14 +155,14 @@ def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset
     )
 
 
-def settled(
+def resolve_config(
     config: RunConfig, items: pystac.ItemCollection | None = None, kernel: Any = None
 ) -> tuple[RunConfig, pystac.ItemCollection]:
     """Return the config with the defaults of its sensors and its stored matches, and its scenes; see `prepare`."""
     if config.region.wanted:
         fix = advise("use `ogive run`", "{ogive.measure_region} and {ogive.plan_region}")
         raise ParameterError("region", rule="has many units, and this step works on one area", fix=fix)
-    config = as_begun(config)
+    config = apply_stored_defaults(config)
     if kernel is None:
         config.make_kernel()  # validate the kernel before any search
     items = _find(config, is_resumed=True) if items is None else items
@@ -216,7 +216,7 @@ def _find(config: RunConfig, source: Any = None, *, is_resumed: bool = False) ->
     return pystac.ItemCollection(selected, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
 
 
-def aligned(config: RunConfig, items: pystac.ItemCollection) -> pystac.ItemCollection:
+def align_scenes(config: RunConfig, items: pystac.ItemCollection) -> pystac.ItemCollection:
     """Return the scenes with user-supplied images co-registered to the others, if the run names stable ground."""
     return align_run(config, items)[0]
 
@@ -229,7 +229,7 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
     empty = share.index[share == 0]
     if len(empty):
         text = "left out %d of %s, with no usable pixel here: %s"
-        log.warning(text, len(empty), format_count(len(share), "scene"), listed(empty))
+        log.warning(text, len(empty), format_count(len(share), "scene"), join_names(empty))
     return cube.isel(time=[i for i, s in enumerate(cube["scene_id"].values) if s not in set(empty)])
 
 
@@ -276,7 +276,7 @@ def write_matches(
     if n_unreadable := store.status(output / MATCHES).get("unreadable"):
         text = "%s can never be read; the pairs concerned are flagged: %s"
         log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", output / MATCHES))
-    keep(config, output)
+    save_config(config, output)
     save_left_out(cube.encoding["left_out"], output)
     return label_stored_pairs(store.open_velocity(output / MATCHES), cube)
 
@@ -313,10 +313,10 @@ def _prepare_to_resume(
 ) -> tuple[RunConfig, xr.Dataset, xr.Dataset]:
     """Return the settings, the cube and the lazy matches, with the choices of a run that was begun in the output."""
     output = Path(config.output)
-    config, items = settled(config, items, kernel)
+    config, items = resolve_config(config, items, kernel)
     if is_store(storage_of(output / MATCHES)):
         with suppress(ParameterError):  # a damaged run.json is rewritten; `write` still compares the store
-            refuse_change(changed_setting(config, saved_config(output), items), StoreError)
+            refuse_change(find_changed_setting(config, read_saved_config(output), items), StoreError)
     return config, *prepare(config, items=items, kernel=kernel)
 
 
@@ -356,7 +356,7 @@ def client_of(config: RunConfig, client: Any = None) -> Iterator[Any]:
 
 
 @accepts_text
-def keep(config: RunConfig, output: Path) -> None:
+def save_config(config: RunConfig, output: Path) -> None:
     """Save the settings as `run.json` in the run's folder, unless the file already holds them.
 
     Passwords and tokens are stripped from the URL of the source; no later step needs them.
@@ -442,9 +442,9 @@ def _read_config(output: Path) -> RunConfig:
     if is_region(output):
         fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
-    if (config := saved_config(output)) is None:
+    if (config := read_saved_config(output)) is None:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    return as_begun(config.model_copy(update={"output": str(output)}))
+    return apply_stored_defaults(config.model_copy(update={"output": str(output)}))
 
 
 def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
@@ -465,7 +465,7 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
         velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
     velocity = apply_filters(config, velocity)
     if config.correct.sunlight:
-        velocity = correct_sunlight(velocity, outlined_ice_mask(config, velocity))
+        velocity = correct_sunlight(velocity, mask_outlined_ice(config, velocity))
     velocity = correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
     return flag_velocity(config, velocity)
 

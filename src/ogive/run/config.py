@@ -22,7 +22,7 @@ from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of, is_store
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes._remote.endpoints import endpoints
 from ..scenes.aoi import read_aoi
@@ -328,13 +328,13 @@ def load(path: str | Path) -> RunConfig:
         The file is missing, empty or not YAML, or a field is unknown or wrong; the message names each such field.
     """
     path = Path(expand_home(path))
-    config = checked(read(path, RunConfig), str(path), fix="compare with ogive init --full")
+    config = validate_config(read(path, RunConfig), str(path), fix="compare with ogive init --full")
     if "source" not in config.search.model_fields_set:
         log.warning("%s names no search.source: scenes come from %s", path, config.search.source)
     return config
 
 
-def checked(content: dict[str, Any], name: str, fix: str = "") -> RunConfig:
+def validate_config(content: dict[str, Any], name: str, fix: str = "") -> RunConfig:
     """Validate the content of a run file, and return its configuration.
 
     Raises
@@ -346,7 +346,7 @@ def checked(content: dict[str, Any], name: str, fix: str = "") -> RunConfig:
         return RunConfig.model_validate(content)
     except ValidationError as error:
         errors = error.errors(include_url=False, include_context=False)
-        problems = listed(map(_describe_error, errors))
+        problems = join_names(map(_describe_error, errors))
         raise ParameterError(name, rule=f"has a field that is unknown or wrong: {problems}", fix=fix) from None
 
 
@@ -374,7 +374,7 @@ def _list_field_names() -> tuple[str, ...]:
     return (*RunConfig.model_fields, *(name for section in _SECTIONS.values() for name in section.model_fields))
 
 
-def as_begun(config: RunConfig) -> RunConfig:
+def apply_stored_defaults(config: RunConfig) -> RunConfig:
     """Apply the defaults that a run was started with, as far as its file and matches show them without a search.
 
     Usually these are the defaults of its sensor. Matches without a `CHOICES` file were started by a version of ogive
@@ -387,7 +387,7 @@ def as_begun(config: RunConfig) -> RunConfig:
     if stored_attrs is None or (Path(config.output) / CHOICES).exists():
         return config
     # A script of an earlier release also writes stores without `CHOICES`.
-    # The version with fixed defaults had neither multipass nor rungs.
+    # The version with fixed defaults had neither multipass nor a ladder of baselines.
     recorded = json.loads(stored_attrs.get("provenance", "{}"))
     if recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {}):
         return config

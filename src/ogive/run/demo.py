@@ -62,10 +62,10 @@ def demo(
         write_file(folder / "run.yaml", run_file(world))
         config = runs.load(folder / "run.yaml")
         result = runs.run(config, client=client, progress=progress)
-        return _scored(world, config, result)
+        return _add_scores(world, config, result)
 
 
-def _scored(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
+def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
     """The result with the truth in its report and in the figure of its series."""
     begin_step("comparing with the true motion")
     corrected = store.open_velocity(result.velocity)

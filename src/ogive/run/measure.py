@@ -22,13 +22,13 @@ from ..kernels import KERNELS
 from ..scenes._places.files import LINES
 from ..scenes._places.tables import read_table
 from ..scenes.aoi import resolve_aoi
-from ..track import described, matcher
+from ..track import describe_kernel, matcher
 from ..track.pairs import PairRules
 from ._advice import MEASURE
 from ._chain import run_area
 from ._run import find
 from ._schema.parsing import PATHS, convert_paths
-from .config import ANALYSES, RunConfig, SearchSection, checked
+from .config import ANALYSES, RunConfig, SearchSection, validate_config
 from .result import RunResult
 
 IN_MEMORY_SOURCE = "items given in Python"
@@ -124,10 +124,10 @@ def convert_settings(settings: dict[str, Any]) -> Any:
     if isinstance(settings.get("pairs"), PairRules):
         settings["pairs"] = asdict(settings["pairs"])
     if type(settings.get("kernel")) in KERNELS.values():
-        settings["kernel"] = {"name": described(settings["kernel"])["name"], **asdict(settings["kernel"])}
+        settings["kernel"] = {"name": describe_kernel(settings["kernel"])["name"], **asdict(settings["kernel"])}
     elif not isinstance(settings.get("kernel"), str | Mapping | None):
         kernel = matcher(settings["kernel"])
-        settings["kernel"] = described(kernel)
+        settings["kernel"] = describe_kernel(kernel)
     return kernel
 
 
@@ -142,7 +142,7 @@ def make_config(settings: dict[str, Any], caller: str) -> RunConfig:
         section_fields = content.get(section) if section else content
         for name in path_fields if isinstance(section_fields, dict) else ():
             convert_paths(section_fields, name, _make_absolute)
-    return checked(content, caller, fix="use the names of a run file, which `ogive init --full` lists")
+    return validate_config(content, caller, fix="use the names of a run file, which `ogive init --full` lists")
 
 
 def _make_absolute(text: str) -> Any:

@@ -11,7 +11,7 @@ from ._chain import plan_steps
 from ._defaults.choices import chooses_pairs, load_choices
 from ._schema.sections import AreasSection, ChangeSection, Section
 from ._steps.areas import CHANGE_BANDS
-from .config import RunConfig, as_begun
+from .config import RunConfig, apply_stored_defaults
 
 
 @dataclass(frozen=True)
@@ -92,12 +92,12 @@ def script(
         main()
     <BLANKLINE>
     """
-    lines = _format_run(as_begun(config)) if config is not None else []
+    lines = _format_run(apply_stored_defaults(config)) if config is not None else []
     made = {"matches", "velocity", "series"} if config is not None else set()
     lines += [f"{_name(n)} = og.open_velocity({_text(p)})" for n, p in (stores or {}).items() if n not in made]
-    lines += _pictures(view or View(_shown(config, stores)))
+    lines += _pictures(view or View(_choose_store(config, stores)))
     if config is not None and regions is None:
-        regions = Regions(_shown(config, stores), config.areas, config.change)
+        regions = Regions(_choose_store(config, stores), config.areas, config.change)
     lines += [] if regions is None else _regions(regions)
     body = "".join(f"    {line}\n" if line else "\n" for line in lines)
     head = "import ogive as og" + ("" if config is None else "\nfrom ogive import run")
@@ -105,7 +105,7 @@ def script(
     return strip_secrets(text + 'if __name__ == "__main__":\n    main()\n')
 
 
-def _shown(config: RunConfig | None, stores: Mapping[str, Any] | None) -> str:
+def _choose_store(config: RunConfig | None, stores: Mapping[str, Any] | None) -> str:
     if config is not None:
         return "series" if config.invert is not None else "velocity"
     return next(iter(stores or {"series": ""}))
@@ -142,7 +142,7 @@ def _describe_choices(config: RunConfig) -> list[str]:
         return []
     text = f"The run has matched with {choices.kernel(config)!r}."
     if chooses_pairs(config):
-        text += f" Its pairs, as (shortest days, longest days, partners): {[tuple(rung) for rung in choices.rungs]}."
+        text += f" Its pairs, as (shortest days, longest days, partners): {[tuple(span) for span in choices.rungs]}."
     return [f"# {line}" for line in wrap(text, 110)]
 
 

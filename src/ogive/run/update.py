@@ -29,7 +29,7 @@ from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url
 from ..core._runtime.words import format_count
-from ..core._storage import opened, storage_of
+from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
 from ..cube import open_cube, usable_share
 from ..errors import GridError, ParameterError, StoreError
@@ -42,7 +42,7 @@ from ..store._identity.graph import identify_computation
 from ..store._identity.metadata import kernel_changes, step_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import is_same_release, read_record, read_scene_record
-from ..track import described, stack_of, track
+from ..track import describe_kernel, stack_of, track
 from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
@@ -57,11 +57,11 @@ from ._run import (
     client_of,
     correct_and_filter,
     find,
-    keep,
     open_corrected,
     open_run_cube,
     pairs_of,
     report,
+    save_config,
     without_empty,
 )
 from ._schema.region import is_region, read_saved_run
@@ -78,10 +78,20 @@ from ._steps.stored_pairs import (
     exclude_matched_cells,
     label_stored_pairs,
     merge_stored_pairs,
+    read_scene_dates,
     restore_stored_cube,
-    stored_dates,
 )
-from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, as_begun, checked, load, pair_rules
+from .config import (
+    MATCHES,
+    SERIES,
+    STABLE,
+    VELOCITY,
+    RunConfig,
+    apply_stored_defaults,
+    load,
+    pair_rules,
+    validate_config,
+)
 from .result import RunResult
 
 log = logging.getLogger("ogive")
@@ -138,7 +148,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
-    config = as_begun(config)
+    config = apply_stored_defaults(config)
     output = Path(config.output)
     if not storage_of(output / MATCHES).exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
@@ -175,7 +185,7 @@ def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
     if isinstance(config, RunConfig):
         return config
     if is_url(config) and (saved := read_saved_run(config)) is not None:
-        return checked({**saved, "output": str(config)}, f"{config}/run.json")
+        return validate_config({**saved, "output": str(config)}, f"{config}/run.json")
     path = Path(expand_home(config))
     return load(path / "run.json").model_copy(update={"output": str(path.resolve())}) if path.is_dir() else load(path)
 
@@ -205,7 +215,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     row_of: dict[tuple[Any, ...], int] = {
         pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
     }
-    plan, lengths = opened(path)[1], read_lengths(path)
+    plan, lengths = open_ledger(path)[1], read_lengths(path)
     ice = _restore_ice(config, cube)
     tile, batch = max(chunks[0] for chunks in plan.chunks[1:]), plan.chunks[0][0]
 
@@ -267,7 +277,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
             **write_options,
         )
         stored_pairs = [*stored_pairs, *group]
-    keep(config, path.parent)
+    save_config(config, path.parent)
     return label_stored_pairs(store.open_velocity(path), cube), analyses
 
 
@@ -276,7 +286,7 @@ def _restore_ice(config: RunConfig, cube: xr.Dataset) -> Ice:
 
 
 def _assert_same_kernel(kernel: Kernel, stored: xr.Dataset) -> None:
-    if changes := kernel_changes(described(kernel), provenance.read(stored)["kernel"]):
+    if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
         name, (new_value, stored_value) = min(changes.items())
         raise ParameterError(
             "kernel",
@@ -295,7 +305,7 @@ def _select_new_pairs(pairs: Iterable[tuple[Any, ...]], stored: xr.Dataset, cube
     scenes.
     """
     earlier_version_of = find_replacements(
-        stored_dates(stored), dict(zip(cube["scene_id"].values, cube["time"].values, strict=True))
+        read_scene_dates(stored), dict(zip(cube["scene_id"].values, cube["time"].values, strict=True))
     )
 
     def identify_measurement(pair: tuple[str, ...]) -> tuple[str, ...]:
@@ -306,7 +316,7 @@ def _select_new_pairs(pairs: Iterable[tuple[Any, ...]], stored: xr.Dataset, cube
 
 
 def _add_started_pairs(pairs: pd.DataFrame, candidates: pd.DataFrame, started: set[Any]) -> pd.DataFrame:
-    """Add to the chosen pairs the stored ones that a clearer scene has since displaced from their rung."""
+    """Add to the chosen pairs the stored ones that a clearer scene has since displaced from their range."""
     replaced = started - set(zip(pairs["id1"], pairs["id2"], strict=True))
     rows = [pair in replaced for pair in zip(candidates["id1"], candidates["id2"], strict=True)]
     all_pairs = pd.concat([pairs, candidates.loc[rows, pairs.columns]], ignore_index=True) if any(rows) else pairs
@@ -320,7 +330,7 @@ def _open_updated_cube(
     """Return the aligned scenes, their cube on the run's grid without empty new scenes, and their shifts."""
     items, saved = find(config), None
     with suppress(ParameterError):  # a damaged run.json is rewritten
-        saved = changed_settings.saved_config(Path(config.output))
+        saved = changed_settings.read_saved_config(Path(config.output))
     image_grid = make_image_grid(stored, kernel.step, load_mask(config.output))
     accepted_epsg = (None, image_grid.crs and image_grid.crs.epsg)
     in_zones = [item for item in items if (sensor := sensors.sensor_of(item)).well_placed and not sensor.radar]
@@ -338,11 +348,11 @@ def _open_updated_cube(
     )
     # 1. Refuse settings that would change the pixels.
     old_items = [item for item in items if item.id in stored_scenes] or list(items)
-    changed_settings.refuse_change(changed_settings.changed_setting(config, saved, items))
+    changed_settings.refuse_change(changed_settings.find_changed_setting(config, saved, items))
     with suppress_log():
-        changed_settings.refuse_change(changed_settings.changed_in_store(on_grid(old_items).attrs, stored))
+        changed_settings.refuse_change(changed_settings.compare_with_store(on_grid(old_items).attrs, stored))
         changed_settings.refuse_change(
-            changed_settings.changed_resolution(config, saved, image_grid, partial(open_run_cube, config, old_items))
+            changed_settings.compare_resolution(config, saved, image_grid, partial(open_run_cube, config, old_items))
         )
     # 2. User-supplied images keep their shifts.
     alignment = load_alignment(config.output)

@@ -20,7 +20,7 @@ from shapely.geometry.base import BaseGeometry
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_rooted, is_web, normalise_href, scheme_of
 from ..core._runtime.words import format_count
-from ..errors import ItemError, listed
+from ..errors import ItemError, join_names
 from . import _passes, _time_of_day, sensors
 from .sensors._geometry import COPERNICUS_DEM, landsat_collection, name_geometry
 
@@ -54,7 +54,7 @@ def select_matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
         )
     if older := find_superseded(supported):
         text = "%d Landsat scenes are left out, because a later collection of each is present: %s"
-        log.warning(text, len(older), listed(older))
+        log.warning(text, len(older), join_names(older))
     return _fill_times(_merge_passes([item for item in supported if item.id not in older]))
 
 

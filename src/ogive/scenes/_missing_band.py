@@ -8,7 +8,7 @@ import pystac
 from ..core._advice import translate
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_url
-from ..errors import ItemError, get_message, listed
+from ..errors import ItemError, get_message, join_names
 from . import sensors
 
 log = logging.getLogger("ogive")
@@ -40,5 +40,5 @@ def drop_scenes_without_band(
         number: translate(get_message(error)) for number, sensor, error in lacking if sensor in sensors_with_band
     }
     if left_out:
-        log.warning("%d of %d scenes are left out: %s", len(left_out), len(items), listed(left_out.values()))
+        log.warning("%d of %d scenes are left out: %s", len(left_out), len(items), join_names(left_out.values()))
     return [item for number, item in enumerate(items) if number not in left_out]

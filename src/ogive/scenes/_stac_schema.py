@@ -39,7 +39,7 @@ def extensions(*field_sets: Iterable[str]) -> list[str]:
     return [url for prefix, url in _EXTENSIONS.items() if prefix in prefixes]
 
 
-def used_extensions(feature: dict[str, Any]) -> list[str]:
+def list_used_extensions(feature: dict[str, Any]) -> list[str]:
     """List the extensions that an item declares, dropping those of `_EXTENSIONS` for which it has no field."""
     needed = extensions(feature["properties"], *feature["assets"].values())
     return [url for url in feature.get("stac_extensions", ()) if url in needed or url not in _EXTENSIONS.values()]

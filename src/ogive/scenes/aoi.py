@@ -82,7 +82,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
         raise SearchError("aoi", rule="must be a file that can be read", value=error, fix="check the path") from error
 
 
-def projected(area: BaseGeometry, crs: Any) -> BaseGeometry:
+def project_area(area: BaseGeometry, crs: Any) -> BaseGeometry:
     """Project an area from longitude and latitude to another coordinate system."""
     reprojected: BaseGeometry = gpd.GeoSeries([area], crs=4326).to_crs(str(crs)).iloc[0]
     return reprojected

@@ -63,7 +63,7 @@ def if_swapped(area: BaseGeometry) -> str:
     return f"with longitude and latitude swapped, ({box}), it lies {whereabouts(mirrored)}"
 
 
-def doubt(area: BaseGeometry) -> str:
+def check_location(area: BaseGeometry) -> str:
     """Return a warning if an area is far from all glaciers, else "". It is not an error: dunes move, too."""
     if glacier_region(area) is not None:
         return ""

@@ -29,7 +29,7 @@ from ..core._inputs.urls import strip_signature
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
 from ..core.ground import PICTURE_GRID
-from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, listed
+from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, join_names
 from . import _acquisitions, _assets, _stac_schema
 from ._files import layers, product_names
 from ._files import mtl as _mtl
@@ -144,7 +144,7 @@ def local_items(
             "folder %s: %s left out: %s",
             folder,
             format_count(len(left_out), "file is", "files are"),
-            listed(map(translate, left_out.values())),
+            join_names(map(translate, left_out.values())),
         )
     return items
 
@@ -254,7 +254,7 @@ class _FolderReader:
             self._add(items, self._attempt(mtl, partial(_mtl.landsat_item, mtl, self.files.claim_for_mtl(mtl))), mtl)
         # 2. All other images: inspect each, then group them into scenes.
         progress = Progress(f"folder {self.root}: %d of %d other images read")
-        others, images = self.files.unclaimed(), list[Image]()
+        others, images = self.files.list_unclaimed(), list[Image]()
         for number, file in enumerate(others):
             progress.update(number, len(others))
             image = self._attempt(file, partial(self._inspect_image, file))
@@ -392,7 +392,7 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
     """
     features = [item.to_dict(transform_hrefs=False) for item in items]
     for feature in features:
-        feature["stac_extensions"] = _stac_schema.used_extensions(feature)
+        feature["stac_extensions"] = _stac_schema.list_used_extensions(feature)
         for linked in (*feature["assets"].values(), *feature["links"]):
             linked["href"] = strip_signature(linked["href"])
     _stac_schema.add_collections(features, Path(path))

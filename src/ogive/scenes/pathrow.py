@@ -127,7 +127,7 @@ def _scene_outline(lon: float, lat: float, heading: float) -> shapely.Polygon:
     azimuth = heading + np.degrees(np.arctan2(across, along))
     distance = 1000 * np.hypot(along, across)
     x, y, _ = _ELLIPSOID.fwd(np.full(along.size, lon), np.full(along.size, lat), azimuth, distance)
-    return _unwrapped_polygon(np.asarray(x), np.asarray(y))
+    return _unwrap_polygon(np.asarray(x), np.asarray(y))
 
 
 def _ring(left: float, bottom: float, right: float, top: float) -> NDArray[np.float64]:
@@ -135,7 +135,7 @@ def _ring(left: float, bottom: float, right: float, top: float) -> NDArray[np.fl
     return shapely.get_coordinates(shapely.box(left, bottom, right, top).segmentize((right - left) / 8)).T
 
 
-def _unwrapped_polygon(x: NDArray[np.float64], y: NDArray[np.float64]) -> shapely.Polygon:
+def _unwrap_polygon(x: NDArray[np.float64], y: NDArray[np.float64]) -> shapely.Polygon:
     """Build a polygon whose longitudes are continuous across the date line."""
     return shapely.Polygon(np.stack([x[0] + (x - x[0] + 180) % 360 - 180, y], -1))
 
@@ -183,7 +183,7 @@ def _find_tiles(lon: float, lat: float) -> list[tuple[Any, ...]]:
                 east, northing = _ring(*bounds)
                 lonlat = utm.transform(east, northing, direction="INVERSE")
                 tiles.append(
-                    ("sentinel-2", name, pd.NA, pd.NA, inside / 1000, _unwrapped_polygon(*map(np.asarray, lonlat)))
+                    ("sentinel-2", name, pd.NA, pd.NA, inside / 1000, _unwrap_polygon(*map(np.asarray, lonlat)))
                 )
     return tiles
 

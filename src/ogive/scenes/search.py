@@ -138,7 +138,7 @@ def search(
         if not is_dem_search and any(_dem_products.is_wanted_item(item, _dem_products.ANY_DEM) for item in candidates):
             fix += "; " + advise("for elevation models, set {sensor='dem'}")
         if region is not None and (not candidates or removed["area of interest"]):
-            fix += "; " + (gazetteer.doubt(region) or f"the area lies {gazetteer.whereabouts(region)}")
+            fix += "; " + (gazetteer.check_location(region) or f"the area lies {gazetteer.whereabouts(region)}")
         raise SearchError(
             f"search in {source_name}",
             rule=NOTHING_FOUND,
@@ -245,7 +245,7 @@ def _filter(items: Iterable[pystac.Item], query: Query) -> tuple[list[pystac.Ite
 
 def _log_location(region: BaseGeometry) -> None:
     """Log where the area is. Archives cover all land, so a wrong area would otherwise only show on the final map."""
-    if warning := gazetteer.doubt(region):
+    if warning := gazetteer.check_location(region):
         log.warning("search: %s", warning)
     elif log.isEnabledFor(logging.INFO):
         log.info("search: the area lies %s", gazetteer.whereabouts(region))

@@ -19,7 +19,7 @@ from ..core import provenance
 from ..core._advice import advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
-from ..core._storage import opened, storage_of
+from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Ledger, Plan, attributes_of, schema_of
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
@@ -156,7 +156,7 @@ def pending_pairs(path: str | Path) -> list[tuple[Any, ...]]:
     """Return the pairs that an interrupted append still has to compute; if it lacks none, publish it."""
     with only_writer(storage_of(path)):
         ledger = Ledger(storage_of(path))
-        opened(path)
+        open_ledger(path)
         publish_if_done(ledger)
         if pending_plan(ledger) is None:
             return []
@@ -207,9 +207,9 @@ def _noun(dim: str) -> str:
 def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
     """Return the plan and the opened template of a store; refuse one that is unfinished or cannot grow."""
     store = ledger.target.name
-    opened(store)
+    open_ledger(store)
     publish_if_done(ledger)
-    _, plan = opened(store)
+    _, plan = open_ledger(store)
     attrs = attributes_of(ledger.target)
     if attrs.get(STATUS) != COMPLETE:
         raise StoreError(store, rule="is not finished", fix="run the same write again, then append")
@@ -220,7 +220,7 @@ def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
         else:
             fix = "write it again, as a Kind whose growing_dimension is the first dimension of its variables"
         raise StoreError(store, rule=f"only {_noun(dim)} can be added, along {dim}", value=plan.dims[0], fix=fix)
-    if fixed := _fixed_size_arrays(plan):
+    if fixed := _list_fixed_size_arrays(plan):
         fix = f"write it again, with all lazy variables on ({', '.join(plan.dims)}) and no maps along {dim} in memory"
         raise StoreError(store, rule="was not written to grow", value=", ".join(fixed[:3]), fix=fix)
     try:
@@ -232,7 +232,7 @@ def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
     return plan, open_template(objects, plan)
 
 
-def _fixed_size_arrays(plan: Plan) -> list[str]:
+def _list_fixed_size_arrays(plan: Plan) -> list[str]:
     """List the arrays that keep a store from growing: lazy ones of other dimensions, and others with short chunks."""
     arrays, in_template = plan.metadata["consolidated_metadata"]["metadata"], template_variables(plan.objects)
 
@@ -299,7 +299,7 @@ def _assert_compatible(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str
         )
 
 
-def _extended_chunks(plan: Plan, new_layers: int) -> tuple[tuple[int, ...], ...]:
+def _extend_chunks(plan: Plan, new_layers: int) -> tuple[tuple[int, ...], ...]:
     batch, total = plan.chunks[0][0], sum(plan.chunks[0]) + new_layers
     return tuple(min(batch, total - start) for start in range(0, total, batch)), *plan.chunks[1:]
 
@@ -309,7 +309,7 @@ def _plan_extension(
 ) -> tuple[Plan, dict[str, bytes]]:
     """Build the plan and the template of the store with the new layers."""
     new, dim = grid.ds, plan.dims[0]
-    chunks = _extended_chunks(plan, new.sizes[dim])
+    chunks = _extend_chunks(plan, new.sizes[dim])
     variables = {}
     for name, variable in new.variables.items():
         if name in grid.lazy:
@@ -353,7 +353,7 @@ def _extend_provenance(new: xr.Dataset, stored: xr.Dataset, dim: str) -> str:
 def _assert_blocks_fit(grid: BlockGrid, plan: Plan, store: str) -> None:
     """Refuse new blocks that straddle two blocks of the store."""
     dim, batch, old_layers = plan.dims[0], plan.chunks[0][0], sum(plan.chunks[0])
-    sizes = list(_extended_chunks(plan, grid.ds.sizes[dim])[0][old_layers // batch :])
+    sizes = list(_extend_chunks(plan, grid.ds.sizes[dim])[0][old_layers // batch :])
     sizes[0] -= old_layers % batch
     required = (tuple(sizes), *plan.chunks[1:])
     if grid.dims != plan.dims or grid.chunks != required:

@@ -20,10 +20,10 @@ from ..core._storage._ledger import (
     TEMPLATE,
     Ledger,
     Plan,
-    accepted_checksums,
     digest,
     digests,
     is_done,
+    list_checksums,
 )
 from ..core._storage.objects import map_keys, put_all
 from ..errors import StoreError
@@ -47,7 +47,7 @@ def publish_if_done(ledger: Ledger) -> None:
     if pending is None or current is None:
         _delete_pending(ledger)
         return
-    if current.fingerprint == pending.fingerprint or len(ledger.done(pending)) == pending.count:
+    if current.fingerprint == pending.fingerprint or len(ledger.find_done(pending)) == pending.count:
         publish(ledger, pending)
 
 
@@ -143,7 +143,7 @@ def fill_up_batch(
 
 def _restore_row(ledger: Ledger, plan: Plan, row: dict[str, Any], span: dict[str, list[int]]) -> None:
     """Restore the row of a block that was being filled up: old and new objects both hold its old layers."""
-    objects, problem = _read_checked(ledger, accepted_checksums(row))
+    objects, problem = _read_checked(ledger, list_checksums(row))
     if problem:
         ledger.drop_row(row["block"])
         return

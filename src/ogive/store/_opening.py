@@ -21,7 +21,7 @@ from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._runtime.words import format_count
-from ..core._storage import opened, storage_of
+from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
     COMPLETE,
     ROOT,
@@ -343,7 +343,7 @@ def _read_template(target: _CachingStorage, ledger: Ledger) -> tuple[Plan | None
             return plan, objects
     if not isinstance(target.storage, Snapshot) and Ledger(target.storage).plan() is None:
         return None, {}
-    return opened(target.storage)[1], {}
+    return open_ledger(target.storage)[1], {}
 
 
 def _zarr_store(storage: Storage, root: bytes) -> Any:

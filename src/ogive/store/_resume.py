@@ -22,7 +22,7 @@ from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE
 from ..core._runtime.words import format_count
-from ..core._storage import opened
+from ..core._storage import open_ledger
 from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, schema_of, seal, unseal
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Storage
@@ -116,7 +116,7 @@ def is_same_release(record: dict[str, Any], origin: Computation) -> bool:
 
 def state_token(ledger: Ledger, plan: Plan, is_complete: bool) -> str:
     """Return a token that changes with the values of a store, without reading them: from its job and its run."""
-    done = [] if is_complete else sorted(ledger.done(plan))
+    done = [] if is_complete else sorted(ledger.find_done(plan))
     job = hashlib.sha256(f"{plan.fingerprint} {done}".encode()).hexdigest()
     return f"{job}.{read_record(ledger).get('writing', '')}"
 
@@ -337,7 +337,7 @@ def find_resumable_plan(target: Storage, request: WriteRequest) -> Plan | None:
         return None
     plan = ledger.plan()
     if plan is None and target.exists():
-        opened(target)  # refuses anything but a store with its ledger
+        open_ledger(target)  # refuses anything but a store with its ledger
     # A ledger whose store was deleted means nothing.
     if plan is None or plan.drafting or not target.exists():
         return None

@@ -18,7 +18,7 @@ from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.progress import on_compiling
 from ..core._runtime.unreadable import log_unreadable
 from ..core._runtime.words import format_count
-from ..core._storage._ledger import Ledger, Plan, accepted_checksums, key_of
+from ..core._storage._ledger import Ledger, Plan, key_of, list_checksums
 from ..core._storage.objects import Storage, UnwritableError
 from ..core.blocks import BlockIndex, ResultCheck, find_jobs
 from ..cube._io.cache_policy import TileCachePolicy, run_scope
@@ -115,7 +115,7 @@ class Runner:
         """
         # 1. The blocks that remain.
         rows = ledger.rows() if rows is None else rows
-        done, name = ledger.done(plan, rows), ledger.target.name
+        done, name = ledger.find_done(plan, rows), ledger.target.name
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:
@@ -212,7 +212,7 @@ def make_failure_error(name: str, failures: list[dict[str, Any]], count: int, le
 def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, Any]:
     """Write and return the row of a block that killed its workers, and so left none."""
     row = {"block": key, "span": {}, "job": "", **describe_failure(error), "seconds": 0.0}
-    checksums = accepted_checksums(ledger.row(key) or {})
+    checksums = list_checksums(ledger.row(key) or {})
     ledger.put_row(row | ({"kept": checksums} if checksums else {}))
     return row
 

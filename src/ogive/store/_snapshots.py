@@ -143,8 +143,8 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
 
 def _find_saved_run(versions: Versions, request: WriteRequest) -> tuple[Plan | None, Record]:
     """Find the plan and the scenes of an unfinished run of this request; without `resume`, that run is deleted."""
-    for name in versions.unfinished_fingerprints():
-        earlier = versions.unfinished(name)
+    for name in versions.list_unfinished_jobs():
+        earlier = versions.find_unfinished(name)
         plan = None if earlier is None else Ledger(earlier).plan()
         if earlier is None or plan is None:
             continue
@@ -160,7 +160,7 @@ def _find_saved_run(versions: Versions, request: WriteRequest) -> tuple[Plan | N
 def _copy_saved_blocks(draft: Draft, request: WriteRequest, runner: Runner) -> None:
     """Copy the saved blocks of an unfinished run, except those that lack a scene which is readable now."""
     versions, plan = draft.versions, draft.plan
-    earlier = versions.unfinished(plan.fingerprint)
+    earlier = versions.find_unfinished(plan.fingerprint)
     if earlier is None:
         return
     spans, saved_rows = plan.spans(), Ledger(earlier).rows()

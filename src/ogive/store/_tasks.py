@@ -24,7 +24,7 @@ from ..core import options
 from ..core._advice import advise
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
-from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, accepted_checksums, digests, key_of
+from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, digests, key_of, list_checksums
 from ..core._storage.lock import block_lock
 from ..core._storage.objects import Storage, UnwritableError, is_url, put_all
 from ..core.blocks import BlockJob
@@ -179,24 +179,24 @@ class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:
         """Reduce stores and the sources of jobs to calls that are cached in the worker."""
         if isinstance(value, ObjectStore):
-            return _unpacked_store, (cloudpickle.dumps(value), self._run)
+            return _unpack_store, (cloudpickle.dumps(value), self._run)
         if id(value) not in self._scenes:
             return super().reducer_override(value)
         scenes = self._scenes[id(value)]
         if (id(value), scenes) not in self._cache:
             source = restrict_to_scenes(value, scenes) if scenes else value
             self._cache[id(value), scenes] = zlib.compress(cloudpickle.dumps(source))
-        return unpacked_scenes, (self._cache[id(value), scenes], self._run)
+        return unpack_scenes, (self._cache[id(value), scenes], self._run)
 
 
 @lru_cache(4)
-def unpacked_scenes(data: bytes, run: str) -> Any:
+def unpack_scenes(data: bytes, run: str) -> Any:
     """Unpack the source of a batch, as the same object for all its blocks that a process computes."""
     return cloudpickle.loads(zlib.decompress(data))
 
 
 @lru_cache(16)
-def _unpacked_store(data: bytes, run: str) -> Any:
+def _unpack_store(data: bytes, run: str) -> Any:
     return cloudpickle.loads(data)
 
 
@@ -303,7 +303,7 @@ def run_block(
             # 2. The last block of a store that is extended has old layers, too: they are read back.
             has_old_layers = span[plan.dims[0]][0] < kept
             if has_old_layers:
-                row["kept"] = accepted_checksums(ledger.row(key) or {})
+                row["kept"] = list_checksums(ledger.row(key) or {})
             if values:
                 stored: dict[str, str] = {}
                 if has_old_layers:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import parse_error_classes, wrap_parse_errors
-from ..core._storage import opened, storage_of
+from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
     COMPUTATION,
     PLAN,
@@ -20,9 +20,9 @@ from ..core._storage._ledger import (
     TEMPLATE,
     Ledger,
     Plan,
-    accepted_checksums,
     digest,
     is_done,
+    list_checksums,
 )
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
@@ -108,7 +108,7 @@ class _Check:
         plan, self.plan_fault = _try_read(ledger.plan, *([] if copy is None else [StoreError]))
         if plan is None:
             self.plan_fault = self.plan_fault or "missing"
-        self.plan: Plan = plan or copy or opened(self.target)[1]  # raises: the ledger is missing
+        self.plan: Plan = plan or copy or open_ledger(self.target)[1]  # raises: the ledger is missing
         self.pending = pending_plan(ledger)
         # The last step of an append puts the new template in place: until then the old one is right.
         is_publishing = self.pending is not None and self.pending.fingerprint == self.plan.fingerprint
@@ -162,9 +162,7 @@ class _Check:
 
         def check(key: str) -> list[Fault]:
             row = rows.get(key)
-            problems = {
-                name: self._problem(name, checksums) for name, checksums in accepted_checksums(row or {}).items()
-            }
+            problems = {name: self._problem(name, checksums) for name, checksums in list_checksums(row or {}).items()}
             faults = [(key, name.split("/")[0], problem) for name, problem in problems.items() if problem]
             if row is None or not is_done(row, plan, spans):
                 faults.append((key, "", "failed" if row and row["status"] == "failed" else "not done"))

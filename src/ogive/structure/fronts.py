@@ -80,7 +80,7 @@ def find_fronts(
     GeoDataFrame
         A row for each scene, in the order of time: `time` (NaT for an image without a date); `error` [m, 1 sigma];
         `cover`, the share of the box's width in which the front is seen; `width`; `ice_side`, which is "left" as one
-        follows the line; `note`, the reason for what is missing or doubtful; and the line, which has several parts if
+        follows the line; `note`, the reason for what is missing or suspect; and the line, which has several parts if
         it has gaps and is empty if there is no front.
 
     Raises

@@ -285,11 +285,11 @@ def _compare_with_outlines(motion: xr.Dataset, glaciers: gpd.GeoDataFrame, is_wa
     inside["moving_outside"] = np.bincount(owners[owners >= 0], outside["area"][owners >= 0], len(inside))
     inside["on_grid"] = shapely.area(shapely.intersection(outlines, geobox.extent.geom)) / shapely.area(outlines)
     inside["is_narrow"] = shapely.is_empty(shapely.buffer(outlines, -ground.on_map(chip / 2, geobox)))
-    limit, doubt = motion.attrs.get("still_below", np.nan), motion.attrs.get("note", "")
+    limit, caveat = motion.attrs.get("still_below", np.nan), motion.attrs.get("note", "")
     inside["note"] = [_describe_glacier(row, limit) for row in inside.itertuples()]
     outside = outside.sort_values("area", ascending=False, kind="stable")
     outside["name"] = [f"patch {number}" for number in range(1, count + 1)]
-    outside["note"] = ["; ".join(filter(None, (_describe_patch(row), doubt))) for row in outside.itertuples()]
+    outside["note"] = ["; ".join(filter(None, (_describe_patch(row), caveat))) for row in outside.itertuples()]
     columns = "name kind glacier area moving_share still_share unknown_share moving_outside reach speed note geometry"
     rows = pd.concat([inside, outside] if count else [inside], ignore_index=True).reindex(columns=columns.split())
     table = gpd.GeoDataFrame(rows.astype({"moving_outside": float}), geometry="geometry", crs=str(geobox.crs))

@@ -30,7 +30,7 @@ from ..cube import quality
 from ..cube._bands import PREFIX
 from ..cube._unreadable import unwrap_lazy
 from ..cube.windows import map_windows
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ._outlines import common, ratio
 from ._outlines.common import CLEAN, DEBRIS, NO_ICE, UNKNOWN, Mask
 from ._outlines.debris import find_debris, find_moving_ice
@@ -129,7 +129,7 @@ def map_ice(
     xr.Dataset
         On (y, x): `ice` (0 no ice seen, 1 clean ice, 2 debris-covered ice, 255 unknown); `ratio`, the quantile; `count`
         of the days used; `flag`. Unknown pixels are flagged no_data, too_few_scenes, cloud, shadow_or_water or
-        not_reflectance. The warnings water and cloud_mask_overruled leave the class valid. Doubts about the stack are
+        not_reflectance. The warnings water and cloud_mask_overruled leave the class valid. Faults of the stack are
         logged, and stored in the attribute `note`.
 
     Raises
@@ -300,7 +300,7 @@ def _select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> _Stack:
     chosen = _read_months((_NORTHERN_MONTHS if latitude >= 0 else _SOUTHERN_MONTHS) if months is None else months)
     present = cube["time"].dt.month.values
     if not np.isin(present, chosen).any():
-        rule = f"must have scenes of late summer (months {listed(list(map(str, chosen)))})"
+        rule = f"must have scenes of late summer (months {join_names(list(map(str, chosen)))})"
         value = f"months {sorted(set(present.tolist()))}"
         raise ParameterError(
             "cube", rule=rule, value=value, fix=advise("search those months", "choose others with {months=}")

@@ -195,9 +195,9 @@ def track_rift(
 
 def _describe(record: Record, geobox: GeoBox) -> dict[str, Any]:
     """Convert the record of a scene to a row in metres."""
-    if (sighting := record.sighting) is None:
+    if (detection := record.detection) is None:
         return {"note": "; ".join(record.notes), "geometry": shapely.LineString()}
-    line, root, tip = sighting.line, sighting.root, sighting.tip
+    line, root, tip = detection.line, detection.root, detection.tip
     length = ground_length(line, geobox)
     along = length / np.abs(np.diff(line)).sum()
     row: dict[str, Any] = {"min_length": length, "geometry": as_geometry(to_map(line, geobox))}
@@ -206,7 +206,7 @@ def _describe(record: Record, geobox: GeoBox) -> dict[str, Any]:
     ]
     if tip.kind == "open":
         notes.append("the rift has no tip: it runs into water or shadow")
-    if has_tip(sighting):
+    if has_tip(detection):
         point = to_map(line[-1], geobox)
         row |= {"tip_x": point.real, "tip_y": point.imag, "tip_error": tip.error * along}
         if tip.kind == "closed" and tip.error > _FADING_PX:

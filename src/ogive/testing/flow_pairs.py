@@ -118,7 +118,7 @@ def flow_pair(
     before, after = _textures(rng, what, valley, still, texture)
     if what.shading:
         before, after = _rough(before, *sun1), _rough(after, *sun2)
-    images = [0.35 + 0.05 * _sampled(before, y, x), 0.35 + 0.05 * _sampled(after, *source(y, x, valley.displacement))]
+    images = [0.35 + 0.05 * _sample(before, y, x), 0.35 + 0.05 * _sample(after, *source(y, x, valley.displacement))]
     # 2. What stands still: slopes, a cast shadow, snow.
     snow = np.zeros(y.shape, bool)
     if what.shading:
@@ -232,7 +232,7 @@ def _textures(
         # Another texture with the same spectrum: the phases of noise.
         phase = np.angle(np.fft.rfft2(rng.standard_normal(before.shape)))
         other = np.fft.irfft2(np.abs(np.fft.rfft2(before - before.mean())) * np.exp(1j * phase), s=before.shape)
-    before, other = _balanced(before), _balanced(other)
+    before, other = _balance_scales(before), _balance_scales(other)
     if what.persistence == 1:
         return before, before
     stays = np.clip(what.persistence + 0.15 * noise(rng, n, 2.5), 0.2, 0.98)
@@ -251,7 +251,7 @@ def _fractal(rng: np.random.Generator, valley: _Valley, n: int) -> Floats:
     return np.asarray(ice - 1.2 * ice.std() * (noise(rng, n, 1.0, low=12, high=n / 4) > 2))
 
 
-def _balanced(texture: Floats) -> Floats:
+def _balance_scales(texture: Floats) -> Floats:
     """Detail below about 32 half pixels has standard deviation 1, what is larger 1.2: detail is what matchers see."""
     large = gaussian_filter(texture, 16)
     detail = texture - large
@@ -265,7 +265,7 @@ def _rough(texture: Floats, azimuth: float, elevation: float) -> Floats:
     return np.asarray(texture + strength * (math.cos(azimuth) * gx + math.sin(azimuth) * gy))
 
 
-def _sampled(texture: Floats, y: Floats, x: Floats) -> Floats:
+def _sample(texture: Floats, y: Floats, x: Floats) -> Floats:
     """Mean of the four half pixels round each position, between which a quintic spline interpolates."""
     surface = Texture.through(texture, (-MARGIN - 0.25, -MARGIN - 0.25), spacing=(0.5, 0.5))
     return np.asarray(np.mean([surface(y + v, x + u) for v in (-0.25, 0.25) for u in (-0.25, 0.25)], axis=0))

@@ -17,7 +17,7 @@ FASTER = 0.5
 """Bias is that of ice that moves farther than this [px]."""
 
 
-def prepared(kernel: Kernel, image: NDArray[Any], valid: NDArray[np.bool_] | None = None) -> Any:
+def prepare_image(kernel: Kernel, image: NDArray[Any], valid: NDArray[np.bool_] | None = None) -> Any:
     """A whole image, of one band or several, with a halo of no data."""
     halo = kernel.halo()
     wider = [(0, 0)] * (image.ndim - 2) + [(halo, halo)] * 2
@@ -25,9 +25,9 @@ def prepared(kernel: Kernel, image: NDArray[Any], valid: NDArray[np.bool_] | Non
     return kernel.prepare(np.pad(image.astype(np.float32), wider), inside)
 
 
-def scored(kernel: Kernel, pair: FlowPair) -> dict[str, NDArray[Any]]:
+def score_kernel(kernel: Kernel, pair: FlowPair) -> dict[str, NDArray[Any]]:
     """Errors, sigmas and truth (2, n) of the cells on ice, those without a vector included."""
-    answers = kernel.match(prepared(kernel, pair.image1), prepared(kernel, pair.image2))
+    answers = kernel.match(prepare_image(kernel, pair.image1), prepare_image(kernel, pair.image2))
     n, step = answers["dy"].shape[0], kernel.step
     centre = step * np.arange(n) + (step - 1) / 2
     truth = np.stack(pair.displacement(centre[:, None], centre[None]))
@@ -53,7 +53,7 @@ def figures(kernel: Kernel, pairs: Sequence[FlowPair]) -> dict[str, float]:
     """
     each, pooled = [], []
     for pair in pairs:
-        part = scored(kernel, pair)
+        part = score_kernel(kernel, pair)
         answered = np.isfinite(part["error"][0])
         e, truth = part["error"][:, answered], part["truth"][:, answered]
         length, speed = np.hypot(*e), np.hypot(*truth)

@@ -140,13 +140,15 @@ class GlacierMass:
         glacier, step = self.glacier, 0.01
         x, n = np.asarray(x, np.float64), glacier.across(y, x)
 
-        def carried(east: Floats) -> Floats:
+        def compute_flux(east: Floats) -> Floats:
             """The flux between this streamline and the next, which no ice crosses."""
             thickness = self.thickness(self.reference_time if time is None else time, glacier._northing(east, n), east)
             return np.asarray(thickness * glacier.rate(east, n) * glacier._half_width(east))
 
         factor = self.depth_factor * _JULIAN_YEAR_DAYS / grid.YEAR_DAYS * (1 if time is None else season(days(time)))
-        return np.asarray(factor * (carried(x + step) - carried(x - step)) / (2 * step * glacier._half_width(x)))
+        return np.asarray(
+            factor * (compute_flux(x + step) - compute_flux(x - step)) / (2 * step * glacier._half_width(x))
+        )
 
     def balance(self, y: ArrayLike, x: ArrayLike, *, time: Any = None) -> Floats:
         """Surface mass balance [m of ice/yr], negative for melt; `time` as in `flux_divergence`."""

@@ -85,10 +85,10 @@ def truth_pair(name: str, size: int | None = None, *, image: str | Path | None =
         with rasterio.open(image) as file:
             band = file.read(1)
         height, width = band.shape
-        return _moved(name, image_scene(band), (height - 64, width - 64), snr=20.0)
+        return _make_moved_pair(name, image_scene(band), (height - 64, width - 64), snr=20.0)
     if name in _FRACTAL:
         n = size or 1024
-        return _moved(name, fractal_scene(n, seed=0), (n, n), snr=_FRACTAL[name])
+        return _make_moved_pair(name, fractal_scene(n, seed=0), (n, n), snr=_FRACTAL[name])
     n = size or 512
     return _margin(n) if name == "M1" else _locking(name, n)
 
@@ -161,7 +161,7 @@ def source(y: ArrayLike, x: ArrayLike, field: Field) -> tuple[Floats, Floats]:
     raise ParameterError("field", rule="must have gradients well below 1 px/px", value=f"{change:.1e} px left")
 
 
-def _moved(name: str, scene: Texture, shape: tuple[int, int], *, snr: float) -> TruthPair:
+def _make_moved_pair(name: str, scene: Texture, shape: tuple[int, int], *, snr: float) -> TruthPair:
     field = flow_field(shape)
     y, x = np.mgrid[: shape[0], : shape[1]].astype(np.float64)
     before, after = scene(y, x), scene(*source(y, x, field))

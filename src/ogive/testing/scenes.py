@@ -203,7 +203,7 @@ def render(surface: Surface, plan: ScenePlan, *, noise: float, red: bool = False
     sentinel = plan.sensor == "sentinel-2"
     if sentinel:
         image_grid, class_grid = glacier.geobox(10), glacier.geobox(20)
-        seen = _seen(surface, plan, sky, image_grid, sun)
+        seen = _render_view(surface, plan, sky, image_grid, sun)
         # Bottom-of-atmosphere reflectance, corrected for the sun; offset since baseline 04.00.
         add = 1000 if plan.time >= OFFSET_DATE else 0
         numbers = (seen + noise * rng.standard_normal(seen.shape)) * 1e4 + add
@@ -213,7 +213,9 @@ def render(surface: Surface, plan: ScenePlan, *, noise: float, red: bool = False
         rows, columns = (2 * n - 1 for n in class_grid.shape)
         image_grid = _subgrid(class_grid, 15.0, shape=(rows, columns), inset=7.5)
         # Detector of 15 m: the mean of 2 x 2 points.
-        fine = _seen(surface, plan, sky, _subgrid(image_grid, 7.5, shape=(2 * rows, 2 * columns), inset=0.0), sun)
+        fine = _render_view(
+            surface, plan, sky, _subgrid(image_grid, 7.5, shape=(2 * rows, 2 * columns), inset=0.0), sun
+        )
         seen = fine.reshape(rows, 2, columns, 2).mean(axis=(1, 3))
         seen = (seen + noise * rng.standard_normal(seen.shape)) * np.sin(np.deg2rad(sun[1]))
         numbers = (seen - LANDSAT_OFFSET) / LANDSAT_SCALE
@@ -245,7 +247,7 @@ def _ground(surface: Surface, plan: ScenePlan, grid: GeoBox, sun: tuple[float, f
     return surface.at(plan.time, y - plan.shift[0], x - plan.shift[1], sun=sun)
 
 
-def _seen(surface: Surface, plan: ScenePlan, sky: Sky, grid: GeoBox, sun: tuple[float, float]) -> Floats:
+def _render_view(surface: Surface, plan: ScenePlan, sky: Sky, grid: GeoBox, sun: tuple[float, float]) -> Floats:
     return sky.over(_ground(surface, plan, grid, sun).reflectance, *_points(grid))
 
 

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
-from ..errors import listed
+from ..errors import join_names
 from ..scenes.sensors._geometry import COLLECTIONS, COPERNICUS_DEM, JUMP_M, is_mixed, name_geometry
 from ._orbits import count_days
 
@@ -72,5 +72,5 @@ def describe_mixed(geometries: NDArray[Any], ids: NDArray[Any], days: NDArray[An
         f"{' and '.join(np.unique(geometries[:, mixed]))}. Ice may jump between their elevation models, and stable "
         f"ground does not show it. Corrected pairs and series allow for {JUMP_M:.0f} m in their errors, or "
         f"{JUMP_M * YEAR_DAYS / days[mixed].min():.0f} m/yr in the shortest of these pairs. "
-        f"Fix: get the reprocessed products of {listed(sorted(set(map(str, outdated))))}"
+        f"Fix: get the reprocessed products of {join_names(sorted(set(map(str, outdated))))}"
     )

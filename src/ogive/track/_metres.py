@@ -1,6 +1,6 @@
 """Convert displacements in pixels to velocities in meter/year, lazily and block by block. No other module does.
 
-The block functions `_stretch`, `_along`, `_scaled` and `_sized` keep their names: pickled tasks refer to them.
+Pickled tasks name the block functions: to rename one, add a row to `_compat/attributes.json`.
 """
 
 from functools import partial
@@ -59,9 +59,9 @@ def convert_to_velocity(
         out = {f"v{c}": _blockwise(partial(_along, axis=k), np.float32, *displacements) for k, c in enumerate("xy")}
         for k, c in enumerate("xy"):
             errors = [arrays[f"d{c}_error"], "byx", scale, "cyx", per_pixel, "byx"]
-            out[f"v{c}_error_px"] = _blockwise(partial(_scaled, axis=k), np.float32, *errors)
+            out[f"v{c}_error_px"] = _blockwise(partial(_convert_error, axis=k), np.float32, *errors)
         for k, side in enumerate(("width", "height")):
-            chip_size = partial(_sized, axis=k, pixel=pixel, crs=str(geobox.crs))
+            chip_size = partial(_convert_chip_size, axis=k, pixel=pixel, crs=str(geobox.crs))
             out[f"chip_size_{side}"] = _blockwise(chip_size, np.uint16, chip, "byx", scale, "cyx")
     return {**out, "v": da.hypot(out["vx"], out["vy"])}
 
@@ -102,15 +102,17 @@ def _along(right: Float, down: Float, scale: Float, per_pixel: Float, *, axis: i
     return velocity
 
 
-def _scaled(error: Float, scale: Float, per_pixel: Float, *, axis: int) -> Float:
+def _convert_error(error: Float, scale: Float, per_pixel: Float, *, axis: int) -> Float:
     """Convert an error along x (axis 0) or y (axis 1) from pixels to meter/year."""
     return np.asarray(error * scale[2 * axis] * per_pixel)
 
 
-def _sized(chip: NDArray[np.uint16], scale: Float, *, axis: int, pixel: float, crs: str) -> NDArray[np.uint16]:
+def _convert_chip_size(
+    chip: NDArray[np.uint16], scale: Float, *, axis: int, pixel: float, crs: str
+) -> NDArray[np.uint16]:
     """Return the side of a chip [m]; a round number on maps that are nearly true to scale."""
     # If the extremes round to the same value, so does everything between them.
-    extremes = ground.rounded(np.stack([scale.min((1, 2)), scale.max((1, 2))], 1), crs, ground.NOMINAL)
+    extremes = ground.round_scale(np.stack([scale.min((1, 2)), scale.max((1, 2))], 1), crs, ground.NOMINAL)
     is_uniform = np.array_equal(extremes[:, 0], extremes[:, 1])
-    side = (extremes[:, :1] if is_uniform else ground.rounded(scale, crs, ground.NOMINAL))[2 * axis] * pixel
+    side = (extremes[:, :1] if is_uniform else ground.round_scale(scale, crs, ground.NOMINAL))[2 * axis] * pixel
     return np.asarray(np.minimum(np.rint(chip * side), _MAX_CHIP_SIZE_M), np.uint16)

@@ -16,7 +16,7 @@ from ..core import ground
 from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._runtime.words import format_count
-from ..errors import GridError, PairError, listed
+from ..errors import GridError, PairError, join_names
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import DATE_ONLY_ERROR_H
 from ..scenes.search import scene_table
@@ -134,7 +134,7 @@ def warn_of_pairs(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
         log.warning(
             "the time of day of %s is not known, so the speeds of %d of %s may be off by up to %.0f %%. "
             "Fix: give the times (dates=, the MTL file of Landsat, or the item's datetime), or take longer pairs",
-            listed(dict.fromkeys(names[np.where(errors[i] > errors[j], i, j)[uncertain]])),
+            join_names(dict.fromkeys(names[np.where(errors[i] > errors[j], i, j)[uncertain]])),
             uncertain.sum(),
             format_count(len(pairs), "pair"),
             100 * relative_error[uncertain].max(),
@@ -187,7 +187,7 @@ def _find_positions(names: NDArray[Any], pairs: pd.DataFrame, k: str) -> NDArray
     position = {name: number for number, name in enumerate(names)}
     if missing := [name for name in dict.fromkeys(ids) if name not in position]:
         fix = advise("leave out their pairs", _REMAKE_FIX)
-        raise PairError("pairs", rule="name scenes that this cube does not have", value=listed(missing), fix=fix)
+        raise PairError("pairs", rule="name scenes that this cube does not have", value=join_names(missing), fix=fix)
     # Ids need not be unique: a position that fits is kept.
     fits = inside & (names[np.where(inside, stated, 0)] == ids)
     return np.where(fits, stated, np.array([position[name] for name in ids], np.int64))

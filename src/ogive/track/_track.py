@@ -427,7 +427,7 @@ def _global_attributes(
     compilers = [d.name for name in _NVRTC if block_layer.on_gpu(kernel) for d in metadata.distributions(name=name)]
     provenance = {
         "versions": {name: version(name) for name in ("ogive", "numpy", "numba", "xarray", "zarr", *compilers)},
-        "kernel": described(kernel),
+        "kernel": describe_kernel(kernel),
         **settings,
         "pairs": pairs.attrs.get("rules", {}),
         "cube": {**cube.attrs, "pixel_size": abs(output.resolution.x) / kernel.step},
@@ -452,12 +452,12 @@ def _global_attributes(
     }
 
 
-def described(kernel: Kernel) -> dict[str, Any]:
+def describe_kernel(kernel: Kernel) -> dict[str, Any]:
     """Return the name and the parameters of a kernel, as provenance records them.
 
     Examples
     --------
-    >>> described(NCC(chip=24))["name"], described(NCC(chip=24))["chip"]
+    >>> describe_kernel(NCC(chip=24))["name"], describe_kernel(NCC(chip=24))["chip"]
     ('ncc', 24)
     """
     settings: Any = kernel

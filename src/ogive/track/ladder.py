@@ -1,4 +1,4 @@
-"""Pairs on a ladder of baselines: each scene gets a few later partners on every rung.
+"""Pairs on a ladder of baselines: each scene gets a few later partners in every range.
 
 The number of pairs within a range of days grows with the square of the number of scenes, and most are redundant. A
 ladder has short and long baselines for every date with a fixed number of pairs for each scene.
@@ -26,27 +26,31 @@ from .pairs import ANY_BASELINE_DAYS, EVERY_TILE, TOLERANCE_DAYS, PairRules, log
 log = logging.getLogger("ogive")
 
 
-class Rung(NamedTuple):
+class BaselineRange(NamedTuple):
     """Baselines from `shortest` to `longest` [days], and how many later scenes each scene is paired with there."""
 
     shortest: float
     longest: float
     partners: int
 
+    def contains(self, pairs: pd.DataFrame) -> "pd.Series[bool]":
+        """Return which pairs have a baseline in this range, counted in whole days."""
+        return pairs["date_dt"].between(self.shortest - TOLERANCE_DAYS, self.longest + TOLERANCE_DAYS, inclusive="left")
 
-DAILY = Rung(1, 4, 2)
-"""Rung for ice that moves many pixels a day."""
-SHORT = (Rung(5, 12, 2), Rung(13, 25, 2), Rung(26, 50, 2), Rung(51, 100, 2))
-"""Rungs that each about double the baseline; two partners, so that one cloudy scene does not empty a rung."""
-SEASONAL = Rung(101, 299, 2)
-"""Rung for slow ice where no scenes are a year apart."""
-ANNUAL = Rung(300, 430, 3)
-"""Rung for the same season of the next year, when sun and snow are alike."""
-DEFAULT_RUNGS = (*SHORT, ANNUAL)
+
+DAILY = BaselineRange(1, 4, 2)
+"""Range for ice that moves many pixels a day."""
+SHORT = (BaselineRange(5, 12, 2), BaselineRange(13, 25, 2), BaselineRange(26, 50, 2), BaselineRange(51, 100, 2))
+"""Ranges that each about double the baseline; two partners, so that one cloudy scene does not empty a range."""
+SEASONAL = BaselineRange(101, 299, 2)
+"""Range for slow ice where no scenes are a year apart."""
+ANNUAL = BaselineRange(300, 430, 3)
+"""Range for the same season of the next year, when sun and snow are alike."""
+DEFAULT_BASELINES = (*SHORT, ANNUAL)
 """Default ladder, for ice of unknown speed."""
 
 _MAX_SCENES_FOR_ALL_PAIRS = 500
-"""Up to this many scenes, all 125 000 pairs are candidates; with more, only those up to the annual rung."""
+"""Up to this many scenes, all 125 000 pairs are candidates; with more, only those up to the annual range."""
 _MIN_BASELINE_DAYS = 1 / 24
 """Scenes that are closer in time than this hour are tiles of one overpass."""
 _CLOUD_CLASS_PERCENT = 20.0
@@ -64,19 +68,19 @@ _COLUMNS: dict[str, Any] = {
 
 @accepts_text
 def ladder_pairs(
-    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_RUNGS, rules: PairRules | None = None
+    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_BASELINES, rules: PairRules | None = None
 ) -> pd.DataFrame:
-    """Pair each scene with a few later ones on every rung.
+    """Pair each scene with a few later ones in every range.
 
-    Partners are the scenes with the least cloud; among those the earliest, or on the annual rung the nearest to a full
-    year. A scene that is on no rung is paired with the scenes before and after it, so two images always make a pair.
+    Partners are the scenes with the least cloud; among those the earliest, or in the annual range the nearest to a full
+    year. A scene that is in no range is paired with the scenes before and after it, so two images always make a pair.
     Partners have the same geometry; as in `make_pairs`, others only bridge gaps.
 
     Parameters
     ----------
     scenes : cube, scene table or items
     rungs : sequence of (shortest, longest, partners)
-        See `Rung`.
+        See `BaselineRange`.
     rules : PairRules, optional
         All but `days` apply. `reference` and `max_per_scene` limit the pairs instead of `partners`.
 
@@ -98,19 +102,19 @@ def ladder_pairs(
     >>> " ".join(pairs["id1"] + pairs["id2"])
     'ab ad bc bd cd de'
     """
-    rules, ladder = rules or PairRules(), [Rung(float(low), float(high), int(count)) for low, high, count in rungs]
-    rules = replace(rules, days=tuple((rung.shortest, rung.longest) for rung in ladder))
+    ladder = [BaselineRange(float(low), float(high), int(count)) for low, high, count in rungs]
+    rules = replace(rules or PairRules(), days=tuple((span.shortest, span.longest) for span in ladder))
     scenes = scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
     candidates, table = candidate_pairs(scenes, rules), pairing_table(scenes)
     by_geometry = keeps_geometry(scenes, rules.reference)
     candidates["mixed"] &= by_geometry
-    if rules.max_per_scene is not None and any(on_rung(candidates, rung).any() for rung in ladder):
+    if rules.max_per_scene is not None and any(span.contains(candidates).any() for span in ladder):
         pairs = select_pairs(scenes, rules)
     else:
         selected = np.zeros(len(candidates), bool)
-        for rung in ladder:
-            rung_pairs = candidates[on_rung(candidates, rung)]
-            selected[rung_pairs.index if rules.reference is not None else _best_partners(rung_pairs, rung)] = True
+        for span in ladder:
+            in_range = candidates[span.contains(candidates)]
+            selected[in_range.index if rules.reference is not None else _best_partners(in_range, span)] = True
         selected[_link_unpaired(candidates, selected)] = True
         pairs = candidates[selected].drop(columns=["cloud", "across_tiles", "mixed"]).reset_index(drop=True)
         pairs["pair_id"] = np.arange(len(pairs), dtype=np.int64)
@@ -121,7 +125,7 @@ def ladder_pairs(
     n_scenes = len(set(pairs["id1"]) | set(pairs["id2"]))
     report = f"{format_count(len(pairs), 'pair')} of {n_scenes} scenes, {describe_baselines(pairs['date_dt'])} apart"
     recorded_rules = asdict(replace(rules, season=candidates.attrs["rules"]["season"])) | {
-        "rungs": [list(rung) for rung in ladder]
+        "rungs": [list(span) for span in ladder]
     }
     pairs.attrs = {"rules": recorded_rules, "report": report}
     warn_of_pairs(pairs, table)
@@ -132,13 +136,13 @@ def ladder_pairs(
 
 @accepts_text
 def cross_orbit_pairs(
-    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_RUNGS, rules: PairRules | None = None
+    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_BASELINES, rules: PairRules | None = None
 ) -> pd.DataFrame:
     """Choose pairs across orbits to match with `ladder_pairs`, and to correct with `correct.parallax`.
 
-    Each scene gets its best later scene of another known orbit 1 to 4 days later, and on each rung up to 50 days. The
+    Each scene gets its best later scene of another known orbit 1 to 4 days later, and in each range up to 50 days. The
     two share sensor, season and geometry. Two orbits are paired only in seasons in which their offset
-    can be estimated: with three such pairs, two overpasses of each, and two pairs within an orbit on the rungs.
+    can be estimated: with three such pairs, two overpasses of each, and two pairs within an orbit in the ranges.
 
     Parameters
     ----------
@@ -161,9 +165,9 @@ def cross_orbit_pairs(
     >>> " ".join(pairs["id1"] + pairs["id2"]), len(cross_orbit_pairs(table[:3]))
     ('aA aB Ab bB', 0)
     """
-    ladder = [Rung(float(low), float(high), 1) for low, high, _ in rungs]
+    ladder = [BaselineRange(float(low), float(high), 1) for low, high, _ in rungs]
     longest = orbits.MAX_OFFSET_DAYS - TOLERANCE_DAYS
-    short = [Rung(low, min(high, longest), 1) for low, high, _ in (DAILY, *ladder) if low <= longest]
+    short = [BaselineRange(low, min(high, longest), 1) for low, high, _ in (DAILY, *ladder) if low <= longest]
     days = tuple((low, min(high, YEAR_DAYS)) for low, high, _ in (DAILY, *ladder) if low <= YEAR_DAYS)
     rules = replace(rules or PairRules(), days=days, same_orbit=False, same_sensor=True)
     scenes = scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
@@ -180,11 +184,11 @@ def cross_orbit_pairs(
     alike = (epochs[:, 0] == epochs[:, 1]) & (seasons[:, 0] == seasons[:, 1])
     across = candidates[alike & orbits.is_across(*tracks.T)]
     within = (
-        alike & candidates["same_orbit"].to_numpy() & np.any([on_rung(candidates, rung) for rung in ladder], axis=0)
+        alike & candidates["same_orbit"].to_numpy() & np.any([span.contains(candidates) for span in ladder], axis=0)
     )
     # 2. The best of them, in groups that determine their offset.
     groups = defaultdict(list)
-    for row in {row for rung in short for row in _best_partners(across[on_rung(across, rung)], rung)}:
+    for row in {row for span in short for row in _best_partners(across[span.contains(across)], span)}:
         groups[*sorted(tracks[row]), seasons[row, 0], epochs[row, 0]].append(row)
     selected = [
         row
@@ -241,11 +245,6 @@ def _describe_candidates(pairs: pd.DataFrame, scenes: Scenes, table: pd.DataFram
 _NO_PAIR_FIX = "widen the dates, or allow other orbits and sensors with same_orbit and same_sensor"
 
 
-def on_rung(pairs: pd.DataFrame, rung: Rung) -> "pd.Series[bool]":
-    """Return which pairs have a baseline on this rung, counted in whole days."""
-    return pairs["date_dt"].between(rung.shortest - TOLERANCE_DAYS, rung.longest + TOLERANCE_DAYS, inclusive="left")
-
-
 def describe_baselines(days: Any) -> str:
     """Describe the shortest and the longest baseline in words.
 
@@ -258,13 +257,13 @@ def describe_baselines(days: Any) -> str:
     return format_count(" to ".join(dict.fromkeys(ends)), "day")
 
 
-def _best_partners(pairs: pd.DataFrame, rung: Rung) -> "pd.Index[int]":
-    """Return the rows of the best partners of each first scene, among the pairs of one rung."""
-    ideal = YEAR_DAYS if rung.shortest <= YEAR_DAYS <= rung.longest else 0.0
+def _best_partners(pairs: pd.DataFrame, span: BaselineRange) -> "pd.Index[int]":
+    """Return the rows of the best partners of each first scene, among the pairs of one range."""
+    ideal = YEAR_DAYS if span.shortest <= YEAR_DAYS <= span.longest else 0.0
     ranked = pairs.assign(distance=(pairs["date_dt"] - ideal).abs()).sort_values(["cloud", "distance", "pair_id"])
     # A neighbouring tile covers only a strip of a scene, so it must not displace a partner that covers all of it.
     # Nor must a scene of another geometry.
-    return ranked.groupby(["i1", "across_tiles", "mixed"]).head(rung.partners).index
+    return ranked.groupby(["i1", "across_tiles", "mixed"]).head(span.partners).index
 
 
 def _link_unpaired(pairs: pd.DataFrame, selected: Any) -> list[int]:

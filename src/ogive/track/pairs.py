@@ -20,7 +20,7 @@ from ..core import limits
 from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text, read_fields
 from ..core._runtime.words import format_count
-from ..errors import PairError, ParameterError, enough_memory, listed
+from ..errors import PairError, ParameterError, enough_memory, join_names
 from . import radar
 from ._geometries import drop_needless, keeps_geometry, name_geometries
 from ._overpasses import SceneCoverage
@@ -170,7 +170,7 @@ def make_pairs(
     of its track or tile. A pair bridges a gap if 30 of its days, or all, lie in no other pair.
 
     Sentinel-2 changed its elevation model on 23 August 2021, and in mainland Europe and Africa on 30 March 2021.
-    Reprocessed scenes have the new model. Scenes whose model is in doubt form geometries of their own.
+    Reprocessed scenes have the new model. Scenes whose model is uncertain form geometries of their own.
 
     Examples
     --------
@@ -330,7 +330,7 @@ def describe_unpaired(reasons: Mapping[str, str]) -> str:
     for scene, reason in reasons.items():
         scenes.setdefault(reason, []).append(scene)
     return " ".join(
-        f"{format_count(len(ids), 'scene is', 'scenes are')} in no pair ({listed(ids)}): {reason}."
+        f"{format_count(len(ids), 'scene is', 'scenes are')} in no pair ({join_names(ids)}): {reason}."
         for reason, ids in scenes.items()
     )
 

@@ -13,7 +13,7 @@ from ..core import grid as grids
 from ..core._datasets import standard_input
 from ..cube import SceneStack, masks
 from ..cube._unreadable import unwrap_lazy
-from ..errors import PairError, ParameterError, ReadError, listed
+from ..errors import PairError, ParameterError, ReadError, join_names
 from ..scenes import _passes, sensors
 from ._scenes import locate_pairs
 
@@ -103,7 +103,7 @@ def without_melt(
     previews = {scene: _read_preview(cube, int(scene), coarse, stride)[..., on_ice] for scene in np.unique(scenes)}
     changes = (previews[second] - previews[first] for first, second in scenes)
     melted = np.array([np.isfinite(change).any() and abs(np.nanmedian(change)) > max_change for change in changes])
-    dates = listed(f"{t1:%Y-%m-%d}/{t2:%Y-%m-%d}" for t1, t2 in zip(pairs["t1"][melted], pairs["t2"][melted]))
+    dates = join_names(f"{t1:%Y-%m-%d}/{t2:%Y-%m-%d}" for t1, t2 in zip(pairs["t1"][melted], pairs["t2"][melted]))
     if melted.all():
         raise PairError(
             "pairs",

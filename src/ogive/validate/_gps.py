@@ -15,7 +15,7 @@ from ..core._dates import parse_duration
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..core._tables.table import Table
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ._tables import find, find_dates, read_table
 
 log = logging.getLogger("ogive")
@@ -94,7 +94,7 @@ def gps(
     if not rows:
         raise left_out[0] if left_out else ParameterError("positions", rule="needs at least two", value=0)
     if left_out:
-        log.warning("left out: %s", listed(left_out))
+        log.warning("left out: %s", join_names(left_out))
     return pd.concat(rows, ignore_index=True)
 
 
@@ -115,7 +115,7 @@ def _names(table: Table, default: str, station: str | None) -> NDArray[np.object
             raise ParameterError(f"column {column[0]!r}", rule="has no names", fix=fix)
         return np.full(len(names), station.strip(), object)
     if station is not None and station.strip() not in set(names):
-        stations = listed(sorted(set(names[known])))
+        stations = join_names(sorted(set(names[known])))
         raise ParameterError("station", rule=f"must be one of {stations}", value=station)
     if not known.all():
         log.warning("left out: %s without a name in column %r", format_count((~known).sum(), "position"), column[0])

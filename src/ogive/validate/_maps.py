@@ -147,7 +147,7 @@ def stake_table(
     out = read[["name", "x", "y", "t1", "t2"]].assign(v_gps=read["v"])
     for name, given in maps.items():
         warn_off_map(read, grid.geobox_of(given), f"the map {name!r}")
-        sampled = _sampled(convert_to_ground(given), read, at, how)
+        sampled = _sample_at_stakes(convert_to_ground(given), read, at, how)
         speed = np.hypot(sampled["vx"], sampled["vy"])
         out[f"v_{name}"], out[f"diff_{name}"] = speed, speed - read["v"]
         out[f"rel_{name}"] = out[f"diff_{name}"] / read["v"]
@@ -194,7 +194,7 @@ def stake_scores(table: pd.DataFrame) -> pd.DataFrame:
     return pd.DataFrame.from_dict(rows, orient="index")
 
 
-def _sampled(given: xr.Dataset, read: pd.DataFrame, at: Place, how: Sampling) -> dict[str, Float]:
+def _sample_at_stakes(given: xr.Dataset, read: pd.DataFrame, at: Place, how: Sampling) -> dict[str, Float]:
     """What a map says at each stake; the mean of it over the places of a path, and the fewest pairs of all of them."""
     single = mosaic(given) if "mid_date" in given.dims else given
     names = ["vx", "vy", *(n for n in ("count", *_SPREADS) if n in single and set(single[n].dims) == {"y", "x"})]

@@ -25,7 +25,7 @@ from ..core._inputs.off_map import find_coordinate_mistake, is_on_grid, suggest_
 from ..core._runtime.words import format_count
 from ..core._tables.table import Table
 from ..core._velocity.speed import speed
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ..invert import METHODS, Screening, invert
 from ._scores import WIDTH_95, coverage, mean, nmad, rms
 from ._tables import INTERVALS, find, read_table
@@ -117,9 +117,9 @@ def stakes(
     for number, block in enumerate(blocks):
         these = good[place_of.ravel() == number]
         intervals = np.stack([out[name].to_numpy("M8[ns]")[these] for name in ("t1", "t2")], 1)
-        for name, values in _modelled(block, intervals, inversion).items():
+        for name, values in _estimate_velocity(block, intervals, inversion).items():
             answers[name][these] = values
-    return _compared(out, measured, answers)
+    return _compare(out, measured, answers)
 
 
 def read_stakes(table: str | Path | pd.DataFrame, crs: str) -> pd.DataFrame:
@@ -177,7 +177,7 @@ def warn_off_map(stake: pd.DataFrame, geobox: GeoBox, what: str) -> None:
                 len(off),
                 format_count(len(known), "stake lies", "stakes lie"),
                 what,
-                listed(off["name"]),
+                join_names(off["name"]),
                 suggest_coordinate_fix(geobox, off[x], off[y]),
             )
             return
@@ -227,14 +227,14 @@ def _positions(given: Table, crs: str, which: str) -> tuple[Float, Float]:
     flat, round_ = find(given, f"x{which}", f"y{which}"), find(given, f"lon{which}", f"lat{which}")
     given.require_columns(f"x{which}, y{which} or lon{which}, lat{which}", flat, round_)
     if round_ and not (flat and _on_this_map(given, crs, which)):
-        return _projected(given, round_, crs)
+        return _project(given, round_, crs)
     if not _on_this_map(given, crs, ""):
         rule = f"must be in the coordinate system of the series, {crs}; lon and lat say that x and y are not"
         raise ParameterError(f"x{which}, y{which}", rule=rule, fix=f"give lon{which}, lat{which}")
     return given.numbers(flat[0], "m"), given.numbers(flat[1], "m")
 
 
-def _projected(given: Table, columns: list[str], crs: str) -> tuple[Float, Float]:
+def _project(given: Table, columns: list[str], crs: str) -> tuple[Float, Float]:
     lon, lat = (given.numbers(c, "degree") for c in columns)
     x, y = get_transformer("EPSG:4326", crs).transform(lon, lat)
     return x, y
@@ -245,7 +245,7 @@ def _on_this_map(given: Table, crs: str, which: str) -> bool:
     both = find(given, f"x{which}", f"y{which}", f"lon{which}", f"lat{which}")
     if not both:
         return True
-    x, y = _projected(given, both[2:], crs)
+    x, y = _project(given, both[2:], crs)
     return not bool((np.hypot(given.numbers(both[0], "m") - x, given.numbers(both[1], "m") - y) > 1000).any())
 
 
@@ -274,7 +274,9 @@ def _around(source: xr.Dataset, row: int, column: int, reach: int) -> xr.Dataset
     return source.isel(near).transpose(..., "y", "x")
 
 
-def _modelled(block: xr.Dataset, intervals: Dates, inversion: dict[str, Any] | None) -> dict[str, NDArray[Any]]:
+def _estimate_velocity(
+    block: xr.Dataset, intervals: Dates, inversion: dict[str, Any] | None
+) -> dict[str, NDArray[Any]]:
     """Velocity, errors, share covered and reason for each interval; from pairs if there is something to invert with."""
     if inversion is None:
         windows, spans = block, block["time_bnds"].values
@@ -283,14 +285,14 @@ def _modelled(block: xr.Dataset, intervals: Dates, inversion: dict[str, Any] | N
         windows, weights = invert(block, every=intervals, partial=False, **inversion), np.eye(len(intervals))
         spans = np.stack([block[f"acquisition_date_img{k}"].values for k in (1, 2)], 1)
     valid = (np.isfinite(block["vx"].values) & np.isfinite(block["vy"].values)).any((1, 2))
-    return {**_means(windows, weights), "covered": _covered(spans[valid], intervals)}
+    return {**_means(windows, weights), "covered": _measure_cover(spans[valid], intervals)}
 
 
 def _settings(series: xr.Dataset) -> dict[str, Any]:
     """Method, options and screening of a series, as `invert` takes them."""
     try:
         method = series.attrs["method"]
-        given = json.loads(series.attrs["parameters"], object_hook=_frozen)
+        given = json.loads(series.attrs["parameters"], object_hook=_freeze)
         options = type(METHODS[method].options())
         screening = None if given["screening"] is None else Screening(**given["screening"])
         chosen = options(**{f.name: given[f.name] for f in fields(options)})
@@ -303,7 +305,7 @@ def _settings(series: xr.Dataset) -> dict[str, Any]:
     return {"method": method, "options": chosen, "screening": screening}
 
 
-def _frozen(options: dict[str, Any]) -> dict[str, Any]:
+def _freeze(options: dict[str, Any]) -> dict[str, Any]:
     """JSON knows no tuples, options know no lists."""
     return {name: tuple(value) if isinstance(value, list) else value for name, value in options.items()}
 
@@ -322,13 +324,13 @@ def _overlap(spans: Dates, intervals: Dates) -> Float:
     return np.maximum(days, 0)
 
 
-def _covered(spans: Dates, intervals: Dates) -> Float:
+def _measure_cover(spans: Dates, intervals: Dates) -> Float:
     """Share of each interval that the union of the spans covers.
 
     Examples
     --------
     >>> spans = np.array([["2020-01-01", "2020-01-16"], ["2020-01-02", "2020-01-05"], ["2020-01-09", "2020-01-11"]])
-    >>> _covered(spans.astype("M8[D]"), np.array([["2020-01-01", "2020-01-31"]], "M8[D]")).tolist()
+    >>> _measure_cover(spans.astype("M8[D]"), np.array([["2020-01-01", "2020-01-31"]], "M8[D]")).tolist()
     [0.5]
     """
     spans = spans[np.argsort(spans[:, 0], kind="stable")]
@@ -359,7 +361,7 @@ def _means(windows: xr.Dataset, weights: Float) -> dict[str, NDArray[Any]]:
     return {**out, "reason": np.array(words, object)}
 
 
-def _compared(out: pd.DataFrame, measured: dict[str, Float], answers: dict[str, NDArray[Any]]) -> pd.DataFrame:
+def _compare(out: pd.DataFrame, measured: dict[str, Float], answers: dict[str, NDArray[Any]]) -> pd.DataFrame:
     """The table of `stakes`: the speed, the rest, the components."""
     unmeasured = (answers["reason"] == "") & np.isnan(measured["v"])
     v, v_error = speed(*(answers[name] for name in _MODELLED))

@@ -25,7 +25,7 @@ from ..invert._robust_fit.pixel import ENOUGH, MIN_PAIRS
 
 SURGE = 1.0
 """kappa from which the velocity changes by its own size within a month: a surge, or a few outliers taken for one."""
-DOUBTFUL = 1.5
+_SUSPECT_RATIO = 1.5
 """Residuals this many times the given errors say that those are too small; an error so many times the usual one of
 the pixel, that this window is worse than others."""
 MANY = 0.3
@@ -126,7 +126,7 @@ def coverage(series: xr.Dataset) -> list[str]:
     has_series, water, beyond, narrow, pairs, screened = (
         np.asarray(a).ravel() for a in dask.base.compute(*(layer.data for layer in maps))
     )
-    least = _needed(series)
+    least = _count_needed_pairs(series)
     entered, silent = pairs.astype(np.int64) - screened, ~has_series & ~water & ~beyond & ~narrow
     text = f"{has_series.sum()} of {has_series.size} cells have a series"
     if has_series.any():
@@ -155,7 +155,7 @@ def _options(series: xr.Dataset) -> dict[str, Any]:
     return options if isinstance(options, dict) else {}
 
 
-def _needed(series: xr.Dataset) -> int:
+def _count_needed_pairs(series: xr.Dataset) -> int:
     """How many pairs a cell needs for a series."""
     options = _options(series)
     # ITS_LIVE's own formulas have their own limit.
@@ -190,7 +190,7 @@ def _cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
     return cell if baselines is None else cell.assign(outlasted=find_decorrelated_pairs(cell, baselines))
 
 
-def _listed(counts: dict[str, int]) -> str:
+def _format_counts(counts: dict[str, int]) -> str:
     return ", ".join(f"{n} {text}" for text, n in counts.items())
 
 
@@ -206,7 +206,7 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
     text = f"{valid.sum()} of {format_count(chosen.sum(), f'pair{where} is', f'pairs{where} are')} valid"
     reasons = flags.tally(cell["flag"].values[missing] & ~np.uint16(flags.WARNINGS)) if "flag" in cell else {}
     if missing.any():
-        text += f"; {_listed(reasons) if reasons else f'{missing.sum()} without a reason on record'}"
+        text += f"; {_format_counts(reasons) if reasons else f'{missing.sum()} without a reason on record'}"
     if "outlasted" in cell and (chance := valid & cell["outlasted"].values).any():
         shortest = ((t2 - t1) / _DAY)[chance].min()
         text += (
@@ -217,7 +217,7 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
         bits = cell["screened"].values[valid]
         counts = {t.replace("_", " "): int(np.count_nonzero(bits & b)) for b, t in screening.MEANINGS.items()}
         left = {t: n for t, n in counts.items() if n}
-        text += f"; screening leaves out {np.count_nonzero(bits)}" + (f" ({_listed(left)})" if left else "")
+        text += f"; screening leaves out {np.count_nonzero(bits)}" + (f" ({_format_counts(left)})" if left else "")
     return text + "."
 
 
@@ -226,7 +226,7 @@ def _about_series(cell: xr.Dataset) -> str:
     valid, bits = np.isfinite(cell["vx"].values), cell["flag"].values
     text = f"{valid.sum()} of {format_count(valid.size, 'window has', 'windows have')} a velocity"
     if not valid.all():
-        text += f"; {_listed(flags.tally(bits[~valid]))}".replace("random matches", f"random matches, {_WATER}")
+        text += f"; {_format_counts(flags.tally(bits[~valid]))}".replace("random matches", f"random matches, {_WATER}")
     return f"{text}. {_pairs_used(cell)}"
 
 
@@ -238,20 +238,20 @@ def _pairs_used(cell: xr.Dataset) -> str:
         text += f" ({100 * rejected / (n - left):.0f} % after screening)"
     if "dt_max" in cell and np.isfinite(cell["dt_max"]):
         text += f"; pairs above {float(cell['dt_max']):.0f} d have lost the surface and are left out"
-    doubts = _doubts(cell)
-    return text + (f"; {', '.join(doubts)}." if doubts else ".")
+    caveats = _list_caveats(cell)
+    return text + (f"; {', '.join(caveats)}." if caveats else ".")
 
 
-def _doubts(cell: xr.Dataset) -> list[str]:
+def _list_caveats(cell: xr.Dataset) -> list[str]:
     """What the fit itself says against a value."""
     entered = int(cell["n_pairs"]) - int(cell["n_screened"])
     few = entered < ENOUGH and np.isfinite(cell["vx"].values).any()
-    doubts = [f"below {ENOUGH} pairs errors are wide, based on each pair's error"] if few else []
-    if "residual" in cell and float(cell["residual"]) > DOUBTFUL:
-        doubts.append(f"residuals are {float(cell['residual']):.1f} times the given errors")
+    caveats = [f"below {ENOUGH} pairs errors are wide, based on each pair's error"] if few else []
+    if "residual" in cell and float(cell["residual"]) > _SUSPECT_RATIO:
+        caveats.append(f"residuals are {float(cell['residual']):.1f} times the given errors")
     if "kappa" in cell and float(cell["kappa"]) >= SURGE:
-        doubts.append(f"the velocity changes fast (kappa {float(cell['kappa']):.1g}: a surge, or outliers)")
-    return doubts
+        caveats.append(f"the velocity changes fast (kappa {float(cell['kappa']):.1g}: a surge, or outliers)")
+    return caveats
 
 
 def _about_window(cell: xr.Dataset, when: np.datetime64) -> str:
@@ -269,10 +269,12 @@ def _about_window(cell: xr.Dataset, when: np.datetime64) -> str:
         return f"No velocity {window}: {_missing(now, cell)}."
     error, usual = float(now["v_error"]), float(np.nanmedian(cell["v_error"].values))
     text = f"{float(now['v']):.0f} ± {error:.0f} m/yr {window}, from {float(now['count']):.1f} effective pairs"
-    doubts = [f"the error is {error / usual:.1f} times that of other windows"] if error > DOUBTFUL * usual else []
+    caveats = (
+        [f"the error is {error / usual:.1f} times that of other windows"] if error > _SUSPECT_RATIO * usual else []
+    )
     if float(now["count"]) < THIN:
-        doubts.append("hardly one pair confirms another")
-    return text + (f": {', '.join(doubts)}. " if doubts else ". ") + _pairs_used(cell)
+        caveats.append("hardly one pair confirms another")
+    return text + (f": {', '.join(caveats)}. " if caveats else ". ") + _pairs_used(cell)
 
 
 def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
@@ -286,7 +288,7 @@ def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
         return "the outlined ice is too narrow to measure, use images with finer pixels"
     if flags.has(np.uint16(bits), flags.RANDOM_MATCHES):
         return f"the matches of this time are random, {_WATER} or featureless snow; screening=None lets them enter"
-    least = _needed(cell)
+    least = _count_needed_pairs(cell)
     if bits & flags.TOO_FEW_PAIRS:
         if n >= max(least, ENOUGH):
             return f"its {n} valid pairs agree on no velocity"

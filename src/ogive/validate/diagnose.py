@@ -227,14 +227,14 @@ def _away(
         lost = np.zeros_like(total)
     else:
         length = np.diff(nodes)
-        total = _summed(np.nan_to_num(steps) * length / grid.YEAR_DAYS)
-        lost = _summed(~np.isfinite(steps) * length)
+        total = _accumulate(np.nan_to_num(steps) * length / grid.YEAR_DAYS)
+        lost = _accumulate(~np.isfinite(steps) * length)
     predicted = _at(total, nodes, t2) - _at(total, nodes, t1)
     predicted[_at(lost, nodes, t2) - _at(lost, nodes, t1) > 1e-6] = np.nan
     return (measured * (t2 - t1) / grid.YEAR_DAYS - predicted).astype(np.float32)
 
 
-def _summed(steps: Float) -> Float:
+def _accumulate(steps: Float) -> Float:
     return np.concatenate([np.zeros((*steps.shape[:-1], 1)), np.cumsum(steps, -1)], -1)
 
 

@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core._advice import advise
 from ..core._velocity.median_map import map_at, time_dimension
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from . import style
 
 MOST_PLACES = 12
@@ -46,7 +46,7 @@ def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -
         tables.append(table)
     names = list(tables[0] if chosen is None else [chosen] if isinstance(chosen, str) else chosen)
     if unknown := [name for name in names if name not in tables[0]]:
-        raise ParameterError("points", rule=f"must be among {listed(list(tables[0]))}", value=listed(unknown))
+        raise ParameterError("points", rule=f"must be among {join_names(list(tables[0]))}", value=join_names(unknown))
     if not 0 < len(names) <= MOST_PLACES:
         fix = advise("name the places to show: {plot_series(means, ['name', ...])}")
         raise ParameterError("points", rule=f"must be 1 to {MOST_PLACES} places", value=len(names), fix=fix)

@@ -123,7 +123,7 @@ def arrows_on(
     step = max(least, round(max(setting.frame.shape) / (_ARROWS_IN_PRINT if setting.for_print else ARROWS_ACROSS)))
     if errors is not None:
         vx = np.where(np.hypot(vx, vy) < 2 * errors, np.nan, vx)
-    row, column, east, north, speed = flow_arrows(setting.clipped(vx), vy, step)
+    row, column, east, north, speed = flow_arrows(setting.clip_values(vx), vy, step)
     low, high = float(norm.vmin or 0.0), float(norm.vmax or 1.0)
     keep = speed >= max(_NOISE_SIGMAS * noise, 2 * low if isinstance(norm, LogNorm) else 0.1 * high)
     to_map = geobox.affine

@@ -51,7 +51,7 @@ def value_figure(
     `vectors` are `vx`, `vy` and, if known, the error of the speed. A `setting` replaces `outlines` and `background`.
     """
     setting = setting or Setting(geobox, outlines=outlines, background=background)
-    values = setting.clipped(values)
+    values = setting.clip_values(values)
     valid = np.isfinite(values)
     figure, ax = style.map_figure(setting.frame)
     # Most of a mosaic is ground without ice, which is no gap.
@@ -218,7 +218,7 @@ def colour_bar(figure: Figure, ax: Axes, image: ScalarMappable, label: str, valu
     under, over = bool((finite < low).any()), bool((finite > high).any())
     extend = {(False, False): "neither", (True, False): "min", (False, True): "max", (True, True): "both"}[under, over]
     cax = ax.inset_axes((1.03, 0.0, 0.035, 1.0))
-    bar = style.labelled_bar(figure, image, label, cax=cax, extend=extend)
+    bar = style.add_colour_bar(figure, image, label, cax=cax, extend=extend)
     if isinstance(norm, LogNorm):
         bar.ax.yaxis.set_major_locator(LogLocator(subs=(1.0, 2.0, 5.0)))
         bar.ax.yaxis.set_minor_locator(NullLocator())

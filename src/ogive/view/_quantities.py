@@ -19,7 +19,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid, provenance
 from ..core._velocity.median_map import time_dimension
 from ..core.kinds import kind_of
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from . import style
 from ._mosaic import GROUND, PAGE_CELLS
 
@@ -187,7 +187,9 @@ def assert_quantity(dataset: Any, quantity: Quantity, name: str, *, dated: bool 
     """
     fix = f"pass what {quantity.made_by} gives"
     if not isinstance(dataset, xr.Dataset) or quantity.variable not in dataset:
-        value = listed(list(map(str, dataset.data_vars))) if isinstance(dataset, xr.Dataset) else type(dataset).__name__
+        value = (
+            join_names(list(map(str, dataset.data_vars))) if isinstance(dataset, xr.Dataset) else type(dataset).__name__
+        )
         raise ParameterError(name, rule=f"must have the variable {quantity.variable}", value=value, fix=fix)
     if not quantity.is_in(dataset):
         raise ParameterError(name, rule=f"must be of the kind {quantity.kind}", value=kind_of(dataset).name, fix=fix)

@@ -86,7 +86,7 @@ def draw_quantity(
 
     figure, ax = style.map_figure(setting.frame)
     ax.set_facecolor(GROUND)
-    values = setting.clipped(cells.numbers(show))
+    values = setting.clip_values(cells.numbers(show))
     if setting.background is not None:
         draw_grey(ax, setting.background, pale=setting.inside is None and not is_bare, zorder=1)
     is_coloured = show != "flag" and not cells.classes

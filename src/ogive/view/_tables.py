@@ -14,7 +14,7 @@ from matplotlib.figure import Figure
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._tables.table import unescape_formula
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ..scenes.aoi import read_vector
 from ..store import open_store
 from . import style
@@ -52,7 +52,7 @@ def read_table(
         raise ParameterError(name, rule="must be a table", value=type(source).__name__, fix=fix)
     table: pd.DataFrame = source.reset_index(drop=not any(source.index.names))
     if missing := [column for column in columns if column not in table]:
-        raise ParameterError(name, rule=f"lacks {listed(missing)}", fix=fix)
+        raise ParameterError(name, rule=f"lacks {join_names(missing)}", fix=fix)
     if table.empty:
         raise ParameterError(name, rule="has no rows", fix=fix)
     return table.astype({"name": str}) if "name" in table else table
@@ -64,7 +64,7 @@ def choose_names(known: list[str], names: Sequence[str] | str | None, most: int,
         return known[:most], f": the {which} {most} of {len(known)}" * (len(known) > most)
     chosen = [names] if isinstance(names, str) else list(map(str, names))
     if unknown := [name for name in chosen if name not in known]:
-        raise ParameterError("names", rule=f"must be among {listed(known)}", value=listed(unknown))
+        raise ParameterError("names", rule=f"must be among {join_names(known)}", value=join_names(unknown))
     if not 0 < len(chosen) <= most:
         raise ParameterError("names", rule=f"must be 1 to {most} names", value=len(chosen), fix="draw several figures")
     return chosen, ""

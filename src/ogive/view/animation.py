@@ -74,7 +74,7 @@ def speed_animation(
     sampled = order[np.unique(np.linspace(0, order.size - 1, 9).astype(int))]
     speeds = np.stack([map_at(velocity, ["v"], when=int(k))["v"].values for k in sampled])
     setting = read_setting(velocity, clip=clip, outlines=outlines, background=background, opacity=None, for_print=False)
-    speeds = setting.clipped(speeds)
+    speeds = setting.clip_values(speeds)
     norm = style.speed_norm(speeds, scale, limits)
     first = int(order[0])
     look = (style.SPEED_COLOURS, norm, style.SPEED_LABEL, maps.title_text(velocity, first))
@@ -86,7 +86,7 @@ def speed_animation(
         writer = PillowWriter(fps=per_second)
         with writer.saving(figure, str(part), dpi=90):
             for k in order:
-                speed = setting.clipped(map_at(velocity, ["v"], when=int(k))["v"].values)
+                speed = setting.clip_values(map_at(velocity, ["v"], when=int(k))["v"].values)
                 _show_date(ax, image, speed, find_remarks(velocity, int(k)), setting)
                 ax.set_title(maps.title_text(velocity, int(k)), fontsize=10)
                 writer.grab_frame()

@@ -219,7 +219,7 @@ def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame) -> None:
     )
     ax.add_collection(drawn, autolim=False)
     if dates.size > 1:
-        bar = style.labelled_bar(figure, drawn, "", cax=ax.inset_axes((1.03, 0.0, 0.035, 1.0)))
+        bar = style.add_colour_bar(figure, drawn, "", cax=ax.inset_axes((1.03, 0.0, 0.035, 1.0)))
         style.date_axis(bar.ax, "y")
         if dates.size <= _DATED_TICKS and np.diff(dates).min() > 0.04 * np.ptp(dates):
             bar.set_ticks(list(dates), labels=[format_day(day) for day in dates])

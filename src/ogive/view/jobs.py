@@ -18,7 +18,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
-from ..core._storage import opened
+from ..core._storage import open_ledger
 from ..core._storage._ledger import is_done
 from ..errors import ParameterError
 from ..store import open_velocity
@@ -50,7 +50,7 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     StoreError
         Not an ogive store.
     """
-    books, plan = opened(store)
+    books, plan = open_ledger(store)
     spans, rows = plan.spans(), books.rows()
     done = {row["block"] for row in rows if is_done(row, plan, spans)}
     failed = {row["block"]: row for row in rows if row["status"] == "failed" and row["block"] in spans}
@@ -194,4 +194,4 @@ def _draw_vectors(figure: Figure, ax: Axes, pair: xr.Dataset) -> None:
 
 def _bar_below(figure: Figure, ax: Axes, shown: Any, label: str) -> None:
     place = ax.inset_axes((0.0, -0.07, 1.0, 0.04))
-    style.labelled_bar(figure, shown, label, 8, cax=place, orientation="horizontal")
+    style.add_colour_bar(figure, shown, label, 8, cax=place, orientation="horizontal")

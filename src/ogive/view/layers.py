@@ -186,7 +186,7 @@ def layer(
 
 def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = None) -> Layer:
     """`first` minus `second`, two single maps of speed on one grid, as a layer."""
-    values = maps.subtracted(first, second, "v")
+    values = maps.subtract_maps(first, second, "v")
     limit = maps.difference_limit(values) if limit is None else limit
     label = f"Difference of speed ({style.SPEED_UNIT})"
     return Layer("difference", values, grid.geobox_of(first), label, style.DIFFERENCE_COLOURS, Normalize(-limit, limit))
@@ -245,7 +245,9 @@ def layer_map(
     text = maps.title_text(dataset, when, change_title(dataset) if name == "change" and title is None else title)
     remarks = find_remarks(dataset, when)
     setting = read_setting(dataset, for_print=is_for_print(path, width_mm), **around)
-    norm = style.plain_norm(setting.clipped(shown.values), limits, high=_HIGH[name]) if name in _HIGH else shown.norm
+    norm = (
+        style.plain_norm(setting.clip_values(shown.values), limits, high=_HIGH[name]) if name in _HIGH else shown.norm
+    )
     figure = maps.value_figure(
         shown.values,
         shown.geobox,

@@ -160,7 +160,7 @@ def speed_map(
         opacity=opacity,
         for_print=is_for_print(path, width_mm),
     )
-    speed = setting.clipped(maps["v"].values)
+    speed = setting.clip_values(maps["v"].values)
     figure = value_figure(
         speed,
         grid.geobox_of(maps),
@@ -232,7 +232,7 @@ def flag_map(
         for_print=is_for_print(path, width_mm),
     )
     figure, ax = style.map_figure(setting.frame)
-    draw_reasons(ax, setting.clipped(shown), geobox)
+    draw_reasons(ax, setting.clip_values(shown), geobox)
     ax.images[0].set_alpha(opacity)
     if setting.background is not None:
         draw_grey(ax, setting.background, zorder=1)
@@ -314,14 +314,14 @@ def difference_map(
     )
     if second is None:
         change, veiled = change_maps(first, variable)
-        values, what = setting.clipped(change[f"d{variable}"].values), "Change"
+        values, what = setting.clip_values(change[f"d{variable}"].values), "Change"
         limit = change_limit(values, veiled)
         text = title_text(first, None, change_title(first) if title is None else title)
     else:
         second = fit_to_page(second, average=False)
         first, second = match_lengths({"first": first, "second": second}, setting.geobox.crs)
         one, other = (map_at(dataset, [variable], when=when) for dataset in (first, second))
-        values, veiled, what = setting.clipped(subtracted(one, other, variable)), None, "Difference"
+        values, veiled, what = setting.clip_values(subtract_maps(one, other, variable)), None, "Difference"
         limit = difference_limit(values)
         text = _difference_title(first, second, when, title, None if setting.for_print else values)
     label, norm = f"{what} of {name} ({style.SPEED_UNIT})", Normalize(-limit, limit)
@@ -348,7 +348,7 @@ def _difference_title(
     return "\n".join(str(line) for line in (*lines, describe_cells(first)) if line)
 
 
-def subtracted(first: xr.Dataset, second: xr.Dataset, variable: str) -> NDArray[np.float64]:
+def subtract_maps(first: xr.Dataset, second: xr.Dataset, variable: str) -> NDArray[np.float64]:
     """The difference of two single maps.
 
     Raises

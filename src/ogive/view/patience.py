@@ -9,7 +9,7 @@ FIRST, STEP = 5.0, 1.0
 HINT = "The first run on a machine compiles, which takes a minute or two; the next one does not."
 
 
-class Patience:
+class CellTimer:
     """A line below the running cell with the seconds that it has taken; gone when the cell ends."""
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class Patience:
 
 def load_ipython_extension(shell: Any) -> None:
     """Begin with the cell that loads this."""
-    patience = shell.user_ns["_patience"] = Patience()
-    shell.events.register("pre_run_cell", patience.begin)
-    shell.events.register("post_run_cell", patience.end)
-    patience.begin()
+    timer = shell.user_ns["_cell_timer"] = CellTimer()
+    shell.events.register("pre_run_cell", timer.begin)
+    shell.events.register("post_run_cell", timer.end)
+    timer.begin()

@@ -372,7 +372,7 @@ def pair_network(
     style.date_axis(ax)
     ax.set_ylabel("Pair, by date of image 1", fontsize=9)
     ax.set_yticks([t for t in MaxNLocator(5, integer=True).tick_values(1, count) if 1 <= t <= count])
-    style.labelled_bar(figure, bars, "Separation (days)", ax=ax, pad=0.02)
+    style.add_colour_bar(figure, bars, "Separation (days)", ax=ax, pad=0.02)
     plural = "network" if networks == 1 else "separate networks"
     ax.set_title(
         title if title is not None else f"{scenes.size} scenes, {format_count(count, 'pair')}, {networks} {plural}",

@@ -18,7 +18,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import When, standard_input
-from ..errors import ParameterError, listed
+from ..errors import ParameterError, join_names
 from ..products._layers import period_of
 from ..store import open_store
 from . import style
@@ -174,7 +174,7 @@ def fracture_map(
         background = background.isel(time=position)
 
     def mark(ax: Axes, cells: Cells, setting: Setting) -> list[Any]:
-        values = setting.clipped(cells.values)
+        values = setting.clip_values(cells.values)
         entry = _paint_fractures(ax, values >= _FRACTURE_THRESHOLD, style.extent(cells.geobox), _ON_IMAGE)
         share = float((values >= _FRACTURE_THRESHOLD).sum() / max(1, np.isfinite(values).sum()))
         entry.set_label("fracture" + f" ({percent(share)} of values)" * (not setting.for_print))
@@ -226,7 +226,7 @@ def _choose_quantity(variable: Any, main: str) -> Quantity:
     """One of the quantities that are made together with `main`."""
     known = [name for name, quantity in QUANTITIES.items() if quantity.made_by == QUANTITIES[main].made_by]
     if not isinstance(variable, str) or variable not in known:
-        raise ParameterError("variable", rule=f"must be one of {listed(known)}", value=repr(variable))
+        raise ParameterError("variable", rule=f"must be one of {join_names(known)}", value=repr(variable))
     return QUANTITIES[variable]
 
 
@@ -266,7 +266,7 @@ def _draw_crosses(ax: Axes, cells: Cells, setting: Setting) -> list[Line2D]:
     step = max(1, round(max(setting.frame.shape) / _CROSSES_ACROSS))
     is_chosen = np.zeros(cells.values.shape, bool)
     is_chosen[step // 2 :: step, step // 2 :: step] = True
-    rows, columns = np.nonzero(is_chosen & np.isfinite(setting.clipped(cells.values) + cells.beside["direction"]))
+    rows, columns = np.nonzero(is_chosen & np.isfinite(setting.clip_values(cells.values) + cells.beside["direction"]))
     at = {name: values[rows, columns] for name, values in cells.beside.items()}
 
     # One row for each arm: first those of e1, then those of e2, at a right angle to them.

@@ -345,7 +345,7 @@ def finish_panels(figure: Figure, panels: NDArray[Any], columns: int) -> None:
     legend_below(figure, entries.values(), columns)
 
 
-def labelled_bar(figure: Figure, shown: ScalarMappable, label: str, size: int = 9, **place: Any) -> Colorbar:
+def add_colour_bar(figure: Figure, shown: ScalarMappable, label: str, size: int = 9, **place: Any) -> Colorbar:
     """A colour bar with its label, its ticks one size smaller; `place` as of `Figure.colorbar`."""
     bar = figure.colorbar(shown, **place)
     bar.set_label(label, fontsize=size)

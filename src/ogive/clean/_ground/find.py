@@ -44,7 +44,7 @@ class _Candidate(NamedTuple):
     """The candidate for stable ground in one pair, and why that pair alone does not suffice ("" if it does)."""
 
     population: Population
-    doubt: str
+    objection: str
 
 
 @standard_input(directions="unused")
@@ -143,9 +143,9 @@ def _find_ground(
     if 3 * len(candidates) < usable.size:
         return refuse("no large part of the area moves as one by as little as the offset of two scenes")
     # 2. The cells on which they agree. Pairs that are too short to show the flow that longer ones show abstain.
-    if with_flow := [days[k] for k, c in candidates.items() if c.doubt != _NO_FLOW]:
+    if with_flow := [days[k] for k, c in candidates.items() if c.objection != _NO_FLOW]:
         shortest = 0.8 * float(np.median(with_flow))
-        candidates = {k: c for k, c in candidates.items() if c.doubt != _NO_FLOW or days[k] >= shortest}
+        candidates = {k: c for k, c in candidates.items() if c.objection != _NO_FLOW or days[k] >= shortest}
     matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
     stable = votes > 0.6 * valid[list(candidates)].sum(0)
@@ -165,13 +165,13 @@ def _find_ground(
         return refuse("the stillest part of the area moves further in longer pairs, as ice does")
     if offset > MAX_OFFSET_PX:
         return refuse(f"the stillest part of the area moves by {offset:.1f} px in most pairs")
-    doubts = [c.doubt for c in candidates.values() if c.doubt]
+    objections = [c.objection for c in candidates.values() if c.objection]
     if (drift.speed + drift.margin) * baseline < max(offset / 2, NEGLIGIBLE_PX):
         evidence = "no further in longer pairs"
-    elif 2 * len(doubts) <= len(candidates):
+    elif 2 * len(objections) <= len(candidates):
         evidence = "ice flows past it"
     else:
-        return refuse(max(sorted(doubts), key=doubts.count))
+        return refuse(max(sorted(objections), key=objections.count))
     extent = f"{100 * fraction:.0f} % of the matched area"
     return (
         stable,
@@ -189,7 +189,7 @@ def _find_candidate(displacements: Complex, cell_px: float) -> _Candidate | None
         large = stable.sum() >= max(MIN_CELLS, MIN_FRACTION * vectors.size)
         if large and abs(population.centre) <= MAX_OFFSET_PX and not _has_strain(displacements, stable, cell_px):
             others = [other for other in populations if other is not population]
-            return _Candidate(population, _explain_doubt(displacements, stable, population, others))
+            return _Candidate(population, _explain_rejection(displacements, stable, population, others))
     return None
 
 
@@ -205,7 +205,7 @@ def _has_strain(displacements: Complex, stable: Mask, cell_px: float) -> bool:
     return bool(scatter**2 - noise**2 > max(MAX_STRAIN * noise, bend) ** 2)
 
 
-def _explain_doubt(displacements: Complex, stable: Mask, population: Population, others: list[Population]) -> str:
+def _explain_rejection(displacements: Complex, stable: Mask, population: Population, others: list[Population]) -> str:
     """Return the reason why one pair does not prove that a population is stationary; "" if it does."""
     offset = abs(population.centre)
     # A larger surface must lie much further from zero than a smaller one to be ruled out.

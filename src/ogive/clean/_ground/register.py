@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from ...core import grid
 from ...core._statistics import MAD_TO_SIGMA
 from . import statistics
-from .doubt import MOTION_THRESHOLD_PX, Ground
+from .stationarity import MOTION_THRESHOLD_PX, Ground
 
 Float = NDArray[np.float64]
 

@@ -6,7 +6,7 @@ from numpy.typing import NDArray
 from ...core import grid
 from ...core._statistics import MAD_TO_SIGMA, quick_median
 from .calibration import calibrate, scale
-from .doubt import MOTION_THRESHOLD_PX, check_ground
+from .stationarity import MOTION_THRESHOLD_PX, check_ground
 
 Float = NDArray[np.float64]
 

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ...core._statistics import weighted_median
+from ...core._statistics import compute_weighted_median
 from ...core.grid import YEAR_DAYS
 from ...errors import ParameterError
 from ...track import _orbits as orbits
@@ -166,19 +166,19 @@ def _estimate_offsets(given: tuple[Single, ...], table: pd.DataFrame) -> dict[Gr
             if (group.season, day) not in references:
                 references[group.season, day] = _estimate_velocity(given, within, day)
         velocity, error = (np.stack(a) for a in zip(*(references[group.season, day] for day in days), strict=True))
-        error = np.sqrt(error**2 + (_speed(velocity) * _expected_change(part, days)[:, None, None]) ** 2)
+        error = np.sqrt(error**2 + (_speed(velocity) * _estimate_change(part, days)[:, None, None]) ** 2)
         offsets[group] = _estimate_offset(given, part, velocity, error)
     return offsets
 
 
 def _estimate_velocity(given: tuple[Single, ...], within: pd.DataFrame, day: float) -> Estimate:
     """Estimate the velocity on a day from the pairs within an orbit that are nearest to it."""
-    change = pd.Series(_expected_change(within, day), within.index)
+    change = pd.Series(_estimate_change(within, day), within.index)
     near = within[change.groupby(within["track1"]).rank(method="dense") <= REFERENCE_PAIRS]
     velocity, noise = _read_vectors(given, near)
     votes = _count_votes(near, velocity)
-    median = weighted_median(velocity, votes, axis=0)
-    drift = _speed(median) * _expected_change(near, day)[:, None, None]
+    median = compute_weighted_median(velocity, votes, axis=0)
+    drift = _speed(median) * _estimate_change(near, day)[:, None, None]
     variance = noise**2 + drift**2
     good = _select_agreeing(velocity - median, variance, votes, orbits.MIN_REFERENCE_PAIRS)
     weight = np.where(good, 1 / variance, 0.0)
@@ -197,7 +197,9 @@ def _estimate_offset(
     lever = (part["sign"] * part["years"]).to_numpy()[:, None, None]
     samples, noise, leak = (velocity - reference) * lever, noise * np.abs(lever), reference_error * lever
     votes, variance = _count_votes(part, samples), noise**2 + leak**2
-    good = _select_agreeing(samples - weighted_median(samples, votes, axis=0), variance, votes, orbits.MIN_OFFSET_PAIRS)
+    good = _select_agreeing(
+        samples - compute_weighted_median(samples, votes, axis=0), variance, votes, orbits.MIN_OFFSET_PAIRS
+    )
     weight, samples, noise, leak = (np.where(good, a, 0.0) for a in (1 / variance, samples, noise, leak))
     # 2. Fit it together with a common error of the reference, which has the opposite sign in the two orders.
     share = weight * (1 - leak * _add(weight * leak) / (1 + _add(weight * leak**2)))
@@ -211,7 +213,7 @@ def _estimate_offset(
     variance = _add(a**2 for a in by_image.values()) / 2 + _add(share * leak) ** 2 + _add((share * leak) ** 2)
     misfit = _add(weight * (samples - offset) ** 2) / _positive(good.sum(axis=0) - 1.0)
     variance *= np.maximum(misfit.mean(axis=0), 1.0)
-    typical = weighted_median(noise**2, votes * good, axis=0)
+    typical = compute_weighted_median(noise**2, votes * good, axis=0)
     precise = variance.sum(axis=0) <= (MAX_ERROR_RATIO**2 - 1) * typical.sum(axis=0)
     return Estimate(np.where(precise, offset, np.nan), np.where(precise, np.sqrt(variance), np.nan))
 
@@ -228,7 +230,7 @@ def _read_vectors(given: tuple[Single, ...], part: pd.DataFrame) -> tuple[Float,
     return values[:, :2], np.maximum(values[:, 2:], MIN_ERROR_M / np.abs(part["years"].to_numpy())[:, None, None])
 
 
-def _expected_change(part: pd.DataFrame, day: float | Float) -> Float:
+def _estimate_change(part: pd.DataFrame, day: float | Float) -> Float:
     """Return by which fraction of the speed the velocity during each pair may differ from that on a day."""
     length = part["years"].to_numpy() * YEAR_DAYS
     return np.asarray(SPEED_CHANGE_PER_DAY * np.sqrt((part["middle"].to_numpy() - day) ** 2 + length**2 / 12))

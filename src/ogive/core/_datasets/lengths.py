@@ -30,14 +30,14 @@ def lengths_of(velocity: xr.Dataset) -> str | None:
     ParameterError
         Its attribute has another value.
     """
-    lengths = declared_lengths(velocity.attrs)
+    lengths = read_lengths(velocity.attrs)
     if lengths not in (None, ground.GROUND, ground.MAP):
         fix = advise('correct it, as in {velocity.assign_attrs(lengths="map")}')
         raise ParameterError("attribute lengths", rule='must be "ground" or "map"', value=repr(lengths), fix=fix)
     return lengths
 
 
-def declared_lengths(attrs: Mapping[Any, Any]) -> str | None:
+def read_lengths(attrs: Mapping[Any, Any]) -> str | None:
     """Return `lengths` of global attributes. Matches of ogive without it are in metres of the map."""
     if ground.LENGTHS in attrs:
         return str(attrs[ground.LENGTHS])
@@ -46,7 +46,7 @@ def declared_lengths(attrs: Mapping[Any, Any]) -> str | None:
 
 def lengths_attribute(*velocities: xr.Dataset) -> dict[str, str]:
     """Return the attribute for a result of these velocities; none unless all declare the same."""
-    lengths, *others = {declared_lengths(velocity.attrs) for velocity in velocities}
+    lengths, *others = {read_lengths(velocity.attrs) for velocity in velocities}
     return {} if others or lengths is None else {ground.LENGTHS: lengths}
 
 

@@ -131,7 +131,7 @@ def hash_dependencies(function: Any) -> str:
             options = getattr(inner.__globals__.get(inner.__name__, value), "targetoptions", {})
             if file.is_relative_to(PACKAGE):
                 parts.add(f"{file.relative_to(PACKAGE).as_posix()} {_checksum(file)} {_stable_repr(options)}")
-                pending += _referenced_values(inner)
+                pending += _find_references(inner)
             else:
                 parts.add(
                     f"{inner.__qualname__} {inner.__code__.co_code.hex()} {_stable_repr(inner.__code__.co_consts)}"
@@ -139,7 +139,7 @@ def hash_dependencies(function: Any) -> str:
     return hashlib.sha256("\n".join(sorted(parts)).encode()).hexdigest()
 
 
-def _referenced_values(function: FunctionType) -> Iterator[tuple[str, Any]]:
+def _find_references(function: FunctionType) -> Iterator[tuple[str, Any]]:
     """Yield the closure values, globals and attributes of our modules that a function uses."""
     module = function.__module__
     cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)

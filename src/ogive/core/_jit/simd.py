@@ -54,7 +54,7 @@ def allocate_padded(
     return out
 
 
-def as_padded(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
+def ensure_padded(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
     """Return the array itself if `allocate_padded` made it, else a padded copy."""
     if values.dtype == dtype and _PADDED.get(id(values)) is values:
         return values
@@ -65,12 +65,12 @@ def as_padded(values: NDArray[Any], dtype: DTypeLike) -> NDArray[Any]:
 
 def pad_rows(values: NDArray[Any], fill: float = 0.0) -> NDArray[np.float32]:
     """Return a copy whose rows are padded to whole vectors."""
-    out = np.full((*values.shape[:-1], filled(values.shape[-1])), fill, np.float32)
+    out = np.full((*values.shape[:-1], round_to_vectors(values.shape[-1])), fill, np.float32)
     out[..., : values.shape[-1]] = values
     return out
 
 
-def filled(count: int) -> int:
+def round_to_vectors(count: int) -> int:
     """Round a count up to whole vectors."""
     return -(-count // WIDTH) * WIDTH
 
@@ -109,9 +109,9 @@ class _Call:
         if isinstance(given, Lanes):
             return (self.builder.fpext if kind.dtype == types.float64 else self.builder.fptrunc)(value, vector)
         single = self.context.cast(self.builder, value, given, kind.dtype)
-        return self.picked(self.builder.insert_element(vector(None), single, _INT(0)), [0] * kind.count)
+        return self.pick_lanes(self.builder.insert_element(vector(None), single, _INT(0)), [0] * kind.count)
 
-    def picked(self, vector: Any, lanes: Any) -> Any:
+    def pick_lanes(self, vector: Any, lanes: Any) -> Any:
         """A vector of some lanes of another."""
         return self.builder.shuffle_vector(vector, vector, ir.VectorType(_INT, len(lanes))(list(lanes)))
 
@@ -124,15 +124,15 @@ class _Call:
 
     def intrinsic(self, name: str) -> Any:
         """A function of LLVM, of all arguments."""
-        return self.applied(name, self.result, *(self.vector(k) for k in range(len(self.values))))
+        return self.call_intrinsic(name, self.result, *(self.vector(k) for k in range(len(self.values))))
 
-    def applied(self, name: str, lanes: Lanes, *vectors: Any) -> Any:
+    def call_intrinsic(self, name: str, lanes: Lanes, *vectors: Any) -> Any:
         """A function of LLVM, of vectors of that kind."""
         kind = ir.FunctionType(vectors[0].type, [vector.type for vector in vectors])
         name = f"llvm.{name}.v{lanes.count}f{lanes.dtype.bitwidth}"
         return self.builder.call(cgutils.get_or_insert_function(self.builder.module, kind, name), vectors)
 
-    def compared(self, relation: str) -> Any:
+    def compare(self, relation: str) -> Any:
         """The first two arguments; False where one is NaN."""
         kind = _widest(*self.kinds)
         return self.builder.fcmp_ordered(relation, self.vector(0, kind), self.vector(1, kind))
@@ -172,7 +172,7 @@ def _arithmetic(instruction: str, *names: Any) -> None:
 
 
 def _comparison(relation: str, name: Any) -> None:
-    _binary(name, lambda call: call.compared(relation), _TRUTH)
+    _binary(name, lambda call: call.compare(relation), _TRUTH)
 
 
 _arithmetic("fadd", operator.add, operator.iadd)
@@ -198,9 +198,9 @@ def load(call: _Call) -> Any:
 
 
 @_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
-def repeated(call: _Call) -> Any:
-    """`repeated(array, at)`: the value at that position, in all lanes."""
-    return call.picked(call.builder.load(call.address(1), align=4), [0] * WIDTH)
+def load_broadcast(call: _Call) -> Any:
+    """`load_broadcast(array, at)`: the value at that position, in all lanes."""
+    return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * WIDTH)
 
 
 @_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype == types.boolean else None)
@@ -254,8 +254,8 @@ def like(call: _Call) -> Any:
 
 
 @_operation(lambda a, b, c: _widest(a, b, c))
-def fused(call: _Call) -> Any:
-    """`fused(a, b, c)`: a b + c, rounded once where the processor can."""
+def multiply_add(call: _Call) -> Any:
+    """`multiply_add(a, b, c)`: a b + c, rounded once where the processor can."""
     return call.intrinsic("fmuladd")
 
 
@@ -280,13 +280,13 @@ def absolute(call: _Call) -> Any:
 @_operation(lambda a, b: _widest(a, b))
 def larger(call: _Call) -> Any:
     """`larger(a, b)`; b where one is NaN."""
-    return call.builder.select(call.compared(">"), call.vector(0), call.vector(1))
+    return call.builder.select(call.compare(">"), call.vector(0), call.vector(1))
 
 
 @_operation(lambda a, b: _widest(a, b))
 def smaller(call: _Call) -> Any:
     """`smaller(a, b)`; b where one is NaN."""
-    return call.builder.select(call.compared("<"), call.vector(0), call.vector(1))
+    return call.builder.select(call.compare("<"), call.vector(0), call.vector(1))
 
 
 @_operation(lambda condition, a, b: _widest(a, b) or _SINGLE)
@@ -315,10 +315,10 @@ def zero_vectors(call: _Call) -> Any:
 
 
 @_operation(lambda array, at, pitch, taps, sums: sums if array.layout == "C" else None)
-def filtered_down(call: _Call) -> Any:
-    """`filtered_down(array, at, pitch, taps, sums)`: add `taps[v] * load(array, at + (k + v) * pitch)` to `sums[k]`.
+def filter_columns(call: _Call) -> Any:
+    """`filter_columns(array, at, pitch, taps, sums)`: add `taps[v] * load(array, at + (k + v) * pitch)` to `sums[k]`.
 
-    `taps` and `sums` are tuples of vectors. Each row is loaded once, and each sum takes its taps in order, `fused`.
+    `taps` and `sums` are tuples of vectors. Each row is loaded once, and each sum takes its taps in order, fused.
     """
     builder, (_, _, pitch, taps, sums) = call.builder, call.values
     taps = [builder.extract_value(taps, v) for v in range(len(call.kinds[3]))]
@@ -328,7 +328,9 @@ def filtered_down(call: _Call) -> Any:
         values = builder.load(builder.bitcast(address, taps[0].type.as_pointer()), align=4)
         for v, tap in enumerate(taps):
             if 0 <= row - v < len(call.result):
-                summed = call.applied("fmuladd", call.result.dtype, tap, values, builder.extract_value(sums, row - v))
+                summed = call.call_intrinsic(
+                    "fmuladd", call.result.dtype, tap, values, builder.extract_value(sums, row - v)
+                )
                 sums = builder.insert_value(sums, summed, row - v)
     return sums
 
@@ -338,7 +340,7 @@ def largest(call: _Call) -> Any:
     """`largest(values)`: the maximum of all lanes, of which none may be NaN."""
     values = call.values[0]
     while half := values.type.count // 2:
-        low, high = call.picked(values, range(half)), call.picked(values, range(half, 2 * half))
+        low, high = call.pick_lanes(values, range(half)), call.pick_lanes(values, range(half, 2 * half))
         values = call.builder.select(call.builder.fcmp_ordered(">", low, high), low, high)
     return call.builder.extract_element(values, _INT(0))
 
@@ -348,7 +350,7 @@ def total(call: _Call) -> Any:
     """`total(values)`: the sum of all lanes, half upon half."""
     values = call.values[0]
     while half := values.type.count // 2:
-        values = call.builder.fadd(call.picked(values, range(half)), call.picked(values, range(half, 2 * half)))
+        values = call.builder.fadd(call.pick_lanes(values, range(half)), call.pick_lanes(values, range(half, 2 * half)))
     return call.builder.fpext(call.builder.extract_element(values, _INT(0)), ir.DoubleType())
 
 

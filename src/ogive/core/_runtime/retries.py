@@ -30,12 +30,12 @@ IS_WAITING = "ogive_is_waiting"
 _MIN_BACKOFF_S, _MAX_BACKOFF_S = 0.01, 30.0
 """Limits of the pause for a busy service that states no wait."""
 _OUTAGE_S = 60.0
-"""A host that has used up the patience gets a hundredth of it for this long, or each block would wait in turn."""
+"""A host that has used up the longest wait gets a hundredth of it for this long, or each block would wait in turn."""
 _STATED_WAIT = re.compile(r"(?:try again in|retry after) (\d+(?:\.\d+)?) (second|minute)", re.IGNORECASE)
 _reported_until: dict[str, float] = {}
 """The end of the last wait that was logged, by host: many threads wait at once."""
 _outage_until: dict[tuple[str, float], float] = {}
-"""By host and patience, so that a user who raises the patience gets all of it."""
+"""By host and longest wait, so that a user who raises that limit gets all of it."""
 
 
 class BusyError(ConnectionError):
@@ -102,13 +102,13 @@ class Retries:
         return True
 
     def _wait_for_service(self, error: BusyError) -> bool:
-        now, patience = time.monotonic(), self._options.patience
+        now, max_wait_s = time.monotonic(), self._options.patience
         if self._deadline is None:
-            is_out = now < _outage_until.get((error.host, patience), now)
-            self._deadline = now + (patience / 100 if is_out else patience)
+            is_out = now < _outage_until.get((error.host, max_wait_s), now)
+            self._deadline = now + (max_wait_s / 100 if is_out else max_wait_s)
         left_s = self._deadline - now
         if error.wait_s >= left_s:
-            _outage_until[error.host, patience] = now + _OUTAGE_S
+            _outage_until[error.host, max_wait_s] = now + _OUTAGE_S
             return False
         # Threads that were refused together should not return together.
         backoff_s = self._backoff_s * random.SystemRandom().uniform(0.5, 1)

@@ -313,7 +313,7 @@ class Ledger:
         log.warning("%s/%s: not a ledger row, its block counts as not done", self.storage.name, name)
         return None
 
-    def done(self, plan: Plan, rows: list[dict[str, Any]] | None = None) -> set[str]:
+    def find_done(self, plan: Plan, rows: list[dict[str, Any]] | None = None) -> set[str]:
         """Return the blocks that are done in their full planned extent; the rows are read unless they are passed."""
         spans = plan.spans()
         return {row["block"] for row in (self.rows() if rows is None else rows) if is_done(row, plan, spans)}
@@ -324,16 +324,16 @@ def is_done(row: dict[str, Any], plan: Plan, spans: dict[str, dict[str, list[int
     return (row["status"], row["job"], row["span"]) == ("done", plan.job, spans.get(row["block"]))
 
 
-def accepted_checksums(row: dict[str, Any]) -> dict[str, list[str]]:
+def list_checksums(row: dict[str, Any]) -> dict[str, list[str]]:
     """Return the valid checksums of each object of a block: two while the block is being extended, else one.
 
     Examples
     --------
-    >>> accepted_checksums({"objects": {"vx/c/0": "a"}})
+    >>> list_checksums({"objects": {"vx/c/0": "a"}})
     {'vx/c/0': ['a']}
-    >>> accepted_checksums({"kept": {"vx/c/0": ["a", "b"]}})
+    >>> list_checksums({"kept": {"vx/c/0": ["a", "b"]}})
     {'vx/c/0': ['a', 'b']}
-    >>> accepted_checksums({})
+    >>> list_checksums({})
     {}
     """
     return row.get("kept") or {name: [checksum] for name, checksum in row.get("objects", {}).items()}
@@ -369,7 +369,7 @@ def count_blocks(ledger: Ledger, plan: Plan) -> dict[str, int]:
     latest = next_plan or plan
     rows = ledger.rows()
     failed = sum(row["status"] == "failed" for row in rows)
-    totals = {"blocks": latest.count, "done": len(ledger.done(latest, rows)), "failed": failed}
+    totals = {"blocks": latest.count, "done": len(ledger.find_done(latest, rows)), "failed": failed}
     if unreadable_scenes := {record["scene"] for row in rows for record in row.get("unreadable", ())}:
         totals["unreadable"] = len(unreadable_scenes)
     if next_plan is not None:

@@ -198,15 +198,15 @@ class Versions:
     def current(self) -> Snapshot:
         """Return the snapshot of main or, as long as main is empty, that of the latest unfinished run."""
         main = self.at(MAIN)
-        heads = {} if main.exists() else self._unfinished_heads()
+        heads = {} if main.exists() else self._list_unfinished_heads()
         return self.at(max(heads, key=lambda branch: heads[branch].written_at)) if heads else main
 
-    def unfinished_fingerprints(self) -> list[str]:
+    def list_unfinished_jobs(self) -> list[str]:
         """Return the fingerprints of the jobs that have saved blocks outside main."""
-        head_metadata = [head.metadata for head in self._unfinished_heads().values()]
+        head_metadata = [head.metadata for head in self._list_unfinished_heads().values()]
         return [str(metadata["fingerprint"]) for metadata in head_metadata if "fingerprint" in metadata]
 
-    def _unfinished_heads(self) -> dict[str, Any]:
+    def _list_unfinished_heads(self) -> dict[str, Any]:
         """Return the latest snapshot of each branch that holds an unfinished run."""
         if self.repository is None:
             return {}
@@ -221,7 +221,7 @@ class Versions:
         with wrap_write_errors(self.name):
             self.repository.delete_branch(branch_of(fingerprint))
 
-    def unfinished(self, fingerprint: str) -> Snapshot | None:
+    def find_unfinished(self, fingerprint: str) -> Snapshot | None:
         """Return what a run of this job has saved, unless it is on main already; then delete the leftover branch."""
         branch = branch_of(fingerprint)
         if self.repository is None or branch not in self.repository.list_branches():

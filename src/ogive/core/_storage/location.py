@@ -45,7 +45,7 @@ def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
         Not an ogive store.
     """
     with wrap_parse_errors(str(path), StoreError):
-        return count_blocks(*opened(path))
+        return count_blocks(*open_ledger(path))
 
 
 def ledger(path: "str | Path | icechunk.Repository") -> list[dict[str, Any]]:
@@ -53,7 +53,7 @@ def ledger(path: "str | Path | icechunk.Repository") -> list[dict[str, Any]]:
     return Ledger(storage_of(path)).rows()
 
 
-def opened(path: "str | Path | Storage | icechunk.Repository") -> tuple[Ledger, Plan]:
+def open_ledger(path: "str | Path | Storage | icechunk.Repository") -> tuple[Ledger, Plan]:
     """Return the ledger and the plan of an existing store.
 
     Raises

@@ -49,7 +49,7 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
         Another run is writing.
     """
     if isinstance(target, Folder):
-        with _locked_file(target.sidecar(".lock").path):
+        with _lock_file(target.sidecar(".lock").path):
             yield lambda: None
     else:
         assert isinstance(target, Bucket)
@@ -83,7 +83,7 @@ def _busy_error(name: str, holder: bytes) -> StoreError:
 
 
 @contextmanager
-def _locked_file(path: Path) -> Iterator[None]:
+def _lock_file(path: Path) -> Iterator[None]:
     if not path.parent.is_dir():
         fix = command("mkdir", *([] if _files.WINDOWS else ["-p"]), path.parent)
         raise StoreError(str(path).removesuffix(".lock"), rule="its folder must exist", fix=fix)

@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ...errors import OgiveError, listed
+from ...errors import OgiveError, join_names
 from .. import limits
 from .._files import expand_home
 from .._inputs.text import decode_text
@@ -243,7 +243,7 @@ def _parse_workbook(data: bytes, path: str, is_heading: IsHeading, error_class: 
     best_titles = [title for title, (score, _) in sheets.items() if score == best_score]
     if len(best_titles) > 1:
         fix = "save the one wanted as CSV"
-        raise error_class(path, rule="must have one sheet with these columns", value=listed(best_titles), fix=fix)
+        raise error_class(path, rule="must have one sheet with these columns", value=join_names(best_titles), fix=fix)
     if not best_titles or not sheets[best_titles[0]][1][0]:
         raise error_class(path, rule="has no table", fix="choose another file")
     headings, body = sheets[best_titles[0]][1][0], sheets[best_titles[0]][1][1:]

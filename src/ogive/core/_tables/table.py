@@ -11,7 +11,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ...errors import OgiveError, ParameterError, listed
+from ...errors import OgiveError, ParameterError, join_names
 from .._dates import Dates
 from .dates import parse_date_columns, parse_times_of_day
 from .numbers import cell_texts, find_decimal_signs, parse_numbers
@@ -147,7 +147,9 @@ class Table:
             if columns and set(columns) <= set(self.names):
                 return columns
         fix = "name them in the first row"
-        raise self._error_class("table", rule=f"needs columns {description}", value=listed(self.raw_headings), fix=fix)
+        raise self._error_class(
+            "table", rule=f"needs columns {description}", value=join_names(self.raw_headings), fix=fix
+        )
 
     def labels(self, column: str) -> NDArray[np.object_]:
         """Return a column of names as they are written, "" where empty; NA, None and 01 are names."""
@@ -298,7 +300,7 @@ class Table:
     def _position(self, column: str) -> int:
         positions = [k for k, name in enumerate(self.names) if name == column]
         if len(positions) > 1:
-            headings = listed(self.raw_headings[k] for k in positions)
+            headings = join_names(self.raw_headings[k] for k in positions)
             raise self._error_class(
                 f"column {column!r}", rule="must be there once", value=headings, fix="delete or rename one"
             )

@@ -90,7 +90,7 @@ def function_tokens(function: FunctionType, tokenize: Callable[[Any], bytes]) ->
     yield tokenize(function.__defaults__)
     yield tokenize(function.__kwdefaults__)
     # Values that the function modifies, such as a list of calls or a cache, do not define what it computes.
-    mutated = set(_mutated_names(code))
+    mutated = set(_find_mutated_names(code))
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         if name not in mutated:
             yield name.encode()
@@ -137,7 +137,7 @@ def _walk_code(code: CodeType) -> Iterator[CodeType]:
             yield from _walk_code(constant)
 
 
-def _mutated_names(code: CodeType) -> Iterator[str]:
+def _find_mutated_names(code: CodeType) -> Iterator[str]:
     """Yield the names whose values the code modifies: `seen.append(...)`, `cache[key] = ...`, `count += 1`."""
     for inner in _walk_code(code):
         instructions = [

@@ -113,17 +113,17 @@ def _find_confirmed(
     vectors: NDArray[Any], shorter: Mask, suspect: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
 ) -> Mask:
     """Find vectors near the median of the shorter pairs. The tolerance is wider if most peers, at least 3, agree."""
-    flow = _masked_median(vectors, shorter)
+    flow = _compute_masked_median(vectors, shorter)
     deviation, speed = abs(vectors - flow), abs(flow)
     # Three standard errors of the median; errors that pairs share leave half their scatter, however many they are.
-    scatter = _masked_median(deviation, shorter)
+    scatter = _compute_masked_median(deviation, shorter)
     uncertainty = scatter * np.maximum(3 / np.sqrt(shorter.sum(1, keepdims=True)), 0.5) + precision
     confirmed = deviation <= AGREEMENT_FRACTION * speed + uncertainty
     plausible = suspect & (deviation <= SEASONAL_FRACTION * speed + uncertainty)
     for label in np.unique(classes[(plausible & ~confirmed).any(0)]):
         in_class, near = classes == label, abs(classes - label) <= 1
         peers = suspect[:, near]
-        centre = _masked_median(vectors[:, near], peers)
+        centre = _compute_masked_median(vectors[:, near], peers)
         agree = abs(vectors[:, near] - centre) <= AGREEMENT_FRACTION * abs(centre) + precision[near]
         count = (agree & peers).sum(1, keepdims=True)
         enough = (count >= 3) & (2 * count > peers.sum(1, keepdims=True))
@@ -142,11 +142,12 @@ def _find_isolated(vectors: NDArray[Any], valid: Mask, precision: NDArray[Any]) 
     return isolated
 
 
-def _masked_median(values: NDArray[Any], selected: Mask) -> NDArray[Any]:
+def _compute_masked_median(values: NDArray[Any], selected: Mask) -> NDArray[Any]:
     """Return the median of each row's selected values, (rows, 1), or NaN; real and imaginary parts separately."""
     if np.iscomplexobj(values):
         return np.asarray(
-            _masked_median(values.real, selected) + np.complex64(1j) * _masked_median(values.imag, selected)
+            _compute_masked_median(values.real, selected)
+            + np.complex64(1j) * _compute_masked_median(values.imag, selected)
         )
     ordered, count = np.sort(np.where(selected, values, np.nan), axis=1), selected.sum(1, keepdims=True)
     low, high = (np.take_along_axis(ordered, k, 1) for k in (np.maximum(count - 1, 0) // 2, count // 2))

@@ -177,7 +177,7 @@ def _reduce_adjusted(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Ba
     return xr.Dataset(
         {
             name: xr.apply_ufunc(
-                _adjusted_median,
+                _compute_adjusted_median,
                 _time_last(_mask_invalid(part, name), "time"),
                 part["row"],
                 part["column"],
@@ -191,7 +191,7 @@ def _reduce_adjusted(part: xr.Dataset, tiles: NDArray[np.float32], baselines: Ba
     )
 
 
-def _adjusted_median(
+def _compute_adjusted_median(
     values: NDArray[Any], rows: NDArray[Any], columns: NDArray[Any], tiles: NDArray[np.float32]
 ) -> NDArray[np.float32]:
     """Compute the adjusted median of a block (y, x, time), row by row to bound the memory of the relative speeds."""

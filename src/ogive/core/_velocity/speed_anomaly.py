@@ -12,7 +12,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .._chunks import slice_along_time
-from .._statistics import weighted_median
+from .._statistics import compute_weighted_median
 
 _TILE_SIDE_CELLS = 8
 """Side of the tiles for which a relative speed is fitted."""
@@ -63,7 +63,7 @@ def fit_relative_speed(series: xr.Dataset, medians: xr.Dataset, *, pairs: bool =
     prior_weight = _PRIOR_WEIGHT_CELLS * float(np.nanquantile(speed_squared, 0.9) or np.nanmax(speed_squared))
     fitted = (fits + prior_weight * overall) / (weights + prior_weight)
     # 2. Normalise to a median of 1, so that the median of a cell without gaps is unchanged.
-    middle = weighted_median(fitted, total, axis=0, tie=2e-4) if pairs else np.median(fitted, axis=0)
+    middle = compute_weighted_median(fitted, total, axis=0, tie=2e-4) if pairs else np.median(fitted, axis=0)
     relative_speed[..., has_data] = np.moveaxis(fitted / middle, 0, -1)
     return relative_speed
 

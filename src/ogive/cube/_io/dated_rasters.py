@@ -26,7 +26,7 @@ from ...core._inputs.untrusted import check_href, wrap_parse_errors
 from ...core._inputs.urls import is_url, strip_secrets
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries
 from ...core._runtime.words import format_count
-from ...errors import ItemError, ParameterError, ReadError, SearchError, listed
+from ...errors import ItemError, ParameterError, ReadError, SearchError, join_names
 from ...scenes import _acquisitions, _assets, sensors
 from ...scenes._files import layers
 from ...scenes._files.dates import Dates
@@ -128,7 +128,7 @@ def _geotiffs_in(folder: Path) -> list[Path]:
             files.append(path)
     if skipped:
         text = "folder %s: %d files are named like masks, quality layers or pictures, and are left out: %s"
-        log.warning(text, folder, len(skipped), listed(sorted(skipped)))
+        log.warning(text, folder, len(skipped), join_names(sorted(skipped)))
     return sorted(files)
 
 
@@ -276,7 +276,7 @@ def _default_asset(item: pystac.Item) -> str:
     keys = [key for key in _DEFAULT_ASSETS if key in item.assets][:1] or data_assets
     if len(keys) != 1:
         rule = "needs band= to choose an asset"
-        raise ItemError(f"item {item.id!r}", rule=rule, value=listed(item.assets), fix="pass one of these keys")
+        raise ItemError(f"item {item.id!r}", rule=rule, value=join_names(item.assets), fix="pass one of these keys")
     return keys[0]
 
 

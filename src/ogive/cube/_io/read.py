@@ -20,7 +20,7 @@ from rasterio.errors import RasterioError
 
 from ...core._inputs.urls import is_url, strip_secrets
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries
-from ...errors import GridError, Quoted, ReadError, diagnosis, quoted
+from ...errors import GridError, Quoted, ReadError, diagnosis, quote_value
 from ...scenes._remote.signing import REQUESTER_PAYS_FIX, Sign, needs_payment_consent, s3_settings
 from . import cache_policy
 from .assets import Asset, Reader, touches
@@ -112,7 +112,7 @@ def _read_download(
     retries: Retries,
 ) -> NDArray[np.float32]:
     """Read from a downloaded copy of the file; raise `failure` if none can be downloaded."""
-    retries.attempt = 1  # the download has attempts of its own, but only the rest of the patience
+    retries.attempt = 1  # the download has attempts of its own, but only the rest of the time to wait
     with tempfile.TemporaryDirectory(prefix="ogive-") as folder:
         # 1. Download the file; only transient errors are retried.
         copy = Path(folder) / Path(asset.url).name
@@ -144,7 +144,7 @@ def _read_error(error: Exception, asset: Asset, window: GeoBox, sign: Sign | Non
         f"scene {asset.scene}",
         rule="its pixels must be readable",
         value=Quoted(
-            f"{quoted(asset.url)}, window {_describe_window(window)}: {type(error).__name__}: {diagnosis(cause)}"
+            f"{quote_value(asset.url)}, window {_describe_window(window)}: {type(error).__name__}: {diagnosis(cause)}"
         ),
         fix=BUSY_FIX
         if isinstance(error, BusyError)

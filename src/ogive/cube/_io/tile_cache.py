@@ -153,7 +153,9 @@ class TileCache:
             for side, (before, after) in zip((rows, columns), policy.margins, strict=True)
         ]
         missing = set(product(_intervals(rows, CACHE_TILE_PX), _intervals(columns, CACHE_TILE_PX)))
-        disposable = set(product(*map(_unshared_tiles, (rows, columns), policy.margins, [policy.shared_border_px] * 2)))
+        disposable = set(
+            product(*map(_find_unshared_tiles, (rows, columns), policy.margins, [policy.shared_border_px] * 2))
+        )
         while missing:
             # Missing tiles are read here, unless another thread is already reading them.
             available, claimed, pending = self._claim(file, missing, unit)
@@ -242,7 +244,7 @@ def _intervals(side: slice, length: int) -> range:
     return range(side.start // length, -(-side.stop // length))
 
 
-def _unshared_tiles(side: slice, margins: Index, border_px: int | None) -> range:
+def _find_unshared_tiles(side: slice, margins: Index, border_px: int | None) -> range:
     """Return the tiles along one axis of a window that no neighbour needs; none follows at the region's edge."""
     if border_px is None:
         return range(0)

@@ -21,7 +21,7 @@ On fractional Brownian surfaces with Hurst exponents of 0.9 to 0.5, as terrain h
 """
 
 
-class Window(NamedTuple):
+class PointTile(NamedTuple):
     """A part of maps (..., y, x), with the indices of the points in it and their positions in its pixels."""
 
     values: NDArray[Any]
@@ -39,7 +39,7 @@ class Window(NamedTuple):
         return upper * (1 - v) + lower * v
 
 
-def read_windows(maps: xr.DataArray, x: Float, y: Float, halo: int = 0) -> Iterator[Window]:
+def read_windows(maps: xr.DataArray, x: Float, y: Float, halo: int = 0) -> Iterator[PointTile]:
     """Read the pixels around the points that lie between the maps' outermost pixel centres, a square at a time."""
     grid = grids.geobox_of(maps)
     variable = maps.variable if maps.dims[-2:] == ("y", "x") else maps.variable.transpose(..., "y", "x")
@@ -54,7 +54,7 @@ def read_windows(maps: xr.DataArray, x: Float, y: Float, halo: int = 0) -> Itera
         k = inside[members]
         top, left = (max(int(axis[k].min()) - halo, 0) for axis in (rows, columns))
         bottom, right = (int(np.ceil(axis[k].max())) + 1 + halo for axis in (rows, columns))
-        yield Window(variable[..., top:bottom, left:right].values, k, rows[k] - top, columns[k] - left)
+        yield PointTile(variable[..., top:bottom, left:right].values, k, rows[k] - top, columns[k] - left)
 
 
 def sample_map(maps: xr.DataArray, x: Float, y: Float) -> Float:
@@ -65,7 +65,7 @@ def sample_map(maps: xr.DataArray, x: Float, y: Float) -> Float:
     return out
 
 
-def estimate_relief(window: Window, heights: NDArray[Any], errors: NDArray[Any]) -> Float:
+def estimate_relief(window: PointTile, heights: NDArray[Any], errors: NDArray[Any]) -> Float:
     """Return the 1 sigma of the relief within a pixel at the points of a window with a halo of 1 [m].
 
     Ground that bends from pixel to pixel bends within them, too. The bend that the errors of the heights explain does

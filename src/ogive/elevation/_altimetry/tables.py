@@ -17,7 +17,7 @@ from ...core._advice import advise
 from ...core._crs import read_crs
 from ...core._tables.sheets import read_rows, read_sheet
 from ...core._tables.table import Table, parse_heading
-from ...errors import ParameterError, listed
+from ...errors import ParameterError, join_names
 from ...scenes._places.files import POINTS, read_vector, split_layers
 from .._dems.units import metres_per
 from ..datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, datum_in_name, datum_of_crs, parse_datum
@@ -56,7 +56,7 @@ def read_table(source: Path | pd.DataFrame, crs: Any, columns: Any, *, best_only
     height = _first(table, _HEIGHTS)
     if height is None and not (len(places) and places.has_z.all()):
         fix = advise("name it, as in {columns={'elevation': 'my heading'}}")
-        raise ParameterError("table", rule="needs a column of heights", value=listed(table.raw_headings), fix=fix)
+        raise ParameterError("table", rule="needs a column of heights", value=join_names(table.raw_headings), fix=fix)
     heading = table.raw_headings[table.names.index(height)] if height else ""
     heights = _read_heights(table, height) if height else places.z.to_numpy()
     if not (height and table.unit(height)):
@@ -111,7 +111,7 @@ def _load(source: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
         return pd.DataFrame(rows[1:], columns=rows[0])
     if not isinstance(columns, Sequence) or isinstance(columns, str) or not rows or len(columns) > len(rows[0]):
         fix = advise("name its first columns in their order, as in {columns=['x', 'y', 'elevation']}")
-        raise ParameterError(what, rule="needs headings", value=listed(rows[0] if rows else ()), fix=fix)
+        raise ParameterError(what, rule="needs headings", value=join_names(rows[0] if rows else ()), fix=fix)
     # pandas numbers the columns that have no names.
     is_numbered = (labels := [cell for cell in rows[0] if cell]) == [str(k) for k in range(len(labels))]
     is_heading = is_numbered or not any(cell[-1:].isdigit() for cell in rows[0])
@@ -129,7 +129,7 @@ def _rename(cells: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
     for name, heading in columns.items():
         if name not in _COLUMNS or heading not in cells.columns:
             rule = "must map elevation, elevation_error, time, x, y, lon or lat to a heading of the table"
-            fix = f"choose among {listed(cells.columns)}"
+            fix = f"choose among {join_names(cells.columns)}"
             raise ParameterError("columns", rule=rule, value={name: heading}, fix=fix)
     notes = {heading: parse_heading(heading, ()).notes for heading in columns.values()}
     names = {old: f"{new} [{', '.join(notes[old])}]" if notes[old] else new for new, old in columns.items()}
@@ -183,7 +183,7 @@ def _read_places(table: Table, geometry: gpd.GeoSeries | None, crs: Any) -> gpd.
         places = geometry.loc[table.index]
         if others := set(places.geom_type.dropna()) - {"Point"}:
             raise ParameterError(
-                "points", rule="must be points", value=listed(sorted(others)), fix="pass their vertices"
+                "points", rule="must be points", value=join_names(sorted(others)), fix="pass their vertices"
             )
     else:
         choices = (*_DEGREES, *_METRES) if crs is None or read_crs(crs).is_geographic else (*_METRES, *_DEGREES)

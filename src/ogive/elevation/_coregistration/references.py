@@ -22,7 +22,7 @@ from ...core._datasets.when import read_position
 from ...core._dates.values import parse_span
 from ...core._files import expand_home
 from ...cube._io.rasters import warp
-from ...errors import ItemError, OgiveError, ParameterError, listed
+from ...errors import ItemError, OgiveError, ParameterError, join_names
 from ..altimetry import convert_points, locate_on_map, open_result
 from ..datums import assert_comparable, datum_of, datum_shift
 from ..dems import open_dems
@@ -89,7 +89,7 @@ def _find_position(reference: Any, dems: xr.Dataset, names: list[str]) -> int:
         (matches,) = np.nonzero(times // _DAY_NS == span.start // _DAY_NS)
     if matches.size != 1:
         value = f"{matches.size} DEMs of {reference}"
-        fix = f"name one of {listed([names[k] for k in matches] or names)}"
+        fix = f"name one of {join_names([names[k] for k in matches] or names)}"
         raise ParameterError("reference", rule="must be the date of one DEM", value=value, fix=fix)
     return int(matches[0])
 

@@ -9,7 +9,7 @@ import numpy as np
 import xarray as xr
 
 from ...core.kinds import Kind, register_own_kind
-from ...errors import listed
+from ...errors import join_names
 from .network import Link, Network
 from .robust import MIN_SPREAD_M
 from .sample import Layer
@@ -83,7 +83,7 @@ def warn(columns: Mapping[str, xr.Variable], dems: Sequence[Layer]) -> None:
         if note not in ("", _REFERENCE):
             names.setdefault(note, []).append(dem.name)
     for note, group in names.items():
-        log.warning("coregister: %s: %s", listed(group), note)
+        log.warning("coregister: %s: %s", join_names(group), note)
 
 
 def _convert(link: Link, steps: tuple[float, float]) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from ...core._tables.table import Table
 from ...cube._dem_stack import BitmaskFile
 from ...cube._io import dated_rasters
 from ...cube._io.dated_rasters import DatedRaster, entry_path
-from ...errors import ItemError, OgiveError, ParameterError, SearchError, listed
+from ...errors import ItemError, OgiveError, ParameterError, SearchError, join_names
 from ...scenes._dem_products import ANY_DEM, DemProduct, identify_dem
 from ...scenes._files.dates import Dates
 from ...scenes._files.periods import MidPeriod, parse_period
@@ -111,7 +111,7 @@ def list_dems(sources: Any, dates: Any, band: int | str | None, sign: Any, *, ma
             product,
             isinstance(entry, pystac.Item),
             is_dated,
-            row.error if math.isfinite(row.error) else _declared_error(entry),
+            row.error if math.isfinite(row.error) else _read_error(entry),
             _find_mask(entry, raster, sign) if mask and product and product.is_strip else None,
             # Any day of the period is as likely as another.
             time.days / 365.25 / math.sqrt(12) if isinstance(time, MidPeriod) else 0.0,
@@ -145,7 +145,7 @@ def values_by_dem(value: Any, dems: Sequence[Dem], what: str) -> list[Any]:
         exact = [k for k, (name, file) in enumerate(names) if text == name or Path(text).name == file]
         fitting = exact or [k for k, (name, _) in enumerate(names) if part.search(name)]
         if not fitting:
-            fix = f"use a name, or words of one: {listed(dem.name for dem in dems)}"
+            fix = f"use a name, or words of one: {join_names(dem.name for dem in dems)}"
             raise ParameterError(what, rule="has a key that names no DEM", value=repr(key), fix=fix)
         for k in fitting:
             values[k] = entry
@@ -165,7 +165,7 @@ def _expand(source: Any) -> Sequence[Entry]:
     others = {entry for entry in entries if _NO_HEIGHTS.search(entry_path(entry).stem.lower())}
     if others:
         text = "%s: %d files are named like results or masks, and are left out: %s. Fix: list any DEM among them"
-        log.warning(text, source, len(others), listed(sorted(entry_path(entry).name for entry in others)))
+        log.warning(text, source, len(others), join_names(sorted(entry_path(entry).name for entry in others)))
     return _drop_copies([entry for entry in entries if entry not in others])
 
 
@@ -176,7 +176,7 @@ def _drop_copies(entries: Sequence[Entry]) -> list[Entry]:
     files.sort(key=lambda file: (int(file["metres"] or 0), not file["masked"]))
     finest = {file["strip"]: file[0] for file in reversed(files)}
     if copies := {file[0] for file in files} - set(finest.values()):
-        log.warning("copies of strips are left out: %s", listed(sorted(Path(copy).name for copy in copies)))
+        log.warning("copies of strips are left out: %s", join_names(sorted(Path(copy).name for copy in copies)))
     return [entry for entry in entries if entry not in copies]
 
 
@@ -213,7 +213,7 @@ def _date_of(entry: Entry, product: DemProduct | None, calendar: Dates, row: Row
     return calendar.parse_name(path), True
 
 
-def _declared_error(entry: Entry) -> float:
+def _read_error(entry: Entry) -> float:
     """Return the RMSE of a strip's item; negative numbers stand for "unknown"."""
     rmse = entry.properties.get("pgc:rmse") if isinstance(entry, pystac.Item) else None
     return float(rmse) if isinstance(rmse, int | float) and rmse > 0 else math.nan

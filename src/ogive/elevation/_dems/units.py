@@ -70,8 +70,8 @@ def settle_units(dems: Sequence[Dem], units: Any) -> list[str]:
     return settled
 
 
-def check_heights(scenes: Sequence[Scene], is_doubtful: Sequence[bool], grid: GeoBox) -> None:
-    """Refuse DEMs of a doubtful unit whose heights look like feet, and warn of a value that looks like a void.
+def check_heights(scenes: Sequence[Scene], lacks_unit: Sequence[bool], grid: GeoBox) -> None:
+    """Refuse DEMs of an uncertain unit whose heights look like feet, and warn of a value that looks like a void.
 
     They are sampled at 64 places of the grid. A small DEM, which most of these miss, gets 64 places for itself.
 
@@ -79,10 +79,10 @@ def check_heights(scenes: Sequence[Scene], is_doubtful: Sequence[bool], grid: Ge
     ------
     ItemError
     """
-    suspects = [scene for scene, doubt in zip(scenes, is_doubtful, strict=True) if doubt]
+    suspects = [scene for scene, is_suspect in zip(scenes, lacks_unit, strict=True) if is_suspect]
     if not suspects:
         return
-    witnesses = [scene for scene, doubt in zip(scenes, is_doubtful, strict=True) if not doubt][:_MAX_WITNESSES]
+    witnesses = [scene for scene, is_suspect in zip(scenes, lacks_unit, strict=True) if not is_suspect][:_MAX_WITNESSES]
     sampled = [*suspects, *witnesses]
     heights = np.array([_sample(scene, grid) for scene in sampled])
     _assert_metres(suspects, heights)

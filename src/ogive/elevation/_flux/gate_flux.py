@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ...areas._average import Place, seen_cells
+from ...areas._average import Place, find_seen_cells
 from ...areas._periods import Period
 from ...areas._source import Source
 from ...core.kinds import Kind, register_own_kind
@@ -114,7 +114,7 @@ def measure_gate(
         `thickness`, `thickness_error` and `flag` at the points; with rates, `dhdt` and `dhdt_error`.
     """
     times, is_on_grid = np.arange(block.shape[1]), stencil.weights.sum(axis=0) > 0
-    seen = seen_cells(job.source, block, times)
+    seen = find_seen_cells(job.source, block, times)
     if not seen.any():
         return {"flag": NO_VELOCITY}
     # 1. Judge the gate by its mean flow.

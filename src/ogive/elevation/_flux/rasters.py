@@ -22,7 +22,7 @@ from ...core._inputs.urls import is_url
 from ...core._tables.units import unit_of
 from ...cube._io.rasters import open_raster
 from ...cube._open_stack import open_stack
-from ...errors import GridError, ParameterError, listed
+from ...errors import GridError, ParameterError, join_names
 from ...formats._own_rasters import read_tags
 from ...formats._velocity_maps import is_geotiff
 from ...store import open_store
@@ -88,7 +88,9 @@ def select_map(maps: xr.Dataset, names: Sequence[str], what: str) -> xr.DataArra
     candidates = [str(name) for name, values in maps.data_vars.items() if values.ndim >= 2]
     if len(candidates) != 1 or candidates[0] in _QUANTITIES:
         fix = "open the file with xarray, and pass the variable that you mean"
-        raise ParameterError(what, rule=f"needs a variable {names[0]!r}", value=listed(candidates) or "no map", fix=fix)
+        raise ParameterError(
+            what, rule=f"needs a variable {names[0]!r}", value=join_names(candidates) or "no map", fix=fix
+        )
     return standardise_map(maps, candidates[0], what)
 
 

@@ -49,7 +49,7 @@ def cut_gate(gate: shapely.LineString, step: float, geobox: GeoBox, lengths: str
     """Cut a line into pieces of at most `step` [map units]; `lengths` is the attribute of the velocity."""
     corners = shapely.get_coordinates(shapely.segmentize(shapely.remove_repeated_points(gate), step))
     (x, y), (dx, dy) = ((corners[1:] + corners[:-1]) / 2).T, np.diff(corners, axis=0).T
-    stretch = ground.rounded(np.nan_to_num(ground.stretch_at(str(geobox.crs), x, y), nan=1.0), geobox.crs)
+    stretch = ground.round_scale(np.nan_to_num(ground.stretch_at(str(geobox.crs), x, y), nan=1.0), geobox.crs)
     east, north = ground.to_ground(stretch, dx, dy)
     normals, width = np.stack([north, -east]), np.hypot(east, north)
     stretch = stretch / ground.map_unit(geobox.crs)

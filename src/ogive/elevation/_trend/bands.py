@@ -84,7 +84,7 @@ def band_table(
     ----------
     maps : xr.Dataset
         North-up maps `<variable>`, `<variable>_error` and `elevation`. Optional: `<variable>_shared_error`, the part of
-        the error that never averages out; `<variable>_rejected`, doubtful values in voids, which widen the error; and
+        the error that never averages out; `<variable>_rejected`, suspect values in voids, which widen the error; and
         `lowest_elevation` for voids in `elevation`.
     outlines
         Anything that `read_places` takes.

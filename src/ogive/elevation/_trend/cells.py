@@ -17,7 +17,7 @@ from ...core import ground
 from ...core._affine import apply_affine
 from .model import IMPLAUSIBLE, OUTLIERS_REMOVED, UNRESOLVED_OUTLIERS
 
-Window = tuple[slice, slice]
+TileSlices = tuple[slice, slice]
 
 _TILE_PX = 1024
 """Fixed, so that sums do not depend on the chunks of the map."""
@@ -40,7 +40,7 @@ NO_HEIGHT = np.iinfo(np.int64).max
 """The band of cells whose elevation is unknown."""
 
 
-def list_tiles(geobox: GeoBox) -> tuple[list[Window], NDArray[Any]]:
+def list_tiles(geobox: GeoBox) -> tuple[list[TileSlices], NDArray[Any]]:
     """Return the windows of the tiles of a grid, and their boxes on the map."""
     height, width = geobox.shape
     windows = [
@@ -97,7 +97,7 @@ def sum_bands(maps: xr.Dataset, variable: str, shapes: Sequence[Any], band_m: fl
     return [pd.concat(tables).groupby(level=0).sum() if tables else empty for tables in parts]
 
 
-def _bounding_window(shape: Any, geobox: GeoBox, tile: Window) -> Window:
+def _bounding_window(shape: Any, geobox: GeoBox, tile: TileSlices) -> TileSlices:
     """Return the part of a tile that the box around a shape covers."""
     west, south, east, north = shape.bounds
     columns, rows = apply_affine(~geobox.affine, np.array([west, east]), np.array([north, south]))

@@ -35,7 +35,7 @@ from .model import (
     Pixel,
     Settings,
 )
-from .outliers import Window, check_ends, is_glacier_flank, may_be_real, remove_outliers
+from .outliers import HeightBlock, check_ends, is_glacier_flank, may_be_real, remove_outliers
 
 
 @njit(**JIT)
@@ -45,7 +45,7 @@ def fit_block(
     """Fit every pixel of a window (time, y, x) with a halo of `HALO_PX`; return (PLANES, y, x) without the halo."""
     dems, rows, columns = heights.shape[0], heights.shape[1] - 2 * HALO_PX, heights.shape[2] - 2 * HALO_PX
     out = np.full((PLANES, rows, columns), np.nan, np.float32)
-    window, pixel, agreeing = Window(heights, surface), _allocate(dems), _allocate(dems)
+    window, pixel, agreeing = HeightBlock(heights, surface), _allocate(dems), _allocate(dems)
     slopes, weights = np.empty((dems, columns), np.float32), 1 / dates.variance
     typical_variance = dates.variance.mean()
     for y in range(rows):

@@ -28,13 +28,13 @@ _STABLE_M_PER_YR = 2.0
 """Limits of a change that one date alone shows, and that does not follow a glacier. Outlines may omit some ice."""
 _LASTING_M_PER_YR = 10.0
 """Thinning that is too wide to show its shape may go on at this rate, beyond `_MAX_THINNING_M`."""
-_DOUBTFUL_M = 50.0
+_SUSPECT_JUMP_M = 50.0
 """A first or last height so far above the line of the others may be a wide cloud as well as thinning that ended."""
 _EDGE_SHARE = 0.5
 """Hundreds of metres of real thinning also fall off steeply at a valley's walls, but not by this share in one step."""
 
 
-class Window(NamedTuple):
+class HeightBlock(NamedTuple):
     """The heights (time, y, x) and the classes of the surface (y, x) of a block with its halo."""
 
     heights: NDArray[np.float32]
@@ -43,7 +43,7 @@ class Window(NamedTuple):
 
 @njit(**JIT)
 def remove_outliers(
-    pixel: Pixel, count: int, agreeing: Pixel, window: Window, at: tuple[int, int], settings: Settings
+    pixel: Pixel, count: int, agreeing: Pixel, window: HeightBlock, at: tuple[int, int], settings: Settings
 ) -> tuple[int, int, float]:
     """Remove the clouds from three or more heights.
 
@@ -111,7 +111,7 @@ def _examine(
     count: int,
     dates: tuple[int, int, int],
     line: Line,
-    window: Window,
+    window: HeightBlock,
     at: tuple[int, int],
     settings: Settings,
 ) -> int:
@@ -143,12 +143,14 @@ def _examine(
     if has_edge or (is_implausible and jump > 0):
         state[k] = _REMOVED if has_edge or window.surface[at] == STABLE else _TOO_LARGE
         return 0
-    is_doubtful = jump > _DOUBTFUL_M + noise and np.isnan(settings.max_rate) and not shape.follows_glacier
-    return UNRESOLVED_OUTLIERS if following < 0 and (is_implausible or is_doubtful) else 0
+    is_suspect = jump > _SUSPECT_JUMP_M + noise and np.isnan(settings.max_rate) and not shape.follows_glacier
+    return UNRESOLVED_OUTLIERS if following < 0 and (is_implausible or is_suspect) else 0
 
 
 @njit(**JIT)
-def check_ends(pixel: Pixel, count: int, line: Line, window: Window, at: tuple[int, int], settings: Settings) -> int:
+def check_ends(
+    pixel: Pixel, count: int, line: Line, window: HeightBlock, at: tuple[int, int], settings: Settings
+) -> int:
     """Test a first or last height whose cloud would not show in the residuals, as with two dates; return a flag."""
     flag = 0
     for k, inner in ((0, 1), (count - 1, count - 2)):
@@ -168,7 +170,7 @@ def check_ends(pixel: Pixel, count: int, line: Line, window: Window, at: tuple[i
 
 
 @njit(**JIT)
-def may_be_real(pixel: Pixel, count: int, window: Window, at: tuple[int, int], settings: Settings) -> bool:
+def may_be_real(pixel: Pixel, count: int, window: HeightBlock, at: tuple[int, int], settings: Settings) -> bool:
     """Test whether only its size speaks against a rejected change: it is off stable ground, and has no cloud's edge."""
     if window.surface[at] == STABLE:
         return False
@@ -178,7 +180,7 @@ def may_be_real(pixel: Pixel, count: int, window: Window, at: tuple[int, int], s
 
 
 @njit(**JIT)
-def is_glacier_flank(dem: int, slopes: NDArray[np.float32], window: Window, at: tuple[int, int]) -> bool:
+def is_glacier_flank(dem: int, slopes: NDArray[np.float32], window: HeightBlock, at: tuple[int, int]) -> bool:
     """Test whether a DEM is steeper than the gentlest one because a deep change of the glacier fades out here."""
     gentlest = dem
     for other in range(slopes.size):
@@ -197,7 +199,7 @@ def is_glacier_flank(dem: int, slopes: NDArray[np.float32], window: Window, at: 
 
 
 @njit(**JIT)
-def _find_shape(pixel: Pixel, start: int, k: int, jump: float, window: Window, at: tuple[int, int]) -> Shape:
+def _find_shape(pixel: Pixel, start: int, k: int, jump: float, window: HeightBlock, at: tuple[int, int]) -> Shape:
     """Return the shape of the change between two dates, if `jump` exceeds the noise and is most of that change."""
     noise = SIGMAS * np.sqrt(1 / pixel.weight[k] + 1 / pixel.weight[start])
     if abs(jump) < max(0.5 * STEP_M, noise) or not 0 < (pixel.height[k] - pixel.height[start]) / jump < 2:
@@ -229,7 +231,7 @@ def _is_implausible(
 
 @njit(**JIT)
 def _has_edge(
-    pixel: Pixel, start: int, k: int, shape: Shape, window: Window, at: tuple[int, int], settings: Settings
+    pixel: Pixel, start: int, k: int, shape: Shape, window: HeightBlock, at: tuple[int, int], settings: Settings
 ) -> bool:
     """Test whether the change between two dates ends at a sharp edge around the pixel."""
     # A step compares four heights.

@@ -17,7 +17,7 @@ from ...cube.cover import thumbnails
 from ...scenes._antimeridian import join_at_antimeridian
 from .._session import Session
 from . import basemap as _ground
-from .page import named
+from .page import set_aria_label
 
 if TYPE_CHECKING:  # the first step shows no figure, and matplotlib takes most of a second to load
     from matplotlib.figure import Figure
@@ -65,8 +65,8 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
         self._land: Any = None
         self._unfitted: tuple[float, float, float, float] | None = None
         self.set_basemap(_ground.tiles(basemap))
-        self.observe(self._measured, "pixel_bounds")
-        named(self, "Map. Arrow keys move it, plus and minus zoom, Enter clicks its centre")
+        self.observe(self._on_view, "pixel_bounds")
+        set_aria_label(self, "Map. Arrow keys move it, plus and minus zoom, Enter clicks its centre")
         self.add(ipyleaflet.ScaleControl(position="bottomleft", imperial=False))
         self.add_class(f"ogive-{name}")
         if clicked is not None:
@@ -86,7 +86,7 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
         if tiles is not None:
             self.add(tiles)
 
-    def _measured(self, _: Any) -> None:
+    def _on_view(self, _: Any) -> None:
         """The browser has said what is in view."""
         if self._unfitted is not None and self.right > self.left:
             self.show_area(self._unfitted)
@@ -132,12 +132,12 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
 def on_click(leaflet: ipyleaflet.Map, call: Callable[[float, float], Any], kind: str = "click") -> None:
     """Call with x and y, or longitude and latitude, at a click on the map or at another `kind` of mouse event."""
 
-    def interacted(**event: Any) -> None:
+    def handle(**event: Any) -> None:
         if event.get("type") == kind:
             y, x = event["coordinates"]
             call(float(x), float(y))
 
-    leaflet.on_interaction(interacted)
+    leaflet.on_interaction(handle)
 
 
 def layer(geometry: Any, look: dict[str, Any], name: str) -> ipyleaflet.GeoJSON:
@@ -197,7 +197,7 @@ class Picture:
 
     def __init__(self, name: str, height: str, about: str) -> None:
         layout = {"width": "100%", "max_height": height, "object_fit": "contain", "margin": "0"}
-        self.widget = named(ipywidgets.Image(format="png", layout=layout), about).add_class(f"ogive-{name}")
+        self.widget = set_aria_label(ipywidgets.Image(format="png", layout=layout), about).add_class(f"ogive-{name}")
         self.clear()
 
     def show(self, figure: "Figure", *, tight: bool = True) -> None:

@@ -9,7 +9,7 @@ import ipywidgets
 
 from ...errors import ParameterError
 from .forms import button, label
-from .notice import Notice, guarded
+from .notice import Notice, show_errors
 from .page import content_link, line
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class ChartDownloads:
         self.buttons = {end: button(end.upper(), f"chart-{end}", partial(self.download, end)) for end in _FORMATS}
         self.widget = line(label("Download chart"), *self.buttons.values(), self.link)
 
-    @guarded
+    @show_errors
     def download(self, suffix: str) -> None:
         """Send the chart to the browser."""
         name, figure = self._chart()

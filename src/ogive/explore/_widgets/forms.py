@@ -16,7 +16,7 @@ from ...errors import ParameterError
 from ...run._schema.parsing import several
 from ...run.config import tuples
 from ...run.runfile import one_line
-from .page import named
+from .page import set_aria_label
 from .wording import describe
 
 WIDE = {"width": "auto"}
@@ -54,7 +54,7 @@ class Form:
             k: v for k, v in entries.items() if v is not None or self.fields[k].default is not inspect.Parameter.empty
         }
 
-    def changed(self) -> dict[str, Any]:
+    def get_changes(self) -> dict[str, Any]:
         """What is set to something else than the default.
 
         Raises
@@ -93,7 +93,7 @@ def control(parameter: Parameter, content: Any) -> Any:
         widget = ipywidgets.Text(text, continuous_update=False, **style)
     caption, unit, widget.tooltip = describe(parameter)
     widget.add_class(f"ogive-{parameter.name.replace('_', '-')}")
-    return named(widget, f"{caption} {unit}".strip())
+    return set_aria_label(widget, f"{caption} {unit}".strip())
 
 
 def row(parameter: Parameter, widget: Any) -> ipywidgets.HBox:

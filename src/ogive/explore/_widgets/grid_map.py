@@ -24,7 +24,7 @@ from ...view import maps, style
 from ...view.layers import Layer, ticks
 from .areas import data_url, grey_url, on_click
 from .forms import label
-from .page import EMPTY_PICTURE, height, named
+from .page import EMPTY_PICTURE, height, set_aria_label
 
 WIDTH, HEIGHT = 610, 410
 """Of the map until the browser tells its size [pixel]."""
@@ -97,11 +97,11 @@ class GridMap:
         self.leaflet.add_class("ogive-map")
         on_click(self.leaflet, clicked)
         on_click(self.leaflet, self._read_out, "mousemove")
-        named(self.leaflet, "Velocity map. Arrow keys move it, plus and minus zoom, Enter picks its centre")
+        set_aria_label(self.leaflet, "Velocity map. Arrow keys move it, plus and minus zoom, Enter picks its centre")
         self.size: tuple[float, float] | None = None
         self._moved, self._placed = moved, False
         self._part: Layer | None = None
-        self.leaflet.observe(self._measured, "bounds")
+        self.leaflet.observe(self._on_view, "bounds")
         self.pointer = ipywidgets.HTML(_POINT).add_class("ogive-pointer")
         self.title = ipywidgets.HTML().add_class("ogive-map-title")
         self.legend = ipywidgets.HTML().add_class("ogive-legend")
@@ -111,7 +111,9 @@ class GridMap:
         self.layer: Layer | None = None
         self.with_arrows = True
         self.backdrop: Any = None
-        self.opacity = named(ipywidgets.IntSlider(70, 0, 100, step=5, readout=False), "Opacity of the velocities")
+        self.opacity = set_aria_label(
+            ipywidgets.IntSlider(70, 0, 100, step=5, readout=False), "Opacity of the velocities"
+        )
         self.opacity.layout = {"width": "100px", "height": "20px", "margin": "0 4px"}
         self.opacity.observe(lambda _: self._blend(), "value")
         self.blending = ipywidgets.HBox(
@@ -187,7 +189,7 @@ class GridMap:
             self.move((box.left + box.right) / 2, (box.bottom + box.top) / 2, zoom)
             self._placed = False
 
-    def _measured(self, _: Any) -> None:
+    def _on_view(self, _: Any) -> None:
         """The browser has said what is in view."""
         leaflet, first = self.leaflet, self.size is None
         # It cuts north at -90 and south at 90, whatever the projection, so only one of them may be right.

@@ -57,7 +57,7 @@ def complaint(error: Exception, where: str) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def guarded(method: _Method) -> _Method:
+def show_errors(method: _Method) -> _Method:
     """A callback of a step: what it raises is shown by the step's `notice`, and noted in `session.message`."""
 
     @wraps(method)

@@ -62,14 +62,14 @@ class Outlines:
         self.layer = ipyleaflet.GeoJSON(
             data=self.in_view(), hover_style={"fillOpacity": 0.35}, name="outlines", pane=BELOW
         )
-        leaflet.observe(self._moved, ["center", "zoom"])
+        leaflet.observe(self._on_move, ["center", "zoom"])
 
     def exact(self, feature: dict[str, Any]) -> Any:
         """The outline as the file has it, of one that was drawn."""
         row = feature.get("properties", {}).get(_ROW)
         return feature["geometry"] if row is None else self._frame.geometry[row].__geo_interface__
 
-    def called(self, text: str) -> list[dict[str, Any]]:
+    def find_by_name(self, text: str) -> list[dict[str, Any]]:
         """The glaciers with this name or else with all its words in theirs, as features, the largest first."""
         column, words = next((name for name in NAMES if name in self._names), None), _words(text)
         if column is None or not words:
@@ -111,7 +111,7 @@ class Outlines:
             feature["properties"]["style"] = {**OUTLINE, "pane": BELOW}
         return found
 
-    def _moved(self, _: Any) -> None:
+    def _on_move(self, _: Any) -> None:
         self.layer.data = self.in_view()
 
 

@@ -23,7 +23,7 @@ def assets() -> ipywidgets.HTML:
     return ipywidgets.HTML(f"<style>{style}</style>{loader}", layout={"display": "none"})
 
 
-def named(widget: Any, name: str) -> Any:
+def set_aria_label(widget: Any, name: str) -> Any:
     """Give a control, map or picture the name that a screen reader speaks; returns the widget."""
     others = [entry for entry in widget._dom_classes if not entry.startswith(_NAMED)]
     widget._dom_classes = (*others, _NAMED + quote(name))

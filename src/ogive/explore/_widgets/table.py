@@ -8,7 +8,7 @@ import ipywidgets
 import pandas as pd
 
 from .forms import button
-from .page import named
+from .page import set_aria_label
 
 PAGE = 12
 """Rows on a page."""
@@ -100,7 +100,7 @@ class TickTable:
             label, record = shown.index[k], shown.iloc[k]
             texts = [form(record[name]) for name, (_, _, form) in self.columns.items()]
             box.value, box.tooltip = label in self.ticked, f"use {label}"
-            named(box, box.tooltip)
+            set_aria_label(box, box.tooltip)
             first.description, first.tooltip = texts[0], f"{label}: show it on the map"
             cells.value = self._cells(texts[1:])
         self._filling = False
@@ -119,13 +119,13 @@ class TickTable:
 
     def _row(self, k: int) -> tuple[Any, ...]:
         box = ipywidgets.Checkbox(indent=False, layout={"width": "28px"}).add_class("ogive-tick")
-        box.observe(lambda change: self._ticked(k, change["new"]), "value")
+        box.observe(lambda change: self._on_tick(k, change["new"]), "value")
         first = ipywidgets.Button(layout={"width": next(iter(self.columns.values()))[1]}).add_class("ogive-row")
         first.on_click(lambda _: self.on_row(self.frame.index[self.page * PAGE + k]))
         cells = ipywidgets.HTML(layout={"flex": "1 1 0", "margin": "0", "min_width": "0"})
         return ipywidgets.HBox([box, first, cells], layout={"visibility": "hidden"}), box, first, cells
 
-    def _ticked(self, k: int, on: bool) -> None:
+    def _on_tick(self, k: int, on: bool) -> None:
         if self._filling:
             return
         label = self.frame.index[self.page * PAGE + k]

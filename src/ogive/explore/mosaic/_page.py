@@ -23,7 +23,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS
 from ...core._velocity.median_map import locate
 from ...errors import ParameterError
-from ...products._levels import Pyramid, Window
+from ...products._levels import LevelCells, Pyramid
 from ...products.regional.layout import MARGIN_M, Quality, describe_months
 from ...view import style
 from ...view._mosaic import describe_cells, find_remarks, plot_years
@@ -32,8 +32,8 @@ from .._session import Session
 from .._widgets.areas import Picture
 from .._widgets.forms import button, parse_limit
 from .._widgets.grid_map import HEIGHT, WIDTH
-from .._widgets.notice import Notice, complaint, guarded
-from .._widgets.page import columns, height, line, named
+from .._widgets.notice import Notice, complaint, show_errors
+from .._widgets.page import columns, height, line, set_aria_label
 from ._glaciers import TABLE, Glaciers
 from ._map import NEEDED, PyramidMap, make_layer, values_of
 
@@ -88,7 +88,7 @@ class Mosaic:
 
     def __init__(self, session: Session, path: str, output: str) -> None:
         self.session, self.notice, self.pyramid = session, Notice(), Pyramid(path)
-        self.window: Window | None = None
+        self.window: LevelCells | None = None
         self.cell: xr.Dataset | None = None
         self.glaciers: Glaciers | None = None
         self.figure: Figure | None = None
@@ -103,7 +103,7 @@ class Mosaic:
         self.map.show_window(layer, None, self._title(top), arrows=False)
         self._restore()
         for name in _BOOKMARKED:
-            getattr(self, name).observe(self._changed, "value")
+            getattr(self, name).observe(self._on_change, "value")
         self.glacier.observe(lambda _: self.go_to(self.glacier.value), "value")
         unfinished = "The run has not finished this mosaic: parts may be missing or outdated. "
         hint = "Zoom in for finer cells; click for the years of a cell."
@@ -119,7 +119,9 @@ class Mosaic:
         self.layer = ipywidgets.ToggleButtons(options=list(NEEDED), style={"button_width": "auto"})
         self.scale = ipywidgets.Dropdown(options=style.SCALES, description="Colours", layout={"width": "150px"})
         self.low, self.high = (
-            named(ipywidgets.Text(description=word, continuous_update=False, layout={"width": wide}), f"Colours {word}")
+            set_aria_label(
+                ipywidgets.Text(description=word, continuous_update=False, layout={"width": wide}), f"Colours {word}"
+            )
             for word, wide in (("from", "106px"), ("to", "90px"))
         )
         self.arrows, self.hatch = (
@@ -165,21 +167,21 @@ class Mosaic:
         if text.strip():
             self._reader.submit(self._report, self._go_to, text.strip())
 
-    @guarded
+    @show_errors
     def show_range(self) -> None:
         """Zoom out to the whole range."""
         self.glacier.value = ""
         self._zoom_to(self.pyramid.grids[0].boundingbox, 1.0)
 
     def _report(self, function: Callable[..., None], *arguments: Any) -> None:
-        """Call a function and show its error. Unlike `guarded`, leave an earlier message in place."""
+        """Call a function and show its error. Unlike `show_errors`, leave an earlier message in place."""
         try:
             function(*arguments)
         except Exception as error:  # a thread must never end in silence
             self.session.message = text = complaint(error, f"Mosaic.{function.__name__}")
             self.notice.error(text)
 
-    def _changed(self, change: Any) -> None:
+    def _on_change(self, change: Any) -> None:
         self.notice.clear()
         if change["owner"] is self.layer:  # the limits of a speed do not fit its error
             self.low.value = self.high.value = ""
@@ -198,7 +200,7 @@ class Mosaic:
     def _when(self) -> int:
         return int(self.year.index)
 
-    def _read(self, window: Window, name: str) -> xr.Dataset:
+    def _read(self, window: LevelCells, name: str) -> xr.Dataset:
         return self.pyramid.read(window, (*NEEDED[name], "flag", "quality"))
 
     def _norm(self, cells: xr.Dataset, name: str) -> Normalize:
@@ -287,7 +289,7 @@ class Mosaic:
         self.map.move((west + east) / 2, (south + north) / 2, math.floor(-8 * math.log2(pixel_size)) / 8)
         self.redraw()
 
-    @guarded
+    @show_errors
     def _restore(self) -> None:
         """Return to the view of an address."""
         with wrap_parse_errors("address", ParameterError):
@@ -320,20 +322,20 @@ def read_cell(pyramid: Pyramid, x: float, y: float, level: int) -> xr.Dataset:
         The place lies outside the grid.
     """
     (row,), (column,) = locate(xr.Dataset(coords=grid.georeference(pyramid.grids[0])), {"here": (x, y)})
-    exact = pyramid.read(Window(0, range(row, row + 1), range(column, column + 1)))
+    exact = pyramid.read(LevelCells(0, range(row, row + 1), range(column, column + 1)))
     if not level or _find_mapped(exact).size:
         return exact.isel(y=0, x=0)
     row, column = row >> level, column >> level
     for finer in reversed(range(level)):
         geobox = pyramid.grids[finer]
         rows, columns = (range(2 * k, min(2 * k + 2, n)) for k, n in zip((row, column), geobox.shape, strict=True))
-        mapped = _find_mapped(pyramid.read(Window(finer, rows, columns), ("flag", "quality")))
+        mapped = _find_mapped(pyramid.read(LevelCells(finer, rows, columns), ("flag", "quality")))
         if not mapped.size:
             return exact.isel(y=0, x=0)
         mapped += (rows.start, columns.start)
         distance = np.hypot(*(mapped + 0.5 - apply_affine(~geobox.affine, x, y)[::-1]).T)
         row, column = mapped[distance.argmin()]
-    return pyramid.read(Window(0, range(row, row + 1), range(column, column + 1))).isel(y=0, x=0)
+    return pyramid.read(LevelCells(0, range(row, row + 1), range(column, column + 1))).isel(y=0, x=0)
 
 
 def _find_mapped(cells: xr.Dataset) -> NDArray[np.intp]:

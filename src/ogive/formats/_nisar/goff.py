@@ -23,8 +23,8 @@ from ...errors import GridError, ParameterError
 from .._assembly import ERRORS, assemble
 from .._grids import Sheet, overlap, union
 from .._readings import open_geotiff
-from .goff_file import Product, opened, product_of, read_directions, read_lags, read_layers
-from .offsets import Float, Offsets, merged, on_map, resample
+from .goff_file import Product, open_hdf5, product_of, read_directions, read_lags, read_layers
+from .offsets import Float, Offsets, merge_layers, on_map, resample
 
 log = logging.getLogger("ogive")
 
@@ -109,7 +109,7 @@ def _velocities(product: Product, window: tuple[slice, slice], surface: xr.DataA
     """The fields of `_CELL` in a window of one file."""
     box = product.box[window]
     heights, rise = _terrain(surface, box)
-    with opened(product.path) as file:
+    with open_hdf5(product.path) as file:
         sight, flight = read_directions(file, box, heights)
         if product.spacing is None:
             layers = read_layers(file, product, window)
@@ -129,7 +129,7 @@ def _velocities(product: Product, window: tuple[slice, slice], surface: xr.DataA
     largest = 0.99 * np.sqrt(layers[2] * layers[3])
     layers[4] = layers[4].clip(-largest, largest)
 
-    offsets, weights = merged(Offsets(layers[:2], layers[2:5]))
+    offsets, weights = merge_layers(Offsets(layers[:2], layers[2:5]))
     moved = on_map(offsets, sight, flight, rise)
     years = (product.dates[1] - product.dates[0]) / np.timedelta64(1, "D") / grid.YEAR_DAYS
     rates = [*moved.shift / years, *offsets.shift / years, *np.sqrt(moved.covariance[:2]) / abs(years)]

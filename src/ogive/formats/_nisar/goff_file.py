@@ -74,13 +74,13 @@ def is_nisar(path: str) -> bool:
     """Whether a file is a product of NISAR: by its name, or by what it holds."""
     if Path(path).suffix.lower() not in (".h5", ".nc"):
         return False
-    with suppress(StoreError), opened(path) as file:
+    with suppress(StoreError), open_hdf5(path) as file:
         return _ABOUT in file
     return Path(path).name.startswith("NISAR_")
 
 
 @contextmanager
-def opened(path: str) -> Iterator[Any]:
+def open_hdf5(path: str) -> Iterator[Any]:
     """The HDF5 file; what goes wrong while it is read becomes a StoreError that names it."""
     assert_installed(path, "h5py", extra="netcdf", error=StoreError)
     import h5py
@@ -97,7 +97,7 @@ def opened(path: str) -> Iterator[Any]:
 
 def product_of(path: str) -> Product:
     """Read what a file says of itself, and check that it has all that is read later."""
-    with opened(path) as file:
+    with open_hdf5(path) as file:
         kind = _text(file[f"{_ABOUT}/productType"][()]) if f"{_ABOUT}/productType" in file else "another layout"
         if kind != "GOFF":
             raise StoreError(path, rule="must be NISAR's pixel offsets", value=kind, fix="open only GOFF products")

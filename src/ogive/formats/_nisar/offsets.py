@@ -22,7 +22,7 @@ class Offsets(NamedTuple):
     """(3, ...) variance of the first component, that of the second, and their covariance [m^2]."""
 
 
-def merged(layers: Offsets) -> tuple[Offsets, Float]:
+def merge_layers(layers: Offsets) -> tuple[Offsets, Float]:
     """One offset from the layers that agree, weighted by their errors; and the weights (layers, y, x).
 
     The finest layer that another one confirms leads, so a chance match of a small chip is outvoted. Where none is
@@ -37,7 +37,7 @@ def merged(layers: Offsets) -> tuple[Offsets, Float]:
     --------
     >>> shift = np.array([[9.0, 1.0, 1.5], [0.0, 0.0, 0.0]])
     >>> covariance = np.array([[1.0, 0.4, 0.1], [1.0, 0.4, 0.1], [0.0, 0.0, 0.0]])
-    >>> offset, weights = merged(Offsets(shift, covariance))
+    >>> offset, weights = merge_layers(Offsets(shift, covariance))
     >>> offset.shift.round(2).tolist(), weights.round(2).tolist()
     ([1.4, 0.0], [0.0, 0.2, 0.8])
     """

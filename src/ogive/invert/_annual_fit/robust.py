@@ -16,7 +16,7 @@ from ...core._jit.references import borrow
 from ...core._jit.simd import FOUR
 from ...core.grid import YEAR_DAYS
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
-from .._numerics.median import filled
+from .._numerics.median import make_full
 from .._numerics.structs import GAP, Annual, Cell, Network, Tuning, Years
 from .._observations import Arrays
 from .._robust_fit.gap_errors import unseen_part
@@ -157,7 +157,7 @@ def _add_jumps(cell: Cell, scale: Any, lengths: Any, means: Any, covariance: Any
 
     Jumps are those of the walk alone: beside a jump the sinusoid is poorly known, and would bend its flanks.
     """
-    moved = filled(lengths.size, 0.0)
+    moved = make_full(lengths.size, 0.0)
     for jump in find_jumps(cell, scale):
         for k in range(lengths.size):
             start, end, to_year = k * KNOTS, (k + 1) * KNOTS, YEAR_DAYS / lengths[k]

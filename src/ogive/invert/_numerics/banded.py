@@ -19,18 +19,18 @@ PIVOTS = 4
 for so many rows more."""
 
 
-def padded(width: int) -> int:
+def pad_width(width: int) -> int:
     """Length of a row for `width` = p + 1; a column then has the same place within 32 bytes in all rows.
 
     Examples
     --------
-    >>> padded(3), padded(42)
+    >>> pad_width(3), pad_width(42)
     (17, 57)
     """
     return (width + PIVOTS + VECTOR + 3) // 4 * 4 + 1
 
 
-stride_of = njit(**JIT)(padded)
+stride_of = njit(**JIT)(pad_width)
 
 
 @njit(**FUSED, forceinline=True)

@@ -76,13 +76,13 @@ def median(values: NDArray[np.float64], count: int) -> float:
 @njit(**JIT)
 def median_of_copy(values: NDArray[np.float64], count: int) -> float:
     """`median` of values that are needed afterwards."""
-    spare = filled(count, 0.0)
+    spare = make_full(count, 0.0)
     copy(values[:count], spare)
     return median(spare, count)
 
 
 @njit(**JIT)
-def filled(count: Any, value: Any) -> Any:
+def make_full(count: Any, value: Any) -> Any:
     """`np.full`, for zeros and ones, too: each of numpy's functions would be compiled by itself."""
     values = np.empty(count, type(value))
     for k in range(count):
@@ -117,7 +117,7 @@ def extremes(values: Any) -> Any:
 def by_month(cell: Cell) -> Any:
     """Number the images by their time: runs of `LEAST_KNOTS` and more with at least `MIN_ENDS` ends of pairs."""
     knot, fraction, image1, image2 = cell.knot, cell.fraction, cell.image1, cell.image2
-    ends, month, begin = filled(knot.size, 0), filled(knot.size, 0), filled(knot.size + 2, 0)
+    ends, month, begin = make_full(knot.size, 0), make_full(knot.size, 0), make_full(knot.size + 2, 0)
     for j in range(image1.size):
         ends[image1[j]] += 1
         ends[image2[j]] += 1
@@ -138,10 +138,10 @@ def by_month(cell: Cell) -> Any:
         number -= 1
     for k in range(number + 1):
         begin[k + 1] += begin[k]
-    begin, images = begin[: number + 2], filled(number + 1, 0.0)
+    begin, images = begin[: number + 2], make_full(number + 1, 0.0)
     for i in range(knot.size):
         images[month[i]] += ends[i] > 0
-    span, buffer, longest = filled(image1.size, 0.0), filled(2 * image1.size, 0.0), filled(number + 1, np.inf)
+    span, buffer, longest = make_full(image1.size, 0.0), make_full(2 * image1.size, 0.0), make_full(number + 1, np.inf)
     for j in range(image1.size):
         i, k = image1[j], image2[j]
         span[j] = knot[k] + fraction[k] - knot[i] - fraction[i]
@@ -156,7 +156,7 @@ def by_month(cell: Cell) -> Any:
 @njit(**JIT)
 def _sort(cell: Cell, months: Months, values: Any, buffer: Any) -> Any:
     """Values of the witnesses, run by run in `buffer`; returns where each run ends."""
-    end = filled(months.begin.size - 1, 0)
+    end = make_full(months.begin.size - 1, 0)
     for k in range(end.size):
         end[k] = months.begin[k]
     for j in range(values.size):

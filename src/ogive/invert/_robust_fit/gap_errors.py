@@ -10,7 +10,7 @@ import numpy as np
 
 from ...core._jit.cache import njit
 from ...core.grid import YEAR_DAYS
-from .._numerics.median import extremes, filled
+from .._numerics.median import extremes, make_full
 from .._numerics.structs import JIT, Cell, Fitted
 from .jumps import find_jumps, rounding
 
@@ -61,7 +61,7 @@ def add_unseen(windows: Any, times: Any, cell: Cell, fitted: Fitted, out: Any) -
 @njit(**JIT)
 def unseen_runs(times: Any, cell: Cell) -> Any:
     """Starts and ends (R, 2) of the months over which no pair with a weight lies, before and after all pairs, too."""
-    open_pairs = filled(times.size + 1, 0)
+    open_pairs = make_full(times.size + 1, 0)
     for j in range(cell.image1.size):
         if cell.weight[j] > 0.0:
             open_pairs[cell.image1[j]] += 1

@@ -22,7 +22,7 @@ from .._numerics.median import (
     clear,
     copy,
     extremes,
-    filled,
+    make_full,
     median,
     scatter,
 )
@@ -71,7 +71,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
     scale = _scale(rho, cell.scratch)
     _reweigh(cell, scale, tuning.huber, 0.0)
     # 2. solve and weight in turn; the smoothness is chosen once
-    strength, factors = 1.0 / kappa**2, filled(sources, 1.0)  # of the prior, in units
+    strength, factors = 1.0 / kappa**2, make_full(sources, 1.0)  # of the prior, in units
     for turn in range(tuning.max_passes):
         # The pass that chose kappa has left its solution.
         if turn != huber_passes + 2:
@@ -82,7 +82,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         if sources > 1 and turn in (huber_passes - 1, huber_passes + 1):
             _balance(cell, sources, factors)
         scale = _scale(rho, cell.scratch)
-        settled = turn >= huber_passes + 3 and _settled(cell, scale, tuning)
+        settled = turn >= huber_passes + 3 and _has_converged(cell, scale, tuning)
         _reweigh(cell, scale, tuning.huber, 0.0 if turn < huber_passes else tuning.tukey)
         # Inflated errors must not over-smooth the early passes: the redescending weights would reject the signal
         # and never recover. Hence min(1, s)^2 until kappa is chosen.
@@ -98,7 +98,7 @@ def fit(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any) -> Any
         return np.nan, kappa
     # 3. are there months whose pairs the fit has lost?
     months = by_month(cell)
-    scales, buffer = filled(months.begin.size - 1, 0.0), filled(2 * count, 0.0)
+    scales, buffer = make_full(months.begin.size - 1, 0.0), make_full(2 * count, 0.0)
     residuals(cell)
     if sources > 1:
         # As given: a source that alone has seen a surge is no worse than the others.
@@ -125,7 +125,7 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
     huber, tukey, kappa = tuning.huber, tuning.tukey, tuning.start_kappa
     months, scales, buffer = local
     month, loosest = months.month, kappas[kappas.size - 1]
-    wider = filled(kappas.size + 10, 0.0)
+    wider = make_full(kappas.size + 10, 0.0)
     copy(kappas, wider)
     for k in range(1, 11):
         wider[kappas.size + k - 1] = loosest * 2.0 ** (0.5 * k)
@@ -141,9 +141,9 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
         residuals(cell)
         quiet = scatter(cell, months, buffer, scales)
     if sources > 1:
-        _balance(cell, sources, filled(sources, 1.0))
+        _balance(cell, sources, make_full(sources, 1.0))
         quiet = scatter(cell, months, buffer, scales)
-    useless = filled(image1.size, 0)
+    useless = make_full(image1.size, 0)
     for j in range(image1.size):
         own = min(scales[month[image1[j]]], scales[month[image2[j]]]) / quiet
         useless[j] = own > RANDOM
@@ -157,10 +157,10 @@ def _follow(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, sources: Any, lo
 def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, scale: Any, kappa: Any) -> Any:
     """The robust loop after `_follow`, with a prior that allows jumps: as `fit`."""
     image1, image2, precision, weight = cell.image1, cell.image2, cell.precision, cell.weight
-    count, uniform, given, kept = image1.size, unit[0], filled(precision.size, 0.0), filled(precision.size, 0.0)
+    count, uniform, given, kept = image1.size, unit[0], make_full(precision.size, 0.0), make_full(precision.size, 0.0)
     copy(precision, given)
     for turn in range(tuning.max_passes):
-        settled = turn > 3 and _settled(cell, scale, tuning)
+        settled = turn > 3 and _has_converged(cell, scale, tuning)
         _reweigh(cell, scale, tuning.huber, tuning.tukey)
         if turn > 0:
             _isolate(cell, useless)
@@ -184,7 +184,7 @@ def _settle(cell: Cell, tuning: Tuning, kappas: Any, unit: Any, useless: Any, sc
             precision[j] = 1.0 / (1.0 / given[j] + blur)
             kept[j] = 0.0 if useless[j] else 1.0
         residuals(cell)
-        scale, _ = kept_scale(cell, kept)
+        scale, _ = estimate_inlier_scale(cell, kept)
     return scale, kappa
 
 
@@ -231,7 +231,7 @@ def _scale(rho: Any, scratch: Any) -> Any:
 
 
 @njit(**JIT)
-def kept_scale(cell: Cell, weight: Any) -> Any:
+def estimate_inlier_scale(cell: Cell, weight: Any) -> Any:
     """The scale of the pairs that keep weight, and their number: outliers shift the median of all."""
     scratch, kept = cell.scratch, 0
     for j in range(weight.size):
@@ -283,7 +283,7 @@ def _reweigh(cell: Cell, scale: Any, huber: Any, tukey: Any) -> Any:
 
 
 @njit(**FUSED)
-def _settled(cell: Cell, scale: Any, tuning: Tuning) -> Any:
+def _has_converged(cell: Cell, scale: Any, tuning: Tuning) -> Any:
     """Whether Tukey's weights would hardly change. Apart from `_reweigh`, which without a sum works on vectors."""
     change = 0.0
     for j in range(cell.rho.size):

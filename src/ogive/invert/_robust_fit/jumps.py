@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from ...core._jit.cache import njit
-from .._numerics.median import filled, median_of_copy
+from .._numerics.median import make_full, median_of_copy
 from .._numerics.structs import JIT, Cell
 
 STANDS_OUT = 4.0
@@ -26,10 +26,10 @@ the first knot [m] and the velocity before and after [m/knot], and the fraction 
 @njit(**JIT)
 def find_jumps(cell: Cell, scale: Any) -> Any:
     """Jumps (J, `FIELDS`) of a fitted cell whose residuals are `scale` times the given errors."""
-    p, steps, first, last = cell.p, filled(cell.n + 1, 0.0), cell.n, 0
+    p, steps, first, last = cell.p, make_full(cell.n + 1, 0.0), cell.n, 0
     for k in range(1, cell.n):
         steps[k] = _step(p, k, 1.0, 0.0) ** 2 + _step(p, k, 0.0, 1.0) ** 2
-    accepted = filled(cell.knot.size, 0)
+    accepted = make_full(cell.knot.size, 0)
     for j in range(cell.weight.size):
         if cell.weight[j] > 0.0:
             accepted[cell.image1[j]] = accepted[cell.image2[j]] = 1
@@ -49,7 +49,7 @@ def find_jumps(cell: Cell, scale: Any) -> Any:
             if count and abs(jumps[count, TIME] - jumps[count - 1, TIME]) < 1.0:
                 continue
             jumps[count, FRACTION] = 1.0
-            jumps[count, FRACTION] = _allowed_fraction(cell, scale, jumps[count])
+            jumps[count, FRACTION] = _estimate_error_fraction(cell, scale, jumps[count])
             count += 1
     return jumps[:count]
 
@@ -138,9 +138,9 @@ def _flank_line(cell: Cell, accepted: Any, knot: Any, flank: Any, direction: Any
 
 
 @njit(**JIT)
-def _allowed_fraction(cell: Cell, scale: Any, jump: Any) -> Any:
+def _estimate_error_fraction(cell: Cell, scale: Any, jump: Any) -> Any:
     """Fraction of a corner that counts as error, from the residuals of the pairs near it."""
-    offsets, at = filled(cell.knot.size, 0.0), cell.at
+    offsets, at = make_full(cell.knot.size, 0.0), cell.at
     tip = rounding(cell.p, jump, np.int64(jump[TIME]), jump[TIME] % 1.0)
     for i in range(offsets.size):
         # Only images near the tip can show a corner; further out the two curves differ by noise.

@@ -12,14 +12,14 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import VECTOR
 from ...core.grid import YEAR_DAYS
-from .._numerics.banded import PIVOTS, padded, stride_of
-from .._numerics.median import clear, filled, median
+from .._numerics.banded import PIVOTS, pad_width, stride_of
+from .._numerics.median import clear, make_full, median
 from .._numerics.structs import JIT, SCREENED, TOO_FEW, Cell, Fitted, Network, Tuning
 from .._observations import Arrays, Observations
 from ..screening import Screened, displacement_sigma
 from .gap_errors import MEMORY_DAYS
 from .image_errors import share, signs, unseen
-from .irls import fit, kept_scale, residuals
+from .irls import estimate_inlier_scale, fit, residuals
 
 Float = NDArray[np.float64]
 
@@ -66,7 +66,7 @@ def without_fit(screened: Screened, min_pairs: int) -> NDArray[np.uint16]:
     return np.where((screened.entered < min_pairs) & (min_pairs <= screened.valid), SCREENED, TOO_FEW)
 
 
-def aligned(size: int, first: int = 0) -> Float:
+def allocate_aligned(size: int, first: int = 0) -> Float:
     """Zeros, of which number `first` begins a line of the processor's cache: lanes across two cost twice."""
     room = np.zeros(size + VECTOR)
     start = -(room.ctypes.data // room.itemsize + first) % VECTOR
@@ -78,7 +78,7 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
     knot, fraction = images
     count, size, rows = network.image1.size, knot.size, n + 1 + PIVOTS
     width = min(int((knot[network.image2] - knot[network.image1]).max(initial=1)) + 1, n - 1) + 1
-    stride = padded(width)
+    stride = pad_width(width)
     image1, image2, source, use = np.zeros((4, count), np.int32)
     dx, dy, precision, weight, rho, scratch = np.zeros((6, count))
     rhs, p, best = np.zeros((3, 2 * rows))
@@ -98,13 +98,13 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
         weight,
         rho,
         scratch,
-        sums=aligned(4 * size),
+        sums=allocate_aligned(4 * size),
         begin=np.zeros(size + 1, np.int64),
         at=np.zeros((size, 2)),
         typical=np.zeros(size),
-        normal=aligned(rows * stride, 1),
+        normal=allocate_aligned(rows * stride, 1),
         diagonals=np.zeros((n + 1, 4)),
-        band=aligned(rows * stride),
+        band=allocate_aligned(rows * stride),
         rhs=rhs,
         p=p,
         best=best,
@@ -112,8 +112,13 @@ def workspace(network: Network, images: tuple[NDArray[np.int64], Float], n: int)
         width=width,
         stride=stride,
         use=use,
-        buffers=(aligned(VECTOR * rows), aligned(VECTOR * size), aligned(VECTOR * size), aligned(VECTOR * size)),
-        border=aligned(VECTOR * rows),
+        buffers=(
+            allocate_aligned(VECTOR * rows),
+            allocate_aligned(VECTOR * size),
+            allocate_aligned(VECTOR * size),
+            allocate_aligned(VECTOR * size),
+        ),
+        border=allocate_aligned(VECTOR * rows),
         links=links,
     )
 
@@ -179,13 +184,13 @@ def fit_cell(cell: Cell, middle: Any, network: Network, tuning: Tuning, kappas: 
     pace = max(np.hypot(middle[0], middle[1]) / YEAR_DAYS, tuning.slowest)
     # The prior variance of one velocity step is (kappa speed)^2 spacing / 30 d; the penalty acts on second
     # differences of P, which are velocity steps times the spacing.
-    unit = filled(cell.n - 1, MEMORY_DAYS / (pace * pace * tuning.spacing**2 * tuning.spacing))
+    unit = make_full(cell.n - 1, MEMORY_DAYS / (pace * pace * tuning.spacing**2 * tuning.spacing))
     scale, part, kappa = np.nan, 0.0, np.nan
     if cell.weight.size:
         scale, kappa = fit(cell, tuning, kappas, unit, network.sources)
     if np.isfinite(scale):
         residuals(cell)
-        scale, kept = kept_scale(cell, cell.weight)
+        scale, kept = estimate_inlier_scale(cell, cell.weight)
         part, freedom = share(cell, network, scale)
         # The fit has taken its degrees of freedom out of the residuals.
         scale *= np.sqrt(kept / max(kept - freedom, 0.5 * kept))
@@ -232,7 +237,7 @@ def _merge(
 @njit(**JIT)
 def weights_until(first: Any, second: Any, weight: Any, images: Any) -> Any:
     """Sums of the weights of the pairs whose first image, and whose second, comes before each of the images."""
-    begun, ended = filled(images + 1, 0.0), filled(images + 1, 0.0)
+    begun, ended = make_full(images + 1, 0.0), make_full(images + 1, 0.0)
     for j in range(weight.size):
         begun[first[j] + 1] += weight[j]
         ended[second[j] + 1] += weight[j]

@@ -108,11 +108,11 @@ def join(cell: Cell, fitted: Fitted, kappas: Any, at: Any, model: Any) -> Any:
     for index in range(kappas.size - 1, -1, -1):
         if kappas[index] > 1.001 * kappa:  # a kappa from a guide was rounded
             continue
-        value = _bordered(cell, s, fitted.unit, variance / kappas[index] ** 2, variance, power, model)
+        value = _solve_bordered(cell, s, fitted.unit, variance / kappas[index] ** 2, variance, power, model)
         if not value > highest:
             break
         highest, kappa = value, kappas[index]
-    evidence = _bordered(cell, s, fitted.unit, variance / kappa**2, variance, power, model)
+    evidence = _solve_bordered(cell, s, fitted.unit, variance / kappa**2, variance, power, model)
     for k in range(cell.n + 1):
         store(columns, VECTOR * k, load(cell.buffers[0], 4 * k, FOUR))
     return np.isfinite(evidence)
@@ -175,7 +175,7 @@ def read(cell: Cell, fitted: Fitted, wave: Any, model: Any, means: Any, covarian
 
 
 @njit(**FUSED)
-def _bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power: Any, model: Any) -> Any:
+def _solve_bordered(cell: Cell, s: Any, unit: Any, strength: Any, variance: Any, power: Any, model: Any) -> Any:
     """Evidence of the joint model; leaves Z and H^-1 f in the first buffer, in rows of four, and beta in `model`."""
     rhs, columns, log_det = cell.buffers[0], cell.border, factorise_walk(cell, unit, strength)
     if np.isnan(log_det):

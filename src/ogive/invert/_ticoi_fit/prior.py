@@ -81,7 +81,7 @@ def steps(use: Any, v: Any, calendar: Calendar, rank: Any, t: Any, daily: Any, s
             centre = t[k] + (t[k + 1] - t[k]) // 2
             while nearest + 1 < between.size and abs(between[nearest + 1] - centre) <= abs(between[nearest] - centre):
                 nearest += 1
-            u = _smoothed(daily, calendar.wanted[nearest], calendar.every, calendar.middle) / YEAR_DAYS
+            u = _smooth(daily, calendar.wanted[nearest], calendar.every, calendar.middle) / YEAR_DAYS
             if k > 0:
                 step[c, k - 1] = u - before
             before = u
@@ -117,7 +117,7 @@ def _daily(use: Any, v: Any, calendar: Calendar, rank: Any, daily: Any) -> Any:
 
 
 @njit(nogil=True, cache=True, error_model="numpy", fastmath=FASTMATH)
-def _smoothed(daily: Any, i: Any, every: Any, middle: Any) -> Any:
+def _smooth(daily: Any, i: Any, every: Any, middle: Any) -> Any:
     """Savitzky-Golay filter at day i; within half a window of an end the polynomial of the outermost window."""
     window = middle.size
     half = window // 2

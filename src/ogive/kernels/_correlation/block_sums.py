@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, allocate_padded, filled, load, store
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, round_to_vectors, store
 from .geometry import Geometry
 from .products import Factor, Room, allocate_room, multiply_block, pitch_of
 from .sweep import Layout
@@ -55,7 +55,7 @@ def allocate_sums(
     """Return empty caches."""
     dtype, depth = np.float64 if precise else np.float32, int(geometry.spans[-1, 1])
     # An odd number of vectors: places a power of two apart would compete for the same lines of the processor's cache.
-    displacements = (layout.window[0] * filled(layout.window[1]) // WIDTH | 1) * WIDTH
+    displacements = (layout.window[0] * round_to_vectors(layout.window[1]) // WIDTH | 1) * WIDTH
     cells = np.arange(max(pair[0].pixels.shape[1:]) // geometry.step + 2)
     return Sums(
         pair,

@@ -11,7 +11,20 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, fused, larger, largest, like, load, numbers, root, single, store, where
+from ...core._jit.simd import (
+    LEAN,
+    WIDTH,
+    larger,
+    largest,
+    like,
+    load,
+    multiply_add,
+    numbers,
+    root,
+    single,
+    store,
+    where,
+)
 from .block_sums import sum_chip
 from .moments import Columns, Table, fill_table, normalise, sum_chip_pixels
 from .peaks import NOTHING, SOMETHING, read_peak
@@ -77,7 +90,7 @@ def match(sums: Any, points: Any, window: Any, cells: Any, states: Any, fallback
 
 @njit(**LEAN, forceinline=True)
 def _fails(peak: Any, fallback: Any) -> Any:
-    """Tell whether `quality.judged` is going to flag a peak."""
+    """Tell whether `quality.flag_peaks` is going to flag a peak."""
     weak = (peak[2] < fallback.min_correlation) | (peak[3] > fallback.max_peak_ratio * peak[2])
     return weak | (peak[5] > 0) | (peak[7] < MIN_SEARCHED)
 
@@ -142,7 +155,7 @@ def correlate(sums: Any, points: Any, window: Any, cell: Any, c: Any) -> Any:
                 else:
                     mean, inverse = load(table, k), load(table, k + plane)
                     spread = where(inverse > 0, 1 / (inverse * inverse), 0)
-                    b, bb = like(six, mean * width), like(six, fused(mean, mean, spread))
+                    b, bb = like(six, mean * width), like(six, multiply_add(mean, mean, spread))
                 r = _correlation(n, (a, aa), (b, bb), load(six, m), 1e-12 if precise else 1e-6)
                 store(c, oy * pitch + ox, where(inside & (n >= least), r, NOTHING))
     return True
@@ -152,16 +165,16 @@ def correlate(sums: Any, points: Any, window: Any, cell: Any, c: Any) -> Any:
 def _correlation(n: Any, first: Any, second: Any, ab: Any, rounding: Any) -> Any:
     """Return the correlation from the six sums; 0 where a variance is at the level of rounding."""
     (a, aa), (b, bb) = first, second
-    spread_a, spread_b = _centred(n, aa, a, a), _centred(n, bb, b, b)
+    spread_a, spread_b = _centre_product(n, aa, a, a), _centre_product(n, bb, b, b)
     textured = (spread_a > rounding * n * aa) & (spread_b > rounding * n * bb)
-    return where(textured, _centred(n, ab, a, b) / (root(spread_a) * root(spread_b)), 0)
+    return where(textured, _centre_product(n, ab, a, b) / (root(spread_a) * root(spread_b)), 0)
 
 
 @njit(**LEAN, forceinline=True)
-def _centred(n: Any, ab: Any, a: Any, b: Any) -> Any:
+def _centre_product(n: Any, ab: Any, a: Any, b: Any) -> Any:
     """n ab - a b; what rounding takes from the second product is given back, as the two may almost cancel."""
     less = -1 * a * b
-    return fused(n, ab, less) - fused(a, b, less)
+    return multiply_add(n, ab, less) - multiply_add(a, b, less)
 
 
 @njit(**LEAN)

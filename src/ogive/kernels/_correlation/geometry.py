@@ -194,7 +194,7 @@ class Scene:
         scene.invalid = self.invalid
         return scene
 
-    def masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
+    def count_masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
         """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
         if self.invalid is None:
             return np.zeros(np.broadcast_shapes(y.shape, x.shape), np.int32)

@@ -16,13 +16,13 @@ from ...core._jit.simd import (
     LEAN,
     WIDTH,
     allocate_padded,
-    as_padded,
     double,
-    filled,
-    fused,
+    ensure_padded,
     load,
+    multiply_add,
     numbers,
     root,
+    round_to_vectors,
     single,
     store,
     total,
@@ -55,9 +55,9 @@ def allocate_table(image: NDArray[np.float32], chips: Sequence[int]) -> Table:
     tiles = -(-height // TILE_ROWS), -(-width // TILE_COLUMNS)
     return Table(
         image,
-        allocate_padded((len(chips), 2, height, filled(width)), blank=False),
+        allocate_padded((len(chips), 2, height, round_to_vectors(width)), blank=False),
         np.zeros((len(chips), *tiles), np.bool_),
-        allocate_padded((TILE_ROWS + 1, 2, filled(TILE_COLUMNS + widest)), np.float64),
+        allocate_padded((TILE_ROWS + 1, 2, round_to_vectors(TILE_COLUMNS + widest)), np.float64),
         allocate_padded((2, TILE_ROWS + widest, 2, WIDTH), np.float64),
     )
 
@@ -70,7 +70,10 @@ def tabulate(image: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
     >>> tabulate(np.array([[1, 3, 3], [1, 3, 3]], np.float32), 2).tolist()
     [[[4.0, 6.0]], [[0.5, 0.0]]]
     """
-    table, (rows, columns) = allocate_table(as_padded(image, np.float32), [chip]), (n - chip + 1 for n in image.shape)
+    table, (rows, columns) = (
+        allocate_table(ensure_padded(image, np.float32), [chip]),
+        (n - chip + 1 for n in image.shape),
+    )
     fill_table(table, 0, chip, (0, 0), (rows, columns))
     return table.values[0, :, :rows, :columns]
 
@@ -159,7 +162,7 @@ class Columns(NamedTuple):
 
 def allocate_columns(image: NDArray[np.float32]) -> Columns:
     """Return room for the sums of a row of chips."""
-    return Columns(allocate_padded((2, filled(image.shape[1]) + WIDTH), np.float64), np.zeros(4, np.int64))
+    return Columns(allocate_padded((2, round_to_vectors(image.shape[1]) + WIDTH), np.float64), np.zeros(4, np.int64))
 
 
 @njit(**LEAN, forceinline=True)
@@ -172,7 +175,7 @@ def sum_chip_pixels(image: Any, y: Any, x: Any, chip: Any, columns: Any) -> Any:
         plain = squares = double(0)
         for v in range(y, y + chip):
             pixels = double(load(image, v * line + held[3]))
-            plain, squares = plain + pixels, fused(pixels, pixels, squares)
+            plain, squares = plain + pixels, multiply_add(pixels, pixels, squares)
         store(sums, held[3], plain)
         store(sums, sums.shape[1] + held[3], squares)
         held[3] += WIDTH

@@ -11,12 +11,12 @@ from ...core._jit.simd import (
     WIDTH,
     absolute,
     allocate_padded,
-    filled,
     lane,
     larger,
     largest,
     load,
     numbers,
+    round_to_vectors,
     single,
     some,
     store,
@@ -76,7 +76,7 @@ def peaks(c: Any, place: Any, size: Any, corner: Any, out: Any) -> Any:
 
 def allocate_surface(size: int) -> NDArray[np.float32]:
     """Return room for a surface in rows of whole vectors, and for a vector of each row."""
-    return allocate_padded(size * (filled(size) + WIDTH))
+    return allocate_padded(size * (round_to_vectors(size) + WIDTH))
 
 
 @njit(**LEAN)

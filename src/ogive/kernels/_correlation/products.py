@@ -19,11 +19,11 @@ from ...core._jit.simd import (
     LEAN,
     WIDTH,
     allocate_padded,
-    as_padded,
-    filtered_down,
+    ensure_padded,
+    filter_columns,
     like,
     load,
-    repeated,
+    load_broadcast,
     store,
     weights,
     zero_vectors,
@@ -61,7 +61,7 @@ class Room(NamedTuple):
     """A strip without masked pixels."""
 
 
-class Window(NamedTuple):
+class ShiftRange(NamedTuple):
     """A rectangle of displacements. Its sums lie in rows of whole vectors."""
 
     top: int
@@ -73,10 +73,10 @@ class Window(NamedTuple):
 
 def make_factor(scene: Scene, planes: NDArray[np.float32] | None = None) -> Factor:
     """Return the image of a scene, or other planes (n, h, w) under its mask."""
-    pixels = as_padded(scene.image, np.float32)[None] if planes is None else as_padded(planes, np.float32)
+    pixels = ensure_padded(scene.image, np.float32)[None] if planes is None else ensure_padded(planes, np.float32)
     if scene.invalid is None:
         return Factor(pixels, np.zeros((0, 0), np.bool_), np.zeros((0, 0), np.int32))
-    return Factor(pixels, as_padded(scene.valid, np.bool_), scene.invalid)
+    return Factor(pixels, ensure_padded(scene.valid, np.bool_), scene.invalid)
 
 
 def allocate_room(rows: int, dtype: DTypeLike) -> Room:
@@ -193,14 +193,14 @@ def _multiply_band(rows: Any, square: Any, shape: Any, strip: Any, at: Any) -> A
     while v + 4 <= height:
         for u in range(width):
             k = v * _PITCH + u
-            taps = repeated(square, k), repeated(square, k + _PITCH)
-            taps_below = repeated(square, k + 2 * _PITCH), repeated(square, k + 3 * _PITCH)
-            sums = filtered_down(strip, at + k, _PITCH, taps + taps_below, sums)
+            taps = load_broadcast(square, k), load_broadcast(square, k + _PITCH)
+            taps_below = load_broadcast(square, k + 2 * _PITCH), load_broadcast(square, k + 3 * _PITCH)
+            sums = filter_columns(strip, at + k, _PITCH, taps + taps_below, sums)
         v += 4
     while v < height:
         for u in range(width):
             k = v * _PITCH + u
-            sums = filtered_down(strip, at + k, _PITCH, (repeated(square, k),), sums)
+            sums = filter_columns(strip, at + k, _PITCH, (load_broadcast(square, k),), sums)
         v += 1
     return sums
 

@@ -34,7 +34,7 @@ class Rules(NamedTuple):
     margin: int
 
 
-def judged(
+def flag_peaks(
     peaks: NDArray[np.float32], kind: NDArray[np.uint8], min_correlation: float, max_peak_ratio: float
 ) -> dict[str, NDArray[Any]]:
     """Displacements, quality and flags of one chip size.

@@ -11,7 +11,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import allocate_padded, filled
+from ...core._jit.simd import allocate_padded, round_to_vectors
 from . import direct
 from .block_sums import Sums, allocate_sums
 from .dense import search_dense
@@ -162,8 +162,8 @@ def search_stack(pairs: Sequence[Pair], size: int, search: Pass, wanted: Cells, 
     geometry, (ny, nx), side = pairs[0].first.geometry.sizes[size], wanted.shape, 2 * search.limit + 1
     layout = plan_layout(geometry, search.limit, False, nx)
     searches = [pair.begin(geometry, search, layout, rules) for pair in pairs]
-    batch = max(1, STACK_BYTES // (8 * side * filled(side)))
-    stack, surface = allocate_padded((batch, 2, side * filled(side))), allocate_surface(side)
+    batch = max(1, STACK_BYTES // (8 * side * round_to_vectors(side)))
+    stack, surface = allocate_padded((batch, 2, side * round_to_vectors(side))), allocate_surface(side)
     peaks = np.full((8, ny, nx), np.nan, np.float32)
     for window, group in sweep(wanted[None], None, search.limit, layout):
         for start in range(0, group.size, batch):

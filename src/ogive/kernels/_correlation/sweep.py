@@ -11,9 +11,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import filled
+from ...core._jit.simd import round_to_vectors
 from .geometry import Geometry
-from .products import Window
+from .products import ShiftRange
 
 _CACHE_BYTES = 4_000_000
 """Sums of the blocks of one strip. Narrower strips make too many blocks twice, at their edges."""
@@ -45,17 +45,17 @@ def plan_layout(geometry: Geometry, limit: int, guided: bool, columns: int, reac
     Layout(window=(51, 51), strip=26, lags=array([0, 2, 6]), blocks=(11, 36))
     """
     size, along, lags = 2 * limit + 1, geometry.cuts.size - 1, np.cumsum(reaches) - reaches[0]
-    window = (size + min(limit, _MAX_SPREAD), filled(size + 3)) if guided else (size, size)
+    window = (size + min(limit, _MAX_SPREAD), round_to_vectors(size + 3)) if guided else (size, size)
     starts = geometry.spans[:, 0] - along * lags
     rows = int((starts + geometry.spans[:, 1]).max() - starts.min())
-    fitting = _CACHE_BYTES // (4 * window[0] * filled(window[1]) * rows * along)
+    fitting = _CACHE_BYTES // (4 * window[0] * round_to_vectors(window[1]) * rows * along)
     strip = min(max(fitting, 2 * rows // along, 1), columns + int(lags[-1]))
     return Layout(window, strip, lags, (rows, (strip - 1) * along + rows))
 
 
 def sweep(
     cells: NDArray[np.bool_], centres: NDArray[np.int64] | None, limit: int, layout: Layout
-) -> Iterator[tuple[Window, NDArray[np.int64]]]:
+) -> Iterator[tuple[ShiftRange, NDArray[np.int64]]]:
     """Yield the common window of each group, and its cells in order, as flat indices of `cells` (sizes, ny, nx).
 
     Examples
@@ -64,8 +64,8 @@ def sweep(
     >>> priors = np.array([[[0, 30, 1]], [[0, 0, 0]]])
     >>> for window, cells in sweep(np.ones((1, 1, 3), bool), priors, 2, layout):
     ...     print(window, cells)
-    Window(top=-2, left=-2, rows=6, columns=5) [0 2]
-    Window(top=28, left=-2, rows=5, columns=5) [1]
+    ShiftRange(top=-2, left=-2, rows=6, columns=5) [0 2]
+    ShiftRange(top=28, left=-2, rows=5, columns=5) [1]
     """
     (sizes, ny, nx), lags, size = cells.shape, layout.lags[:, None, None], 2 * limit + 1
     order = np.flatnonzero(cells)
@@ -93,4 +93,4 @@ def sweep(
         )
     windows = np.concatenate([low - limit, high - low + size]).T.tolist()
     for window, start, stop in zip(windows, starts, [*starts[1:], order.size], strict=True):
-        yield Window(*window), order[start:stop]
+        yield ShiftRange(*window), order[start:stop]

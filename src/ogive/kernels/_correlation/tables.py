@@ -13,12 +13,12 @@ FAINT = 0.25
 """Range of a chip per its brightness below which products in float32 put a peak a thousandth of a pixel off."""
 
 
-def zeroed(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
+def zero_invalid(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
     """A copy with 0 where the image is not valid or not finite, and the pixels that are both.
 
     Examples
     --------
-    >>> [part.tolist() for part in zeroed(np.array([[1, np.nan, 3, -np.inf]], "f4"), np.arange(4)[None] != 2)]
+    >>> [part.tolist() for part in zero_invalid(np.array([[1, np.nan, 3, -np.inf]], "f4"), np.arange(4)[None] != 2)]
     [[[1.0, 0.0, 0.0, 0.0]], [[True, False, False, False]]]
     """
     out = allocate_padded(image.shape, blank=False)
@@ -46,7 +46,7 @@ def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) ->
             out[i, j] = alike >= 6
 
 
-def eroded(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
+def erode(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
     """The pixels without a masked one in the square of that reach around them; beyond the image nothing is masked."""
     out, line = allocate_padded(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
     _erode(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
@@ -111,7 +111,7 @@ def _count_in_squares(counts: Any, corners: Any, width: Any, down: Any, out: Any
 
 
 @njit(**JIT)
-def reduced(image: Any, valid: Any, factor: Any) -> Any:
+def downsample(image: Any, valid: Any, factor: Any) -> Any:
     """Means over factor x factor pixels, of the valid ones; valid where half of them are."""
     h, w = image.shape[0] // factor, image.shape[1] // factor
     out, usable = np.zeros((h, w), np.float32), np.zeros((h, w), np.bool_)

@@ -55,7 +55,7 @@ def features(image: Planes, valid: Mask, bound: float) -> tuple[Planes, Mask]:
     length, strength, known = np.zeros(valid.shape, np.float32), np.zeros(valid.shape, np.float32), np.zeros_like(valid)
     for c, band in enumerate(bands):
         (gy, ok), (gx, _) = enhance.sobel_y(band, valid), enhance.sobel_x(band, valid)
-        count, total = _boxed(ok.astype(np.float32)), _boxed(F(0.5) * (gy * gy + gx * gx))
+        count, total = _sum_boxes(ok.astype(np.float32)), _sum_boxes(F(0.5) * (gy * gy + gx * gx))
         # A gradient that is only the rounding of a bright constant has no direction.
         ok &= total > F(1e-12) * count * band * band
         planes[2 * c], planes[2 * c + 1] = np.where(ok, gy, F(0)), np.where(ok, gx, F(0))
@@ -67,7 +67,7 @@ def features(image: Planes, valid: Mask, bound: float) -> tuple[Planes, Mask]:
     return planes, known
 
 
-def _boxed(plane: Planes) -> Planes:
+def _sum_boxes(plane: Planes) -> Planes:
     """Sums over STRENGTH px on each side, from the centre outwards: no bit depends on where the window begins."""
     for axis in (0, 1):
         wide = np.pad(plane, [(STRENGTH, STRENGTH) if k == axis else (0, 0) for k in (0, 1)])
@@ -82,7 +82,7 @@ def _boxed(plane: Planes) -> Planes:
 
 
 @njit(**JIT)
-def halved(planes: Any, valid: Any) -> Any:
+def halve(planes: Any, valid: Any) -> Any:
     """Feature planes and their mask at twice the pixel size: a binomial mean (1, 3, 3, 1) of the valid pixels.
 
     A coarse pixel is valid where half of the weight is.
@@ -125,7 +125,7 @@ def slopes(planes: Any, valid: Any) -> Any:
 
 
 @njit(**JIT)
-def sampled_where(valid: Any) -> Any:
+def can_sample(valid: Any) -> Any:
     """True at (y, x) where the sixteen pixels round positions in y ... y + 1, x ... x + 1 are valid."""
     h, w = valid.shape
     out = np.zeros((h, w), np.bool_)

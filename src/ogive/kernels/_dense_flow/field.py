@@ -35,7 +35,7 @@ def inner(flow: NDArray[np.float32], margin: int) -> NDArray[np.float32]:
 
 
 @njit(**JIT)
-def doubled(flow: Any) -> Any:
+def upsample(flow: Any) -> Any:
     """The flow at half the pixel size: between its four nearest pixels, and twice as large."""
     _, h, w = flow.shape
     h, w = h - 2 * RIM, w - 2 * RIM
@@ -57,7 +57,7 @@ def doubled(flow: Any) -> Any:
 
 
 @njit(**JIT)
-def mended(cells: Any, reach: Any) -> Any:
+def fill_gaps(cells: Any, reach: Any) -> Any:
     """Median of the vectors in 5 x 5 cells; where these are too few, the mean of those `reach` cells around; or 0."""
     _, ny, nx = cells.shape
     out, values = np.zeros(cells.shape, np.float32), np.empty((2, 25), np.float32)

@@ -116,14 +116,14 @@ class Gpu:
         self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
     ) -> None:
         """Run a kernel."""
-        self.kernel(name)(grid, (threads,), tuple(map(typed, args)), shared_mem=shared)
+        self.kernel(name)(grid, (threads,), tuple(map(cast_argument, args)), shared_mem=shared)
 
 
 class BrokenError(GpuError):
     """After an illegal access or a failed launch, CUDA refuses every call of a process."""
 
 
-def typed(argument: Any) -> Any:
+def cast_argument(argument: Any) -> Any:
     """Numbers in 32 bits, as the kernels take them: CuPy would pass those of Python in 64."""
     if isinstance(argument, int | np.integer):
         return np.int32(argument)

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ...core._advice import advise, register_stored
-from ...errors import quoted
+from ...errors import quote_value
 from .._contract import Displacements
 from .._correlation.direct import POWERS
 from .._correlation.geometry import Geometry, Pass, Scene
@@ -52,7 +52,7 @@ def suits(geometry: Geometry) -> bool:
 def available() -> bool:
     """Whether this process has a GPU that has matched a small pair rightly."""
     with _TRYING:
-        return isinstance(_tried(), Gpu)
+        return isinstance(_probe_gpu(), Gpu)
 
 
 def card() -> Gpu:
@@ -64,7 +64,7 @@ def card() -> Gpu:
         None works.
     """
     with _TRYING:
-        gpu = _tried()
+        gpu = _probe_gpu()
     if isinstance(gpu, Gpu):
         return gpu
     raise GpuError(
@@ -76,7 +76,7 @@ def card() -> Gpu:
 
 
 @cache
-def _tried() -> Gpu | str:
+def _probe_gpu() -> Gpu | str:
     """The GPU, or what is wrong with it. To count cards is not enough: CuPy may lack a compiler that knows them."""
     try:
         gpu = Gpu()
@@ -84,7 +84,7 @@ def _tried() -> Gpu | str:
             return gpu
         reason = f"a trial match that is {off:.2f} px off"
     except Exception as error:  # CuPy has classes of its own, which only exist where it is installed
-        reason = f"{type(error).__name__}: {quoted(str(error))}"
+        reason = f"{type(error).__name__}: {quote_value(str(error))}"
     worker = this_worker()
     promised = worker is not None and worker.state.total_resources.get("GPU")
     log.log(logging.WARNING if promised else logging.DEBUG, "no GPU works in this process: %s", reason)
@@ -101,7 +101,7 @@ def trial(device: Device) -> float:
     first, second = (_refine_scene.prepare(image) for image in images)
     pair = Scene(first.image, y >= 0, geometry), Scene(second.image, y >= 0, geometry)
     rules = Rules(np.array([16.0]), 0.2, 1.0, [1], 1.0, "translation", 2)
-    answers = _matched([pair], [Pass(3, np.ones((1, 5, 5), bool))], rules, (first, second), device, TILE_BYTES)
+    answers = _match_on_device([pair], [Pass(3, np.ones((1, 5, 5), bool))], rules, (first, second), device, TILE_BYTES)
     return math.hypot(answers["dy"][2, 2] - truth[0], answers["dx"][2, 2] - truth[1])
 
 
@@ -118,7 +118,7 @@ def match(
     device, budget = device or card(), TILE_BYTES
     while True:
         try:
-            return _matched(pairs, passes, rules, fine, device, budget)
+            return _match_on_device(pairs, passes, rules, fine, device, budget)
         except BrokenError as error:
             end_worker(error)
             raise
@@ -133,7 +133,7 @@ def match(
                 ) from None
 
 
-def _matched(
+def _match_on_device(
     pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device, budget: int
 ) -> Displacements:
     g, (sizes, ny, nx), scenes = pairs[0][0].geometry, passes[0].wanted.shape, Scenes(device)
@@ -168,8 +168,8 @@ def _classify(scenes: Scenes, pairs: Pairs, search: Pass, fraction: Any) -> tupl
                 device,
                 "classify",
                 ny * nx,
-                scenes.masked(first),
-                scenes.masked(second),
+                scenes.integrate_mask(first),
+                scenes.integrate_mask(second),
                 first.image.shape[1],
                 asked,
                 ny,
@@ -309,7 +309,7 @@ def _refine_cells(scenes: Scenes, fine: Fine, g: Geometry, rules: Rules, out: An
     arguments = (
         scenes.gradients(fine[0]),
         scenes.coefficients(fine[1]),
-        *map(scenes.masked, fine),
+        *map(scenes.integrate_mask, fine),
         *fine[0].image.shape,
         g.origin,
         g.step,

@@ -17,7 +17,7 @@ from .._correlation import geometry
 from .._refinement import scene as _refine_scene
 from .device import Device, for_each
 
-Window = geometry.Scene | _refine_scene.Scene
+PreparedScene = geometry.Scene | _refine_scene.Scene
 Key = tuple[int, Device, str]
 SHARE = 0.5
 
@@ -74,19 +74,19 @@ class Scenes:
             SHELF.keep(owner, key, array)
         SHELF.shrink(SHARE * self.device.memory)
 
-    def image(self, scene: Window) -> Any:
+    def image(self, scene: PreparedScene) -> Any:
         """The filtered image, NaN where masked; search and refinement share it where they have one filter."""
         valid = True if scene.valid is None else scene.valid
         return self._once(
             scene.image, "image", lambda: self.device.put(np.where(valid, scene.image, np.float32("nan")))
         )
 
-    def masked(self, scene: Window) -> Any:
+    def integrate_mask(self, scene: PreparedScene) -> Any:
         """The integral image of what is masked, as `masked_in` takes it."""
         counts = np.full(1, -1, np.int32) if scene.invalid is None else scene.invalid
         return self._once(scene, "masked", partial(self.device.put, counts))
 
-    def table(self, scene: Window, chip: int) -> Any:
+    def table(self, scene: PreparedScene, chip: int) -> Any:
         """Mean and inverse deviation of the chip at every pixel."""
 
         def make() -> Any:
@@ -95,15 +95,17 @@ class Scenes:
 
         return self._once(scene, f"table {chip}", make)
 
-    def gradients(self, scene: Window) -> Any:
+    def gradients(self, scene: PreparedScene) -> Any:
         """What refinement reads of image 1."""
 
         def make() -> Any:
-            return self._of_pixels(scene, "gradients", 4, self.image(scene), self.masked(scene), *scene.image.shape)
+            return self._of_pixels(
+                scene, "gradients", 4, self.image(scene), self.integrate_mask(scene), *scene.image.shape
+            )
 
         return self._once(scene, "gradients", make)
 
-    def coefficients(self, scene: Window) -> Any:
+    def coefficients(self, scene: PreparedScene) -> Any:
         """What it reads of image 2."""
 
         def make() -> Any:
@@ -113,7 +115,7 @@ class Scenes:
 
         return self._once(scene, "coefficients", make)
 
-    def _of_pixels(self, scene: Window, kernel: str, values: int, *args: Any) -> Any:
+    def _of_pixels(self, scene: PreparedScene, kernel: str, values: int, *args: Any) -> Any:
         out = self.device.empty((*scene.image.shape, values), np.float32)
         for_each(self.device, kernel, scene.image.size, *args, out)
         return out

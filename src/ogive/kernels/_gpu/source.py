@@ -42,15 +42,15 @@ def source() -> str:
     constants |= {"LAGS": len(sigma.LAGS), "FEW": _neighbours.MIN_NEIGHBOURS, "AFFINE_ITERATIONS": affine.ITERATIONS}
     folder = resources.files(__package__) / "cuda"
     files = [f'#line 1 "{name}.cu"\n' + (folder / f"{name}.cu").read_text(encoding="utf-8") for name in FILES]
-    return "\n".join([*(_declared(name, value) for name, value in constants.items()), *files])
+    return "\n".join([*(_declare_constant(name, value) for name, value in constants.items()), *files])
 
 
-def _declared(name: str, value: Any) -> str:
+def _declare_constant(name: str, value: Any) -> str:
     """A constant in CUDA.
 
     Examples
     --------
-    >>> _declared("MOVE", 1.5), _declared("POWER", (0, 2))
+    >>> _declare_constant("MOVE", 1.5), _declare_constant("POWER", (0, 2))
     ('#define MOVE (1.5f)', '__constant__ int POWER[] = {0, 2};')
     """
     values = value if isinstance(value, tuple) else (value,)

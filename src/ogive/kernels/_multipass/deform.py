@@ -12,9 +12,9 @@ from ...core._jit.simd import (
     absolute,
     allocate_padded,
     floor,
-    fused,
     largest,
     load,
+    multiply_add,
     numbers,
     single,
     smaller,
@@ -24,7 +24,7 @@ from ...core._jit.simd import (
     where,
 )
 from .._correlation.geometry import bounding_box
-from .._correlation.tables import eroded
+from .._correlation.tables import erode
 from .._refinement import scene
 from .._refinement.icgn import taps
 from ..subpixel import JIT
@@ -36,12 +36,12 @@ _ONE_END = 16
 """A line with one known end counts like one so many times as long: hardly at all beside one with two."""
 
 
-def widened(cells: Cells, reach: int) -> Cells:
+def dilate(cells: Cells, reach: int) -> Cells:
     """These cells, and those within so many of one."""
-    return ~eroded(~cells, reach)
+    return ~erode(~cells, reach)
 
 
-def filled(field: Field, reach: int, stride: int = 1) -> Field:
+def fill_gaps(field: Field, reach: int, stride: int = 1) -> Field:
     """The field continued into its gaps, along rows, columns and diagonals, as far as `reach` neighbours.
 
     Between two known cells it is linear, as across a shear margin, and short lines count most. Where no line has two
@@ -51,11 +51,11 @@ def filled(field: Field, reach: int, stride: int = 1) -> Field:
     --------
     >>> field = np.full((2, 1, 8), np.nan, np.float32)
     >>> field[:, 0, [0, 3]] = 1, 4
-    >>> filled(field, 2)[0, 0].tolist()
+    >>> fill_gaps(field, 2)[0, 0].tolist()
     [1.0, 2.0, 3.0, 4.0, 4.0, 4.0, nan, nan]
     """
     out, known = field.copy(), np.isfinite(field[0])
-    _fill(np.ascontiguousarray(field), widened(known, reach * stride) & ~known, reach, stride, out)
+    _fill(np.ascontiguousarray(field), dilate(known, reach * stride) & ~known, reach, stride, out)
     return out
 
 
@@ -92,7 +92,7 @@ def _nearest(field: Any, i: Any, j: Any, down: Any, right: Any, reach: Any) -> A
     return 0, 0.0, 0.0
 
 
-def smoothed(field: Field, stride: int = 1) -> Field:
+def smooth_field(field: Field, stride: int = 1) -> Field:
     """Weighted means of 3 x 3 cells; gaps take no part, and stay."""
     out = field.copy()
     _average(np.ascontiguousarray(field), stride, out)
@@ -137,14 +137,14 @@ def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:
     The guide is linear between the middles of the cells; the image is sampled on its cubic spline.
     """
     out = Image(allocate_padded(image.pixels.shape), np.zeros(image.pixels.shape, np.bool_))
-    cells = cells & eroded(np.isfinite(guide[0]), 1)
+    cells = cells & erode(np.isfinite(guide[0]), 1)
     cells[[0, -1]] = cells[:, [0, -1]] = False
     if not cells.any():
         return out
-    box, reach = bounding_box(cells), int(np.abs(guide[:, widened(cells, 1)]).max()) + 1 + PIXELS
+    box, reach = bounding_box(cells), int(np.abs(guide[:, dilate(cells, 1)]).max()) + 1 + PIXELS
     pixels, valid = cut_chips(image, lattice, box, lattice.step, reach)
     first = [corner + lattice.step * span.start - reach for corner, span in zip(lattice.corner, box, strict=True)]
-    source = scene.spline(pixels), eroded(valid, 2), *first
+    source = scene.spline(pixels), erode(valid, 2), *first
     cell_grid, row = (*lattice.corner, lattice.step), allocate_padded(WIDTH)
     _sample(source, np.ascontiguousarray(guide), cells, cell_grid, row, out.pixels, out.valid)
     return out
@@ -199,8 +199,8 @@ def _interpolate(spline: Any, usable: Any, at: Any, dy: Any, dx: Any) -> Any:
                 for k in range(4):
                     summed = single(0)
                     for m in range(4):
-                        summed = fused(columns[m], load(spline, here + (k - 1) * line + m - 1) - level, summed)
-                    value = fused(rows[k], summed, value)
+                        summed = multiply_add(columns[m], load(spline, here + (k - 1) * line + m - 1) - level, summed)
+                    value = multiply_add(rows[k], summed, value)
                 out = where(lanes & (weights(usable, here) > 0), level + value, out)
     return out
 
@@ -216,7 +216,7 @@ def _between(guide: Any, i: Any, j: Any, down: Any, right: Any) -> Any:
     )
 
 
-def composed(guide: Field, rest: Field, step: int) -> Field:
+def compose(guide: Field, rest: Field, step: int) -> Field:
     """The whole displacement: what was left after deforming, and the guide at the place where that ends."""
     out = np.full_like(rest, np.nan)
     _compose(np.ascontiguousarray(guide), np.ascontiguousarray(rest), step, out)

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, as_padded, fused, load, numbers, single, total, where
+from ...core._jit.simd import LEAN, WIDTH, ensure_padded, load, multiply_add, numbers, single, total, where
 from .lattice import Field, Image, Lattice
 
 
@@ -16,7 +16,7 @@ def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> ND
     """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
     out = np.full(lattice.shape, np.nan, np.float32)
     corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
-    first, second = (as_padded(image.pixels, np.float32) for image in pair)
+    first, second = (ensure_padded(image.pixels, np.float32) for image in pair)
     _fit(first, second, np.ascontiguousarray(field), (*corner, lattice.step, width), out)
     return out
 
@@ -38,9 +38,9 @@ def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
                 high = _between(second, start + m + shift, b)
                 for at in range(start + m, start + m + width * line, line):
                     own, low = load(first, at), _between(second, at + shift + line, b)
-                    moved, high = fused(a, low - high, high), low
-                    products = fused(own, moved, products)
-                    squares_1, squares_2 = fused(own, own, squares_1), fused(moved, moved, squares_2)
+                    moved, high = multiply_add(a, low - high, high), low
+                    products = multiply_add(own, moved, products)
+                    squares_1, squares_2 = multiply_add(own, own, squares_1), multiply_add(moved, moved, squares_2)
                 inside = numbers() < width - m
                 both += total(where(inside, products, 0))
                 one += total(where(inside, squares_1, 0))
@@ -52,4 +52,4 @@ def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
 def _between(image: Any, at: Any, share: Any) -> Any:
     """Interpolate linearly between a vector of pixels and their neighbours to the right."""
     left = load(image, at)
-    return fused(share, load(image, at + 1) - left, left)
+    return multiply_add(share, load(image, at + 1) - left, left)

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core._jit.cache import njit
 from ..subpixel import JIT
-from .deform import widened
+from .deform import dilate
 from .lattice import Cells, Engine, Field, Image, Lattice, Search, search_cells
 from .patches import in_patches
 
@@ -46,7 +46,7 @@ def reduce_window(highpassed: Image, origin: tuple[int, int]) -> tuple[Level, ..
     levels, pixels, scale, start = [], highpassed.pixels, 1, (0, 0)
     for factor in FACTORS:
         y, x = (-(k + own) % factor // scale for k, own in zip(origin, start, strict=True))
-        pixels = _halved(pixels[y:, x:])
+        pixels = _downsample(pixels[y:, x:])
         start, scale = (start[0] + y * scale, start[1] + x * scale), factor
         first = -origin[0] % (factor * STEP), -origin[1] % (factor * STEP)
         corner = (first[0] - start[0]) // factor, (first[1] - start[1]) // factor
@@ -55,7 +55,7 @@ def reduce_window(highpassed: Image, origin: tuple[int, int]) -> tuple[Level, ..
     return tuple(levels)
 
 
-def _halved(pixels: NDArray[np.float32]) -> NDArray[np.float32]:
+def _downsample(pixels: NDArray[np.float32]) -> NDArray[np.float32]:
     out = np.zeros((pixels.shape[0] // 2, pixels.shape[1] // 2), np.float32)
     _halve(np.ascontiguousarray(pixels), np.empty(pixels.shape[1], np.float32), out)
     return out
@@ -98,7 +98,7 @@ def measure_guide(
         i, j = np.nonzero(wanted)
         asked[rows[i], columns[j]] = True
         limit = -(-(min(search, NEAR) if factor == FACTORS[0] else search) // factor) + 1
-        asked = widened(asked, REACH + 1) & _textured(first)
+        asked = dilate(asked, REACH + 1) & _has_texture(first)
         peaks = search_cells(engine, (first.image, second.image), coarse, chip_of(chip), Search(asked, limit))
         peaks = peaks.without(peaks.quality[2] > MAX_PEAK_RATIO, flags.AMBIGUOUS)
         kept = in_patches(peaks.field, np.full(coarse.shape, 1.001 / LEAST, np.float32), jump=JUMP, reach=REACH)
@@ -107,7 +107,7 @@ def measure_guide(
     return tuple(guides)
 
 
-def _textured(level: Level) -> Cells:
+def _has_texture(level: Level) -> Cells:
     """Cells that are not masked all over."""
     (y, x), (ny, nx) = level.lattice.corner, level.lattice.shape
     pixels = level.image.pixels[y : y + ny * STEP, x : x + nx * STEP]

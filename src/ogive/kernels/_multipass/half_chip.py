@@ -7,7 +7,7 @@ larger, the two are extrapolated towards a chip without width (Richardson).
 import numpy as np
 from numpy.typing import NDArray
 
-from .deform import smoothed, widened
+from .deform import dilate, smooth_field
 from .lattice import Cells, Field, Refined, Refiner
 from .plan import Plan
 
@@ -42,7 +42,7 @@ def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
 
 def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
     """Its root mean square over 3 x 3 neighbours: steadier, and not zero where the curvature changes its sign."""
-    return np.asarray(np.sqrt(smoothed(np.stack([bias, bias]) ** 2, plan.stride)[0]), np.float32)
+    return np.asarray(np.sqrt(smooth_field(np.stack([bias, bias]) ** 2, plan.stride)[0]), np.float32)
 
 
 def sharpen(
@@ -55,7 +55,7 @@ def sharpen(
     corr = whole.corr.clip(0.01, 1)
     wanted: Cells = (bias > WORTH_TRYING * np.sqrt((1 - corr) / corr)) & (plan.middle >= NARROWEST)
     witnesses = np.isfinite(start[0])
-    start = np.where(widened(wanted, plan.witnesses(plan.middle)), start, NAN)
+    start = np.where(dilate(wanted, plan.witnesses(plan.middle)), start, NAN)
     half = refiner.refine(start, np.full(bias.shape, plan.middle), wanted, witnesses)
     step, noise = half.field - whole.field, np.sqrt((half.error**2).mean(0))
     taken = (bias > noise) & (np.abs(step).max(0) < FARTHEST)

@@ -60,7 +60,7 @@ class Matches(NamedTuple):
         lost = cells & self.valid
         return Matches(np.where(lost, np.float32(np.nan), self.field), self.flag | lost * np.uint16(flag), self.quality)
 
-    def updated(self, cells: Cells, other: "Matches") -> "Matches":
+    def replace_cells(self, cells: Cells, other: "Matches") -> "Matches":
         """The same, with the matches of another search at these cells."""
         both: list[Any] = list(zip(self, other, strict=True))
         return Matches(*(np.where(cells, theirs, ours) for ours, theirs in both))

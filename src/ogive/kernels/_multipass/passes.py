@@ -21,7 +21,7 @@ from .._contract import Displacements
 from . import deform
 from . import guide as _guide
 from . import plan as _plan
-from .deform import widened
+from .deform import dilate
 from .fit import fit
 from .half_chip import estimate_bias, pool_bias, sharpen
 from .lattice import (
@@ -76,7 +76,7 @@ LARGE_ERROR = 1.3
 does: without it, 86 % of them lie in their 95 % interval in Berlin, and 87 % on the demo's rock."""
 
 
-class Window(NamedTuple):
+class ScenePyramid(NamedTuple):
     """A scene window, prepared: filtered as asked, high-passed, and reduced."""
 
     image: Image
@@ -92,7 +92,7 @@ class Job(NamedTuple):
     """What all passes share."""
 
     engine: Engine
-    pair: Sequence[Window]
+    pair: Sequence[ScenePyramid]
     lattice: Lattice
     plan: Plan
     output: tuple[slice, slice]
@@ -148,7 +148,7 @@ def match(job: Job, search: int) -> tuple[Displacements, Field]:
     rigid = _match_rigid(job, search)
     margins = find_margins(job.highpassed, job.lattice, rigid.matches.field, plan, job.within(plan.sided))
     deformed = _match_deformed(job, rigid, margins.beside)
-    second_field = deform.composed(deformed.guide, deformed.rest.field, plan.cell)
+    second_field = deform.compose(deformed.guide, deformed.rest.field, plan.cell)
     own = np.where(deformed.taken, second_field, rigid.matches.field)
     beside, across = settle_margins(job.highpassed, job.lattice, own, margins, plan, job.within(plan.stride))
     output = job.within(0)
@@ -161,13 +161,13 @@ def match(job: Job, search: int) -> tuple[Displacements, Field]:
     first, first_chips = _refine_rigid(job, rigid, is_rigid, margins.beside, deformed.bias)
     second, second_chips = _refine_deformed(job, deformed, is_deformed)
 
-    def chosen(of_rigid: Any, of_deformed: Any) -> Any:
+    def choose(of_rigid: Any, of_deformed: Any) -> Any:
         return np.where(is_deformed[job.output], of_deformed[..., *job.output], of_rigid[..., rows, columns])
 
-    field, error, corr = map(chosen, first, second)
+    field, error, corr = map(choose, first, second)
     error = np.hypot(error, estimate_offset(rigid.matches.field, margins.source * (beside & output))[:, *job.output])
-    _, flag, quality = map(chosen, rigid.matches, deformed.rest)
-    chips = chosen(first_chips, second_chips)
+    _, flag, quality = map(choose, rigid.matches, deformed.rest)
+    chips = choose(first_chips, second_chips)
     matches = Matches(field, flag, quality).without(across[job.output], flags.AMBIGUOUS)
     return _answers(matches, error, corr, chips), rigid.matches.field
 
@@ -187,7 +187,7 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     for other in (far, np.zeros_like(far)):
         again = area & ~(peaks.quality[0] >= WEAK) & (np.abs(other - guide).max(0) > GUIDED - 1)
         others = search_around(chip, again, other)
-        peaks = peaks.updated(others.valid & (others.quality[0] >= WEAK), others)
+        peaks = peaks.replace_cells(others.valid & (others.quality[0] >= WEAK), others)
     sparse = min(1.0, chip / (_plan.NEIGHBOURS * plan.stride * plan.cell)) ** 2
     needed = EVIDENCE * max(0.5, sparse * max(1.0, 32 / chip))
     kept = in_patches(peaks.field, _evidence(peaks, chip) / needed, jump=JUMP, reach=_plan.PATCH, stride=plan.stride)
@@ -202,9 +202,9 @@ def _match_rigid(job: Job, search: int) -> Rigid:
     weak = is_open.copy()
     for large in plan.chips[1:]:
         stride = plan.large_stride(large)
-        wanted = area & widened(weak, stride)
+        wanted = area & dilate(weak, stride)
         larger = search_around(large, wanted, np.where(np.isfinite(far), far, near))
-        both = peaks.updated(wanted, larger)
+        both = peaks.replace_cells(wanted, larger)
         weight = _evidence(both, large) / LARGE_EVIDENCE
         kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.LARGE_PATCH, stride=stride)
         larger = larger.without(~(kept & is_open & (larger.quality[0] >= LARGE_CORRELATION)), flags.NEIGHBOURS)
@@ -212,7 +212,7 @@ def _match_rigid(job: Job, search: int) -> Rigid:
         # Ground under its rim that matches well, such as rock on both sides of the ice, raises the bar for its middle.
         taken = middle > np.maximum(CENTRED * larger.quality[0], FRINGE * (_best_nearby(peaks, stride) - WEAK))
         taken &= ~(np.abs(larger.field - matches.field).max(0) > APART)
-        matches, chips[taken] = matches.updated(taken, larger), large
+        matches, chips[taken] = matches.replace_cells(taken, larger), large
         is_open &= ~taken
     matches = _without_fringe(job, matches, flags.failed(matches.flag) | (chips > chip))
     return Rigid(matches, chips, is_open | ~matches.valid)
@@ -230,7 +230,7 @@ def _without_fringe(job: Job, matches: Matches, gaps: Cells) -> Matches:
     """
     reach = _plan.FRINGE * job.plan.stride
     best = ndimage.maximum_filter(np.where(matches.valid, matches.quality[0], 0), 2 * reach + 1)
-    fringe = widened(gaps, reach) & (best > WEAK)
+    fringe = dilate(gaps, reach) & (best > WEAK)
     middle = fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
     return matches.without(middle < FRINGE * (best - WEAK), flags.LOW_CORRELATION)
 
@@ -265,9 +265,9 @@ def _evidence(matches: Matches, chip: int) -> NDArray[np.float32]:
 def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     """Move image 2 back by the smoothed first match, and search what is left: beside gaps, and where chips deform."""
     plan, stride, chip, first = job.plan, job.plan.stride, job.plan.chips[0], rigid.matches
-    guide = field = deform.without_spikes(deform.filled(first.field, _plan.FILL, stride), stride)
+    guide = field = deform.without_spikes(deform.fill_gaps(first.field, _plan.FILL, stride), stride)
     for distance in _plan.SMOOTHING:
-        guide = deform.smoothed(guide, distance * stride)
+        guide = deform.smooth_field(guide, distance * stride)
     # 1. Where a rigid chip does not do. A jump is no curve, and its smoothed ramp would disturb the cells beside it.
     corr = first.quality[0].clip(0.01, 1)
     corners = np.stack([np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - field
@@ -275,13 +275,13 @@ def _match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:
     sheared = half * np.abs(corners).max((0, 1)) > SHEARED
     bias = estimate_bias(field, plan)
     curved = bias > np.maximum(LEAST_CURVED, CURVED * np.sqrt((1 - corr) / corr))
-    curved &= ~widened(beside_margin, _plan.SIDE * stride)
-    wanted = widened(first.valid, _plan.GROW * stride) & (rigid.weak | sheared | curved) & _has_data(job)
+    curved &= ~dilate(beside_margin, _plan.SIDE * stride)
+    wanted = dilate(first.valid, _plan.GROW * stride) & (rigid.weak | sheared | curved) & _has_data(job)
     # 2. The rest, there and at the neighbours that the refinement asks.
-    asked = job.within(plan.matched_again) & widened(wanted, plan.witnesses(chip))
-    image = deform.deform(job.images[1], job.lattice, guide, widened(asked, plan.deformed_around))
+    asked = job.within(plan.matched_again) & dilate(wanted, plan.witnesses(chip))
+    image = deform.deform(job.images[1], job.lattice, guide, dilate(asked, plan.deformed_around))
     rest = search_cells(job.engine, (job.images[0], image), job.lattice, chip, Search(asked, _plan.REST))
-    both = first._replace(field=0 * first.field).updated(asked, rest)
+    both = first._replace(field=0 * first.field).replace_cells(asked, rest)
     weight = _evidence(both, chip) / REST_EVIDENCE
     kept = in_patches(both.field, weight, jump=SMOOTH_JUMP, reach=_plan.REST_PATCH, stride=stride)
     rest = rest.without(~kept | (rest.quality[0] < REST_CORRELATION), flags.NEIGHBOURS)
@@ -297,13 +297,13 @@ def _refine_rigid(
 ) -> tuple[Refined, NDArray[np.int64]]:
     """These cells refined on the images as they are, and the width of the chip that counts most in each [px]."""
     plan, cells, witnesses = job.plan, cells & rigid.matches.valid, rigid.matches.valid & ~beside_margin
-    around = np.any([widened(cells & (rigid.chips == c), plan.witnesses(c)) for c in plan.chips], axis=0)
+    around = np.any([dilate(cells & (rigid.chips == c), plan.witnesses(c)) for c in plan.chips], axis=0)
     start = np.where(around, rigid.matches.field, NAN)
     refiner = Refiner(job.images, job.lattice, start, rigid.chips)
     whole = refiner.refine(start, rigid.chips, cells, witnesses)
     smallest = witnesses & (rigid.chips == plan.chips[0])
     # A jump is no curve: beside it, chips that lie on one side have no bias.
-    bias = np.where(smallest & ~widened(beside_margin, _plan.SIDE * plan.stride), bias, NAN)
+    bias = np.where(smallest & ~dilate(beside_margin, _plan.SIDE * plan.stride), bias, NAN)
     refined, weight = sharpen(refiner, plan, np.where(smallest, start, NAN), whole, bias)
     refined.error[:, rigid.chips > plan.chips[0]] *= np.float32(LARGE_ERROR)
     return refined, np.where(weight > 0.5, plan.middle, rigid.chips)
@@ -312,13 +312,13 @@ def _refine_rigid(
 def _refine_deformed(job: Job, deformed: Deformed, cells: Cells) -> tuple[Refined, NDArray[np.int64]]:
     """The same on the deformed image."""
     plan, chip, rest = job.plan, job.plan.chips[0], deformed.rest
-    start = np.where(widened(cells, plan.witnesses(chip)), rest.field, NAN)
+    start = np.where(dilate(cells, plan.witnesses(chip)), rest.field, NAN)
     chips = np.full(job.lattice.shape, chip)
     refiner = Refiner((job.images[0], deformed.image), job.lattice, start, chips)
     whole = refiner.refine(start, chips, cells, rest.valid)
     (field, error, corr), weight = sharpen(refiner, plan, start, whole, deformed.bias)
     error = np.sqrt(error**2 + (np.float32(UNSETTLED) * np.maximum(1 - weight, 0) * whole.field) ** 2)
-    refined = Refined(deform.composed(deformed.guide, field, plan.cell), error, corr)
+    refined = Refined(deform.compose(deformed.guide, field, plan.cell), error, corr)
     return refined, np.where(weight > 0.5, plan.middle, chips)
 
 

@@ -43,7 +43,7 @@ def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fal
     (y, x).
     """
     planes = evidence(one.planes, one.rise, one.known, two.planes, two.seen, flow, limit, fall, 0)
-    moved = _warped(two.planes, two.seen, flow, limit)
+    moved = _warp(two.planes, two.seen, flow, limit)
     h, w = (n // CELL for n in one.known.shape)
     out = np.zeros((CHANNELS, h, w), np.float32)
     _cells(planes, one.planes, one.known, moved, out)
@@ -53,7 +53,7 @@ def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fal
 
 
 @njit(**JIT)
-def _warped(planes: Any, seen: Any, flow: Any, limit: Any) -> Any:
+def _warp(planes: Any, seen: Any, flow: Any, limit: Any) -> Any:
     """The planes of image 2 where the field leads, and 1 where that is usable (planes + 1, h, w)."""
     n, h, w = planes.shape
     out = np.zeros((n + 1, h, w), np.float32)

@@ -50,7 +50,7 @@ def scalars(n: int) -> Kind:
     return Kind(np.tile(np.arange(n), (2, 1)), np.ones((2, n)))
 
 
-def swapped() -> Kind:
+def make_axis_channels() -> Kind:
     """A size along y and one along x."""
     return Kind(np.array([[1, 0], [0, 1]]), np.ones((2, 2)))
 
@@ -73,7 +73,7 @@ def beside(reach: int, *, middle: bool = False) -> Kind:
     return Kind(np.array(places), np.ones((2, len(shifts))))
 
 
-def hidden(n: int) -> Kind:
+def make_hidden_channels(n: int) -> Kind:
     """Channels in groups of eight: the same thing seen from each side."""
     sides = [np.array(m).reshape(2, 2) for m in ((1, 0, 0, 1), (0, 1, 1, 0))]
     sides = [np.diag(s) @ m for m in sides for s in ((1, 1), (-1, 1), (1, -1), (-1, -1))]
@@ -84,24 +84,24 @@ def hidden(n: int) -> Kind:
 
 VOLUME = Kind.of(scalars(3), tensor(), vector(), beside(SHIFTS), scalars(1), *(vector() for _ in BOXES), vector())
 """What `cost_volume.volume` gives."""
-ANSWER = Kind.of(vector(), swapped())
+ANSWER = Kind.of(vector(), make_axis_channels())
 """What the network answers: what the field lacks (y, x) [px], and the logarithm of its error (y, x)."""
 
 
 def symmetric(weight: Tensor, out: Kind, into: Kind) -> Tensor:
     """Mean of a convolution's weights (out, in, k, k) over the eight motions of the square."""
 
-    def moved(w: Tensor, motion: int) -> Tensor:
+    def move(w: Tensor, motion: int) -> Tensor:
         signs = out.signs[motion][:, None] * into.signs[motion]
         w = w[out.places[motion]][:, into.places[motion]] * signs[..., None, None].to(w.device)
         return w.transpose(-1, -2) if motion == TRANSPOSED else w.flip(-2)
 
-    def turned(w: Tensor) -> Tensor:
-        return moved(moved(w, TRANSPOSED), FLIPPED)
+    def rotate(w: Tensor) -> Tensor:
+        return move(move(w, TRANSPOSED), FLIPPED)
 
-    weight = (weight + turned(weight)) / 2
-    weight = (weight + turned(turned(weight))) / 2
-    return (weight + moved(weight, FLIPPED)) / 2
+    weight = (weight + rotate(weight)) / 2
+    weight = (weight + rotate(rotate(weight))) / 2
+    return (weight + move(weight, FLIPPED)) / 2
 
 
 class Operations(Protocol):
@@ -189,7 +189,7 @@ class FlowNetwork(Network):
 
     def __init__(self, width: int, apart: Sequence[int]) -> None:
         super().__init__()
-        kind, self.apart = hidden(width), tuple(apart)
+        kind, self.apart = make_hidden_channels(width), tuple(apart)
         self.parts = nn.ModuleDict({"first": Convolution(VOLUME, kind), "last": Convolution(kind, ANSWER, zero=True)})
         for k in range(len(self.apart)):
             self.parts[f"block{k}a"] = Convolution(kind, kind)

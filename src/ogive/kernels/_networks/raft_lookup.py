@@ -30,7 +30,7 @@ NODES = 2 * RADIUS + 2
 
 
 @njit(**JIT)
-def pooled(features: Any) -> Any:
+def pool(features: Any) -> Any:
     """Means of 2 x 2: the features of cells."""
     channels, h, w = features.shape
     out = np.empty((channels, h // 2, w // 2), np.float32)
@@ -44,7 +44,7 @@ def pooled(features: Any) -> Any:
 
 
 @njit(**JIT)
-def smoothed(features: Any) -> Any:
+def smooth_features(features: Any) -> Any:
     """Binomial means (1, 2, 1) along y and x; beyond the array is zero."""
     channels, h, w = features.shape
     out = np.zeros(features.shape, np.float32)

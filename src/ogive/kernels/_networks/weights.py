@@ -100,11 +100,11 @@ def network(card: Card, backend: str) -> Network:
     OgiveError
         A package is missing, or the file is not the one that the card describes.
     """
-    return _loaded(card.path.with_suffix(SUFFIXES[backend]), dict(card.sha256)[SUFFIXES[backend]], backend)
+    return _load(card.path.with_suffix(SUFFIXES[backend]), dict(card.sha256)[SUFFIXES[backend]], backend)
 
 
 @lru_cache
-def _loaded(path: Path, sha256: str, backend: str) -> Network:
+def _load(path: Path, sha256: str, backend: str) -> Network:
     read = _in_onnx if backend == "onnx" else _in_torch
     content = path.read_bytes()
     checksum = hashlib.sha256(content).hexdigest()
@@ -151,7 +151,7 @@ class Graph:
 Planes = NDArray[np.float32]
 
 
-def patched(
+def run_in_patches(
     run: Callable[..., list[Planes]], planes: list[Planes], reach: int, patch: int, width: int = 1
 ) -> list[Planes]:
     """A network's answers for all cells (of `width` points along y and x) but the outermost `reach`.

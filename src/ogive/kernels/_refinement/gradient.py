@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, double, filled, fused, load, pad_rows, some, store, where
+from ...core._jit.simd import LEAN, WIDTH, double, load, multiply_add, pad_rows, round_to_vectors, some, store, where
 
 HALF = 2
 """Neighbours on each side: 5 x 5."""
@@ -39,7 +39,7 @@ def stride(chip: int, step: int) -> int:
 def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[Any], space: int, step: int) -> Cells:
     """From dy, dx (2, ny, nx) [px], the cells that count, and their leverage (2, 4, ny, nx) [px per px/px]."""
     (ny, nx), margin = known.shape, HALF * space
-    planes = np.zeros((LEVER + 8, ny + 2 * margin, filled(nx) + 2 * margin))
+    planes = np.zeros((LEVER + 8, ny + 2 * margin, round_to_vectors(nx) + 2 * margin))
     inner = planes[:, margin:-margin, margin : margin + nx]
     inner[KNOWN] = known
     np.copyto(inner[FIELD:LEVER], field, where=known)
@@ -84,10 +84,10 @@ def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
             for element in range(4):
                 # The gradient at the neighbour is that of the centre, plus the second derivatives times its offset.
                 second = (4 + element // 2 * 3 + element % 2) * WIDTH
-                e = fused(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
-                e = fused(load(surface, second), (m - HALF) * distance, e)
-                dy = fused(e, load(planes, (LEVER + element) * gap + at), dy)
-                dx = fused(e, load(planes, (LEVER + 4 + element) * gap + at), dx)
+                e = multiply_add(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
+                e = multiply_add(load(surface, second), (m - HALF) * distance, e)
+                dy = multiply_add(e, load(planes, (LEVER + element) * gap + at), dy)
+                dx = multiply_add(e, load(planes, (LEVER + 4 + element) * gap + at), dx)
             store(out, to, load(planes, KNOWN * gap + at))
             store(out, to + side * side * WIDTH, load(planes, FIELD * gap + at) - dy)
             store(out, to + 2 * side * side * WIDTH, load(planes, (FIELD + 1) * gap + at) - dx)

@@ -20,12 +20,12 @@ from ...core._jit.simd import (
     LEAN,
     WIDTH,
     allocate_padded,
-    filled,
     floor,
-    fused,
     lane,
     larger,
     load,
+    multiply_add,
+    round_to_vectors,
     single,
     smaller,
     store,
@@ -37,8 +37,8 @@ from ...core._jit.simd import (
 CHIP: dict[str, Any] = {**LEAN, "fastmath": {"contract"}}
 """Options of loops inside one chip: they never see the tile, so the compiler may fuse products and sums.
 
-Write a sum of two products of float32 with `fused`. The compiler may fuse either, and chooses anew in each caller's
-copy of a function, so that the last bit would depend on which copy a process has loaded first.
+Write a sum of two products of float32 with `multiply_add`. The compiler may fuse either, and chooses anew in each
+caller's copy of a function, so that the last bit would depend on which copy a process has loaded first.
 """
 T, GY, GX, W, G, Y, X, WHOLE, GYY, GYX, GXY, GXX = range(12)
 """Planes of `work`: template, its gradients, weight; image 2 sampled, then the residual; offsets from the centre; the
@@ -94,7 +94,7 @@ MIN_PIXELS, MIN_SHARE = 32, 0.25
 
 def planes(width: int) -> NDArray[np.float32]:
     """`work` for chips of that width: (planes, rows, pitch). Rows of zeros below let pixels apart be multiplied."""
-    work, half = allocate_padded((GXX + 1, width + 3, filled(width))), (width - 1) / 2
+    work, half = allocate_padded((GXX + 1, width + 3, round_to_vectors(width))), (width - 1) / 2
     work[[W, WHOLE], :width, :width] = 1
     work[Y, :width] = np.arange(width)[:, None] - half
     work[X, :width] = np.minimum(np.arange(work.shape[2]) - half, half)
@@ -130,7 +130,7 @@ def stretch(width: Any, e: Any) -> Any:
 
 
 @njit(**CHIP)
-def passed(width: Any, dy: Any, dx: Any, e: Any, more: Any) -> Any:
+def bound_displacement(width: Any, dy: Any, dx: Any, e: Any, more: Any) -> Any:
     """Least and largest whole pixel of the displacement within a sheared chip, and so much `more`: of dy, then dx."""
     ry, rx = stretch(width, e)
     return (
@@ -145,7 +145,7 @@ def passed(width: Any, dy: Any, dx: Any, e: Any, more: Any) -> Any:
 def fits(shape: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
     """Whether the chip, displaced by (dy, dx) and sheared by `e`, lies in the window with its spline taps."""
     y, x, width = chip
-    up, down, left, right = passed(width, dy, dx, e, 0.0)
+    up, down, left, right = bound_displacement(width, dy, dx, e, 0.0)
     return (y + up >= 1) & (x + left >= 1) & (y + down + width + 2 <= shape[0]) & (x + right + width + 2 <= shape[1])
 
 
@@ -164,7 +164,7 @@ def warp(images: Any, chip: Any, dy: Any, dx: Any, e: Any, plane: Any, work: Any
     Along a vector the displacement passes few whole pixels: it is sampled once for each of them.
     """
     (y0, x0, width), second, line, (_, gap) = chip, images.second, images.second.shape[1], extent(work)
-    up, down, left, right = passed(width, dy, dx, e, 0.0)
+    up, down, left, right = bound_displacement(width, dy, dx, e, 0.0)
     # Subtracting a level keeps float32 digits on bright snow; the fit ignores an offset.
     level = single(second[y0 + int(dy) + width // 2, x0 + int(dx) + width // 2])
     for i in range(0, width, WIDTH):
@@ -204,12 +204,12 @@ def template(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, e: Any, work
     work[WHOLE, width, 0] = masked
     # With a constant, the compiler leaves the weights out of the usual case.
     if masked or width % WIDTH:
-        return _centred(images, np.bool_(True), chip, work)
-    return _centred(images, np.bool_(False), chip, work)
+        return _subtract_means(images, np.bool_(True), chip, work)
+    return _subtract_means(images, np.bool_(False), chip, work)
 
 
 @njit(**CHIP, forceinline=True)
-def _centred(images: Any, weighted: Any, chip: Any, work: Any) -> Any:
+def _subtract_means(images: Any, weighted: Any, chip: Any, work: Any) -> Any:
     """Planes T, GY and GX, less their means, and their sums."""
     (y0, x0, width), line, (_, gap) = chip, images.first.shape[1], extent(work)
     # 1. The means. A level of their order comes off first, so that nothing is lost on bright snow.
@@ -254,7 +254,7 @@ def sample(second: Any, chip: Any, dy: Any, dx: Any, work: Any) -> Any:
         c = _along(second, at + 2 * line, tx, level)
         for j in range(width):
             d = _along(second, at + (j + 3) * line, tx, level)
-            store(work, G * gap + j * work.shape[2] + i, fused(ty[0], a, ty[1] * b) + ty[2] * c + ty[3] * d)
+            store(work, G * gap + j * work.shape[2] + i, multiply_add(ty[0], a, ty[1] * b) + ty[2] * c + ty[3] * d)
             a, b, c = b, c, d
 
 
@@ -274,7 +274,7 @@ def products(work: Any) -> Any:
 
 
 @njit(**CHIP)
-def solved(about: Any, along_y: Any, along_x: Any) -> Any:
+def solve_shift(about: Any, along_y: Any, along_x: Any) -> Any:
     """The displacement (dy, dx) that explains these products of a difference with the gradients."""
     inverse = 1 / (about.yy * about.xx - about.yx * about.yx)
     return (about.xx * along_y - about.yx * along_x) * inverse, (about.yy * along_x - about.yx * along_y) * inverse
@@ -291,7 +291,7 @@ def step(about: Any, sums: Any) -> Any:
     # With image 2 scaled to the template's contrast, the step is H⁻¹ sum grad T (scale G - T). H holds only gradients
     # of image 1, so it is not rebuilt. They have zero mean, so the mean of G drops out.
     scale = math.sqrt(about.tt / spread)
-    py, px = solved(about, scale * sy - about.ty, scale * sx - about.tx)
+    py, px = solve_shift(about, scale * sy - about.ty, scale * sx - about.tx)
     return py, px, st * scale / about.tt
 
 
@@ -363,11 +363,11 @@ def icgn_fixed(images: Any, about: Any, chip: Any, dy: Any, dx: Any, e: Any, rou
 
 
 @njit(**CHIP)
-def _bent(e: Any, bend: Any, y: Any, x: Any) -> Any:
+def _displace(e: Any, bend: Any, y: Any, x: Any) -> Any:
     """Displacement (dy, dx) relative to the centre at the offsets (y, x)."""
     return (
-        fused(y, e[3] + 0.5 * bend[5] * y, x * (e[2] + 0.5 * bend[3] * x + bend[4] * y)),
-        fused(y, e[1] + 0.5 * bend[2] * y, x * (e[0] + 0.5 * bend[0] * x + bend[1] * y)),
+        multiply_add(y, e[3] + 0.5 * bend[5] * y, x * (e[2] + 0.5 * bend[3] * x + bend[4] * y)),
+        multiply_add(y, e[1] + 0.5 * bend[2] * y, x * (e[0] + 0.5 * bend[0] * x + bend[1] * y)),
     )
 
 
@@ -381,11 +381,11 @@ def offset(about: Any, e: Any, bend: Any, work: Any) -> Any:
     along_y = along_x = single(0)
     for q in range(0, size, WIDTH):
         gy, gx = load(work, GY * gap + q), load(work, GX * gap + q)
-        dy, dx = _bent(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
-        change = fused(gy + about.mean_y, dy, (gx + about.mean_x) * dx)
+        dy, dx = _displace(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
+        change = multiply_add(gy + about.mean_y, dy, (gx + about.mean_x) * dx)
         along_y += gy * change
         along_x += gx * change
-    return solved(about, total(along_y), total(along_x))
+    return solve_shift(about, total(along_y), total(along_x))
 
 
 @njit(**CHIP)
@@ -406,10 +406,10 @@ def leverage(about: Any, work: Any) -> Any:
     # The planes hold centred gradients, but strain acts on the full ones, so their means are added back.
     my, mx = about.mean_y, about.mean_x
     return (
-        solved(about, total(yxx + mx * yx), total(xxx + mx * xx)),
-        solved(about, total(yxy + mx * yy), total(xxy + mx * xy)),
-        solved(about, total(yyx + my * yx), total(yxx + my * xx)),
-        solved(about, total(yyy + my * yy), total(yxy + my * xy)),
+        solve_shift(about, total(yxx + mx * yx), total(xxx + mx * xx)),
+        solve_shift(about, total(yxy + mx * yy), total(xxy + mx * xy)),
+        solve_shift(about, total(yyx + my * yx), total(yxx + my * xx)),
+        solve_shift(about, total(yyy + my * yy), total(yxy + my * xy)),
     )
 
 
@@ -428,6 +428,6 @@ def deform(e: Any, bend: Any, shift: Any, work: Any) -> Any:
     """Take out of the residual what a deformation of the chip explains, beyond the `shift` that it has followed."""
     size, gap = extent(work)
     for q in range(0, size, WIDTH):
-        dy, dx = _bent(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
-        explained = fused(load(work, GY * gap + q), dy - shift[0], load(work, GX * gap + q) * (dx - shift[1]))
+        dy, dx = _displace(e, bend, load(work, Y * gap + q), load(work, X * gap + q))
+        explained = multiply_add(load(work, GY * gap + q), dy - shift[0], load(work, GX * gap + q) * (dx - shift[1]))
         store(work, G * gap + q, load(work, G * gap + q) + explained)

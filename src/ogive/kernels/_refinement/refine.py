@@ -23,7 +23,7 @@ from . import gradient, icgn
 from .affine import SMALLEST, icgn_affine
 from .icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
 from .scene import TAPS, Scene
-from .sigma import LAGS, SIDEWAYS, correlated, masked_lags, strained, variances, whole_lags
+from .sigma import LAGS, SIDEWAYS, remove_strain, sum_masked_lags, sum_residual, variances, whole_lags
 
 Mode = Literal["translation", "fixed", "affine"]
 TRANSLATION, FIXED, AFFINE = range(3)
@@ -159,7 +159,11 @@ def refine(
         _correct(images, counts, places[width], wanted, MODES[mode], surface, grid, rooms[width])
         # 3. Its error.
         variance = grid.variance.transpose(2, 0, 1)
-        np.sqrt(variance + _left(cells, surface, lever, variance, width) + FLOOR**2, out=error, where=wanted)
+        np.sqrt(
+            variance + _estimate_field_variance(cells, surface, lever, variance, width) + FLOOR**2,
+            out=error,
+            where=wanted,
+        )
     names = ("dy", "dx", "corr", "dy_error", "dx_error", "dxdx", "dxdy", "dydx", "dydy")
     planes = (*vector[:3], *error, *grid.strain.transpose(2, 0, 1))
     refined = {name: plane.astype(np.float32) for name, plane in zip(names, planes, strict=True)}
@@ -200,7 +204,7 @@ def _looks_sheared(dy: NDArray[Any], dx: NDArray[Any], width: int, step: int) ->
     return likely
 
 
-def _left(
+def _estimate_field_variance(
     cells: gradient.Cells,
     surface: NDArray[np.float64],
     lever: NDArray[np.float64],
@@ -228,7 +232,7 @@ def _left(
 def _sees_mask(counts: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
     """Whether a pixel that this chip may touch in image 1 or 2 is masked."""
     y, x, width = chip
-    up, down, left, right = icgn.passed(width, dy, dx, e, MOVE)
+    up, down, left, right = icgn.bound_displacement(width, dy, dx, e, MOVE)
     in_second = _any_masked(counts[1], y + up, y + down + width, x + left, x + right + width)
     return in_second | _any_masked(counts[0], y, y + width, x, x + width)
 
@@ -264,7 +268,7 @@ def _register(images: Any, counts: Any, place: Any, wanted: Any, spared: Any, gr
                 for k in range(ABOUT):
                     kept[k] = about[k]
                 icgn.residual(about, sums, py, px, room.work)
-                correlated(width, room.work, room.spare, kept[ABOUT:])
+                sum_residual(width, room.work, room.spare, kept[ABOUT:])
 
 
 @njit(**CHIP)
@@ -280,7 +284,7 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
             chip, vector, kept = (first + i * step, first + j * step, width), grid.vector[i, j], grid.sums[i, j]
             e, bend, corners, known = _deformation(surface[:, i, j], width)
             dy, dx, seen, growth = vector[0], vector[1], kept[ABOUT:], (0.0, 0.0)
-            masked, shift = _sees_mask(counts, chip, dy, dx, e), _shifted(e, grid.lever[i, j])
+            masked, shift = _sees_mask(counts, chip, dy, dx, e), _compute_shift(e, grid.lever[i, j])
             about = Template(kept[0], kept[1], kept[2], kept[3], kept[4], kept[5], kept[6], kept[7], kept[8])
             rounds = 2 if known and kind == FIXED else int(corners > SHEAR)
             again = masked | (rounds > 0) | math.isnan(about.pixels)
@@ -299,14 +303,14 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
                     about = _with_given_strain(images, masked, chip, (e, bend, shift), rounds, vector, room.work)
             # 3. The sums of its error.
             if masked:
-                masked_lags(width, room.work, room.lags)
+                sum_masked_lags(width, room.work, room.lags)
             else:
                 summed = whole_lags(images, chip, about, room.columns, summed, room.lags)
             if again:
-                correlated(width, room.work, room.spare, seen)
+                sum_residual(width, room.work, room.spare, seen)
             else:
                 vector[0], vector[1] = dy - shift[0], dx - shift[1]
-                strained(width, about, room.lags, e, shift, seen)
+                remove_strain(width, about, room.lags, e, shift, seen)
             vy, vx = variances(about, room.lags, seen)
             grid.variance[i, j, 0], grid.variance[i, j, 1] = vy * growth[0], vx * growth[1]
 
@@ -323,7 +327,7 @@ def _deformation(q: Any, width: Any) -> Any:
 
 
 @njit(**CHIP)
-def _shifted(e: Any, lever: Any) -> Any:
+def _compute_shift(e: Any, lever: Any) -> Any:
     """What the gradient `e` adds to the displacement of a chip: (dy, dx) [px]."""
     ky = kx = 0.0
     for k in range(4):

@@ -8,8 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, allocate_padded, as_padded, load, store
-from .._correlation.tables import eroded, integral
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, ensure_padded, load, store
+from .._correlation.tables import erode, integral
 
 STENCIL = 3
 """Reach of the gradients [px]."""
@@ -45,7 +45,7 @@ class Scene:
         """Valid pixels whose gradient and spline support is valid."""
         if self.valid is None or self.valid.all():
             return None
-        return as_padded(eroded(self.valid, STENCIL), np.bool_)
+        return ensure_padded(erode(self.valid, STENCIL), np.bool_)
 
     @cached_property
     def invalid(self) -> NDArray[np.int32] | None:
@@ -57,7 +57,7 @@ class Scene:
 
 def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
     """A scene window for `refine`: filtered image, 0 where masked, and its mask."""
-    return Scene(as_padded(image, np.float32), valid)
+    return Scene(ensure_padded(image, np.float32), valid)
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:

@@ -12,13 +12,13 @@ from typing import Any
 import numpy as np
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, fused, load, numbers, single, store, total, where
+from ...core._jit.simd import LEAN, WIDTH, load, multiply_add, numbers, single, store, total, where
 from .icgn import CHIP, GX, GY, G, W, extent
 
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
 """Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""
 SIDEWAYS = (0, 0, *(kx for _, kx in LAGS))
-"""How far apart along x the pixels of each sum of `correlated` are."""
+"""How far apart along x the pixels of each sum of `sum_residual` are."""
 STENCIL = np.array([-1.0, 9.0, -45.0, 0.0, 45.0, -9.0, 1.0]) / 60
 """The derivative that `gradients` takes."""
 NOISE = (float(STENCIL @ STENCIL), float(2 * STENCIL[1:] @ STENCIL[:-1]), float(2 * STENCIL[2:] @ STENCIL[:-2]))
@@ -32,7 +32,7 @@ LEAST_SHARE = 0.1
 
 
 @njit(**LEAN)
-def _lagged(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
+def _sum_lag(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
     """Sums down a vector of columns of the gradients times those `lag` values on: yy, yx in both orders, xx."""
     sums = single(0), single(0), single(0), single(0)
     for j in range(rows):
@@ -42,8 +42,8 @@ def _lagged(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
 
 
 @njit(**LEAN)
-def _lagged_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any) -> Any:
-    """`_lagged` one and two rows down at once, which reads each row only once."""
+def _sum_lags_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any) -> Any:
+    """`_sum_lag` one and two rows down at once, which reads each row only once."""
     near = far = single(0), single(0), single(0), single(0)
     below = load(gy, at + pitch + beside), load(gx, at + pitch + beside)
     for j in range(rows - 2):
@@ -59,10 +59,10 @@ def _lagged_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any)
 @njit(**LEAN)
 def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
     return (
-        fused(y, other[0], sums[0]),
-        fused(y, other[1], sums[1]),
-        fused(x, other[0], sums[2]),
-        fused(x, other[1], sums[3]),
+        multiply_add(y, other[0], sums[0]),
+        multiply_add(y, other[1], sums[1]),
+        multiply_add(x, other[0], sums[2]),
+        multiply_add(x, other[1], sums[3]),
     )
 
 
@@ -75,7 +75,7 @@ def _within(values: Any, first: Any, width: Any) -> Any:
 
 @njit(**LEAN)
 def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags: Any) -> Any:
-    """As `masked_lags`, of a chip without masked pixels.
+    """As `sum_masked_lags`, of a chip without masked pixels.
 
     Chips side by side share the sums down their `columns` (lag, yy yx xx, x). Those before `done` are made; returns
     how far they are now.
@@ -84,11 +84,11 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
     for x in range(max(done, x0), x0 + width, WIDTH):
         # `LAGS` has two in the same row, then five in each of the next two.
         for k in range(2):
-            sums = _lagged(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
+            sums = _sum_lag(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
             for m in range(3):
                 store(columns, (3 * k + m) * gap + x, sums[m])
         for k in range(2, 7):
-            near, far = _lagged_below(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
+            near, far = _sum_lags_below(images.gy, images.gx, y0 * line + x, LAGS[k][1], line, width)
             for m in range(3):
                 store(columns, (3 * k + m) * gap + x, near[m])
                 store(columns, (3 * (k + 5) + m) * gap + x, far[m])
@@ -112,7 +112,7 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
 
 
 @njit(**CHIP)
-def masked_lags(width: Any, work: Any, lags: Any) -> Any:
+def sum_masked_lags(width: Any, work: Any, lags: Any) -> Any:
     """Sums over pixels apart: their number, squared gradients yy, yx, xx (yx of both orders together); (12, 4)."""
     pitch, (_, gap) = work.shape[2], extent(work)
     for k in range(len(LAGS)):
@@ -123,14 +123,14 @@ def masked_lags(width: Any, work: Any, lags: Any) -> Any:
             inside, count = _within(single(1), i + kx, width), single(0)
             for j in range(width - ky):
                 count += load(work, W * gap + j * pitch + i) * load(work, W * gap + j * pitch + i + lag)
-            sums = _lagged(work[GY], work[GX], i, lag, pitch, width - ky)
+            sums = _sum_lag(work[GY], work[GX], i, lag, pitch, width - ky)
             pixels += inside * count
             yy, yx, xx = yy + inside * sums[0], yx + inside * sums[1], xx + inside * sums[2]
         lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3] = total(pixels), total(yy), total(yx), total(xx)
 
 
 @njit(**CHIP)
-def correlated(width: Any, work: Any, spare: Any, out: Any) -> Any:
+def sum_residual(width: Any, work: Any, spare: Any, out: Any) -> Any:
     """Sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
 
     `spare` has room for a vector of each.
@@ -176,8 +176,8 @@ def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
 
 
 @njit(**LEAN)
-def strained(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) -> Any:
-    """Take out of the sums of a residual (`correlated`) what a small gradient `e` of the displacement adds to them.
+def remove_strain(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) -> Any:
+    """Take out of the sums of a residual (`sum_residual`) what a small gradient `e` of the displacement adds to them.
 
     That is gradient times way, and ways do not depend on the texture; less the `shift` that the chip has followed.
     """

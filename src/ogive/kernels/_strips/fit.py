@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import FOUR, LEAN, WIDTH, floor, fused, load, single, store, total
+from ...core._jit.simd import FOUR, LEAN, WIDTH, floor, load, multiply_add, single, store, total
 
 TERMS = 5
 """Terms of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
@@ -166,8 +166,8 @@ def _search(image: Any, work: Any, used: Any, trial: Any, shear_y: Any, shear_x:
             a = b = c = d = single(0)
             for p in range(np.uint64(used)):
                 own, q = single(work.table[TEMPLATE, p]), shifted[p] + top * line + left
-                a, b = fused(own, load(image, q), a), fused(own, load(image, q + line), b)
-                c, d = fused(own, load(image, q + 2 * line), c), fused(own, load(image, q + 3 * line), d)
+                a, b = multiply_add(own, load(image, q), a), multiply_add(own, load(image, q + line), b)
+                c, d = multiply_add(own, load(image, q + 2 * line), c), multiply_add(own, load(image, q + 3 * line), d)
             for m, sums in enumerate((a, b, c, d)):
                 store(surface[top + m], left, sums)
     peak, rival, y, x = 0.0, 0.0, reach, reach
@@ -220,8 +220,8 @@ def _select_gradients(table: Any, at: Any, count: Any) -> Any:
 def _dot(weight: Any, one: Any, other: Any, count: Any) -> Any:
     even = odd = single(0)
     for p in range(0, count, 2 * WIDTH):
-        even = fused(load(weight, p) * load(one, p), load(other, p), even)
-        odd = fused(load(weight, p + WIDTH) * load(one, p + WIDTH), load(other, p + WIDTH), odd)
+        even = multiply_add(load(weight, p) * load(one, p), load(other, p), even)
+        odd = multiply_add(load(weight, p + WIDTH) * load(one, p + WIDTH), load(other, p + WIDTH), odd)
     return np.float64(total(even + odd))
 
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from ... import flags
 from .._contract import Displacements
-from .._multipass.deform import filled, widened
+from .._multipass.deform import dilate, fill_gaps
 from .._multipass.guide import FACTORS
 from .._multipass.lattice import Cells, Field
 from .._multipass.passes import GUIDED, Job
@@ -45,7 +45,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     """Change the `answers` of the chips of a pair, or of a stack, in place; `rigid` covers the whole lattice."""
     job, plan, stride, output = jobs[0], jobs[0].plan, jobs[0].plan.stride, jobs[0].output
     # 1. Where chips do not do, and the direction of the margin there.
-    guide, pairs = filled(rigid, 2, stride), [[window.texture.image for window in one.pair] for one in jobs]
+    guide, pairs = fill_gaps(rigid, 2, stride), [[window.texture.image for window in one.pair] for one in jobs]
     guide[:, ~job.within(AROUND_STRIPS * stride)] = np.nan
     outline = job.pair[0].texture.outline
     outlined = read_outline(outline, job.lattice, plan)
@@ -60,9 +60,9 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     needed = crossed | (motion.lost & is_still) | (outlined.is_ice & (len(jobs) > 1))
     needed &= is_open & ~outlined.too_narrow
     edge_ice = outlined.is_ice & outlined.crossed[plan.chips[0]] & job.within(stride)
-    todo = motion.suspect & widened(np.isfinite(rigid[0]), stride) & job.within(GROWTH * stride)
+    todo = motion.suspect & dilate(np.isfinite(rigid[0]), stride) & job.within(GROWTH * stride)
     direction = motion.direction + OUTLINE_WEIGHT * outlined.direction
-    strips = Strips(job, pairs, guide, direction, outlined.is_ice, needed | edge_ice | widened(todo, GROWTH * stride))
+    strips = Strips(job, pairs, guide, direction, outlined.is_ice, needed | edge_ice | dilate(todo, GROWTH * stride))
     # 2. Where a strip contradicts its chip, the chips beside it are wrong too.
     tried, near_wrong = np.zeros_like(todo), np.zeros_like(todo)
     for left in range(GROWTH, -1, -1):
@@ -71,7 +71,7 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
         tried |= todo
         if left:
             wrong = np.abs(strips.results[:2] - guide) > WRONG_PX + WRONG_SIGMAS * strips.results[2:4]
-            near_wrong = widened(wrong[0] | wrong[1], stride)
+            near_wrong = dilate(wrong[0] | wrong[1], stride)
     strips.match((needed | edge_ice) & ~tried, NARROW)
     around = np.where(edge_ice, strips.results[:2], rigid)
     strips.match(needed & np.isnan(strips.results[0]), WIDE)
@@ -99,8 +99,8 @@ def _follows_rock(job: Job, own: Field, around: Field, outlined: Outlined, rigid
     """
     stride, middles = job.plan.stride, np.ix_(*(job.lattice.centres(axis).astype(int) for axis in (0, 1)))
     is_masked = ~np.logical_and(*(window.texture.image.valid[middles] for window in job.pair))
-    rock = np.nan_to_num(filled(np.where(widened(outlined.is_ice, stride), np.float32(np.nan), rigid), 4, stride))
-    is_gone = outlined.is_inner & ~widened(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
+    rock = np.nan_to_num(fill_gaps(np.where(dilate(outlined.is_ice, stride), np.float32(np.nan), rigid), 4, stride))
+    is_gone = outlined.is_inner & ~dilate(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
     steps = product((-stride, 0, stride), repeat=2)
     witnesses = sum(np.roll(is_gone, step, (0, 1)) for step in steps)
     return np.asarray((np.abs(own - rock).max(0) < ALIKE_PX) & (witnesses >= 2))

@@ -13,10 +13,10 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, store, weights, where
 from .._correlation.geometry import bounding_box
-from .._correlation.tables import eroded, zeroed
+from .._correlation.tables import erode, zero_invalid
 from .._high_pass import less_mean
 from .._multipass.lattice import Image, cut
-from .._multipass.passes import Window
+from .._multipass.passes import ScenePyramid
 from ..enhance import _NO_SMOOTHING, _gaussian
 
 SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
@@ -43,8 +43,8 @@ class Outline:
         """2 on ice and 1 elsewhere; 0 on the last pixel of the ice, which is mixed, or the last two of wide ice."""
         if not self.ice.any():
             return np.broadcast_to(np.uint8(1), self.ice.shape)
-        is_narrow = eroded(~eroded(self.ice, WIDE_ICE_PX // 2), WIDE_ICE_PX // 2)
-        return np.asarray((eroded(self.ice, 2) | (is_narrow & eroded(self.ice, 1))) * np.uint8(2) + ~self.ice)
+        is_narrow = erode(~erode(self.ice, WIDE_ICE_PX // 2), WIDE_ICE_PX // 2)
+        return np.asarray((erode(self.ice, 2) | (is_narrow & erode(self.ice, 1))) * np.uint8(2) + ~self.ice)
 
 
 class Texture(NamedTuple):
@@ -54,14 +54,16 @@ class Texture(NamedTuple):
     outline: Outline
 
 
-def add_texture(window: Window, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Outline) -> Window:
+def add_texture(
+    window: ScenePyramid, image: NDArray[np.float32], valid: NDArray[np.bool_], outline: Outline
+) -> ScenePyramid:
     """Add the high-passed image, divided by its local contrast, so that no pixel of rock outweighs one of ice."""
     texture = allocate_padded(image.shape)
     inner = tuple(slice(window.rim, n - window.rim) for n in image.shape)
     image, valid = image[inner], valid[inner]
     if valid.any():
         box = bounding_box(valid)
-        pixels, valid = zeroed(image[box], valid[box])
+        pixels, valid = zero_invalid(image[box], valid[box])
         # A mean of fourth roots keeps an edge from setting the scale of the texture beside it.
         fine, _ = less_mean(pixels, valid, _gaussian(SIGMA_PX / 2), _NO_SMOOTHING)
         typical = _average(np.sqrt(np.sqrt(np.abs(fine, out=fine), out=fine), out=fine), valid, 2 * CONTRAST_SIGMA_PX)

@@ -197,7 +197,7 @@ def _labels(
     per_pixel = grid.YEAR_DAYS * abs(grid.geobox_of(source.cube).resolution.x)
     factor = grid.pair_days(part).values[:, None, None] / per_pixel
     dims, box = ("mid_date", "y", "x"), grid.geobox_of(velocity)
-    stretch = ground.rounded(ground.stretch(box, slice(y, y + cells), slice(x, x + cells)), box.crs)
+    stretch = ground.round_scale(ground.stretch(box, slice(y, y + cells), slice(x, x + cells)), box.crs)
     right, up = ground.to_map(stretch, *(part[name].transpose(*dims).values for name in ("vx", "vy")))
     dy, dx = -up * factor, right * factor
     # Without their provenance the errors get no registration error: an offset is in the images, and a label shows it.

@@ -65,7 +65,7 @@ def assign(tiles: Mapping[tuple[Unit, Unit], int], ratios: Sequence[float], seed
         ways = np.array(list(product(range(len(SPLITS)), repeat=len(units))))
         best = ways[_costs(ways, joined, counts, shares).argmin()]
     else:
-        best = _climbed(len(units), joined, counts, shares)
+        best = _optimise_split(len(units), joined, counts, shares)
     return {unit: SPLITS[best[place[unit]]] for unit in names}
 
 
@@ -78,7 +78,7 @@ def _costs(ways: NDArray[Any], joined: NDArray[Any], counts: Any, shares: Any) -
     return np.asarray(apart + 1 - every[:, 0] / counts.sum() + empty @ _EMPTY)
 
 
-def _climbed(units: int, joined: NDArray[Any], counts: Any, shares: Any) -> NDArray[Any]:
+def _optimise_split(units: int, joined: NDArray[Any], counts: Any, shares: Any) -> NDArray[Any]:
     """The best way that single moves, and moves of two joined years, lead to from all in train."""
     best = np.zeros(units, np.int64)
     moves = [[k] for k in range(units)] + [[int(a), int(b)] for a, b in joined.T if a != b]

@@ -73,7 +73,7 @@ def free(path: str | Path) -> Path:
     return target
 
 
-def opened(path: str | Path) -> Any:
+def open_group(path: str | Path) -> Any:
     """The group of a store of tiles; refused where there is none."""
     try:
         root: Any = zarr.open_group(expand_home(path), mode="r")

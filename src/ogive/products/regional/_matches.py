@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core import grid as grids
 from ...core import provenance
-from ...core._storage import opened
+from ...core._storage import open_ledger
 from ...core._storage.objects import map_keys
 from ...store import open_store
 from ...store._template import decode_block
@@ -37,7 +37,7 @@ class Matches:
     """
 
     def __init__(self, path: str) -> None:
-        ledger, self._plan = opened(path)
+        ledger, self._plan = open_ledger(path)
         self._storage, stored = ledger.target, open_store(path)
         self._attrs = {name: (stored[name].dtype, stored[name].attrs) for name in (*NAMES, "corr")}
         self.pairs = stored.drop_vars([name for name, variable in stored.data_vars.items() if variable.ndim == 3])

@@ -20,7 +20,7 @@ from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.words import format_count
-from ...errors import ParameterError, listed
+from ...errors import ParameterError, join_names
 from ...scenes._places.files import read_batches, split_layers
 from ...scenes._places.glims import cut_rock_islands
 
@@ -238,7 +238,7 @@ def _read_ids(batch: gpd.GeoDataFrame, column: str | None) -> NDArray[Any]:
     """Return the ids of a batch as text: "" where one is blank, None if there is no column of ids."""
     names = {str(name).lower(): name for name in batch.columns if name != batch.geometry.name}
     if column is not None and column.lower() not in names:
-        fix = f"choose one of {listed(map(str, names.values())) or 'its columns, after adding one'}"
+        fix = f"choose one of {join_names(map(str, names.values())) or 'its columns, after adding one'}"
         raise ParameterError("region.ids", rule="must be a column of the outlines", value=repr(column), fix=fix)
     name = next((names[key] for key in ((column.lower(),) if column else _ID_COLUMNS) if key in names), None)
     if name is None:
@@ -257,5 +257,5 @@ def _check_ids(ids: "pd.Series[Any]") -> "pd.Series[Any]":
         raise ParameterError(_WHAT, rule="every glacier needs an id", value=f"{n_blank} have none", fix=fix)
     if (repeated := ids[ids.duplicated()]).size:
         fix = advise("merge the parts of each glacier (dissolve)", "name another column in {region.ids}")
-        raise ParameterError(_WHAT, rule="ids must be unique", value=listed(repeated.unique()), fix=fix)
+        raise ParameterError(_WHAT, rule="ids must be unique", value=join_names(repeated.unique()), fix=fix)
     return ids

@@ -57,7 +57,7 @@ class Results:
         self.written: list[str] = []
 
     def add_store(self, dataset: xr.Dataset, name: str) -> xr.Dataset:
-        """Write or resume a store, open it, and keep its doubts for the report."""
+        """Write or resume a store, open it, and keep its warnings for the report."""
         with self._adding(name) as path:
             self._write_store(dataset if dataset.chunks else dataset.chunk(), name, overwrite=True, resume=True)
         stored = store.open_store(path)
@@ -65,7 +65,7 @@ class Results:
         return stored
 
     def add_notes(self, name: str, *notes: str | None) -> None:
-        """Keep the doubts about a result for the report, with their advice in the keys of the run file."""
+        """Keep the warnings about a result for the report, with their advice in the keys of the run file."""
         kept = self.record.facts.setdefault("notes", {})
         sentences = [part.rstrip(".") for note in notes if note for part in re.split(r"(?<=\.) (?!Fix:)", note)]
         texts = [translate(f"{sentence[0].upper()}{sentence[1:]}.") for sentence in sentences if sentence]

@@ -41,7 +41,7 @@ def list_gaps(record: Record, name: str, what: str, reasons: Mapping[str, str]) 
 
 
 def join_notes(record: Record, name: str) -> str:
-    """Return the doubts about a result as one paragraph."""
+    """Return the warnings about a result as one paragraph."""
     return " ".join(record.facts.get("notes", {}).get(name, []))
 
 

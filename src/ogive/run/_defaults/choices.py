@@ -22,7 +22,16 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...errors import ParameterError
 from ...kernels import Kernel, Multipass
-from ...track.ladder import ANNUAL, DAILY, DEFAULT_RUNGS, SEASONAL, SHORT, Rung, candidate_pairs, ladder_pairs, on_rung
+from ...track.ladder import (
+    ANNUAL,
+    DAILY,
+    DEFAULT_BASELINES,
+    SEASONAL,
+    SHORT,
+    BaselineRange,
+    candidate_pairs,
+    ladder_pairs,
+)
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
 from .survey import MAX_SHIFT_PX, Survey
@@ -45,7 +54,7 @@ class Choices:
 
     Parameters
     ----------
-    rungs : tuple of Rung
+    rungs : tuple of BaselineRange
         Baselines of the pairs, if the run file specifies no `days`.
     max_shift : int, optional
         Search range of `Multipass`, if the ice needs more than the default [px].
@@ -57,7 +66,7 @@ class Choices:
         Side of a cell of `Multipass` that suits the outlined ice, if the run file specifies none [px].
     """
 
-    rungs: tuple[Rung, ...] = DEFAULT_RUNGS
+    rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
     max_shift: int | None = None
     survey: Survey = field(default_factory=Survey)
     strips: bool = False
@@ -72,7 +81,7 @@ class Choices:
         return replace(kernel, **{name: value for name, value in chosen.items() if value and name not in config.kernel})
 
     def pairs(self, config: RunConfig, scenes: Any) -> pd.DataFrame:
-        """Select the pairs that the run file specifies, or else those on the rungs."""
+        """Select the pairs that the run file specifies, or else those in the ranges."""
         rules = pair_rules(config.pairs)
         return ladder_pairs(scenes, self.rungs, rules) if chooses_pairs(config) else make_pairs(scenes, rules)
 
@@ -123,12 +132,12 @@ def _choose_from_speed(
     # The jump between two geometries would pass for speed.
     surveyed = survey(candidates if candidates["mixed"].all() else candidates[~candidates["mixed"]])
     px_per_day = None if surveyed.fastest is None else surveyed.fastest / grids.YEAR_DAYS / pixel_size
-    rungs = choose_rungs(candidates, px_per_day, surveyed.slow_ice, getattr(kernel, "search", None))
-    rungs = _span_winter(rungs, surveyed)
+    ranges = choose_baselines(candidates, px_per_day, surveyed.slow_ice, getattr(kernel, "search", None))
+    ranges = _span_winter(ranges, surveyed)
     if not (adjustable and px_per_day):
-        return Choices(rungs, None, surveyed)
+        return Choices(ranges, None, surveyed)
     if days is None:
-        # The longer rungs are there for slower ice.
+        # The longer ranges are there for slower ice.
         days = candidates["date_dt"]
         days = days[days <= max(_MAX_USEFUL_SHIFT_PX / px_per_day, 2 * days.min())]
     # Pairs in which the ice moves beyond the largest search range do not widen the search of the others.
@@ -136,12 +145,12 @@ def _choose_from_speed(
     required_shift = (
         MAX_SHIFT_PX if shifts.empty else min(MAX_SHIFT_PX, 32 * math.ceil(_SPEED_SAFETY_FACTOR * shifts.max() / 32))
     )
-    return Choices(rungs, required_shift if required_shift > kernel.max_shift else None, surveyed)
+    return Choices(ranges, required_shift if required_shift > kernel.max_shift else None, surveyed)
 
 
-def choose_rungs(
+def choose_baselines(
     candidates: pd.DataFrame, px_per_day: float | None, slow_ice: bool | None, search: int | None = None
-) -> tuple[Rung, ...]:
+) -> tuple[BaselineRange, ...]:
     """Choose baselines for the surveyed ice. The shortest are always included, in case of a later surge.
 
     Parameters
@@ -158,36 +167,36 @@ def choose_rungs(
     Examples
     --------
     >>> candidates = pd.DataFrame({"date_dt": [10.0, 20.0, 40.0, 365.0]})
-    >>> [rung.longest for rung in choose_rungs(candidates, 1.5, False)]
+    >>> [span.longest for span in choose_baselines(candidates, 1.5, False)]
     [12, 25]
-    >>> [tuple(rung) for rung in choose_rungs(candidates, 0.005, True)]
+    >>> [tuple(span) for span in choose_baselines(candidates, 0.005, True)]
     [(5, 12, 1), (13, 25, 1), (26, 50, 1), (51, 100, 1), (300, 430, 3)]
     """
     if px_per_day is None:
-        return DEFAULT_RUNGS if search is None else SHORT
+        return DEFAULT_BASELINES if search is None else SHORT
     usable_shift = _MAX_USEFUL_SHIFT_PX if search is None else max(1.0, search - _SCENE_OFFSET_PX)
-    has_annual = bool(on_rung(candidates, ANNUAL).any())
+    has_annual = bool(ANNUAL.contains(candidates).any())
     only_slow = px_per_day * SHORT[-1].longest < _SLOW_SHIFT_PX
-    rungs = [DAILY] if px_per_day * DAILY.longest >= _MIN_DAILY_SHIFT_PX else []
-    for rung in SHORT:
-        # Whatever the speed, two rungs must hold pairs (one with a fixed range), so that some survive clouds.
-        n_filled_rungs = sum(bool(on_rung(candidates, lower).any()) for lower in rungs)
-        if px_per_day * rung.longest <= usable_shift or n_filled_rungs < (2 if search is None else 1):
-            rungs.append(rung._replace(partners=1) if only_slow and has_annual else rung)
+    ranges = [DAILY] if px_per_day * DAILY.longest >= _MIN_DAILY_SHIFT_PX else []
+    for span in SHORT:
+        # Whatever the speed, two ranges must hold pairs (one with a fixed search), so that some survive clouds.
+        n_filled = sum(bool(lower.contains(candidates).any()) for lower in ranges)
+        if px_per_day * span.longest <= usable_shift or n_filled < (2 if search is None else 1):
+            ranges.append(span._replace(partners=1) if only_slow and has_annual else span)
         elif search is None and slow_ice is not False:
-            rungs.append(rung._replace(partners=1))
+            ranges.append(span._replace(partners=1))
     longer = [SEASONAL, ANNUAL] if only_slow and not has_annual else [ANNUAL]
     if search is not None:
-        longer = [rung for rung in longer if px_per_day * rung.longest <= usable_shift]
-    return (*rungs, *(longer if only_slow or slow_ice is not False else ()))
+        longer = [span for span in longer if px_per_day * span.longest <= usable_shift]
+    return (*ranges, *(longer if only_slow or slow_ice is not False else ()))
 
 
-def _span_winter(rungs: tuple[Rung, ...], survey: Survey) -> tuple[Rung, ...]:
-    """Add a rung from before the snow to after it, for ice that keeps its surface for a winter but not for a year."""
+def _span_winter(ranges: tuple[BaselineRange, ...], survey: Survey) -> tuple[BaselineRange, ...]:
+    """Add a range from before the snow to after it, for ice that keeps its surface for a winter but not for a year."""
     days = 30 * (1 + int((survey.estimate_bare_ice() < 0.5).sum()))
-    if ANNUAL not in rungs or SEASONAL in rungs or not SEASONAL.shortest < days < SEASONAL.longest:
-        return rungs
-    return tuple(sorted((*rungs, SEASONAL._replace(shortest=days))))
+    if ANNUAL not in ranges or SEASONAL in ranges or not SEASONAL.shortest < days < SEASONAL.longest:
+        return ranges
+    return tuple(sorted((*ranges, SEASONAL._replace(shortest=days))))
 
 
 def load_choices(output: str | Path) -> Choices | None:

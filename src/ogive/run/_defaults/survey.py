@@ -17,7 +17,7 @@ from ...core._runtime.words import format_count
 from ...cube import open_cube
 from ...kernels import Multipass
 from ...track import track
-from ...track.ladder import ANNUAL, on_rung
+from ...track.ladder import ANNUAL
 from ..config import CubeSection
 
 MAX_SHIFT_PX = 512
@@ -132,7 +132,7 @@ def survey_speed(
     noise_px = max(1.0, factor / 2)
     speeds: dict[bool, list[float]] = {False: [], True: []}
     shows_slow_ice = []
-    for shift, speed, annual in zip(shifts, speed_per_px, on_rung(pairs, ANNUAL), strict=True):
+    for shift, speed, annual in zip(shifts, speed_per_px, ANNUAL.contains(pairs), strict=True):
         if shift.size >= _MIN_VALID_FRACTION * n_cells:
             largest = float(np.quantile(shift, _FASTEST_QUANTILE))
             speeds[annual].append(largest * speed if largest >= noise_px else 0.0)
@@ -144,7 +144,7 @@ def survey_speed(
     # Take the median, so that one pair with drifting cloud or sea ice does not decide. Annual pairs lose fast ice, so
     # they give its speed alone only if the survey has no other pairs.
     medians = [float(np.median(values)) for values in speeds.values() if values]
-    is_measured = bool(speeds[False]) or (bool(medians) and on_rung(pairs, ANNUAL).all())
+    is_measured = bool(speeds[False]) or (bool(medians) and ANNUAL.contains(pairs).all())
     # At a stronger reduction a small glacier is smaller than a chip, so slow ice cannot be ruled out.
     slow_ice = True if any(shows_slow_ice) else False if shows_slow_ice and factor <= _REDUCTION_FACTOR else None
     return Survey(len(pairs), max(medians) if is_measured else None, slow_ice)
@@ -162,7 +162,7 @@ def _select_clearest_pairs(candidates: pd.DataFrame, usable_fraction: pd.Series)
     usable = np.minimum(*(candidates[name].map(usable_fraction).to_numpy(float) for name in ("id1", "id2")))
     # Unreadable scenes have a fraction of NaN, and are dropped too.
     candidates = candidates.assign(masked=np.round(1 - usable, 1))[usable > 0]
-    annual = on_rung(candidates, ANNUAL)
+    annual = ANNUAL.contains(candidates)
     others = candidates[~annual]
     short = others[others["date_dt"] <= max(2 * max(_SHORT_BASELINES_DAYS), 2 * candidates["date_dt"].min())]
     rows = []

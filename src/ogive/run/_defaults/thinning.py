@@ -13,7 +13,7 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from ...core.grid import YEAR_DAYS
-from ...track.ladder import ANNUAL, DAILY, SEASONAL, SHORT, on_rung
+from ...track.ladder import ANNUAL, DAILY, SEASONAL, SHORT
 from .survey import Survey
 
 Float = NDArray[np.float64]
@@ -21,11 +21,11 @@ Mask = NDArray[np.bool_]
 
 MIN_PAIRS = 60
 """An orbit keeps so many of the pairs that reach into a year: robust fits need more than precision alone does."""
-_SCREENING_RUNGS, _SCREENING_FRACTION = SHORT[1:], 0.5
+_SCREENING_BASELINES, _SCREENING_FRACTION = SHORT[1:], 0.5
 """Long pairs may lock onto what stands still, which the model does not know. Screening finds that by pairs of
 13 to 100 days, so half of these stay: with a third, a real glacier came out a tenth too slow."""
 _MIN_LONG_PAIRS = 3
-"""Of a long rung in each quarter: only these measure a snowy winter, and it takes three to outvote a false match."""
+"""Of a long range in each quarter: only these measure a snowy winter, and it takes three to outvote a false match."""
 _MAX_ERROR_RATIO = 1.15
 """Predicted error per that of all pairs. The aim is 1.2, and the model flatters the pairs that it has chosen."""
 _IMAGE_ERROR_PX, _PAIR_ERROR_PX = 0.1, 0.1
@@ -97,15 +97,15 @@ def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixe
 def _group_pairs(pairs: pd.DataFrame, year: int) -> tuple[Mask, Float]:
     """Return groups of pairs, (groups, pairs), and how many each keeps whatever the model says.
 
-    Each rung keeps a pair that begins in each quarter: ice may surge, and a winter may be dry.
+    Each range keeps a pair that begins in each quarter: ice may surge, and a winter may be dry.
     """
-    rung = np.digitize(pairs["date_dt"].round(), [rung.shortest for rung in (DAILY, *SHORT, SEASONAL, ANNUAL)])
-    labels = np.where(pairs["t1"].dt.year == year, 4 * rung + pairs["t1"].dt.quarter, 0)
-    rungs = np.array([on_rung(pairs, screening) for screening in _SCREENING_RUNGS])
+    index = np.digitize(pairs["date_dt"].round(), [span.shortest for span in (DAILY, *SHORT, SEASONAL, ANNUAL)])
+    labels = np.where(pairs["t1"].dt.year == year, 4 * index + pairs["t1"].dt.quarter, 0)
+    ranges = np.array([screening.contains(pairs) for screening in _SCREENING_BASELINES])
     quarters = np.unique(labels[labels > 0])[:, None] == labels
     is_long = quarters[:, (pairs["date_dt"] > SEASONAL.shortest).to_numpy()].any(1)
-    quotas = np.concatenate([_SCREENING_FRACTION * rungs.sum(1), np.where(is_long, _MIN_LONG_PAIRS, 1)])
-    return np.concatenate([rungs, quarters]), quotas
+    quotas = np.concatenate([_SCREENING_FRACTION * ranges.sum(1), np.where(is_long, _MIN_LONG_PAIRS, 1)])
+    return np.concatenate([ranges, quarters]), quotas
 
 
 def _build_model(pairs: pd.DataFrame, year: int, survey: Survey, pixel_size: float) -> _Model:

@@ -50,7 +50,7 @@ def speed_map(
     notes += filter(None, [credit])
     figure = view.speed_map(speed, outlines=outlines, background=under, title=maps.title_text(cube, None))
     maps.draw_places(figure.axes[0], points, config.profile)
-    return Exhibit(title, _saved(figure, output / "map.png"), " ".join(notes))
+    return Exhibit(title, _save_figure(figure, output / "map.png"), " ".join(notes))
 
 
 def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
@@ -60,7 +60,7 @@ def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Poi
         "from its first to its second date. Shaded periods have no velocity."
     )
     figure = view.plot_series(series, points, pairs=pairs)
-    return Exhibit("Speed through time", _saved(figure, output / "series.png"), note)
+    return Exhibit("Speed through time", _save_figure(figure, output / "series.png"), note)
 
 
 def profile(
@@ -79,7 +79,7 @@ def profile(
     table.attrs["units"] = {column: "m" if column in ("distance", "x", "y") else "m/yr" for column in table.columns}
     if "v_spread" in table:
         note += " The band is the NMAD over time, which holds both noise and real change."
-    return Exhibit("Speed along the profile", _saved(figure, output / "profile.png"), note), table
+    return Exhibit("Speed along the profile", _save_figure(figure, output / "profile.png"), note), table
 
 
 def flag_map(velocity: xr.Dataset, outlines: gpd.GeoDataFrame | None) -> Exhibit:
@@ -102,7 +102,7 @@ def pair_network(velocity: xr.Dataset) -> Exhibit:
     return Exhibit("Pairs in time", style.picture(view.pair_network(velocity), _PAGE_DPI), note)
 
 
-def _saved(figure: Figure, path: Path) -> bytes:
+def _save_figure(figure: Figure, path: Path) -> bytes:
     picture = style.picture(figure)
     write_file(path, picture)
     return picture

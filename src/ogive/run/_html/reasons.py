@@ -16,7 +16,7 @@ from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
 from ...track import radar
 from ...track._ice import AUTO, find_narrow
-from ...track.ladder import ANNUAL, describe_baselines, on_rung
+from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
 from .._defaults.left_out import load_left_out
@@ -70,12 +70,14 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
         return f"The kernel {kernel.get('name')}, as the settings of the run specify."
     ends = zip(ranges, (days.min(), days.max()), strict=True)
     speeds = [
-        f"{_rounded(reach * pixel * grids.YEAR_DAYS / end)} m/yr over {describe_baselines([end])}"
+        f"{_format_speed(reach * pixel * grids.YEAR_DAYS / end)} m/yr over {describe_baselines([end])}"
         for reach, end in ends
     ]
     text += f" {' to '.join(dict.fromkeys(map(str, ranges)))} px: up to {', and '.join(dict.fromkeys(speeds))}."
     if choices.max_shift == kernel.get("max_shift", 0) and "max_shift" not in config.kernel and choices.survey.fastest:
-        text += f" The range was widened to {choices.max_shift} px for ice of {_rounded(choices.survey.fastest)} m/yr."
+        text += (
+            f" The range was widened to {choices.max_shift} px for ice of {_format_speed(choices.survey.fastest)} m/yr."
+        )
     if choices.step not in (None, Multipass.step):
         text += f" Most of the ice is narrow, so cells are {choices.step} px wide, not {Multipass.step} (kernel.step)."
     return text
@@ -88,12 +90,12 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
         return f"{text}, by the settings of the run."
     if days.size == 1:
         return f"{text}, the only one that the scenes give."
-    if not any(on_rung(pd.DataFrame({"date_dt": days}), rung).any() for rung in choices.rungs):
+    if not any(span.contains(pd.DataFrame({"date_dt": days})).any() for span in choices.rungs):
         return f"{text}. No scenes lie a usual time apart, so each is paired with the next."
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
-    seen = f"ice of up to about {_rounded(survey.fastest)} m/yr" if survey.fastest else "no fast ice"
-    longest = max(rung.longest for rung in choices.rungs if rung != ANNUAL)
+    seen = f"ice of up to about {_format_speed(survey.fastest)} m/yr" if survey.fastest else "no fast ice"
+    longest = max(span.longest for span in choices.rungs if span != ANNUAL)
     if ANNUAL not in choices.rungs:
         annual = "it saw no slow ice" if survey.slow_ice is False else "the ice would leave the search range"
         annual = f"Pairs of a year were left out: {annual}."
@@ -149,7 +151,7 @@ def _series(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset | None) 
     return f"{text}, {why} the method “{series.attrs['method']}”. {describe_end_windows(series)}".strip()
 
 
-def _rounded(speed: float) -> str:
+def _format_speed(speed: float) -> str:
     return format_value(float(f"{speed:.2g}"), digits=2)
 
 

@@ -43,7 +43,7 @@ class AnalysisSection(Section):
                 raise ValueError(f"{name} needs {' or '.join(self.NEEDS[name])}")
         return self
 
-    def given(self, *names: str) -> dict[str, Any]:
+    def get_specified(self, *names: str) -> dict[str, Any]:
         """Return those of some fields that have a value, so that the others keep the defaults of their functions."""
         return self.model_dump(include=set(names), exclude_none=True)
 
@@ -66,7 +66,7 @@ class CorrectSection(Section):
     """Corrections in addition to that by stable ground."""
 
     sunlight: bool = Field(
-        False, description="remove the seasonal drift of shading on ice; needs a climbing and a sinking sun"
+        False, description="remove the seasonal drift of shading on ice; needs pairs before and after a solstice"
     )
 
 

@@ -12,18 +12,18 @@ import pystac
 import xarray as xr
 from pydantic import TypeAdapter
 
-from ...clean.align import align_onto, choose_reference, in_date_order, moved
+from ...clean.align import align_onto, choose_reference, in_date_order, shift_item
 from ...core import provenance
 from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...cube._io.rasters import asset_from_item
-from ...errors import ItemError, ParameterError, listed
+from ...errors import ItemError, ParameterError, join_names
 from ...scenes import _acquisitions, _assets, sensors
 from ...store._append import pair_names
 from ...store._append_state import APPENDED
-from ...store._identity.scene_files import changed_files, local_paths, record_files, sample_size
+from ...store._identity.scene_files import find_changed_files, local_paths, record_files, sample_size
 from ..config import MATCHES, RunConfig, StableSection
 
 log = logging.getLogger("ogive")
@@ -80,7 +80,7 @@ def align_update(config: RunConfig, items: pystac.ItemCollection, saved: Alignme
             has_stored_scene = True
             shift = saved.shifts.get(item.id, Shift(measured=sensors.sensor_of(item).well_placed))
             # A file that was corrected since must not get the shift of the old one.
-            if not changed_files(_image_paths(config, item), shift.files):
+            if not find_changed_files(_image_paths(config, item), shift.files):
                 saved_shifts[item.id] = shift
     if not has_stored_scene and any(shift.measured for shift in saved.shifts.values()):
         raise ParameterError(
@@ -143,7 +143,7 @@ def recover_alignment(
             "%s: an update by an earlier version took %s as the reference, so its pairs may be displaced against the "
             "older ones. Fix: make a new run",
             config.output,
-            listed(later_references),
+            join_names(later_references),
         )
     missing = [item for item in ordered if item.id in all_ids - alignment.shifts.keys()]
     if missing:
@@ -209,7 +209,7 @@ def _align(
 
 
 def _apply_shift(config: RunConfig, item: pystac.Item, shift: Shift) -> pystac.Item:
-    return moved(item, shift.east, shift.north, sensors.scene_geobox(item, _band_key(config, item)))
+    return shift_item(item, shift.east, shift.north, sensors.scene_geobox(item, _band_key(config, item)))
 
 
 def _band_key(config: RunConfig, item: pystac.Item) -> str:

@@ -16,7 +16,7 @@ from ...core._advice import advise
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube._bands import band_name
-from ...errors import ItemError, OgiveError, ParameterError, listed
+from ...errors import ItemError, OgiveError, ParameterError, join_names
 from ...store._identity.metadata import cube_changes
 from ..config import RunConfig
 
@@ -30,7 +30,7 @@ _SCALE_TOLERANCE = 0.02
 """Relative change of a map's scale within a scene, by which a pixel may differ from the requested resolution."""
 
 
-def saved_config(output: Path) -> RunConfig | None:
+def read_saved_config(output: Path) -> RunConfig | None:
     """Read the settings that a run has saved in its folder; None if there are none.
 
     Raises
@@ -45,7 +45,9 @@ def saved_config(output: Path) -> RunConfig | None:
         return RunConfig.model_validate_json(decode_text(path.read_bytes(), "run.json"))
 
 
-def changed_setting(config: RunConfig, saved: RunConfig | None, items: Iterable[pystac.Item]) -> tuple[str, str] | None:
+def find_changed_setting(
+    config: RunConfig, saved: RunConfig | None, items: Iterable[pystac.Item]
+) -> tuple[str, str] | None:
     """Find a field of the section `cube`, other than the resolution, that differs from the saved settings.
 
     Returns
@@ -68,7 +70,7 @@ def changed_setting(config: RunConfig, saved: RunConfig | None, items: Iterable[
     return None
 
 
-def changed_resolution(
+def compare_resolution(
     config: RunConfig, saved: RunConfig | None, grid: GeoBox, open_new_cube: Callable[[], xr.Dataset]
 ) -> tuple[str, str] | None:
     """Compare `cube.resolution` with the pixels of a run; `open_new_cube` opens the cube as a new run would."""
@@ -83,8 +85,8 @@ def changed_resolution(
     return None
 
 
-def changed_in_store(attributes: dict[str, Any], stored: xr.Dataset) -> tuple[str, str] | None:
-    """Compare the attributes of a cube with the provenance of the matches; see `changed_setting` for the result."""
+def compare_with_store(attributes: dict[str, Any], stored: xr.Dataset) -> tuple[str, str] | None:
+    """Compare the attributes of a cube with the provenance of the matches; see `find_changed_setting`."""
     for name, (new, old) in cube_changes(attributes, provenance.read(stored).get("cube", {})).items():
         return f"cube.{name.partition(' of ')[0]}", _describe_values(new, old)
     return None
@@ -117,7 +119,7 @@ def warn_if_left_out_late(config: RunConfig, stored_scenes: set[str]) -> None:
         log.warning(
             "search.leave_out: the old pairs of %s stay in the velocity and the series; only new pairs avoid these "
             "scenes. Fix: make a new run in another folder",
-            listed(late),
+            join_names(late),
         )
 
 

@@ -4,12 +4,12 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ... import store
-from ...core._storage import opened, storage_of
+from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.lock import only_writer
 from ...errors import ParameterError
 from ..config import ANALYSES, AREAS, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
-from .changed_settings import saved_config
+from .changed_settings import read_saved_config
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
 from .series_update import SERIES_NEXT
@@ -33,7 +33,7 @@ def clear_results(config: RunConfig) -> None:
         for target in (matches, *derived, *analysed):
             locks.enter_context(only_writer(target))
             if target.exists() and Ledger(target).plan() is None:
-                opened(target)  # refuses anything but a store with its ledger
+                open_ledger(target)  # refuses anything but a store with its ledger
         files = _list_results(output) if is_store(matches) else []
         for name in ANALYSES:
             remove_analysis(config, name)
@@ -50,7 +50,7 @@ def _list_results(output: Path) -> list[Path]:
     """List the files that the saved settings of a run have produced."""
     names = ["series.png"] if (output / SERIES).exists() else []
     with suppress(ParameterError):  # the settings are damaged
-        if (saved := saved_config(output)) is not None:
+        if (saved := read_saved_config(output)) is not None:
             names += ["profile.png"] if saved.profile else []
             names += [f"{AREAS}/change.tif", f"{AREAS}/change.png"] if saved.change.wanted else []
             for kind in saved.areas.sources():

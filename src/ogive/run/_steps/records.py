@@ -22,7 +22,7 @@ from ... import store
 from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
-from ...core._storage import opened, storage_of
+from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger
 from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
@@ -163,7 +163,7 @@ def hash_velocity(output: str | Path, *, has_series: bool) -> str:
 def hash_stores(output: str | Path, names: Iterable[str]) -> str:
     """Hash the state of those of these stores that are finished."""
     paths = [path for name in names if is_finished_store(path := Path(output) / name)]
-    return hash_content([state_token(Ledger(storage_of(path)), opened(path)[1], True) for path in paths])
+    return hash_content([state_token(Ledger(storage_of(path)), open_ledger(path)[1], True) for path in paths])
 
 
 def _list_files(path: Path, output: Path) -> Iterator[Path]:

@@ -37,7 +37,7 @@ def ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     return None if section.rock is None else ~masks.outlines(section.rock, grid, crs=section.crs)
 
 
-def outlined_ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
+def mask_outlined_ice(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     """Return the ice mask only if ice outlines are given: cells outside the rock may be any other ground."""
     return None if config.stable.ice is None else ice_mask(config, grid)
 

@@ -45,7 +45,7 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
         cube = _with_encoding(cube, EVERY_TILE, True)
     if GEOMETRIES[0] not in stored.variables:
         cube = _with_encoding(cube, ANY_GEOMETRY, True)
-    dates, names = stored_dates(stored), cube["scene_id"].values
+    dates, names = read_scene_dates(stored), cube["scene_id"].values
     scenes = zip(names, cube["time"].values, cube["time_error"].values, strict=True)
     times = np.array(
         [dates.get(name, time) if error and _same_day(dates.get(name), time) else time for name, time, error in scenes]
@@ -60,7 +60,7 @@ def label_stored_pairs(stored: xr.Dataset, cube: xr.Dataset) -> xr.Dataset:
     return label_geometries(stored, dict(zip(cube["scene_id"].values, cube["processing_baseline"].values, strict=True)))
 
 
-def stored_dates(stored: xr.Dataset) -> dict[str, np.datetime64]:
+def read_scene_dates(stored: xr.Dataset) -> dict[str, np.datetime64]:
     """Return the acquisition time of each scene of a store, by id."""
     names, dates = (
         np.concatenate([stored[f"{name}{k}"].values for k in (1, 2)]) for name in ("image_id", "acquisition_date_img")

@@ -19,16 +19,16 @@ from ...cluster._turns import Turns
 from ...core._advice import translate
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
-from ...core._storage import opened, storage_of
+from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Storage, UnwritableError
-from ...errors import ClusterError, PairError, listed
+from ...errors import ClusterError, PairError, join_names
 from ...products.regional._tasks import Executor, Failure, describe_error
 from ...scenes._acquisitions import find_replacements
 from ...store._append import append, pair_names, pending_pairs, roll_back_append
 from ...track import track
 from ...track.blocks import BATCH
-from .._steps.stored_pairs import exclude_matched_cells, stored_dates
+from .._steps.stored_pairs import exclude_matched_cells, read_scene_dates
 from ..config import RunConfig
 from ._ice import select_shapes
 from ._logs import only_new_warnings
@@ -92,7 +92,7 @@ def match_units(
             outcomes[name] = Outcome(result[0], unreadable=tuple(sorted(result[1])))
             if result[1]:
                 text = "unit %s: %s can never be read, and had to be left out: %s"
-                log.warning(text, name, format_count(len(result[1]), "scene"), listed(sorted(result[1])))
+                log.warning(text, name, format_count(len(result[1]), "scene"), join_names(sorted(result[1])))
     todo = [name for name in with_scenes if not outcomes[name].problem]
     begin_step(f"matching {format_count(len(todo), 'unit')}")
     turns, errors_of_watch = Turns(), list[BaseException]()
@@ -161,7 +161,7 @@ def match_unit(
 
     def track_pairs(ids: PairIds, earlier: PairIds) -> xr.Dataset:
         # A store that began with few pairs keeps their number as its batch.
-        batch = opened(path)[1].chunks[0][0] if stored else BATCH
+        batch = open_ledger(path)[1].chunks[0][0] if stored else BATCH
         return track(
             exclude_matched_cells(cube, earlier),
             tabulate_pairs(cube, ids, len(earlier), config),
@@ -178,7 +178,7 @@ def match_unit(
     stored, begun, dates = PairIds(), PairIds(), {}
     if is_store(storage_of(path)) and not overwrite:
         begun, old = pending_pairs(path), store.open_store(path, partial=True)
-        stored, dates = pair_names(old), stored_dates(old)
+        stored, dates = pair_names(old), read_scene_dates(old)
         if not is_finished(path):
             if known.issuperset(dates):
                 store.write(track_pairs(stored, []).assign_attrs(old.attrs), path, where=wanted, **options)
@@ -216,4 +216,4 @@ def is_finished(path: str) -> bool:
 
 def identify_matches(path: str) -> str:
     """Return a checksum that changes with the pairs of a store; "" if there is no complete store."""
-    return opened(path)[1].fingerprint[:24] if is_finished(path) else ""
+    return open_ledger(path)[1].fingerprint[:24] if is_finished(path) else ""

@@ -92,9 +92,9 @@ def list_candidates(unit: Unit, cube: xr.Dataset, config: RunConfig) -> pd.DataF
     # Pairs across orbits are chosen apart, because they must be correctable; `same_orbit: true` does not forbid them.
     within = config.model_copy(update={"pairs": config.pairs | {"same_orbit": _has_orbits(cube) or rules.same_orbit}})
     parts = [choices.pairs(within, scenes)]
-    rungs = [(*days, 1) for days in rules.ranges()] if "days" in config.pairs else choices.rungs
+    ranges = [(*days, 1) for days in rules.ranges()] if "days" in config.pairs else choices.rungs
     if (
-        not (across := cross_orbit_pairs(scenes, rungs, replace(rules, reference=None))).empty
+        not (across := cross_orbit_pairs(scenes, ranges, replace(rules, reference=None))).empty
         and rules.reference is None
     ):
         parts.append(across)

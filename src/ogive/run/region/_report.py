@@ -9,7 +9,7 @@ import pandas as pd
 from ...core import ground
 from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
-from ...errors import listed
+from ...errors import join_names
 from ...products.regional._store import MosaicStore
 from ...products.regional._tasks import put_if_changed
 from ...products.regional.layout import MARGIN_M, MOSAIC
@@ -152,7 +152,7 @@ def _list_alerts(table: pd.DataFrame, units: pd.DataFrame) -> list[tuple[str, st
     touched = table.loc[table["incomplete"].astype(bool), "id"].nunique()
     if not failed and not touched:
         return []
-    text = f"Units that failed: {listed(failed)}. " * bool(failed)
+    text = f"Units that failed: {join_names(failed)}. " * bool(failed)
     text += f"Glaciers that lack data because of a failed unit: {format_value(touched)}."
     return [("Incomplete", f"{text} Run the same line to try again.")]
 

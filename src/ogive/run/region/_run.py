@@ -16,10 +16,10 @@ from ...core._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
-from ...core._storage import opened, storage_of
+from ...core._storage import open_ledger, storage_of
 from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
-from ...errors import StoreError, command, listed
+from ...errors import StoreError, command, join_names
 from ...products.regional._cogs import renew_cogs
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
@@ -167,7 +167,7 @@ def _describe_step(done: str, reasons: Mapping[str, str]) -> str:
     """Count the units in which a step was done, and name the others by their reason."""
     text = f"{done} in {list(reasons.values()).count('')} of {format_count(len(reasons), 'unit')}."
     for reason in sorted(set(reasons.values()) - {""}):
-        text += f" Not in {listed([name for name in reasons if reasons[name] == reason])}: {reason.rstrip('.')}."
+        text += f" Not in {join_names([name for name in reasons if reasons[name] == reason])}: {reason.rstrip('.')}."
     return text
 
 
@@ -255,7 +255,7 @@ def _describe_store(path: str) -> dict[str, Any]:
         "scenes": len({*pairs["image_id1"].values, *pairs["image_id2"].values}),
         "pairs": pairs.sizes["mid_date"],
         "cross_orbit_pairs": int((pairs["orbit_img1"] != pairs["orbit_img2"]).sum()),
-        "blocks": opened(path)[1].count,
+        "blocks": open_ledger(path)[1].count,
         "first": pd.Timestamp(pairs["acquisition_date_img1"].values.min()),
         "last": pd.Timestamp(pairs["acquisition_date_img2"].values.max()),
     }
@@ -276,7 +276,7 @@ def _list_notes(
     if failed := {name: outcome.problem for name, outcome in registered.items() if outcome.problem}:
         affected = glaciers.loc[glaciers["incomplete"], "id"].nunique()
         notes["Incomplete"] = (
-            f"{len(failed)} of {format_count(len(registered), 'unit')} failed ({listed(failed)}), "
+            f"{len(failed)} of {format_count(len(registered), 'unit')} failed ({join_names(failed)}), "
             f"which touches {format_count(affected, 'glacier')}. "
             f"Run the same line to try them again. {min(failed)}: {failed[min(failed)]}"
         )
@@ -284,7 +284,8 @@ def _list_notes(
         notes["Left out"] = " ".join(f"{text[0].upper()}{text[1:]}." for text in plan.warnings)
     if unreadable := sorted({scene for outcome in outcomes.values() for scene in outcome.unreadable}):
         notes["Unreadable"] = (
-            f"{format_count(len(unreadable), 'scene')} can never be read, and had to be left out: {listed(unreadable)}."
+            f"{format_count(len(unreadable), 'scene')} can never be read, and had to be left out: "
+            f"{join_names(unreadable)}."
         )
     filled = glaciers[glaciers["reason"] == ""]
     area, total_area = (rows.drop_duplicates("id")["area_km2"].sum() for rows in (filled, glaciers))
@@ -305,7 +306,7 @@ def _list_notes(
     notes["Registration"] = f"Of {format_count(sources.sum(), 'pair')}, {counts}."
     if moving := [f"{name} at {outcome.drift:g} m/yr" for name, outcome in registered.items() if outcome.drift]:
         notes["Registration"] += (
-            f" The ground outside the outlines moves in {listed(moving)}, and was not used: name other ice in "
+            f" The ground outside the outlines moves in {join_names(moving)}, and was not used: name other ice in "
             "stable.ice, or the rock in stable.rock."
         )
     return notes

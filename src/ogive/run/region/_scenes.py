@@ -23,7 +23,7 @@ import shapely
 from ...core._advice import advise
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
-from ...errors import ItemError, SearchError, listed
+from ...errors import ItemError, SearchError, join_names
 from ...products.regional.outlines import Outlines
 from ...scenes import _acquisitions, _assets, sensors
 from ...scenes._remote.endpoints import endpoints
@@ -135,7 +135,7 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None, known
             for item in items:
                 _add_scene(found, item, config)
     if not any(found.by_year[year] for year in years):
-        dated = f"scenes are from {listed(map(str, sorted(+found.by_year)))}" if +found.by_year else ""
+        dated = f"scenes are from {join_names(map(str, sorted(+found.by_year)))}" if +found.by_year else ""
         causes = [
             dated,
             *(f"{format_count(len(ids), 'scene is', 'scenes are')} {reason}" for reason, ids in found.left_out.items()),

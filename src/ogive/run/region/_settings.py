@@ -15,13 +15,13 @@ from ...core._advice import Advice, advise
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Folder, Storage
-from ...errors import ParameterError, StoreError, listed
+from ...errors import ParameterError, StoreError, join_names
 from ...invert import METHODS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
 from ...products.regional._tasks import put_if_changed, read_state
 from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
-from ...track import described
+from ...track import describe_kernel
 from .._schema.region import RUN, is_region, read_saved_run
 from .._steps.series import plan_series
 from .._steps.unit_series import wants_series
@@ -135,7 +135,7 @@ def save_settings(config: RunConfig, output: Storage) -> None:
 
 def list_fixed_settings(config: RunConfig, outlines: Outlines) -> dict[str, Any]:
     """Return the settings that decide which cells are matched and how, as JSON holds them."""
-    kernel = {name: value for name, value in described(config.make_kernel()).items() if name != "backend"}
+    kernel = {name: value for name, value in describe_kernel(config.make_kernel()).items() if name != "backend"}
     settings = {
         "region.outlines": outlines.checksum,
         **{f"kernel.{name}": value for name, value in kernel.items()},
@@ -155,4 +155,6 @@ def find_changes(output: Storage, settings: dict[str, Any]) -> list[str]:
 
 def make_change_error(output: Storage, changes: list[str]) -> StoreError:
     """Return the error for settings that do not fit the matches of an output."""
-    return StoreError(output.name, rule="was matched with other settings", value=listed(changes), fix=_NEW_OUTPUT_FIX)
+    return StoreError(
+        output.name, rule="was matched with other settings", value=join_names(changes), fix=_NEW_OUTPUT_FIX
+    )

@@ -21,7 +21,7 @@ from ...core._runtime.words import format_count, format_size
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...core._storage.objects import Storage
-from ...errors import GridError, OgiveError, PairError, listed
+from ...errors import GridError, OgiveError, PairError, join_names
 from ...kernels import Multipass
 from ...products.regional._tasks import describe_error, read_state
 from ...products.regional.layout import RIM_M
@@ -195,7 +195,7 @@ def make_plan(config: RunConfig, *, outlines: Any = None, source: Any = None, ov
         ]
     units = _make_table(rows)
     if not old and not units["pairs"].any():
-        causes = (f"{listed(names)}: {problem}" for problem, names in units.groupby("problem")["unit"])
+        causes = (f"{join_names(names)}: {problem}" for problem, names in units.groupby("problem")["unit"])
         value = "; ".join(causes) or "the scenes show none of the ice"
         raise PairError("region", rule="no unit has a pair of scenes", value=value, fix="add years, or relax the pairs")
     check_later_steps(config, (unit.cells for unit in members.values()))
@@ -346,13 +346,13 @@ def _list_warnings(
 ) -> list[str]:
     warnings = []
     if uncovered:
-        warnings.append(f"no scene covers {len(uncovered)} of the glaciers: {listed(uncovered)}")
+        warnings.append(f"no scene covers {len(uncovered)} of the glaciers: {join_names(uncovered)}")
     if cut:
-        warnings.append(f"scenes cover only a part of {len(cut)} of the glaciers: {listed(cut)}")
+        warnings.append(f"scenes cover only a part of {len(cut)} of the glaciers: {join_names(cut)}")
     if empty := [str(year) for year in config.region.list_years() if not found.by_year[year]]:
-        warnings.append(f"there is no scene of {listed(empty)}")
+        warnings.append(f"there is no scene of {join_names(empty)}")
     for problem, skipped in units[units["problem"] != ""].groupby("problem")["unit"]:
-        warnings.append(f"{listed(skipped)} {'is' if len(skipped) == 1 else 'are'} skipped: {problem}")
+        warnings.append(f"{join_names(skipped)} {'is' if len(skipped) == 1 else 'are'} skipped: {problem}")
     for reason in (UNPAID, ADRIFT, "without the band to match", "radar"):
         if ids := found.left_out.get(reason):
             warnings.append(

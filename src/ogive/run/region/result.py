@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
-from ...errors import ParameterError, StoreError, listed
+from ...errors import ParameterError, StoreError, join_names
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
 from ...products.regional._registration.table import REGISTRATION, read_table
@@ -90,7 +90,7 @@ class RegionResult:
         """
         if name not in (names := self.units.loc[self.units["on_rock"].notna(), "unit"].tolist()):
             raise ParameterError(
-                "name", rule="must be a unit with matches", value=repr(name), fix=f"one of {listed(names)}"
+                "name", rule="must be a unit with matches", value=repr(name), fix=f"one of {join_names(names)}"
             )
         raw = store.open_store(f"{self.output}/{UNITS}/{name}/{MATCHES}")
         table = read_table(storage_of(self.output), name, REGISTRATION)

@@ -27,7 +27,7 @@ from ...core._dates import (
 from ...core._dates import readings as readings
 from ...core._files import expand_home
 from ...core._tables.sheets import read_rows
-from ...errors import ItemError, OgiveError, ParameterError, listed
+from ...errors import ItemError, OgiveError, ParameterError, join_names
 from .periods import find_period, parse_period
 
 _ONLY_YEAR = r"(?<!\d)((?:18|19|20)\d\d)(?:[-_.](0[1-9]|1[0-2]))?(?!\d)"
@@ -278,7 +278,7 @@ def _read_date_table(path: Path, periods: bool) -> dict[str, datetime]:
         raise ParameterError(
             what,
             rule="needs a column of names and one of dates",
-            value=listed(rows[0] if rows else ""),
+            value=join_names(rows[0] if rows else ""),
             fix="write 'name,date', and a line for each image",
         )
     column = max(first_rows, key=lambda k: (*_score_date_column(rows, k, first_rows[k]), k == 1 and width == 2))
@@ -351,7 +351,7 @@ def _find_clock_columns(headings: list[str], rows: list[list[str]], date_column:
             [date_column + 1] if all(read_clock(tidy(cell), "_") is not None for cell in cells[date_column + 1]) else []
         )
     if len(clocks) > 1:
-        value = listed(headings[k] or cells[k][0] for k in clocks)
+        value = join_names(headings[k] or cells[k][0] for k in clocks)
         fix = "keep one, or give the right one the heading 'time'"
         raise ParameterError(what, rule="must have one column of times of day", value=value, fix=fix)
     # 10 may have its minutes in another column, and 10.50 hours are half past ten.

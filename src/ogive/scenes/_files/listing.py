@@ -148,7 +148,7 @@ class Folder:
         forms = sorted(self.mtls, key=lambda mtl: [mtl.name.upper().endswith(end) for end in _MTL_ENDINGS])
         self.mtls = sorted({(mtl.folder, mtl.stem.upper()): mtl for mtl in forms}.values())
         self.documents.sort()
-        self.claim(self._find_side_files([*self.unclaimed(), *self._previews, *unsupported]))
+        self.claim(self._find_side_files([*self.list_unclaimed(), *self._previews, *unsupported]))
         self._report_previews()
         for file in (file for file in unsupported if file not in self._claimed):
             error = ItemError(
@@ -224,7 +224,7 @@ class Folder:
         """Mark files as claimed."""
         self._claimed.update(files)
 
-    def unclaimed(self) -> list[File]:
+    def list_unclaimed(self) -> list[File]:
         """List the images that have not been claimed."""
         all_images = (file for images in self._by_folder.values() for _, file in images)
         return sorted(file for file in all_images if file not in self._claimed)

@@ -63,7 +63,7 @@ def radar_items(
     requests = (document for document in files.documents if document.name == "request.json")
     radar_folders = {request.folder for request in requests if attempt(request, partial(_is_radar_request, request))}
     products: dict[str, list[File]] = defaultdict(list)
-    for file in files.unclaimed():
+    for file in files.list_unclaimed():
         # Planetary Computer names the folder after the product, and the file after the polarisation.
         names = [file.stem, *file.names[1:]] if _POLARISATION_IN_NAME.search(file.stem) else [file.stem]
         name = next(filter(_SENTINEL_1.search, names), "")

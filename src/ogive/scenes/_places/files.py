@@ -19,7 +19,7 @@ from ...core import limits
 from ...core._files import expand_home
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...errors import OgiveError, SearchError, listed
+from ...errors import OgiveError, SearchError, join_names
 from .glims import cut_rock_islands
 from .systems import Box, exceeds_180, exceeds_degrees
 
@@ -66,7 +66,7 @@ def layers_of(
         return [None]
     types = {name: type_name for name, type_name in pyogrio.list_layers(file) if type_name is not None}
     if missing := [name for name in named if name not in types]:
-        raise error_class(file, rule=f"has no layer {missing[0]!r}", value=listed(types), fix="name one of these")
+        raise error_class(file, rule=f"has no layer {missing[0]!r}", value=join_names(types), fix="name one of these")
     if named or len(types) < 2:
         return [*dict.fromkeys(named or types)] or [None]
     dimensions = {}
@@ -167,7 +167,7 @@ def _choose_layers(path: str | PathLike[str], prefer: Dimensions, error_class: t
     layers, file = layers_of(path, prefer, error_class), split_layers(path)[0]
     if len(layers) > 1:
         example = f"{Path(file).name}{LAYER_MARK}{layers[0]}"
-        log.warning('%s: the layers %s are merged. To read one of them, write "%s"', file, listed(layers), example)
+        log.warning('%s: the layers %s are merged. To read one of them, write "%s"', file, join_names(layers), example)
     return layers
 
 

@@ -17,7 +17,7 @@ from odc.geo.geobox import GeoBox
 from ...core import ground
 from ...core._crs import get_transformer, read_crs
 from ...core._tables.table import Table
-from ...errors import OgiveError, listed
+from ...errors import OgiveError, join_names
 from .files import LINES, POINTS, POINTS_OR_LINES, Dimensions
 
 log = logging.getLogger("ogive")
@@ -82,7 +82,7 @@ def read_table(
         owners = rows["name"].astype("string").where(rows["name"] != "").ffill().fillna("")
         if prefer != POINTS_OR_LINES and len(lone := owners.drop_duplicates(keep=False)):
             rule, fix = "needs two or more rows for each line", "spell its name alike in all its rows"
-            raise error_class(what, rule=rule, value=f"one for {listed(lone)}", fix=fix)
+            raise error_class(what, rule=rule, value=f"one for {join_names(lone)}", fix=fix)
         shapes = [_connect(line[["x", "y"]].to_numpy()) for _, line in rows.groupby(owners, sort=False)]
         rows = rows[~owners.duplicated()]
     else:
@@ -108,7 +108,7 @@ def _read_coordinates(
     flat, angles = ([_find(table, HEADINGS[axis]) for axis in axes] for axes in (("x", "y"), ("lon", "lat")))
     if not (all(flat) or all(angles)):
         rule, fix = "needs the columns x and y, or lon and lat", "name them in the first row"
-        raise error_class(what, rule=rule, value=listed(table.raw_headings), fix=fix)
+        raise error_class(what, rule=rule, value=join_names(table.raw_headings), fix=fix)
     columns, count = flat if all(flat) else angles, len(table.index)
     table.drop_remarks(columns, columns)
     table.drop_total()
@@ -143,5 +143,5 @@ def _read_system(table: Table, what: str, error_class: type[OgiveError]) -> Any:
     systems = [read_crs(text) for text in texts]
     if any(system != systems[0] for system in systems):
         fix = "save one table for each"
-        raise error_class(what, rule="must have one coordinate system", value=listed(sorted(texts)), fix=fix)
+        raise error_class(what, rule="must have one coordinate system", value=join_names(sorted(texts)), fix=fix)
     return systems[0] if systems else None

@@ -193,6 +193,6 @@ def signer(name: str) -> Sign | None:
             value=repr(name),
             fix="see reading.md",
         )
-    fields = sensors.frozen(signers[name])
+    fields = sensors.freeze(signers[name])
     signer_class, limit = _SIGNER_CLASSES[str(fields.pop("kind"))], fields.pop("limit", None)
     return signer_class(**fields, limit=limit and Limit(name, **limit))

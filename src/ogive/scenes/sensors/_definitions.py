@@ -118,23 +118,23 @@ def sensors() -> dict[str, Sensor]:
 
 
 def _parse_sensor(doc: dict[str, Any]) -> Sensor:
-    fields = _DEFAULTS | frozen(doc)
+    fields = _DEFAULTS | freeze(doc)
     products = tuple(Product(name=name, **product) for name, product in fields["products"].items())
     platforms = {name: Platform(platform["codes"], platform["bands"]) for name, platform in fields["platforms"].items()}
     return Sensor(**{**fields, "products": products, "platforms": platforms})
 
 
-def frozen(node: Any) -> Any:
+def freeze(node: Any) -> Any:
     """Replace the lists in parsed YAML by tuples.
 
     Examples
     --------
-    >>> frozen({"bands": {"nir": ["B08", "B8"]}})
+    >>> freeze({"bands": {"nir": ["B08", "B8"]}})
     {'bands': {'nir': ('B08', 'B8')}}
     """
     if isinstance(node, dict):
-        return {key: frozen(value) for key, value in node.items()}
-    return tuple(map(frozen, node)) if isinstance(node, list) else node
+        return {key: freeze(value) for key, value in node.items()}
+    return tuple(map(freeze, node)) if isinstance(node, list) else node
 
 
 def products() -> list[Product]:

@@ -31,7 +31,7 @@ def sensor_of(item: pystac.Item) -> Sensor:
         for product in sensor.products:
             if collection in product.collections:
                 return sensor
-    platform, constellation = _declared_platform(item), normalise_name(item.properties.get("constellation"))
+    platform, constellation = _read_platform(item), normalise_name(item.properties.get("constellation"))
     tests: tuple[Callable[[Sensor], bool], ...] = (
         lambda s: platform in s.platforms,
         lambda s: constellation in s.constellations,
@@ -86,7 +86,7 @@ def platform_of(item: pystac.Item) -> str:
     ItemError
         Neither a field nor the id names a platform of the sensor.
     """
-    sensor, platform = sensor_of(item), _declared_platform(item)
+    sensor, platform = sensor_of(item), _read_platform(item)
     if platform not in sensor.platforms:
         match = re.match(sensor.id, item.id)
         platform = f"{sensor.id_platform}{match[1].lower()}" if match else platform
@@ -129,7 +129,7 @@ def _is_terrain_corrected(item: pystac.Item, sensor: Sensor) -> bool:
     )
 
 
-def _declared_platform(item: pystac.Item) -> str:
+def _read_platform(item: pystac.Item) -> str:
     return normalise_name(item.properties.get("platform") or item.properties.get("eo:platform"))
 
 

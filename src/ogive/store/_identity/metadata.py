@@ -20,7 +20,7 @@ import xarray as xr
 
 from ...core import ground, provenance, registry
 from ...core._advice import advise
-from ...core._datasets.lengths import declared_lengths
+from ...core._datasets.lengths import read_lengths
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY
 from ...cube import _bands
@@ -185,7 +185,7 @@ def _global_changes(new: Attributes, stored: Attributes, may_differ: frozenset[s
     # Earlier releases called every dataset that named no kind a velocity or a series.
     if changes.get("kind") in ((GENERIC.name, VELOCITY.name), (GENERIC.name, SERIES.name)):
         del changes["kind"]
-    lengths = [declared_lengths(attrs) for attrs in sides]
+    lengths = [read_lengths(attrs) for attrs in sides]
     changes |= {ground.LENGTHS: (lengths[0], lengths[1])} if all(lengths) and lengths[0] != lengths[1] else {}
     kernels = [origin.get("kernel", {}) for origin in origins]
     changes |= kernel_changes(*(kernel if isinstance(kernel, dict) else {"name": kernel} for kernel in kernels))

@@ -19,7 +19,7 @@ from ...core._advice import advise
 from ...core._inputs.urls import is_url, local_path, normalise_href
 from ...cube._io.assets import Asset
 from ...cube._unreadable import unwrap_lazy
-from ...errors import OgiveError, listed
+from ...errors import OgiveError, join_names
 from ...scenes._files.product_names import parse_xml
 from .._preflight.shared_files import find_scene_files
 
@@ -74,7 +74,7 @@ class SceneFiles:
     def find_replaced(self, record: Record) -> dict[str, list[str]]:
         """Find the files whose contents differ from a record, by scene."""
         names = {
-            scene: changed_files(self.paths[scene].values(), record[scene]["files"])
+            scene: find_changed_files(self.paths[scene].values(), record[scene]["files"])
             for scene in sorted(self.paths.keys() & record.keys())
         }
         return {scene: files for scene, files in names.items() if files}
@@ -96,7 +96,7 @@ def warn_of_replaced(store: str, replaced: dict[str, list[str]]) -> None:
         log.warning(
             "%s: image files have changed since its pairs were matched, and these pairs are kept: %s. Fix: %s",
             store,
-            listed(names),
+            join_names(names),
             advise("write with {overwrite=True}", "choose {another output}"),
         )
 
@@ -112,7 +112,7 @@ def record_files(paths: Iterable[Path], sampled: int) -> dict[str, dict[str, Any
     return {name: {"sampled": sampled, "checksum": checksum} for name, checksum in checksums.items() if checksum}
 
 
-def changed_files(paths: Iterable[Path], recorded: dict[str, dict[str, Any]]) -> list[str]:
+def find_changed_files(paths: Iterable[Path], recorded: dict[str, dict[str, Any]]) -> list[str]:
     """Name the files that differ from `record_files`; missing and new ones do not count."""
     common = [(path, recorded[path.name]) for path in paths if path.name in recorded]
     return sorted(path.name for path, then in common if _checksum(path, then["sampled"]) not in ("", then["checksum"]))

@@ -37,16 +37,16 @@ def check_advance(series: pd.DataFrame, speed: float) -> pd.DataFrame:
     """Add an advance beyond `speed` [m/yr] to the errors and notes of both its fronts: either may be the wrong one."""
     times, positions, own = (series[name].to_numpy() for name in ("time", "position", "position_error"))
     rows, errors = np.flatnonzero(~np.isnat(times) & np.isfinite(positions)).tolist(), own.copy()
-    doubts = dict.fromkeys(rows, _UNCHECKED) if np.isnan(speed) else {}
+    caveats = dict.fromkeys(rows, _UNCHECKED) if np.isnan(speed) else {}
     for earlier, later in pairwise(rows):
         both, advance = [earlier, later], positions[later] - positions[earlier]
         flow = speed * ((times[later] - times[earlier]) / np.timedelta64(1, "D")) / grid.YEAR_DAYS
         if advance > limit_advance(flow, own[both]):
             errors[both] = np.maximum(errors[both], np.hypot(own[both], advance))
             first, last = np.datetime_as_string(times[both], "D")
-            doubts[earlier] = doubts[later] = (
+            caveats[earlier] = caveats[later] = (
                 f"advances {advance:.0f} m from {first} to {last} while the ice flows {flow:.0f} m: one of these "
                 "lines may follow melange, a moraine or a shadow"
             )
-    notes = ["; ".join(filter(None, (note, doubts.get(row)))) for row, note in enumerate(series["note"])]
+    notes = ["; ".join(filter(None, (note, caveats.get(row)))) for row, note in enumerate(series["note"])]
     return series.assign(position_error=errors, note=notes)

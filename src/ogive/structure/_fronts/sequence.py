@@ -1,7 +1,7 @@
-"""The fronts of many scenes: each from its image and its matches, then the doubtful ones from their neighbours.
+"""The fronts of many scenes: each from its image and its matches, then the suspect ones from their neighbours.
 
 A front may calve back by any distance, but advances no faster than its ice flows. So an earlier front limits it on the
-side of the water, and a later one on the side of the ice. Only lines are kept; a doubtful scene is read a second time.
+side of the water, and a later one on the side of the ice. Only lines are kept; a suspect scene is read a second time.
 """
 
 from collections.abc import Callable

@@ -13,7 +13,7 @@ from odc.geo.geobox import GeoBox
 from ...core._advice import advise
 from ...core._dates import Dates
 from ...core._tables.dates import parse_date_columns
-from ...errors import ParameterError, listed
+from ...errors import ParameterError, join_names
 from ...scenes._places.files import LINES, read_vector
 from ...scenes._places.systems import CRS_FIX
 from .box import Floats, check_length
@@ -39,7 +39,10 @@ def read_fronts(fronts: Any, date: str | None) -> gpd.GeoDataFrame:
     lines = shapely.force_2d(fronts.geometry.to_numpy())
     is_empty = shapely.is_missing(lines) | shapely.is_empty(lines)
     if (is_other := ~is_empty & ~np.isin(shapely.get_type_id(lines), (1, 5))).any():
-        kinds, fix = listed(sorted(set(fronts.geom_type[is_other]))), "trace each front as a line across the glacier"
+        kinds, fix = (
+            join_names(sorted(set(fronts.geom_type[is_other]))),
+            "trace each front as a line across the glacier",
+        )
         raise ParameterError("fronts", rule="must be lines", value=kinds, fix=fix)
     lines[is_empty] = shapely.LineString()
     columns = {
@@ -86,7 +89,7 @@ def _read_dates(fronts: gpd.GeoDataFrame, date: str | None) -> Dates:
     table = fronts.reset_index() if fronts.index.name and fronts.index.name not in fronts else fronts
     headings = [name for name in table.columns if name != fronts.geometry.name]
     if date is not None and date not in headings:
-        rule = f"must be a column of the fronts ({listed(list(map(str, headings)))})"
+        rule = f"must be a column of the fronts ({join_names(list(map(str, headings)))})"
         raise ParameterError("date", rule=rule, value=repr(date))
     names = {re.sub(r"\(.*\)|[\W_]", "", str(heading).lower()): heading for heading in headings}
     known = [names[name] for name in _DATE_NAMES if name in names]
@@ -98,10 +101,10 @@ def _read_dates(fronts: gpd.GeoDataFrame, date: str | None) -> Dates:
         column = pd.to_datetime(parts.set_axis(["year", "month", "day"], axis=1), errors="coerce")
         return np.asarray(column, "M8[ns]")
     if date is None and not known and len(similar) > 1:
-        raise ParameterError("fronts", rule="have several columns of dates", value=listed(similar), fix=_DATE_FIX)
+        raise ParameterError("fronts", rule="have several columns of dates", value=join_names(similar), fix=_DATE_FIX)
     candidates = [date] if date is not None else [*known, *similar, *([names["year"]] if "year" in names else [])]
     if not candidates:
-        value = listed(list(map(str, headings))) or "no column"
+        value = join_names(list(map(str, headings))) or "no column"
         raise ParameterError("fronts", rule="need a column of dates", value=value, fix=_DATE_FIX)
     heading = str(candidates[0])
     return parse_date_columns([table[candidates[0]]], [heading], f"column {heading!r}", ParameterError)[0]

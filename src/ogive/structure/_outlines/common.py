@@ -125,7 +125,7 @@ def measure_km2(shapes: Any, geobox: GeoBox) -> NDArray[np.float64]:
     areas = np.asarray(shapely.area(shapes), np.float64)
     if (has_area := areas > 0).any():
         x, y = shapely.get_coordinates(shapely.centroid(shapes[has_area])).T
-        xx, xy, yy = ground.rounded(ground.stretch_at(str(geobox.crs), x, y), geobox.crs)
+        xx, xy, yy = ground.round_scale(ground.stretch_at(str(geobox.crs), x, y), geobox.crs)
         areas[has_area] *= xx * yy - xy**2
     return areas / 1e6
 

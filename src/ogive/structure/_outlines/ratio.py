@@ -72,9 +72,9 @@ def map_clean_ice(image: NDArray[Any], mask: NDArray[Any], rules: Rules) -> dict
     ratio = np.take_along_axis(ordered, _rank(rules.quantile, count)[None], 0)[0]
     # 3. Rock in shadow is seen only under snow, and a lake when it is frozen: ice must hold without the dark days.
     against = dark + (ordered <= rules.threshold).sum(0)
-    is_doubtful = (ratio > rules.threshold) & ((against > _rank(rules.quantile, count + dark)) | (dim > count))
+    is_ambiguous = (ratio > rules.threshold) & ((against > _rank(rules.quantile, count + dark)) | (dim > count))
     is_few = count < rules.min_scenes
-    is_known = ~is_doubtful & ~is_few
+    is_known = ~is_ambiguous & ~is_few
     is_ice = is_known & (ratio > rules.threshold)
     flag = np.where(is_known, WATER * (~is_ice & (ratio == 0)) | MASK_OVERRULED * is_overruled, 0)
     is_cloudy = is_few & (cloudy + snowy > 0)

@@ -14,7 +14,7 @@ from ... import flags
 from ...core import grid as grids
 from ...core import provenance
 from ...core._chunks import merge_time_chunks
-from ...core._statistics import MAD_TO_SIGMA, weighted_median
+from ...core._statistics import MAD_TO_SIGMA, compute_weighted_median
 from ...core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ...core._velocity.median_map import time_dimension
 from ...core._velocity.vector_errors import total_error
@@ -67,7 +67,7 @@ def reduce_to_map(velocity: xr.Dataset, error: float | None) -> dict[str, xr.Var
         rule, fix = "must hold maps (y, x), alone or along time", "pass what track, invert or open_velocity gives"
         raise ParameterError("velocity", rule=rule, value=dict(velocity["vx"].sizes), fix=fix)
     is_measured = _find_measured(velocity, time)
-    floor = _unresolved_speed(velocity, time)
+    floor = _compute_speed_floor(velocity, time)
     maps: dict[str, xr.Variable] = {}
     for name in COMPONENTS:
         values = velocity[name].where(is_measured).variable
@@ -145,7 +145,7 @@ def _count_independent(velocity: xr.Dataset, time: str) -> float:
     return float(velocity.sizes[time]) if windows is None else max(1.0, windows[1] / max(windows[0].mean(), 1e-6))
 
 
-def _unresolved_speed(velocity: xr.Dataset, time: str | None) -> float:
+def _compute_speed_floor(velocity: xr.Dataset, time: str | None) -> float:
     """Return the speed [m/yr] of `UNRESOLVED_PX` in the longest pair or in the whole series, at most in a year."""
     days = grids.YEAR_DAYS
     if windows := _window_days(velocity, time):
@@ -191,10 +191,10 @@ def median_with_error(
         weights = np.where(is_valid, 1 / np.where(is_valid, sigma, 1.0) ** 2, 0.0)
         part, count = np.where(is_valid, part, np.nan), is_valid.sum(-1)
         total = np.where(count > 0, weights.sum(-1), np.nan)
-        median[row] = middle = weighted_median(part, weights, axis=-1, tie=1e-9)
+        median[row] = middle = compute_weighted_median(part, weights, axis=-1, tie=1e-9)
         # The scatter in units of the stated errors can only raise them.
         deviations = np.abs(part - middle[..., None]) * np.sqrt(weights)
-        scatter = MAD_TO_SIGMA * weighted_median(deviations, weights, axis=-1, tie=1e-9)
+        scatter = MAD_TO_SIGMA * compute_weighted_median(deviations, weights, axis=-1, tie=1e-9)
         scale = np.fmax(np.where(count >= MIN_SCATTER_COUNT, scatter, np.nan), 1.0 if weighted else np.nan)
         sharing = np.maximum(count / independent, 1.0)
         error[row] = scale * np.where(count > 2, MEDIAN_EFFICIENCY, 1.0) * np.sqrt(sharing / total)

@@ -7,19 +7,19 @@ import numpy as np
 
 from . import ridges
 from .curves import Floats, Places, cut, measure, place_at, project
+from .detection import Detection, measure_opening, share_found, stands_out, trace, trace_guide
 from .motion import Flow, match
 from .opening import Band
 from .pixels import Scene
-from .sighting import Sighting, measure_opening, share_found, stands_out, trace, trace_guide
 
 _MISPLACED_PX = 6.0
 """By so much two scenes may be misplaced against each other."""
-_VELOCITY_DOUBT = 0.3
+_RELATIVE_VELOCITY_ERROR = 0.3
 """The share by which the ice may have moved otherwise than the velocity says."""
 _MIN_FOUND, _MIN_FOUND_EARLIER = 0.7, 0.4
 """The share of the known rift that a later scene must show; an earlier scene, or one with a rough line."""
 _SLIP_PX = 2.0
-"""Doubt of where a carried end lies."""
+"""Uncertainty of where a carried end lies."""
 _STRIPE_DEGREES = 20.0
 """Rifts open across the flow, except at margins; a line that follows it so closely gets a note."""
 HIDDEN_START = "the start is under cloud or has no data"
@@ -33,7 +33,7 @@ class Known:
     ----------
     index : int
     scene : Scene
-    sighting : Sighting
+    detection : Detection
     guide : complex array
         The line, continued by the parts that earlier scenes have shown.
     slack : (float, float)
@@ -46,7 +46,7 @@ class Known:
 
     index: int
     scene: Scene
-    sighting: Sighting
+    detection: Detection
     guide: Places
     slack: tuple[float, float]
     site: complex
@@ -57,7 +57,7 @@ class Known:
 class Record:
     """The results of one scene, in pixels; `site` is a distance along the line, and `advance` comes with its error."""
 
-    sighting: Sighting | None = None
+    detection: Detection | None = None
     site: float = np.nan
     opening: Band | None = None
     advance: tuple[float, float] | None = None
@@ -107,20 +107,20 @@ class Tracker:
         shares = np.array([0.5, 0.35, 0.65, 0.2, 0.8])
         places = place_at(start, shares * measure(start)[-1]) if is_line else start
         seeds = (ridges.find_nearest(scene, place, self.tolerance, self.top) for place in places)
-        sighting = None
+        detection = None
         if (seed := next((seed for seed in seeds if seed is not None), None)) is not None and is_line:
             guide = ridges.snap(scene, start, self.tolerance, seed.scale)
-            sighting = trace_guide(scene, guide, measure(guide)[-1] / 2, seed.scale, self.top)
-            if sighting is not None and share_found(scene, sighting, guide) < _MIN_FOUND_EARLIER:
-                sighting = None
+            detection = trace_guide(scene, guide, measure(guide)[-1] / 2, seed.scale, self.top)
+            if detection is not None and share_found(scene, detection, guide) < _MIN_FOUND_EARLIER:
+                detection = None
         elif seed is not None:
-            sighting = trace(scene, seed, self.top)
-        if sighting is None or not stands_out(scene, sighting):
+            detection = trace(scene, seed, self.top)
+        if detection is None or not stands_out(scene, detection):
             around = np.r_[0, 8 * np.exp(2j * np.pi * np.arange(8) / 8)]
             is_hidden = np.isnan(scene.sample_strip(places[:, None] + around)).any(1).mean() > 0.5
             return HIDDEN_START if is_hidden else "no rift is seen at the start"
-        sighting = sighting.orient(tip)
-        return Known(index, scene, sighting, sighting.line, _errors_of(sighting), places[0])
+        detection = detection.orient(tip)
+        return Known(index, scene, detection, detection.line, _errors_of(detection), places[0])
 
     def track(self, known: Known) -> Iterator[Record]:
         """Yield the record of each scene: go back to the first that shows the rift, then forward through all."""
@@ -131,17 +131,17 @@ class Tracker:
             else:
                 known = found
         yield from (Record(notes=[reasons[index]]) for index in range(known.index))
-        known = replace(known, guide=known.sighting.line, slack=_errors_of(known.sighting))
+        known = replace(known, guide=known.detection.line, slack=_errors_of(known.detection))
         has_origin = False
         for index in range(known.index, len(self.years)):
             found = known if index == known.index else self._find_again(known, index)
             if isinstance(found, str):
                 yield Record(notes=[found])
                 continue
-            known, tip = found, found.sighting.tip
-            is_first = not has_origin and has_tip(known.sighting)
+            known, tip = found, found.detection.tip
+            is_first = not has_origin and has_tip(known.detection)
             if is_first:
-                known, has_origin = replace(known, origin=(known.sighting.line[-1], tip.error)), True
+                known, has_origin = replace(known, origin=(known.detection.line[-1], tip.error)), True
             yield self._record(known, is_first=is_first)
 
     def _carry(self, places: Places, source: int, target: int) -> Places | None:
@@ -153,9 +153,11 @@ class Tracker:
         marks = np.r_[known.guide, known.site, known.site if known.origin is None else known.origin[0]]
         years, carried = abs(self.years[index] - self.years[known.index]), self._carry(marks, known.index, index)
         expected = marks if carried is None else carried
-        doubt = self.max_speed * years if carried is None else _VELOCITY_DOUBT * np.abs(carried - marks).max()
-        scene, scale = self.open_scene(index), known.sighting.scale
-        radius = min(_MISPLACED_PX + doubt, max(scene.image.shape[-2:]))
+        uncertainty = (
+            self.max_speed * years if carried is None else _RELATIVE_VELOCITY_ERROR * np.abs(carried - marks).max()
+        )
+        scene, scale = self.open_scene(index), known.detection.scale
+        radius = min(_MISPLACED_PX + uncertainty, max(scene.image.shape[-2:]))
         fit = match(known.scene, scene, known.guide, expected[:-2], radius, ridges.unit_of(scale))
         if np.isnan(scene.sample_strip(expected[:-2])).mean() > (0.5 if fit is None or fit.is_ambiguous else 0.95):
             return "the rift is under cloud or has no data"
@@ -165,62 +167,62 @@ class Tracker:
             return "the rift cannot be told from its neighbours"
         # 2. Trace it there.
         guide, site = expected[:-2] + fit.shift, expected[-2] + fit.shift
-        sighting = trace_guide(scene, guide, fit.distance, scale, self.top)
+        detection = trace_guide(scene, guide, fit.distance, scale, self.top)
         is_later = index > known.index
-        if sighting is None or share_found(scene, sighting, guide) < (_MIN_FOUND if is_later else _MIN_FOUND_EARLIER):
+        if detection is None or share_found(scene, detection, guide) < (_MIN_FOUND if is_later else _MIN_FOUND_EARLIER):
             is_hidden = np.isnan(scene.sample_strip(guide)).mean() > 0.5
             return "the rift is under cloud or has no data" if is_hidden else "the rift is not found again"
         origin = None if known.origin is None or carried is None else (carried[-1], known.origin[1])
         if not is_later:
-            return Known(index, scene, sighting, sighting.line, _errors_of(sighting), site)
+            return Known(index, scene, detection, detection.line, _errors_of(detection), site)
         # 3. Rifts do not heal: an end that falls short of an earlier one is hidden.
-        sighting, line, tip_slack = _hold_tip(sighting, sighting.line, guide, known.slack[1])
-        turned, line, root_slack = _hold_tip(sighting.reverse(), line[::-1], guide[::-1], known.slack[0])
+        detection, line, tip_slack = _hold_tip(detection, detection.line, guide, known.slack[1])
+        turned, line, root_slack = _hold_tip(detection.reverse(), line[::-1], guide[::-1], known.slack[0])
         return Known(index, scene, turned.reverse(), line[::-1], (root_slack, tip_slack), site, origin)
 
     def _record(self, known: Known, *, is_first: bool) -> Record:
-        sighting = known.sighting
-        site = float(project(sighting.line, known.site)[0][0])
-        opening = measure_opening(known.scene, sighting, site)
+        detection = known.detection
+        site = float(project(detection.line, known.site)[0][0])
+        opening = measure_opening(known.scene, detection, site)
         notes, advance = [opening] if isinstance(opening, str) else [], None
-        if self.flow is not None and self.flow.measure_angle(sighting.line) < _STRIPE_DEGREES:
+        if self.flow is not None and self.flow.measure_angle(detection.line) < _STRIPE_DEGREES:
             notes.append("the line runs along the flow: it may be a flow stripe, not a rift")
-        if self.flow is not None and has_tip(sighting):
+        if self.flow is not None and has_tip(detection):
             if is_first:
                 advance = 0.0, 0.0
             elif known.origin is None:
                 notes.append("the velocity has no values at the rift")
             else:
                 # The first tip should lie on the line. By as much as it misses, it is also wrong along the line.
-                (along,), (missed,) = project(sighting.line, known.origin[0])
-                error = float(np.linalg.norm([sighting.tip.error, known.origin[1], missed]))
-                advance = measure(sighting.line)[-1] - along, error
-        return Record(sighting, site, None if isinstance(opening, str) else opening, advance, notes)
+                (along,), (missed,) = project(detection.line, known.origin[0])
+                error = float(np.linalg.norm([detection.tip.error, known.origin[1], missed]))
+                advance = measure(detection.line)[-1] - along, error
+        return Record(detection, site, None if isinstance(opening, str) else opening, advance, notes)
 
 
-def has_tip(sighting: Sighting) -> bool:
+def has_tip(detection: Detection) -> bool:
     """Test whether the rift is seen to close."""
-    return sighting.tip.is_seen and sighting.tip.kind != "open"
+    return detection.tip.is_seen and detection.tip.kind != "open"
 
 
-def _errors_of(sighting: Sighting) -> tuple[float, float]:
-    return _error_of_tip(sighting.reverse()), _error_of_tip(sighting)
+def _errors_of(detection: Detection) -> tuple[float, float]:
+    return _error_of_tip(detection.reverse()), _error_of_tip(detection)
 
 
-def _error_of_tip(sighting: Sighting) -> float:
-    """Return by how much [px] the rift may be shorter than its line; the doubt of a blunt end points outward."""
-    return sighting.tip.error if sighting.tip.kind in ("closed", "open") else float(ridges.unit_of(sighting.scale))
+def _error_of_tip(detection: Detection) -> float:
+    """Return by how much [px] the rift may be shorter than its line; the error of a blunt end points outward."""
+    return detection.tip.error if detection.tip.kind in ("closed", "open") else float(ridges.unit_of(detection.scale))
 
 
-def _hold_tip(sighting: Sighting, line: Places, guide: Places, slack: float) -> tuple[Sighting, Places, float]:
-    """Mark a tip that falls short of the guide; return the sighting, the longer of line and guide, and its error."""
+def _hold_tip(detection: Detection, line: Places, guide: Places, slack: float) -> tuple[Detection, Places, float]:
+    """Mark a tip that falls short of the guide; return the detection, the longer of line and guide, and its error."""
     length, reached = measure(guide)[-1], project(guide, line[-1])[0][0]
-    error = _error_of_tip(sighting)
-    if length - reached < 1 or sighting.tip.kind == "open":
-        return sighting, line, error
-    if sighting.tip.is_seen:
+    error = _error_of_tip(detection)
+    if length - reached < 1 or detection.tip.kind == "open":
+        return detection, line, error
+    if detection.tip.is_seen:
         if length - reached <= 2.5 * np.hypot(slack, error) + _SLIP_PX:
-            return sighting, line, error
-        sighting = replace(sighting, tip=sighting.tip._replace(kind="short"))
+            return detection, line, error
+        detection = replace(detection, tip=detection.tip._replace(kind="short"))
     rest = cut(guide, reached, length)
-    return sighting, np.r_[line, rest[1:] + line[-1] - rest[0]], slack
+    return detection, np.r_[line, rest[1:] + line[-1] - rest[0]], slack

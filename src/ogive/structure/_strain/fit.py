@@ -19,19 +19,26 @@ from .model import (
     VARIANCE_U,
     VARIANCE_V,
     Codes,
+    FitWeights,
     Float,
     Real,
     U,
     V,
     W,
-    Window,
 )
 from .solve import WORK_SIZE, solve_row
 
 
 @njit(**JIT)
 def fit_map(
-    flow: Float, noise: Real, state: Codes, inverse: Float, window: Window, rates: Real, flag: Codes, mean_flow: Real
+    flow: Float,
+    noise: Real,
+    state: Codes,
+    inverse: Float,
+    window: FitWeights,
+    rates: Real,
+    flag: Codes,
+    mean_flow: Real,
 ) -> None:
     """Fit a map whose inputs have the window's halo.
 
@@ -44,7 +51,7 @@ def fit_map(
     state : (y, x) uint8
     inverse : (3, rows, columns) float64
         Map units per metre on the ground: xx, xy, yy.
-    window : Window
+    window : FitWeights
     rates, flag : (12, rows, columns) float32 and (rows, columns) uint8
         The result.
     mean_flow : (2, rows, columns) float32

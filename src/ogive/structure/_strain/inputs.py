@@ -18,7 +18,7 @@ from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube.masks import as_mask
 from ...errors import GridError, ParameterError
-from .model import Window
+from .model import FitWeights
 from .window import cell_size, make_window
 
 _NO_ERRORS_FIX = register_stored(advise("pass {error=}, 1 sigma of a component in m/yr"))
@@ -54,7 +54,7 @@ class Source(NamedTuple):
         Whether the velocities are in metres of the map, not of the ground.
     width : float
         [m].
-    window : Window
+    window : FitWeights
     notes : list of str
     """
 
@@ -64,7 +64,7 @@ class Source(NamedTuple):
     geobox: GeoBox
     is_on_map: bool
     width: float
-    window: Window
+    window: FitWeights
     notes: list[str]
 
 

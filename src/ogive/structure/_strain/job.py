@@ -22,7 +22,7 @@ from ...errors import ParameterError
 from .fit import fit_map
 from .halos import Chunks, locate_block, number_blocks, split_layer
 from .inputs import Source
-from .model import FILLED, MISSING, NOT_ICE, RATE_NAMES, Codes, Float, Real, Window
+from .model import FILLED, MISSING, NOT_ICE, RATE_NAMES, Codes, FitWeights, Float, Real
 
 Layers = Mapping[str, NDArray[Any]]
 
@@ -47,7 +47,7 @@ class StrainJob(BlockJob):
     factors : dict of str to float
     geobox : GeoBox
     is_on_map : bool
-    window : Window
+    window : FitWeights
     chunks : (tuple, tuple, tuple) of int
         Sizes of the blocks along the time, y and x.
     """
@@ -56,7 +56,7 @@ class StrainJob(BlockJob):
     factors: dict[str, float]
     geobox: GeoBox
     is_on_map: bool
-    window: Window
+    window: FitWeights
     chunks: Chunks
 
     outputs: ClassVar[tuple[str, ...]] = RATE_NAMES
@@ -130,7 +130,7 @@ class StrainJob(BlockJob):
                 np.array([1.0, 0.0, 1.0])[:, None, None] / ground.map_unit(self.geobox.crs), (y.size, x.size)
             )
         stretch = ground.stretch(self.geobox, slice(y[0], y[-1] + 1), slice(x[0], x[-1] + 1))
-        xx, xy, yy = ground.rounded(stretch, self.geobox.crs).take(y - y[0], 1).take(x - x[0], 2)
+        xx, xy, yy = ground.round_scale(stretch, self.geobox.crs).take(y - y[0], 1).take(x - x[0], 2)
         inverse: Float = np.stack([yy, -xy, xx]) / (xx * yy - xy * xy)
         return inverse
 
@@ -154,7 +154,9 @@ class StrainJob(BlockJob):
         self.fill({"vx": empty, "vy": empty}, np.ones((3, side, side)), maps, flag)
 
 
-def describe_job(source: Source, tile: Any) -> tuple[tuple[str, ...], dict[str, float], GeoBox, bool, Window, Chunks]:
+def describe_job(
+    source: Source, tile: Any
+) -> tuple[tuple[str, ...], dict[str, float], GeoBox, bool, FitWeights, Chunks]:
     """Return the fields of a `StrainJob`. Its blocks follow the chunks of the velocity where they can."""
     if tile is not None and (isinstance(tile, bool) or not isinstance(tile, int | np.integer) or tile < 1):
         raise ParameterError("tile", rule="must be an integer of at least 1", value=repr(tile), fix="leave it out")

@@ -40,7 +40,7 @@ ERROR = len(RATES)
 """Distance from the plane of a rate to that of its error."""
 
 
-class Window(NamedTuple):
+class FitWeights(NamedTuple):
     """The weights of the fit, and the noise that passes through them.
 
     Attributes

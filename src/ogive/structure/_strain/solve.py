@@ -36,12 +36,12 @@ from .model import (
     WY,
     WYY,
     Codes,
+    FitWeights,
     Float,
     Real,
     U,
     V,
     W,
-    Window,
 )
 
 _RUN = 64
@@ -66,7 +66,7 @@ def solve_row(
     noise: Real,
     state: Codes,
     inverse: Float,
-    window: Window,
+    window: FitWeights,
     row: int,
     rates: Real,
     flag: Codes,
@@ -110,7 +110,7 @@ def _copy(source: NDArray[Any], target: NDArray[Any], count: int) -> None:
 
 @njit(**JIT)
 def _solve_run(
-    work: Float, window: Window, per_spread_y: float, per_spread_x: float, min_weight: float, min_leverage: float
+    work: Float, window: FitWeights, per_spread_y: float, per_spread_x: float, min_weight: float, min_leverage: float
 ) -> None:
     per_y, per_x = 1 / window.cell_y, 1 / window.cell_x
     full_gain_y, full_gain_x, roughness = window.gain_y, window.gain_x, window.roughness

@@ -8,7 +8,7 @@ from odc.geo.geobox import GeoBox
 
 from ...clean._correlation import Correlation
 from ...core import ground
-from .model import Float, Window
+from .model import FitWeights, Float
 
 SIGMAS_PER_WIDTH = math.sqrt(12)
 """A difference between two points averages the gradient between them; that box has a sigma of 1 / sqrt(12)."""
@@ -22,7 +22,7 @@ def cell_size(geobox: GeoBox) -> tuple[float, float]:
     return abs(geobox.resolution.y) * unit, abs(geobox.resolution.x) * unit
 
 
-def make_window(geobox: GeoBox, width: float, correlations: Sequence[Correlation], *, debias: bool) -> Window:
+def make_window(geobox: GeoBox, width: float, correlations: Sequence[Correlation], *, debias: bool) -> FitWeights:
     """Return the window of a width [m], with the largest noise that any of the correlations gives."""
     height_m, width_m = cell_size(geobox)
     along_y, along_x = (_make_weights(width / SIGMAS_PER_WIDTH / cell) for cell in (height_m, width_m))
@@ -32,7 +32,7 @@ def make_window(geobox: GeoBox, width: float, correlations: Sequence[Correlation
     step_y, step_x = np.array([height_m, 0.0]), np.array([0.0, width_m])
     next_cell, second_cell = (float(correlations[0].at(k * step_y, k * step_x).mean()) for k in (1, 2))
     roughness = 6 - 8 * next_cell + 2 * second_cell if debias else 0.0
-    return Window(along_y, along_x, abs(geobox.resolution.y), abs(geobox.resolution.x), gain_y, gain_x, roughness)
+    return FitWeights(along_y, along_x, abs(geobox.resolution.y), abs(geobox.resolution.x), gain_y, gain_x, roughness)
 
 
 def _make_weights(sigma_cells: float) -> Float:

@@ -48,7 +48,7 @@ def lazy_velocity(shape: tuple[int, int, int] = (4, 40, 48), chunks: tuple[int, 
     lazy_vx, lazy_flag = (
         xr.Variable(dims, values).chunk(dict(zip(dims, chunks, strict=True))) for values in (vx, flag)
     )
-    lazy = lazy_vx.data.map_blocks(_noted, dtype=np.float32, meta=np.empty((0, 0, 0), np.float32))
+    lazy = lazy_vx.data.map_blocks(_record_block, dtype=np.float32, meta=np.empty((0, 0, 0), np.float32))
     days = np.datetime64("2021-07-01T10:30:00.123456", "ns") + np.arange(shape[0]) * np.timedelta64(36, "h")
     return xr.Dataset(
         {
@@ -87,7 +87,7 @@ def velocity_of_pairs(first: int, last: int) -> xr.Dataset:
     return whole.assign_coords(names).assign_attrs(provenance=origin).isel(mid_date=slice(first, last))
 
 
-def _noted(block: NDArray[np.float32], block_info: Any = None) -> NDArray[np.float32]:
+def _record_block(block: NDArray[np.float32], block_info: Any = None) -> NDArray[np.float32]:
     COMPUTED.append(tuple(block_info[0]["chunk-location"]))
     return block
 

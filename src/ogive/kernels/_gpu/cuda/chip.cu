@@ -149,7 +149,7 @@ struct Chip {
     }
 
     // The displacement that explains these products of a difference with the gradients.
-    FUNCTION float2 solved(float along_y, float along_x) const
+    FUNCTION float2 solve_shift(float along_y, float along_x) const
     {
         const float inverse = 1 / (about.yy * about.xx - about.yx * about.yx);
         return make_float2(
@@ -161,7 +161,7 @@ struct Chip {
         const float spread = s.ss - s.s * s.s / about.pixels, scale = sqrtf(about.tt / spread);
         if (!(spread > 1e-6f * s.ss && about.yy * about.xx > about.yx * about.yx && about.tt > 0))
             return Step{make_float2(0.0f, 0.0f), NOTHING};
-        return Step{solved(fmaf(scale, s.sy, -about.ty), fmaf(scale, s.sx, -about.tx)), s.st * scale / about.tt};
+        return Step{solve_shift(fmaf(scale, s.sy, -about.ty), fmaf(scale, s.sx, -about.tx)), s.st * scale / about.tt};
     }
 
     // The plane becomes the normalised difference of the chips, less what a displacement explains of it.
@@ -185,7 +185,7 @@ struct Chip {
             along_y = fmaf(p.gy, change, along_y), along_x = fmaf(p.gx, change, along_x);
         }
         along_y = total(along_y), along_x = total(along_x);
-        return solved(along_y, along_x);
+        return solve_shift(along_y, along_x);
     }
 
     // What a unit of each element of the gradient changes of a pixel.
@@ -206,7 +206,7 @@ struct Chip {
     }
 
     // Sums over the residual, written by lane 0: squares, fourth powers, then products of pixels apart.
-    FUNCTION void correlated(float* seen) const
+    FUNCTION void sum_residual(float* seen) const
     {
         float sums[2 + LAGS] = {};
         __syncthreads();
@@ -353,7 +353,7 @@ FUNCTION float2 fit_affine(const Chip& chip, Warp& w, float& corr)
         w.go_back(by[4], by[5]);
         if (!w.holds(corr, start) || !w.mild(chip.width)) break;
         if (by[4] * by[4] + by[5] * by[5] < TOLERANCE)
-            return make_float2(h[5][5] / chip.solved(0.0f, 1.0f).x, h[4][4] / chip.solved(1.0f, 0.0f).y);
+            return make_float2(h[5][5] / chip.solve_shift(0.0f, 1.0f).x, h[4][4] / chip.solve_shift(1.0f, 0.0f).y);
     }
     return none;
 }

@@ -25,8 +25,8 @@ FUNCTION float largest(float value)
     return value;
 }
 
-FUNCTION float fused(float a, float b, float c) { return fmaf(a, b, c); }
-FUNCTION double fused(double a, double b, double c) { return fma(a, b, c); }
+FUNCTION float multiply_add(float a, float b, float c) { return fmaf(a, b, c); }
+FUNCTION double multiply_add(double a, double b, double c) { return fma(a, b, c); }
 
 // Masked pixels in a rectangle, from an integral image; one that begins with -1 says that there are none anywhere.
 FUNCTION int masked_in(const int* count, int line, int y0, int y1, int x0, int x1)

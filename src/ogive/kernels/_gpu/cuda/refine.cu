@@ -70,14 +70,14 @@ FUNCTION void register_chip(Chip& chip, Cell& cell, const Answer& answer)
 #pragma unroll
     for (int k = 0; k < 4; ++k) {
         const float y = total(along_y[k]), x = total(along_x[k]);
-        const float2 lever = chip.solved(y, x);
+        const float2 lever = chip.solve_shift(y, x);
         if (threadIdx.x == 0) cell.lever[k][0] = lever.y, cell.lever[k][1] = lever.x;
     }
     answer.set(DY, w.dy), answer.set(DX, w.dx), answer.set(CORR, fminf(step.corr, 1.0f)), answer.set(FLAG, 0.0f);
     if (threadIdx.x == 0)
         cell.registered = 1, cell.dy = w.dy, cell.dx = w.dx, cell.about = chip.about, cell.seen[0] = UNKNOWN;
     // 3. The residual; other chips are looked at again in any case.
-    if (!chip.masked && chip.width < CURVED) chip.residual(sums, step.by), chip.correlated(cell.seen);
+    if (!chip.masked && chip.width < CURVED) chip.residual(sums, step.by), chip.sum_residual(cell.seen);
 }
 
 // What the field around a chip adds to the variance of dy (c = 0) or dx, and the error with it; see _refine._left.
@@ -157,7 +157,7 @@ template <bool OWN> FUNCTION void correct_chip(Chip& chip, Cell& cell, const Ans
 #pragma unroll
     for (int k = 0; k < 4; ++k) answer.set(DXDX + k, OWN || known ? w.e[k] : UNKNOWN);
     // 3. Its error.
-    if (again) chip.correlated(cell.seen);
+    if (again) chip.sum_residual(cell.seen);
     const float2 variance = variances(chip, cell.seen, left.e, followed);
     answer.set(DY_ERROR, error_of(cell, 0, variance.y * growth.y, curved, chip.width, answer.step));
     answer.set(DX_ERROR, error_of(cell, 1, variance.x * growth.x, curved, chip.width, answer.step));

@@ -104,7 +104,7 @@ FUNCTION void sum_blocks(const Tile& t, const float* a, const float* b, const un
             for (int v = 0; v < t.block; ++v)
 #pragma unroll 1
                 for (int u = 0; u < t.block; ++u)
-                    sum = fused(
+                    sum = multiply_add(
                         raised<T>(a[v * t.line + u], POWER_1[p]), raised<T>(b[(oy + v) * t.line + n + u], POWER_2[p]),
                         sum);
             out[oy * t.pitch() + n] = sum;
@@ -138,7 +138,10 @@ template <class T> FUNCTION T chip_sum(const Tile& t, const T* sums, int p, int 
 }
 
 // n ab - a b; what rounding takes from the second product is given back, as the two may almost cancel.
-template <class T> FUNCTION T centred(T n, T ab, T a, T b) { return fused(n, ab, -a * b) - fused(a, b, -a * b); }
+template <class T> FUNCTION T centre_product(T n, T ab, T a, T b)
+{
+    return multiply_add(n, ab, -a * b) - multiply_add(a, b, -a * b);
+}
 
 template <class T> FUNCTION float masked_correlation(const Tile& t, const T* sums, int count, int least)
 {
@@ -146,9 +149,9 @@ template <class T> FUNCTION float masked_correlation(const Tile& t, const T* sum
     if (n < least) return NOTHING;
     const T b = chip_sum(t, sums, 1, count), bb = chip_sum(t, sums, 2, count);
     const T a = chip_sum(t, sums, 4, count), aa = chip_sum(t, sums, 5, count);
-    const float spread_a = centred(n, aa, a, a), spread_b = centred(n, bb, b, b);
+    const float spread_a = centre_product(n, aa, a, a), spread_b = centre_product(n, bb, b, b);
     if (!(spread_a > rounding * n * aa && spread_b > rounding * n * bb)) return 0.0f;
-    return (float)centred(n, chip_sum(t, sums, 0, count), a, b) / (sqrtf(spread_a) * sqrtf(spread_b));
+    return (float)centre_product(n, chip_sum(t, sums, 0, count), a, b) / (sqrtf(spread_a) * sqrtf(spread_b));
 }
 
 #define SURFACE_ARGUMENTS                                                                                            \

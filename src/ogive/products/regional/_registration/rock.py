@@ -7,9 +7,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
-from ....clean._ground.doubt import measure_drift
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
+from ....clean._ground.stationarity import measure_drift
 from ....clean.correct import FLOOR_M
 from ....core import grid as grids
 from ....core import ground

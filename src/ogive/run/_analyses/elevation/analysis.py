@@ -101,7 +101,7 @@ class Elevation(Analysis):
                 results.add_table(elevation.shift_table(aligned), names.SHIFTS)
                 results.add_figure(view.plot_shifts(aligned), "coregistration")
             if inputs.has_trend:
-                rates = elevation.trend(aligned, **inputs.section.given("max_rate"))
+                rates = elevation.trend(aligned, **inputs.section.get_specified("max_rate"))
                 made["rates"] = rates = self._write_map(rates, names.DHDT, results)
                 first, last = (rates.attrs[f"time_coverage_{end}"][:10] for end in ("start", "end"))
                 results.record.facts["period"] = f"from {first} to {last}"
@@ -159,7 +159,7 @@ class Elevation(Analysis):
             return
         with results.attempt("the discharge", KEYS["gates"]):
             reason = _explain_fixed_thickness(flow, made)
-            options = self.section.given("depth_factor") | ({} if reason else {"rates": made["rates"]})
+            options = self.section.get_specified("depth_factor") | ({} if reason else {"rates": made["rates"]})
             made["discharge"] = flux = elevation.discharge(flow, made["thickness"], gates, **options)
             fixed = reason and f"The thickness is the same at all dates, and the error omits its change: {reason}."
             results.add_notes(names.DISCHARGE, fixed, flux.attrs.get("error_note"))
@@ -171,7 +171,7 @@ class Elevation(Analysis):
             results.add_problem("The mass balance is missing, because the elevation change or the ice thickness is.")
             return
         with results.attempt("the mass balance", KEYS["mass_balance"]):
-            options = self.section.given("depth_factor", "smoothing")
+            options = self.section.get_specified("depth_factor", "smoothing")
             balance = elevation.mass_balance(flow, made["thickness"], made["rates"], **options)
             made["balance"] = self._write_map(balance, names.BALANCE, results)
             self._write_means(
@@ -191,7 +191,7 @@ class Elevation(Analysis):
             results.add_figure(view.plot_bands(bands), stem)
 
     def _write_map(self, maps: xr.Dataset, name: str, results: Results) -> xr.Dataset:
-        """Write a store, and note for the report its doubts and the share of the ice that has each flag."""
+        """Write a store, and note for the report its warnings and the share of the ice that has each flag."""
         # The attribute keeps a run from resuming blocks that rest on another rule for outliers.
         stored = results.add_store(maps.assign_attrs(elevation_revision=1), name)
         if self.inputs.glaciers is None:

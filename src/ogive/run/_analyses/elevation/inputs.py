@@ -80,7 +80,7 @@ class Inputs(RunInputs):
         """The lazy stack of DEMs, cut to the area of the run."""
         area = gpd.GeoSeries([self.geobox.extent.geom], crs=str(self.geobox.crs))
         with _reading("dems"):
-            return elevation.open_dems(self.section.dems, aoi=area, **self.section.given(*_DEM_FIELDS))
+            return elevation.open_dems(self.section.dems, aoi=area, **self.section.get_specified(*_DEM_FIELDS))
 
     @property
     def has_trend(self) -> bool:
@@ -146,7 +146,7 @@ class Inputs(RunInputs):
         if section.bed is not None:
             with _reading("bed", "thickness"):
                 return elevation.thickness_from_bed(
-                    section.bed, surface, **options, **self.section.given("bed_datum", "sea_level")
+                    section.bed, surface, **options, **self.section.get_specified("bed_datum", "sea_level")
                 )
         with _reading("thickness"):
             # The map may be that of a whole ice sheet.

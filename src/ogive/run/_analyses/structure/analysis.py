@@ -176,14 +176,16 @@ class Structure(Analysis):
             results.add_problem("The strain rates are missing, because the run has no time series. Fix: " + fix)
             return
         with results.attempt("the strain rates", KEYS["strain"]):
-            maps = structure.strain_rates(source, ice=self.inputs.find_ice(velocity), **self.section.given("width"))
+            maps = structure.strain_rates(
+                source, ice=self.inputs.find_ice(velocity), **self.section.get_specified("width")
+            )
             stored = self._write_map(maps, names.STRAIN, "e1", results)
             results.record.facts["strain"] = measure_rates(stored)
             results.add_figure(view.strain_map(stored, **self._surroundings()), "strain")
 
     def _write_crevassing(self, velocity: xr.Dataset, results: Results) -> None:
         with results.attempt("the likely crevassing", KEYS["crevassing"]):
-            options = self.section.given("width", "temperature", "upstream")
+            options = self.section.get_specified("width", "temperature", "upstream")
             maps = structure.crevassing(_average_pairs(velocity), ice=self.inputs.find_ice(velocity), **options)
             stored = self._write_map(maps, names.CREVASSING, "crevassing", results)
             results.record.facts["crevassing"] = measure_stress(stored)

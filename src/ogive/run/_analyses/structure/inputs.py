@@ -18,7 +18,7 @@ from ....core._dates.values import parse_spans, parse_timestamp
 from ....core._runtime.extras import assert_installed
 from ....cube import masks, usable_share
 from ....cube.places import as_point, name_places, read_line
-from ....errors import ItemError, MaskError, ParameterError, ReadError, listed
+from ....errors import ItemError, MaskError, ParameterError, ReadError, join_names
 from ....scenes import sensors
 from ....scenes._places.files import POINTS_OR_LINES
 from ....structure._fronts.tables import read_fronts
@@ -75,7 +75,7 @@ class Inputs(RunInputs):
             parse_timestamp(section.rift_date, "structure.rift_date")
         if section.strain or section.crevassing:
             with _reading("strain" if section.strain else "crevassing", "strain"), suppress_log():
-                structure.strain_rates(self.cells.isel(mid_date=[0]).chunk(), **section.given("width"))
+                structure.strain_rates(self.cells.isel(mid_date=[0]).chunk(), **section.get_specified("width"))
         if isinstance(section.fractures, list):
             find_named_scenes(self.scenes.cube, section.fractures)
         if section.fronts:
@@ -149,7 +149,7 @@ class Inputs(RunInputs):
             fix = advise("use scenes of Sentinel-2 or Landsat with these bands", "set {structure.outlines: false}")
             raise ItemError("scenes", rule="need the bands red and swir16 (shortwave infrared)", value="none", fix=fix)
         bands = [*_RATIO_BANDS, *[_WATER_BAND] * all(_has_bands(item, _WATER_BAND) for item in items)]
-        cube, options = self.scenes.open(bands, items), self.section.given("months", "min_scenes")
+        cube, options = self.scenes.open(bands, items), self.section.get_specified("months", "min_scenes")
         return structure.map_ice(cube, velocity=velocity, water=self.find_water(cube), **options)
 
     def find_water(self, grid: xr.Dataset) -> xr.DataArray | None:
@@ -198,7 +198,7 @@ def find_named_scenes(cube: xr.Dataset, names: Sequence[str]) -> list[str]:
         A name matches no scene.
     """
     ids, times = cube["scene_id"].values, cube["time"].values
-    days = listed(np.unique(times.astype("M8[D]")).astype(str))
+    days = join_names(np.unique(times.astype("M8[D]")).astype(str))
     fix = advise("name the id of a scene", "one of the dates $days", "set {structure.fractures: true}", days=days)
     dates = [name for name in names if name not in ids]
     try:

@@ -25,7 +25,7 @@ _BENDING = 0.02
 
 
 @dataclass(frozen=True)
-class Sighting:
+class Detection:
     """A rift as one scene shows it.
 
     Attributes
@@ -52,11 +52,11 @@ class Sighting:
         """The places of the nodes."""
         return np.array([node.place for node in self.nodes])
 
-    def reverse(self) -> "Sighting":
+    def reverse(self) -> "Detection":
         """Swap root and tip."""
         return replace(self, line=self.line[::-1], nodes=self.nodes[::-1], root=self.tip, tip=self.root)
 
-    def orient(self, tip: complex | None) -> "Sighting":
+    def orient(self, tip: complex | None) -> "Detection":
         """Make the tip the end that is nearer to a place; without one, the end away from the water, or the thinner."""
         if tip is not None:
             is_reversed = abs(self.line[0] - tip) < abs(self.line[-1] - tip)
@@ -69,7 +69,7 @@ class Sighting:
         return self.reverse() if is_reversed else self
 
 
-def trace(scene: Scene, seed: Node, top: int, guide: Places | None = None) -> Sighting | None:
+def trace(scene: Scene, seed: Node, top: int, guide: Places | None = None) -> Detection | None:
     """Follow a rift both ways from a node; None if it is too short. A guide leads over clouds and past forks."""
     backward = _follow_guided(scene, _turn(seed), top, None if guide is None else guide[::-1])
     forward = _follow_guided(scene, seed, top, guide)
@@ -85,7 +85,7 @@ def trace(scene: Scene, seed: Node, top: int, guide: Places | None = None) -> Si
     start = measure(line)[-1] - root.distance
     if tip.distance - start < _MIN_LENGTH_PX:
         return None
-    return Sighting(cut(line, start, tip.distance), nodes, root, tip)
+    return Detection(cut(line, start, tip.distance), nodes, root, tip)
 
 
 def _find_last(last: Node, nodes: list[Node]) -> list[complex]:
@@ -138,7 +138,7 @@ def find_on_guide(scene: Scene, guide: Places, distance: float, scale: int, top:
     return node if abs(node.place - place) <= _NEAR_PX + half_width(node.scale) else None
 
 
-def trace_guide(scene: Scene, guide: Places, first: float, scale: int, top: int) -> Sighting | None:
+def trace_guide(scene: Scene, guide: Places, first: float, scale: int, top: int) -> Detection | None:
     """Trace the rift that lies on a guide, from the clear point that is nearest to the distance `first`."""
     length = measure(guide)[-1]
     distances = np.linspace(0, length, int(np.clip(length / 8, 3, 24)) + 2)[1:-1]
@@ -146,43 +146,43 @@ def trace_guide(scene: Scene, guide: Places, first: float, scale: int, top: int)
     for distance in distances[np.argsort(np.abs(distances - first), kind="stable")]:
         if attempts < 3 and (seed := find_on_guide(scene, guide, distance, scale, top)) is not None:
             attempts += 1
-            if (sighting := trace(scene, seed, top, guide)) is not None:
-                return sighting
+            if (detection := trace(scene, seed, top, guide)) is not None:
+                return detection
     return None
 
 
-def stands_out(scene: Scene, sighting: Sighting) -> bool:
+def stands_out(scene: Scene, detection: Detection) -> bool:
     """Test whether a line is anywhere much stronger than the ice around it, which faint flow stripes are not."""
-    nodes = sorted(sighting.nodes, key=lambda node: node.strength)
+    nodes = sorted(detection.nodes, key=lambda node: node.strength)
     strong = [nodes[int(share * len(nodes))] for share in (0.9, 0.8, 0.7, 0.6, 0.5)]
     return any(node.strength > _PROMINENT * ridges.estimate_noise(scene, node) for node in strong)
 
 
-def share_found(scene: Scene, sighting: Sighting, guide: Places) -> float:
+def share_found(scene: Scene, detection: Detection, guide: Places) -> float:
     """Return the share of a guide, where it is not hidden, at which the rift was seen."""
-    unit = unit_of(sighting.scale)
+    unit = unit_of(detection.scale)
     distances = np.arange(0, measure(guide)[-1], unit)
     is_hidden = np.isnan(scene.sample_strip(place_at(guide, distances), unit))
     is_open = ~ndimage.binary_dilation(is_hidden, iterations=8)
-    seen = np.sort(project(guide, sighting.places)[0])
+    seen = np.sort(project(guide, detection.places)[0])
     apart = np.abs(distances - seen[np.clip(np.searchsorted(seen, distances), 0, len(seen) - 1)])
-    is_found = apart <= 2 * ridges.STEP * unit_of(max(node.scale for node in sighting.nodes))
+    is_found = apart <= 2 * ridges.STEP * unit_of(max(node.scale for node in detection.nodes))
     return float(is_found[is_open].mean()) if is_open.any() else 0.0
 
 
-def measure_opening(scene: Scene, sighting: Sighting, distance: float) -> Band | str:
+def measure_opening(scene: Scene, detection: Detection, distance: float) -> Band | str:
     """Measure the opening at a distance along the line, or return the reason why that is impossible."""
-    along, length = project(sighting.line, sighting.places)[0], measure(sighting.line)[-1]
-    scales = ndimage.median_filter([node.scale for node in sighting.nodes], 5, mode="nearest")
+    along, length = project(detection.line, detection.places)[0], measure(detection.line)[-1]
+    scales = ndimage.median_filter([node.scale for node in detection.nodes], 5, mode="nearest")
     nearest = int(np.abs(along - distance).argmin())
     if abs(along[nearest] - distance) > 2 * ridges.STEP * unit_of(scales[nearest]) or not 0 <= distance <= length:
         return "the rift is not seen where its opening is measured"
-    sizes = [node.strength * half_width(scale) for node, scale in zip(sighting.nodes, scales, strict=True)]
+    sizes = [node.strength * half_width(scale) for node, scale in zip(detection.nodes, scales, strict=True)]
     is_inner = np.abs(along - length / 2) < length / 2 - 6
     widest = [k for k in np.argsort(sizes, kind="stable")[::-1] if is_inner[k]][:6:2]
-    bands = [band for k in widest if (band := fit_band(scene, sighting.line, along[k], scales[k])) is not None]
+    bands = [band for k in widest if (band := fit_band(scene, detection.line, along[k], scales[k])) is not None]
     if not (resolved := [band for band in bands if band.width >= RESOLVED_PX]):
         return "the rift is too narrow for its opening to be measured" if bands else "the sides of the rift are hidden"
     floor = sorted(resolved, key=lambda band: band.depth)[len(resolved) // 2]
-    band = fit_band(scene, sighting.line, distance, scales[nearest], floor)
+    band = fit_band(scene, detection.line, distance, scales[nearest], floor)
     return "the rift is not seen where its opening is measured" if band is None else band

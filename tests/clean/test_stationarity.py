@@ -49,7 +49,7 @@ def test_the_rock_decides_where_part_of_the_mask_moves(moving, caplog):
         pytest.param(0.006 * COLUMN + 0j, "S", "not move as one", id="ice that stretches"),
     ],
 )
-def test_a_pair_whose_ground_is_in_doubt_stays_as_it_is(moving, mission, why, caplog):
+def test_a_pair_whose_ground_may_move_stays_as_it_is(moving, mission, why, caplog):
     out, velocity = corrected(moving, mission=mission), matches(moving)
     assert out["stable_shift_flag"].item() == 0
     for name in ("vx", "vy"):
@@ -69,7 +69,7 @@ def test_scenes_that_do_lie_far_apart_are_corrected(caplog):
 
 
 @pytest.mark.parametrize("noise", [0.02, 0.15, 0.5])
-def test_noise_and_chance_matches_raise_no_doubt(noise, caplog):
+def test_noise_and_chance_matches_raise_no_warning(noise, caplog):
     velocity = matches(VALLEY, scatter(8, 0.5), noise=noise)
     rng = np.random.default_rng(2)
     # A third of the area in islands of 4 x 4 cells, anywhere in a search of 16 px.
@@ -94,7 +94,7 @@ def test_a_mask_that_drifts_slowly_as_a_whole_shows_over_the_dates(caplog):
     assert "moves steadily at 2" in warning  # 219 m/yr
 
 
-def test_doubts_depend_neither_on_chunks_nor_on_other_pairs():
+def test_warnings_depend_neither_on_chunks_nor_on_other_pairs():
     velocity = matches(np.where(BAY, 0.2, VALLEY), scatter(5))
     mask = mask_of(velocity, ~GLACIER)
     whole = stable_ground(velocity, mask)
