@@ -103,13 +103,13 @@ $(READERS)/.installed: tests/support/readers.txt $(VENV)/.installed
 test test-science test-io test-apps test-release quick compiled: export OPENBLAS_NUM_THREADS := 1
 test test-science test-io test-apps test-release quick compiled: export OMP_WAIT_POLICY := passive
 
-test: $(VENV)/.installed  ## everything: style, types, doctests, docs, tests, wheel, ratios of speed
+test: $(VENV)/.installed  ## style, types, docs, doctests, the tests of each main path, ratios of speed
 	# Checks, compiling and downloads wait for different things, so they share the time.
-	$(MAKE) --jobs 4 --output-sync=target compiled style azurite readers proxy bytecode
+	$(MAKE) --jobs 4 --output-sync=target compiled style proxy bytecode
 	$(MAKE) --jobs 2 types suite
 	$(BIN)/python benchmarks/short.py
 
-long:  ## the same with every case of the tests that try a few of many: hours
+long: azurite readers  ## the same with all tests and all their cases
 	OGIVE_LONG=1 $(MAKE) test
 
 # Else each process of the suite would write the same bytecode. What is wrong with a test, the suite says.
@@ -124,7 +124,7 @@ test-science: $(VENV)/.science  ## matching, cleaning, inversion and products
 	$(pytest) $(SCIENCE)
 
 test-io: $(VENV)/.io  ## searching, reading and writing
-	$(MAKE) STAMP=$< compiled azurite
+	$(MAKE) STAMP=$< compiled $(if $(OGIVE_LONG),azurite)
 	$(pytest) $(IO)
 
 test-apps: $(VENV)/.apps  ## runs, command line, figures, explorer, training, and the modules that all parts share
@@ -132,7 +132,7 @@ test-apps: $(VENV)/.apps  ## runs, command line, figures, explorer, training, an
 	$(pytest) $(APPS)
 
 test-release: $(VENV)/.installed  ## documentation, notebooks, wheel, clusters and hub
-	$(MAKE) compiled torch readers proxy
+	$(MAKE) compiled torch proxy $(if $(OGIVE_LONG),readers)
 	$(pytest) $(RELEASE)
 
 compiled: $(STAMP)  ## what tests and first runs would wait for
