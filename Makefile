@@ -117,7 +117,7 @@ bytecode: $(VENV)/.torch
 	-$(BIN)/python -m pytest --collect-only -qq >/dev/null
 
 suite: $(VENV)/.torch
-	$(pytest)
+	$(pytest) --durations 20 --junitxml build/tests.xml
 
 test-science: $(VENV)/.science  ## matching, cleaning, inversion and products
 	$(MAKE) STAMP=$< compiled torch

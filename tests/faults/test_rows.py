@@ -1,4 +1,4 @@
-"""Some rows of the chaos suite, short; `OGIVE_LONG=1`: all with full counts, as `python -m ogive.testing.chaos`."""
+"""Rows of the chaos suite with few trials. `make chaos` has the full counts."""
 
 import pytest
 
@@ -11,6 +11,6 @@ SHORT = ["drivers", "objects", "disk", "again", "reads", "tilings"]
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.mark.parametrize("name", [name for name, _ in chaos.ROWS] if LONG else SHORT)
 def test_row_is_met(name: str) -> None:
-    row = chaos.row_of(name, short=not LONG)
+    row = chaos.row_of(name, short=True)
     assert row.met, chaos.table([row])
     assert sum(row.outcomes.values()) >= row.trials

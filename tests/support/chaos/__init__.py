@@ -10,7 +10,6 @@ that nobody disturbed. A row is a function `(short, seed) -> Row`; another modul
 
 import argparse
 import logging
-import os
 import sys
 import time
 from collections import Counter
@@ -133,7 +132,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         logging.getLogger(name).setLevel(logging.CRITICAL)
     rows = []
     for name in chosen.rows or names:
-        rows.append(row_of(name, short=chosen.short and not os.environ.get("OGIVE_LONG"), seed=chosen.seed))
+        rows.append(row_of(name, short=chosen.short, seed=chosen.seed))
         print(table(rows[-1:]).splitlines()[-1], file=sys.stderr, flush=True)  # noqa: T201
     print(table(rows))  # noqa: T201
     return 0 if all(row.met for row in rows) else 1
