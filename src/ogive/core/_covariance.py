@@ -140,7 +140,8 @@ class Covariance(NamedTuple):
         if len(weights) ** 2 <= max(_MAX_DIRECT_PAIRS, 2 * shape[0] * shape[1]):
             step = max(1, _PAIRS_AT_ONCE // len(weights))
             for part in (slice(start, start + step) for start in range(0, len(weights), step)):
-                dy, dx = cell[0] * (rows[part, None] - rows), cell[1] * (columns[part, None] - columns)
+                dy = np.asarray(cell[0] * (rows[part, None] - rows), np.float64)
+                dx = np.asarray(cell[1] * (columns[part, None] - columns), np.float64)
                 for k, term in enumerate(self.terms):
                     correlations[k, part] = term.correlate(dy, dx) @ weights
         else:
