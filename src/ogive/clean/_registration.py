@@ -2,6 +2,9 @@
 
 It is common to all cells of the pair, so no filter detects it and no mean over an area reduces it. It is included in
 the error of each vector, and is also stored as `vx_registration_error` and `vy_registration_error`.
+
+It can depend on all pairs, taken in the order of their dates on a seeded sample of cells. `update` then has to rewrite
+velocity and series.
 """
 
 from enum import IntEnum

@@ -2,7 +2,7 @@
 
 Two overpasses measure each place only once. So a pair needs an area that both of its scenes cover, and that no other
 pair of the same two overpasses covers completely. Where the remaining pairs overlap, only the first is matched
-(`earlier_pairs`).
+(`earlier_pairs`). If that pair is in another batch, a block matches it again, so that blocks stay independent.
 """
 
 from collections import defaultdict

@@ -8,6 +8,8 @@ kernel's halo around it, prepares each scene once, and matches every pair of the
 If the cube is read window by window, the halo is just a larger read, and blocks exchange nothing. If it is already in
 Dask chunks, the same job gets its window from Dask's overlap exchange. Both paths, and every tiling, give the same bits
 (tests/track/test_blocks.py).
+
+With `where=`, a block reads only the window around its wanted cells, and `write` leaves out blocks without any.
 """
 
 import logging
