@@ -60,7 +60,7 @@ CLIMB_DEG_PER_YEAR = TILT_DEG * 2 * np.pi / np.sqrt(2)
 NO_MOTION = "no ice moves beyond the errors of its pairs"
 TOO_FEW = "too few images have vectors on moving ice"
 ONE_DIRECTION = "all ice flows in one direction, so a drift along it looks like a change of speed"
-TOO_SHORT = "the time is too short: the pairs must cover times before and after a solstice"
+TOO_SHORT = "the time is too short: the pairs must begin well before a solstice, and end well after it"
 
 
 class Drift(NamedTuple):
