@@ -11,6 +11,7 @@ from ...core._storage import storage_of
 from ...core._storage.objects import Storage
 from ...errors import ParameterError
 from ...invert._end_windows import log_end_windows
+from ...invert._windows import NO_WINDOW_FIX
 from ...products.regional._matches import UNITS
 from ...products.regional._tasks import Executor, hash_values, read_state, write_state
 from ...products.regional._vectors import UnitState
@@ -48,7 +49,7 @@ def renew_series(
         try:
             series, reasons[name] = plan_series(config, correct_parallax(pairs))
         except ParameterError as error:
-            if not error.rule.startswith("no window fits"):
+            if error.fix != NO_WINDOW_FIX:
                 raise
             series, reasons[name] = None, "Its images span no window of invert.every."
         if series is not None:
