@@ -71,7 +71,7 @@ check() {
   PYTHONPATH=tests "$BIN/python" -m support.same_arrays "$HERE/samples/linux" "$HERE/samples/Gletscher Łódź 冰川"
   # Wine shows this folder as a network share.
   mkdir -p "$WINEPREFIX/dosdevices/unc/127.0.0.1/ice"
-  export OGIVE_TESTS_NETWORK_FOLDER='\\127.0.0.1\ice'
+  export OGIVE_TESTS_NETWORK_FOLDER='\\127.0.0.1\ice' OGIVE_LONG=1
   # shellcheck disable=SC2086
   windows_python -m pytest -q --tb=short -o cache_dir=.windows/pytest -k "not ($LEFT_OUT)" $TESTS
 }
