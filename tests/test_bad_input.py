@@ -206,7 +206,7 @@ def test_a_missing_file(desk: Desk) -> None:
 def test_a_missing_file_is_told_of_and_its_pairs_are_flagged(desk: Desk) -> None:
     desk.own_files()
     desk.path(0).unlink()
-    matches, lost = finished(desk), desk.items[0].id
+    matches, lost = finished(desk, report=True), desk.items[0].id
     code, _ = desk.command("status", matches)
     assert code == 0
     velocity = store.open_velocity(matches).load()
@@ -254,8 +254,9 @@ def test_an_item_of_an_unknown_sensor(desk: Desk) -> None:
     desk.refuse("no scene is left", "3 by unknown sensor")
 
 
-def finished(desk: Desk) -> Path:
-    desk.monkeypatch.setattr("ogive.run.summary.write", plain_report)
+def finished(desk: Desk, *, report: bool = False) -> Path:
+    if not report:
+        desk.monkeypatch.setattr("ogive.run.summary.write", plain_report)
     desk.write()
     assert desk.command("run", desk.folder / "run.yaml", "--json")[0] == 0
     return desk.folder / "result" / "matches.zarr"

@@ -52,6 +52,13 @@ def test_every_row_leads_to_the_same_object_as_the_new_name() -> None:
             assert resolve_name(f"{name}:{old}") == expected, (name, old)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("module", "old"), [("ogive.run", "settled"), ("ogive.track.ladder", "Rung")])
+def test_a_star_import_gives_the_old_names(module: str, old: str, tmp_path: Path) -> None:
+    (program := tmp_path / "program.py").write_text(f"from {module} import *")
+    assert runpy.run_path(str(program))[old].__name__ == hook.ATTRIBUTES[module][old]
+
+
 def test_a_row_is_all_that_an_old_name_needs(tmp_path: Path) -> None:
     """In a fresh process, with a small package and tables of its own."""
     files = {

@@ -133,8 +133,8 @@ def test_stores_are_written_by_any_spelling(folder, caplog):
 
 def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
     code = (
-        "import os, sys, pathlib; from ogive.core._storage.lock import _locked_file\n"
-        "with _locked_file(pathlib.Path(sys.argv[1])): print(os.getpid(), flush=True); input()"
+        "import os, sys, pathlib; from ogive.core._storage.lock import _lock_file\n"
+        "with _lock_file(pathlib.Path(sys.argv[1])): print(os.getpid(), flush=True); input()"
     )
     store, pipe = Folder(tmp_path / f"{NAME}.zarr"), subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", code, f"{store.name}.lock"], stdin=pipe, stdout=pipe) as first:

@@ -31,7 +31,7 @@ from ogive.errors import ReadError
 from ogive.scenes._remote.rate_limits import Limit
 from ogive.scenes._remote.signing import S3Signer
 from support import long
-from support.held import PATIENCE_S, HeldServer, held_server
+from support.held import TIMEOUT_S, HeldServer, held_server
 from support.servers import remote_range_server, sign
 
 GRID = GeoBox((512, 512), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
@@ -56,7 +56,7 @@ def save(path: Path, seed: int = 0) -> None:
 @pytest.fixture(autouse=True)
 def _no_early_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """A server gives up holding before GDAL gives up waiting: only a second request gets past a held one."""
-    monkeypatch.setattr(environment, "SHORT_TIMEOUT_S", 2 * PATIENCE_S)
+    monkeypatch.setattr(environment, "SHORT_TIMEOUT_S", 2 * TIMEOUT_S)
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HeldServ
 
 
 def assert_soon(condition) -> None:
-    assert any(condition() or threading.Event().wait(0.01) for _ in range(int(PATIENCE_S * 100)))
+    assert any(condition() or threading.Event().wait(0.01) for _ in range(int(TIMEOUT_S * 100)))
 
 
 def pixels(href: object, signer=None, window: GeoBox = WINDOW, *, reader=READER, kind=Asset) -> np.ndarray:
@@ -304,6 +304,6 @@ print(read(OdcReader(), Asset("a", sys.argv[1], grid), grid[300:400, 300:400], "
 def test_the_process_exits_while_the_loser_waits(scene: Path, server: HeldServer) -> None:
     server.hold_once(PARTS["tiles"])
     command = [sys.executable, "-c", _PROGRAM, f"{server.url}/scenes/a.tif"]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT_S, check=False)
     assert (ended.returncode, ended.stderr, ended.stdout) == (0, "", f"{pixels(scene).sum()!s}\n")
     assert len(server.held) == 1

@@ -26,7 +26,7 @@ from ogive.run._analyses.base import is_lasting
 from ogive.scenes._remote import signing
 from support import servers
 from support.chaos.archive import GRID, scenes, served, velocity
-from support.held import PATIENCE_S
+from support.held import TIMEOUT_S
 from support.servers import Faults, free_ports, range_server
 
 STATED = {
@@ -208,13 +208,13 @@ def test_no_refused_request_changes_a_pixel(archive, pauses, tmp_path, shift, le
 
 
 def wait_for_service(host: str) -> None:
-    retries.Retries("scene a").wait_after(retries.BusyError(f"//{host}", 429, 2 * PATIENCE_S))
+    retries.Retries("scene a").wait_after(retries.BusyError(f"//{host}", 429, 2 * TIMEOUT_S))
 
 
 def interrupt_a_wait(function, host, caplog, client=None) -> None:
     def tasks():
         yield "a", (host,)
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while f"{host} is busy" not in caplog.text:
             assert time.monotonic() < deadline
             time.sleep(0.01)
@@ -237,7 +237,7 @@ def test_the_client_shows_and_ends_the_wait_of_a_worker(caplog) -> None:
 
     with Client(n_workers=1, threads_per_worker=1, host="127.0.0.1", dashboard_address="127.0.0.1:0") as client:
         interrupt_a_wait(wait, "worker", caplog, client)
-        assert client.submit(abs, -1).result(PATIENCE_S) == 1
+        assert client.submit(abs, -1).result(TIMEOUT_S) == 1
 
 
 @pytest.mark.slow
@@ -251,4 +251,4 @@ def test_ctrl_c_ends_a_program_that_waits_in_a_thread_of_dask() -> None:
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
         program.stdout.readline()
         program.send_signal(signal.SIGINT)
-        assert b"KeyboardInterrupt" in program.communicate(timeout=PATIENCE_S)[1]
+        assert b"KeyboardInterrupt" in program.communicate(timeout=TIMEOUT_S)[1]

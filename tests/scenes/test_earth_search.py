@@ -153,7 +153,7 @@ def test_paid_scenes_are_left_out_everywhere(archive):
         assert "landsat is left out" in text
         assert "1 scene is left out: it is in a bucket whose reader pays" in text
     assert all(body["collections"] == [OLD, NEW] for body in archive.searches)
-    assert "items = find(RunConfig(" in script._open_cube(configure(), [])[0]
+    assert "run.prepare_run(config)" in script.script(configure())
     with pytest.raises(SearchError, match=r"3 scenes are left out.*planetary-computer"):
         run.find(configure(sensor="landsat"))
 

@@ -169,7 +169,7 @@ def test_why_names_warnings(series):
         "pairs above 180 d",
         "100 were screened out",
         "hardly one pair confirms another",
-        f"({100 * share:.0f} % of those",
+        f"({100 * share:.0f} % after screening",
         "times that of other windows",
     ):
         assert part in text
