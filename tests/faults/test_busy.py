@@ -243,12 +243,17 @@ def test_the_client_shows_and_ends_the_wait_of_a_worker(caplog) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="needs SIGINT")
 def test_ctrl_c_ends_a_program_that_waits_in_a_thread_of_dask() -> None:
+    # Python waits for ever for a pool's thread if Ctrl-C comes while it starts that thread. So it starts earlier.
     code = (
         "import signal, dask; from ogive.core._runtime.interrupts import pause\n"
         "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
-        "dask.delayed(lambda: print(flush=True) or pause(60))().compute()"
+        "dask.delayed(int)().compute(num_workers=1)\n"
+        "dask.delayed(lambda: pause(0.5) or print(flush=True) or pause(60))().compute(num_workers=1)"
     )
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
-        program.stdout.readline()
-        program.send_signal(signal.SIGINT)
-        assert b"KeyboardInterrupt" in program.communicate(timeout=TIMEOUT_S)[1]
+        try:
+            program.stdout.readline()
+            program.send_signal(signal.SIGINT)
+            assert b"KeyboardInterrupt" in program.communicate(timeout=TIMEOUT_S)[1]
+        finally:
+            program.kill()
