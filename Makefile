@@ -35,7 +35,10 @@ NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/lea
 	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/project/test_deploy.py tests/project/test_hub.py \
 	src/ogive/kernels/_networks/layers.py src/ogive/kernels/_networks/torch_net.py src/ogive/explore/_app/voila.py \
 	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune fronts judge losses progress raft raft_files train)
-pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder
+# A test that hangs ends the run, and is named in its last lines.
+TEST_TIMEOUT_S = $(if $(OGIVE_LONG),7500,900)
+pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --max-worker-restart 0 \
+	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
 
 .PHONY: test-science test-io test-apps test-release torch wheel bench-first-run
 .PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-narrow bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
