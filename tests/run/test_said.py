@@ -167,6 +167,12 @@ def test_the_cure_for_usual_slips(said: Any, text: str, named: str) -> None:
     assert named in str(caught.value).partition("Fix: ")[2]
 
 
+@pytest.mark.parametrize("name", ["days", "max_cloud", "same_orbit"])
+def test_a_blank_rule_for_pairs_is_named(name: str) -> None:
+    with pytest.raises(ParameterError, match=f"^{name}:"):
+        run.pair_rules({name: " "})
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
 def test_other_encodings(said: Any, encoding: str) -> None:
     assert said("title: Großer Aletsch\r\noutput: Höhe\r\n".encode(encoding)).title == "Großer Aletsch"

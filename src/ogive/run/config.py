@@ -419,7 +419,7 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
         raise ParameterError("pairs", rule=f"has the fields {', '.join(accepted)}", value=unknown)
     rules = {name: several(value) for name, value in given.items()}
     for name in rules.keys() - {"reference", "exclude_platforms", "season"}:
-        if isinstance(rules[name], str):  # a number in quotes
+        if isinstance(rules[name], str) and rules[name].strip():  # a number in quotes
             rules[name] = several(rules[name], always=True)[0]
     if isinstance(rules.get("days"), int | float):
         # A single number is the longest baseline; the shortest keeps its default.
