@@ -8,6 +8,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.core._datasets.lengths import convert_to_ground
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -46,6 +47,14 @@ def test_fuse_converts_vectors_and_errors_where_lengths_differ(twins):
     for name in SPEEDS:
         np.testing.assert_allclose(both[name][:100], both[name][100:], rtol=1e-4)
     np.testing.assert_array_equal(og.fuse([on_map])["vx"], on_map["vx"])
+
+
+def test_a_map_of_many_chunks_is_converted_without_a_warning(twins):
+    on_map = og.mosaic(twins[1])
+    wide = on_map.pad(y=(0, 8), x=(0, 7), mode="edge").assign_attrs(on_map.attrs)
+    wide = wide.assign_coords(og.grid.georeference(og.grid.geobox_of(on_map).crop((12, 12))))
+    np.testing.assert_array_equal(convert_to_ground(wide.chunk(1))["vx"], convert_to_ground(wide)["vx"])
+    assert not convert_to_ground(wide)["vx"].equals(wide["vx"])
 
 
 def test_metres_of_a_map_do_not_go_to_another_map(twins):

@@ -100,7 +100,9 @@ def _along_axes(maps: dict[str, xr.DataArray], box: GeoBox, geographic: list[boo
     """Turn the pairs whose components point to true east and north onto the axes of the map."""
     axes, (_, rows, columns) = grid.coordinates(box), maps["vx"].data.chunks
     y, x = da.from_array(axes["y"].values, (rows,)), da.from_array(axes["x"].values, (columns,))
-    north = da.blockwise(_convergence, "yx", y, "y", x, "x", crs=str(box.crs), meta=np.empty((0, 0)))
+    north = da.blockwise(
+        _convergence, "yx", y, "y", x, "x", crs=str(box.crs), align_arrays=False, meta=np.empty((0, 0))
+    )
     angle = xr.DataArray(da.where(np.array(geographic)[:, None, None], north, 0.0), dims=maps["vx"].dims)
     cos, sin = (angle.copy(data=function(angle.data)) for function in (np.cos, np.sin))
     turned = {"vx": cos * maps["vx"] - sin * maps["vy"], "vy": sin * maps["vx"] + cos * maps["vy"]}

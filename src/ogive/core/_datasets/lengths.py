@@ -92,7 +92,8 @@ def convert_to_ground(velocity: xr.Dataset) -> xr.Dataset:
     rows, columns = (np.arange(size) for size in box.shape.yx)
     if chunks := max(speeds.values(), key=lambda speed: speed.ndim).chunksizes:
         axes = da.from_array(rows, (chunks["y"],)), "y", da.from_array(columns, (chunks["x"],)), "x"
-        cells = da.blockwise(_scale, "cyx", *axes, box=box, new_axes={"c": 3}, meta=np.empty((0, 0, 0), np.float32))
+        meta = np.empty((0, 0, 0), np.float32)
+        cells = da.blockwise(_scale, "cyx", *axes, box=box, new_axes={"c": 3}, align_arrays=False, meta=meta)
     else:
         cells = _scale(rows, columns, box)
     at_cells = xr.Variable(("part", "y", "x"), cells)

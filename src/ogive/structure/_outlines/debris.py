@@ -54,9 +54,9 @@ def _resample(values: NDArray[Any], source: GeoBox, target: GeoBox, tile: int) -
     grid = {"to_map": target.affine, "to_cells": ~source.affine, "systems": (str(target.crs), str(source.crs))}
     whole = da.from_array(values, chunks=-1)
     meta = np.empty((0, 0), values.dtype)
-    result: da.Array = da.blockwise(
-        _look_up, "yx", rows, "y", columns, "x", whole, "ij", concatenate=True, dtype=values.dtype, meta=meta, **grid
-    )
+    operands = (rows, "y", columns, "x", whole, "ij")
+    # They share no axis. Aligning them would only make Dask warn that rows times columns are many chunks.
+    result: da.Array = da.blockwise(_look_up, "yx", *operands, concatenate=True, align_arrays=False, meta=meta, **grid)
     return result
 
 
