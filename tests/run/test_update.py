@@ -20,7 +20,7 @@ from ogive.cli import app
 from ogive.errors import GridError, OgiveError, ParameterError, StoreError
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
-from support import LONG, programs
+from support import programs
 from support.runs import INVERTED, READER, counted_run, run_file, unreadable
 
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
@@ -281,7 +281,7 @@ def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, t
 
 
 SCRIPT = """
-import json, os, random, shutil, signal
+import os, shutil, signal
 from pathlib import Path
 import dask
 from ogive import run, store
@@ -332,10 +332,7 @@ steps[0] = 0
 update(job)  # here, so that every child has what this loads
 count = steps[0]
 whole = {{name: contents(job / "result" / name) for name in names}}
-draw = random.Random(5)
-chosen = range(1, count + 1) if os.environ.get("OGIVE_LONG") else [
-    draw.randrange(10, count - 8), count - 6]
-for number in chosen:
+for number in range(1, count + 1):
     job = fresh()
     assert killed(job, number) == signal.SIGKILL, number
     for name in (run.MATCHES, run.VELOCITY):
@@ -347,7 +344,7 @@ for number in chosen:
         assert store.verify(job / "result" / name).empty
     assert not (job / "result" / "series.next.zarr").exists()
     assert not (job / "result" / "series.next.zarr.ledger").exists()
-print(json.dumps([count, list(chosen)]))
+print(count)
 """
 
 
@@ -355,10 +352,8 @@ print(json.dumps([count, list(chosen)]))
 @pytest.mark.slow
 def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
     script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
-    # The long form runs two updates for each of more than a hundred steps.
-    count, chosen = json.loads(programs.run(script, folder=tmp_path, timeout=3600 if LONG else 540))
-    assert count > 100
-    assert len(chosen) >= 2
+    # Two updates for each of more than a hundred steps, on cores that other tests share.
+    assert int(programs.run(script, folder=tmp_path, timeout=7200)) > 100
 
 
 @pytest.mark.long
