@@ -119,14 +119,12 @@ def cube_of(bands: int) -> xr.Dataset:
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
 def test_no_process_takes_more_than_was_announced() -> None:
-    """One random job; a hundred with OGIVE_LONG=1."""
-    long = bool(os.environ.get("OGIVE_LONG"))
-    command = [sys.executable, str(PROGRAM), "--count", "100" if long else "1"]
+    command = [sys.executable, str(PROGRAM), "--count", "100"]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
     done = subprocess.run(command, capture_output=True, text=True, timeout=3600, env=environment, check=False)
     ratios = [float(ratio) for ratio in re.findall(r"^ *\d+ (\d+\.\d\d) ", done.stdout, re.MULTILINE)]
-    assert len(ratios) == (100 if long else 1), done.stderr
-    assert max(ratios) <= 1
+    assert len(ratios) == 100, done.stderr
+    assert max(ratios) <= 1, done.stdout
     assert np.median(ratios) >= 0.5
     assert done.returncode == 0, done.stdout + done.stderr
 
