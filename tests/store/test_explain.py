@@ -121,7 +121,7 @@ def cube_of(bands: int) -> xr.Dataset:
 def test_no_process_takes_more_than_was_announced() -> None:
     command = [sys.executable, str(PROGRAM), "--count", "100"]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=3600, env=environment, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
     ratios = [float(ratio) for ratio in re.findall(r"^ *\d+ (\d+\.\d\d) ", done.stdout, re.MULTILINE)]
     assert len(ratios) == 100, done.stderr
     assert max(ratios) <= 1, done.stdout

@@ -1,5 +1,8 @@
 """What the task of a block carries, and how its graph is computed."""
 
+import zlib
+from unittest import mock
+
 import cloudpickle
 import numpy as np
 import pandas as pd
@@ -7,7 +10,7 @@ import pytest
 
 import ogive as og
 from ogive.cube._unreadable import unwrap_lazy
-from ogive.store import _graph
+from ogive.store import _graph, _tasks
 from ogive.store._schema import add_derived
 from ogive.store._tasks import BlockGrid
 from ogive.track.blocks import MatchJob
@@ -29,6 +32,16 @@ def test_a_task_carries_its_own_scenes_also_of_a_selection(moving, monkeypatch) 
         (windows,) = (task.func.source for task in graph.values() if isinstance(getattr(task, "func", 0), MatchJob))
         assert len(unwrap_lazy(windows.image).scenes) == len(unwrap_lazy(windows.mask).scenes) == 2 + 8
         np.testing.assert_array_equal(_graph.compute_keys(graph, [keys["vx"]])[0][0], expected[pair])
+
+
+def test_the_batches_of_a_short_cube_share_one_copy_of_it(moving) -> None:
+    """A copy for each batch takes memory that `explain` does not count, and much if the loader holds pixels."""
+    cube, _ = moving(vy=0.5, vx=-0.6, grid=GRID[:64, :64])
+    lazy = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=2, step=8), batch=1)
+    with mock.patch.object(_tasks, "zlib", wraps=zlib) as packing:
+        graphs = [cloudpickle.loads(packed) for _, (_, packed, _) in BlockGrid(lazy).tasks()]
+    assert len(graphs) > 1
+    assert packing.compress.call_count == packing.decompress.call_count == 1
 
 
 @pytest.mark.slow

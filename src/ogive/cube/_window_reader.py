@@ -1,5 +1,6 @@
 """Reading a cube block by block: the layout of blocks, and the window of a scene that each one reads with its halo."""
 
+import operator
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -149,8 +150,13 @@ def is_remote(source: Any) -> bool:
 
 
 def restrict_to_scenes(source: Windows | xr.Variable, scenes: Collection[int]) -> Windows | xr.Variable:
-    """Return a job's source in a form that is smaller to pickle, and can read only the scenes at these positions."""
+    """Return a job's source in a form that is smaller to pickle, and can read only the scenes at these positions.
+
+    Where that saves little, it is the source itself.
+    """
     variables = [restrict_scenes(variable, scenes) for variable in variables_of(source)]
+    if all(map(operator.is_, variables, variables_of(source))):
+        return source
     return Windows(*variables) if isinstance(source, Windows) else variables[0]
 
 

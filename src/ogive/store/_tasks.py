@@ -182,11 +182,15 @@ class _Packer(cloudpickle.Pickler):  # type: ignore[misc]
             return _unpack_store, (cloudpickle.dumps(value), self._run)
         if id(value) not in self._scenes:
             return super().reducer_override(value)
-        scenes = self._scenes[id(value)]
-        if (id(value), scenes) not in self._cache:
-            source = restrict_to_scenes(value, scenes) if scenes else value
-            self._cache[id(value), scenes] = zlib.compress(cloudpickle.dumps(source))
-        return unpack_scenes, (self._cache[id(value), scenes], self._run)
+        return unpack_scenes, (self._pack(value, self._scenes[id(value)]), self._run)
+
+    def _pack(self, source: Any, scenes: frozenset[int] | None) -> bytes:
+        """Pack the part of a source that has these scenes. Batches that carry the whole source share one copy."""
+        if (key := (id(source), scenes)) not in self._cache:
+            part = restrict_to_scenes(source, scenes) if scenes else source
+            is_shared = part is source and scenes is not None
+            self._cache[key] = self._pack(source, None) if is_shared else zlib.compress(cloudpickle.dumps(part))
+        return self._cache[key]
 
 
 @lru_cache(4)
