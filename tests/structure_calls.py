@@ -22,6 +22,12 @@ def two_bands(d):
     return d.cube.assign(image=bands)
 
 
+def _crop(cube):
+    """The 48 x 48 px where clean ice, debris and rock meet: few blocks, even with tiles of 3 px."""
+    x, y = cube["x"], cube["y"]
+    return cube.isel(x=(abs(x - x.mean()) < 240).values, y=(abs(y.max() - 955 - y) < 240).values)
+
+
 CALLS = {
     # strain
     "strain_rates": lambda d, tmp: og.structure.strain_rates(d.series, ice=d.ice),
@@ -37,7 +43,7 @@ CALLS = {
     # outlines
     "classify_motion": lambda d, tmp: og.structure.classify_motion(d.velocity, stable=d.stable),
     "check_outlines": lambda d, tmp: og.structure.check_outlines(d.series, d.outline.translate(0, 400)),
-    "map_ice": lambda d, tmp: og.structure.map_ice(two_bands(d), velocity=d.mosaic, months=[6]),
+    "map_ice": lambda d, tmp: og.structure.map_ice(_crop(two_bands(d)), velocity=d.mosaic, months=[6]),
     "draw_outlines": lambda d, tmp: og.structure.draw_outlines(
         og.structure.map_ice(two_bands(d), months=[6]), inventory=d.outline
     ),
