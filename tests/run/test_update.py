@@ -281,7 +281,7 @@ def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, t
 
 
 SCRIPT = """
-import os, shutil, signal
+import itertools, os, re, shutil, signal
 from pathlib import Path
 import dask
 from ogive import run, store
@@ -290,15 +290,17 @@ import ogive as og
 from support.runs import counted_run, run_file
 from ogive.testing.fakes.stores import contents
 finished, folder = Path({finished!r}), Path({folder!r})
-steps, last = [0], [0]
+steps, last = [], [0]
 # Threads do not survive a fork.
 dask.config.set(scheduler="synchronous")
 
 def counting(owner, name):
     real = getattr(owner, name)
     def counted(*arguments, **options):
-        steps[0] += 1
-        if steps[0] == last[0]:
+        # The arrays of a store are written one like the other. Every other step is the only one of its kind.
+        in_array = re.search(r"(\\w+)\\.zarr/\\w+/", str(arguments))
+        steps.append((name, in_array[1]) if in_array else len(steps))
+        if 0 < last[0] <= len(steps):
             os.kill(os.getpid(), signal.SIGKILL)
         return real(*arguments, **options)
     setattr(owner, name, counted)
@@ -314,7 +316,7 @@ def update(job):
 def killed(job, number):
     child = os.fork()
     if child == 0:
-        steps[0], last[0] = 0, number
+        steps[:], last[0] = [], number
         update(job)
         os._exit(0)
     return os.waitpid(child, 0)[1]
@@ -328,11 +330,13 @@ def fresh():
 
 names = (run.MATCHES, run.VELOCITY, run.SERIES)
 job = fresh()
-steps[0] = 0
+steps.clear()
 update(job)  # here, so that every child has what this loads
-count = steps[0]
+# Before a run of like steps, and in the middle of it.
+runs = [list(numbers) for _, numbers in itertools.groupby(range(1, len(steps) + 1), lambda n: steps[n - 1])]
+kills = sorted({{number for numbers in runs for number in (numbers[0], numbers[len(numbers) // 2])}})
 whole = {{name: contents(job / "result" / name) for name in names}}
-for number in range(1, count + 1):
+for number in kills:
     job = fresh()
     assert killed(job, number) == signal.SIGKILL, number
     for name in (run.MATCHES, run.VELOCITY):
@@ -344,7 +348,7 @@ for number in range(1, count + 1):
         assert store.verify(job / "result" / name).empty
     assert not (job / "result" / "series.next.zarr").exists()
     assert not (job / "result" / "series.next.zarr.ledger").exists()
-print(count)
+print(len(kills))
 """
 
 
@@ -352,8 +356,8 @@ print(count)
 @pytest.mark.slow
 def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
     script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
-    # Two updates for each of more than a hundred steps, on cores that other tests share.
-    assert int(programs.run(script, folder=tmp_path, timeout=7200)) > 100
+    # Two updates for each of about a hundred kills, on cores that other tests share.
+    assert int(programs.run(script, folder=tmp_path, timeout=3600)) > 90
 
 
 @pytest.mark.long
