@@ -3,15 +3,20 @@
 import html
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import unquote
 
 import pytest
+from PIL import Image
 
 import ogive as og
 from ogive.core._advice import advise
+from ogive.errors import SearchError
+from ogive.explore._folder import find_scenes
 from ogive.explore._widgets.wording import CONTROLS, translate
 from ogive.kernels import KERNELS
+from ogive.run import RunConfig
 from ogive.testing.velocity_cubes import velocity_cube
 from support.advice import list_fixes
 from support.images import valley, write_images
@@ -75,6 +80,19 @@ def test_no_fix_offers_a_keyword_as_if_it_could_be_typed() -> None:
     shown = [translate("x. Fix: " + fix).partition("in Python")[0] for fix in fixes]
     assert [text for text in shown if re.search(r"(?<= )[a-z_]+=", re.sub("'.*?'", "", text))] == []
     assert translate("x. Fix: " + advise("set {pixel_size=<metres>}")) == "x. Fix: set “Pixel size” in step 1"
+
+
+def test_only_pictures_need_a_pixel_size_whatever_their_folder_is_called(tmp_path: Path) -> None:
+    (folder := tmp_path / "not georeferenced").mkdir()
+    session = SimpleNamespace(config=RunConfig(output=str(tmp_path / "out"), search={"source": str(folder)}))
+    files = [folder / name for name in ("20200210.png", "20200227.png")]
+    for file in files:
+        file.write_bytes(b"torn")
+    with pytest.raises(SearchError):
+        find_scenes(session)
+    for file in files:
+        Image.linear_gradient("L").save(file)
+    assert find_scenes(session) is None
 
 
 @pytest.mark.long

@@ -12,9 +12,9 @@ import shapely
 from shapely.geometry import shape
 
 from ..core.ground import PICTURE_GRID
-from ..errors import ParameterError, SearchError
+from ..errors import ItemError, ParameterError, SearchError
 from ..run import find
-from ..scenes.local import local_items, write_items
+from ..scenes.local import NOT_GEOREFERENCED, local_items, write_items
 from ._session import FILES, Session
 
 _IMAGES = (".tif", ".tiff", ".jp2", ".jpg", ".jpeg", ".png", ".tar")
@@ -36,7 +36,10 @@ def find_scenes(session: Session) -> pystac.ItemCollection | None:
     try:
         return find(session.config)
     except SearchError as error:
-        if "not georeferenced" in str(error):
+        cause: BaseException | None = error
+        while isinstance(cause, SearchError):
+            cause = cause.__cause__
+        if isinstance(cause, ItemError) and cause.rule == NOT_GEOREFERENCED:
             return None
         raise
 

@@ -45,6 +45,7 @@ from ._files.radar import radar_items
 log = logging.getLogger("ogive")
 LEFT_OUT = "ogive:left_out"
 """Key in the `extra_fields` of an item collection: skipped file -> reason."""
+NOT_GEOREFERENCED = "needs a coordinate system and a transform: it is not georeferenced"
 _ACQUISITION_TAGS = (
     "EXIF_DateTimeOriginal",
     "ACQUISITIONDATETIME",
@@ -188,7 +189,7 @@ def _raise_no_images(root: Path, left_out: Mapping[str, str], errors: Sequence[O
         rule="must hold images that can be used",
         value=Advice(f"{len(left_out)} unusable files, the first: ", first) if left_out else "none",
         fix="" if left_out else "name the folder that the images are in",
-    )
+    ) from next((error for error in errors if get_message(error) == first), None)
 
 
 def _parse_band_names(band: str | Sequence[str] | None) -> tuple[str, ...]:
@@ -337,7 +338,7 @@ class _FolderReader:
         if header.transform is None and self.pixel_size is None:
             raise ItemError(
                 f"file {header.path}",
-                rule="needs a coordinate system and a transform: it is not georeferenced",
+                rule=NOT_GEOREFERENCED,
                 fix=advise("set {pixel_size=<metres>} for a local grid", "add a world file (.tfw, .jgw, .pgw)"),
             )
         if header.transform is None:

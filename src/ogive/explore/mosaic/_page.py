@@ -23,7 +23,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS
 from ...core._velocity.median_map import locate
 from ...errors import ParameterError
-from ...products._levels import LevelCells, Pyramid
+from ...products._levels import LEVEL, LevelCells, Pyramid
 from ...products.regional.layout import MARGIN_M, Quality, describe_months
 from ...view import style
 from ...view._mosaic import describe_cells, find_remarks, plot_years
@@ -211,9 +211,9 @@ class Mosaic:
         return style.speed_norm(values, "linear" if type(norm) is Normalize else "log", limits)
 
     def _title(self, cells: xr.Dataset) -> str:
-        size = f"cells of {style.length_text(self._cell_size)}"
-        note = describe_cells(cells)
-        return ", ".join(filter(None, (self.year.value, "" if "cells of" in note else size, note)))
+        # The description of a coarser level has its own size.
+        size = "" if cells.attrs.get(LEVEL) else f"cells of {style.length_text(self._cell_size)}"
+        return ", ".join(filter(None, (self.year.value, size, describe_cells(cells))))
 
     def _draw(self, turn: int) -> None:
         if turn != self._turn:
