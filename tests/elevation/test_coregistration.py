@@ -273,6 +273,14 @@ def test_another_dem_on_another_grid_is_the_reference(tmp_path, form):
     assert_found(table, SHIFTS[1:])
 
 
+def test_an_undated_dem_in_a_folder_of_references_is_named(tmp_path):
+    dems = make_stack(SHIFTS[:1])
+    path = write_raster(tmp_path / "lidar.tif", dems["elevation"].values[0], grids.geobox_of(dems))
+    with pytest.raises(ItemError) as raised:
+        align(dems, reference=tmp_path)
+    assert raised.value.what == f"file {path}"
+
+
 def test_reference_above_another_datum_is_converted_or_refused(tmp_path):
     geoid = tmp_path / "geoid.tif"
     write_raster(geoid, np.full((40, 40), 47, np.float32), GeoBox((40, 40), Affine(0.1, 0, 7, 0, -0.1, 47), 4326))

@@ -107,12 +107,12 @@ def _read_files(source: Any, dems: xr.Dataset, geoid: Any) -> Reference:
     try:
         dem = open_dems(source, grid=dems, geoid=geoid)
     except ItemError as error:
-        if "date" not in str(error):
-            raise
-        # A reference needs no date.
-        dem = open_dems(
-            source, grid=dems, geoid=geoid, dates=["2000-01-01"] * (len(source) if first is not source else 1)
-        )
+        # A reference needs no date. Any other fault is raised again.
+        dates = ["2000-01-01"] * (len(source) if first is not source else 1)
+        try:
+            dem = open_dems(source, grid=dems, geoid=geoid, dates=dates)
+        except ParameterError:  # a folder or a pattern takes no list of dates
+            raise error from None
     return _read_dem(dem, str(dem["scene_id"].values[0]), dems, geoid)
 
 
