@@ -118,7 +118,8 @@ def cube_of(bands: int) -> xr.Dataset:
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
-def test_no_process_takes_more_than_was_announced() -> None:
+def test_no_process_takes_more_than_was_announced(monkeypatch) -> None:
+    monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)  # a nanny leaves it in the process that starts it
     command = [sys.executable, str(PROGRAM), "--count", "100"]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
     done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
