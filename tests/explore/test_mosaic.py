@@ -74,7 +74,7 @@ def rgb(colour):
 
 @pytest.mark.long
 def test_zooming_reads_only_what_is_in_view(server):
-    page, needed = open_page(f"{server.url}/alps"), ("flag", "quality", "vx", "vy")
+    page, needed = open_page(f"{server.url}/alps"), ("flag", "quality", "v_error", "vx", "vy")
     assert sorted(take_reads(server)) == [(TOP, name, 0, 0) for name in needed]
     levels = []
     for zoom in (-8, -7, -6, -5, -4.5, -2):
@@ -96,9 +96,9 @@ def test_zooming_reads_only_what_is_in_view(server):
 
     done(page, setattr, page.year, "value", "2021")
     assert (take_reads(server), page.map._part.text_at(*centre_of(ROW, COLUMN + 50))) == ([], "100.0 m/yr")
-    for layer, variable, text in (("error", "v_error", "1.50 m/yr"), ("count", "count", "30.0 pairs")):
+    for layer, unread, text in (("error", set(), "1.50 m/yr"), ("count", {"count"}, "30.0 pairs")):
         done(page, setattr, page.layer, "value", layer)
-        assert {name for _, name, *_ in take_reads(server)} == {variable}
+        assert {name for _, name, *_ in take_reads(server)} == unread
         assert page.map._part.text_at(*centre_of(ROW, COLUMN)) == text
     page.map.move(0, 0, -3)
     done(page, page.redraw)

@@ -34,6 +34,7 @@ from ..run import find
 from ..scenes._places.features import read_features
 from ..scenes.sensors import cloud_cover
 from ..view import maps, style
+from ..view._significance import find_significant
 from ..view.layers import Layer, difference, layer
 from . import _bookmark, _results
 from ._further import FurtherLayer, FurtherMap
@@ -273,7 +274,9 @@ class Look(Places):
             self._greeted = True
             if not self.points and not self.notice.text and shown.valid.any():
                 # Not the fastest cell, which may be an outlier.
-                distance = abs(shown.values - np.nanpercentile(shown.values, 95))
+                moving = find_significant(shown.values, shown.errors)
+                values = np.where(moving, shown.values, np.nan) if moving.any() else shown.values
+                distance = abs(values - np.nanpercentile(values, 95))
                 row, column = divmod(int(np.nanargmin(distance)), distance.shape[1])
                 self.session.point = apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
 
@@ -344,7 +347,7 @@ class Look(Places):
         elif self.when is None and source.median_is_quick(self.layer.value):
             shown = source.median(self.layer.value)
             if shown.name == "speed":
-                shown = replace(shown, norm=style.speed_norm(shown.values, self.scale.value, None))
+                shown = replace(shown, norm=style.speed_norm(shown.values, self.scale.value, None, shown.errors))
         else:
             when, waiting = int(source.order[self.time.value]), self.when is None
             shown = layer(source.maps, self.layer.value, when=when, scale=self.scale.value)

@@ -19,7 +19,7 @@ from . import style
 MOST_PLACES = 12
 """Places in one figure: twelve panels fill two pages."""
 VEIL, VEIL_OPACITY = "#e4e4dc", 0.8
-"""Over changes that are not significant. It is not white, which would claim that nothing has changed."""
+"""Over values that are not significant. It is not white, which would claim that nothing moves or has changed."""
 
 
 def is_area_mean(dataset: xr.Dataset) -> bool:
@@ -89,10 +89,17 @@ def change_title(change: xr.Dataset) -> str:
 
 
 def draw_veil(
-    ax: Axes, geobox: GeoBox, veiled: NDArray[np.bool_], valid: NDArray[np.bool_], *, share: bool = True
+    ax: Axes,
+    geobox: GeoBox,
+    veiled: NDArray[np.bool_],
+    valid: NDArray[np.bool_],
+    *,
+    share: bool = True,
+    meaning: str = "not significant at 95 %",
 ) -> Patch:
-    """Fade the cells whose change is not significant; their entry in the legend."""
-    options: dict[str, Any] = {"extent": style.extent(geobox), "interpolation": "nearest", "zorder": 3}
+    """Fade the cells that are not significant; their entry in the legend."""
+    options: dict[str, Any] = {"extent": style.extent(geobox), "interpolation": "nearest", "zorder": 2.5}
     ax.imshow(np.where(veiled, 1.0, np.nan), cmap=ListedColormap([to_rgba(VEIL, VEIL_OPACITY)]), **options)
-    count = f" ({100 * veiled.sum() / max(valid.sum(), 1):.0f} % of values)" if share else ""
-    return Patch(fc=VEIL, ec="grey", lw=0.5, label=f"faded: not significant at 95 %{count}")
+    part = 100 * veiled.sum() / max(valid.sum(), 1)
+    count = f" ({'< 1' if 0 < part < 1 else f'{part:.0f}'} % of values)" if share else ""
+    return Patch(fc=VEIL, ec="grey", lw=0.5, label=f"faded: {meaning}{count}")

@@ -12,6 +12,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core._statistics import MAD_TO_SIGMA
 from ._setting import Setting
+from ._significance import find_significant
 
 ARROWS_ACROSS = 26
 """Flow arrows along the longer side of a map: dense enough for a tributary, sparse enough to see the speed."""
@@ -19,6 +20,8 @@ _ARROWS_IN_PRINT = 18
 """A figure in a paper is about half as wide."""
 _NOISE_LAG, _NOISE_SIGMAS = 4, 5.0
 """Cells between independent matches, and the speed of an arrow in sigmas of noise, whose tails are heavy."""
+_SLOWEST, _SLOWEST_SIGNIFICANT = 0.1, 0.02
+"""Speed of an arrow as a share of linear colours, without and with errors; these may miss a small bias of rock."""
 _ARROW = Outline([(-5, 0.5), (1, 0.5), (1, 2), (5, 0), (1, -2), (1, -0.5), (-5, -0.5), (-5, 0.5)])
 """For the legend; as a formula it would load matplotlib's typesetter."""
 
@@ -117,15 +120,18 @@ def arrows_on(
 ) -> Arrows:
     """Arrows where the motion is significant and not slow beside the colours, in cells of at `least` so many pixels.
 
-    Significant is well above the noise of the map, and twice the `errors` (y, x) of the speed where they are known.
+    The `errors` (y, x) of the speed say what is significant. Without them, it is well above the noise of the whole map.
     """
-    setting, noise = setting or Setting(geobox), map_noise(vx, vy)
+    setting = setting or Setting(geobox)
     step = max(least, round(max(setting.frame.shape) / (_ARROWS_IN_PRINT if setting.for_print else ARROWS_ACROSS)))
-    if errors is not None:
-        vx = np.where(np.hypot(vx, vy) < 2 * errors, np.nan, vx)
+    low, high, is_log = float(norm.vmin or 0.0), float(norm.vmax or 1.0), isinstance(norm, LogNorm)
+    if errors is None:
+        slowest = max(_NOISE_SIGMAS * map_noise(vx, vy), 2 * low if is_log else _SLOWEST * high)
+    else:
+        slowest = low if is_log else _SLOWEST_SIGNIFICANT * high
+        vx = np.where(find_significant(setting.clip_values(np.hypot(vx, vy)), errors), vx, np.nan)
     row, column, east, north, speed = flow_arrows(setting.clip_values(vx), vy, step)
-    low, high = float(norm.vmin or 0.0), float(norm.vmax or 1.0)
-    keep = speed >= max(_NOISE_SIGMAS * noise, 2 * low if isinstance(norm, LogNorm) else 0.1 * high)
+    keep = speed >= slowest
     to_map = geobox.affine
     x, y = to_map.c + to_map.a * column[keep], to_map.f + to_map.e * row[keep]
     return Arrows(x, y, east[keep], north[keep], step)

@@ -26,6 +26,7 @@ from ._areas import draw_veil
 from ._arrows import arrows_on, draw_arrows
 from ._mosaic import GROUND, Remarks, draw_remarks
 from ._setting import Setting, read_outlines
+from ._significance import FADED, find_faded
 
 _OPACITY_ON_ICE = 0.85
 """Of a clipped map over an image: crevasses show through, and the colours stay close to those of the bar."""
@@ -39,7 +40,8 @@ def value_figure(
     label: str,
     title: str,
     *,
-    vectors: tuple[NDArray[Any], ...] | None = None,
+    vectors: tuple[NDArray[Any], NDArray[Any]] | None = None,
+    errors: NDArray[Any] | None = None,
     outlines: Any = None,
     background: xr.DataArray | None = None,
     veiled: NDArray[np.bool_] | None = None,
@@ -48,7 +50,8 @@ def value_figure(
 ) -> Figure:
     """A map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells faded.
 
-    `vectors` are `vx`, `vy` and, if known, the error of the speed. A `setting` replaces `outlines` and `background`.
+    `vectors` are `vx` and `vy`. With the `errors` of a speed, noise fades and gets no arrows. A `setting` replaces
+    `outlines` and `background`.
     """
     setting = setting or Setting(geobox, outlines=outlines, background=background)
     values = setting.clip_values(values)
@@ -63,9 +66,10 @@ def value_figure(
         entries = draw_remarks(ax, geobox, remarks, valid, shares=not setting.for_print)
     if veiled is not None:
         entries.append(draw_veil(ax, geobox, veiled & valid, valid, share=not setting.for_print))
+    if (faded := find_faded(values, errors, norm)) is not None and faded.any():
+        entries.append(draw_veil(ax, geobox, faded, valid, share=not setting.for_print, meaning=FADED))
     if vectors is not None:
-        vx, vy, *errors = vectors
-        arrows = arrows_on(geobox, vx, vy, norm, errors=next(iter(errors), None), setting=setting)
+        arrows = arrows_on(geobox, *vectors, norm, errors=errors, setting=setting)
         if arrows.x.size:
             entry = draw_arrows(ax, arrows, abs(geobox.resolution.x))
             entries += [] if setting.for_print else [entry]

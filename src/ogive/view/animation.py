@@ -17,9 +17,11 @@ from ..core._storage.saving import saving
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError
 from . import maps, style
+from ._areas import draw_veil
 from ._draw import choose_opacity, draw_ground
 from ._mosaic import Remarks, draw_remarks, find_remarks, fit_to_page
 from ._setting import Setting, read_setting
+from ._significance import FADED, find_faded, read_errors
 
 
 @standard_input(directions="unused")
@@ -75,25 +77,40 @@ def speed_animation(
     speeds = np.stack([map_at(velocity, ["v"], when=int(k))["v"].values for k in sampled])
     setting = read_setting(velocity, clip=clip, outlines=outlines, background=background, opacity=None, for_print=False)
     speeds = setting.clip_values(speeds)
-    norm = style.speed_norm(speeds, scale, limits)
+    stated = [read_errors(velocity, int(k)) for k in sampled]
+    errors = np.stack([np.zeros(speeds.shape[1:]) if error is None else error for error in stated])
+    norm = style.speed_norm(speeds, scale, limits, errors if errors.any() else None)
     first = int(order[0])
     look = (style.SPEED_COLOURS, norm, style.SPEED_LABEL, maps.title_text(velocity, first))
     remarks = find_remarks(velocity, first)
     figure = maps.value_figure(speeds[0], setting.geobox, *look, remarks=remarks, setting=setting)
     ax = figure.axes[0]
+    if errors.any():  # every frame has the entry, so that the map keeps its place
+        nothing = np.zeros(speeds.shape[1:], bool)
+        entry = draw_veil(ax, setting.geobox, nothing, nothing, share=False, meaning=FADED)
+        legend = figure.legends.pop()
+        style.legend_below(figure, [*legend.legend_handles, entry])
     image = next(picture for picture in ax.images if picture.colorbar is not None)
     with saving(path, overwrite, is_figure=True) as part:
         writer = PillowWriter(fps=per_second)
         with writer.saving(figure, str(part), dpi=90):
             for k in order:
                 speed = setting.clip_values(map_at(velocity, ["v"], when=int(k))["v"].values)
-                _show_date(ax, image, speed, find_remarks(velocity, int(k)), setting)
+                faded = find_faded(speed, read_errors(velocity, int(k)), norm)
+                _show_date(ax, image, speed, faded, find_remarks(velocity, int(k)), setting)
                 ax.set_title(maps.title_text(velocity, int(k)), fontsize=10)
                 writer.grab_frame()
     return figure
 
 
-def _show_date(ax: Axes, image: AxesImage, speed: NDArray[Any], remarks: Remarks | None, setting: Setting) -> None:
+def _show_date(
+    ax: Axes,
+    image: AxesImage,
+    speed: NDArray[Any],
+    faded: NDArray[np.bool_] | None,
+    remarks: Remarks | None,
+    setting: Setting,
+) -> None:
     """Put the values of a date into a finished map, with their gaps and marks and the shares of these."""
     valid, limits = np.isfinite(speed), {"xlim": ax.get_xlim(), "ylim": ax.get_ylim()}
     norm = cast(Normalize, image.norm)
@@ -106,6 +123,8 @@ def _show_date(ax: Axes, image: AxesImage, speed: NDArray[Any], remarks: Remarks
     if remarks:
         remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
         entries = draw_remarks(ax, setting.geobox, remarks, valid)
+    if faded is not None:
+        draw_veil(ax, setting.geobox, faded, valid)
     for text, entry in zip(ax.figure.legends[0].get_texts(), entries, strict=False):
         text.set_text(entry.get_label())
     ax.set(**limits)

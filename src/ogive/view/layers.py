@@ -7,6 +7,7 @@ A `Layer` is one map with its colours; the explorer shows the picture of it, `la
 import io
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from ._page import is_for_print
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
+from ._significance import FADED, find_faded, read_errors
 from .maps import reason_entries, visible
 
 LAYERS = {
@@ -68,6 +70,8 @@ class Layer:
         To be shown with the map: "uncorrected", or how many pairs are; else empty.
     veiled : bool array (y, x), optional
         Of a change: where it is not significant, and is shown faded.
+    errors : array (y, x), optional
+        Of a speed, 1 sigma: they decide on arrows and on what fades.
     """
 
     name: str
@@ -79,6 +83,12 @@ class Layer:
     vectors: tuple[NDArray[Any], NDArray[Any]] | None = None
     note: str = ""
     veiled: NDArray[np.bool_] | None = None
+    errors: NDArray[Any] | None = None
+
+    @cached_property
+    def faded(self) -> NDArray[np.bool_] | None:
+        """Where the colours are faded; of a speed, this depends on their limits."""
+        return find_faded(self.values, self.errors, self.norm) if self.veiled is None else self.veiled
 
     @property
     def valid(self) -> NDArray[np.bool_]:
@@ -94,7 +104,7 @@ class Layer:
         if self.name == "flag":
             return maps.REASONS[int(value)][0]
         unit = "pairs" if self.name == "count" else style.SPEED_UNIT
-        unit += ", not significant" if self.veiled is not None and self.veiled[int(row), int(column)] else ""
+        unit += ", not significant" if self.faded is not None and self.faded[int(row), int(column)] else ""
         return f"{value:.{1 if abs(value) >= 10 else 2}f} {unit}" if np.isfinite(value) else "no value"
 
     def reasons(self) -> list[tuple[str, str, float]]:
@@ -102,8 +112,14 @@ class Layer:
         return reason_entries(self.values)
 
     def gaps(self) -> list[tuple[str, str, float]]:
-        """As `reasons`, for the cells of any other layer that have no value."""
-        return [(style.INVALID, "no value", 1 - float(self.valid.mean()))]
+        """As `reasons`, for the cells of any other layer that have no value, and for faded speeds."""
+        return [(style.INVALID, "no value", 1 - float(self.valid.mean())), *self.noise()]
+
+    def noise(self) -> list[tuple[str, str, float]]:
+        """As `reasons`, for the faded cells of a speed, if there are any."""
+        if self.errors is None or self.faded is None or not self.faded.any():
+            return []
+        return [(VEIL, FADED, float(self.faded.mean()))]
 
     def rgb(self) -> NDArray[np.uint8]:
         """The picture (y, x, 3); grey where there is nothing."""
@@ -112,9 +128,9 @@ class Layer:
         scaled = np.clip(np.nan_to_num(np.ma.filled(self.norm(visible(self.values, self.norm)), 0.0)), 0, 1)
         table = np.asarray(mpl.colormaps[self.colours](np.arange(256), bytes=True), np.uint8)[:, :3]
         colours: NDArray[np.uint8] = table[(scaled * 255.999).astype(np.uint8)]
-        if self.veiled is not None:
+        if self.faded is not None:
             veil = 255 * VEIL_OPACITY * np.array(to_rgba(VEIL)[:3])
-            colours[self.veiled] = np.round(veil + (1 - VEIL_OPACITY) * colours[self.veiled]).astype(np.uint8)
+            colours[self.faded] = np.round(veil + (1 - VEIL_OPACITY) * colours[self.faded]).astype(np.uint8)
         colours[~self.valid] = np.round(255 * np.array(to_rgba(style.INVALID)[:3])).astype(np.uint8)
         return colours
 
@@ -174,14 +190,15 @@ def layer(
         check_directions(dataset, "dataset")
     shown_maps = map_at(dataset, [*vectors, variable], when=when, adjust_pairs=name == "speed")
     values = shown_maps[variable].values
+    errors = read_errors(dataset, when) if name == "speed" else None
     norm = (
-        style.speed_norm(values, scale, limits)
+        style.speed_norm(values, scale, limits, errors)
         if name == "speed"
         else style.plain_norm(values, limits, high=_HIGH[name])
     )
     arrows = (shown_maps["vx"].values, shown_maps["vy"].values) if vectors else None
     note = provenance.correction(dataset, when).label
-    return Layer(name, values, grid.geobox_of(shown_maps), label, colours, norm, arrows, note)
+    return Layer(name, values, grid.geobox_of(shown_maps), label, colours, norm, arrows, note, errors=errors)
 
 
 def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = None) -> Layer:

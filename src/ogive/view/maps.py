@@ -23,7 +23,6 @@ from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._statistics import nmad, quick_median
 from ..core._velocity.median_map import map_at, time_dimension
-from ..core._velocity.speed import with_speed_error
 from ..errors import GridError, ParameterError
 from . import style
 from ._areas import change_limit, change_maps, change_title
@@ -42,6 +41,7 @@ from ._paths import opens_paths
 from ._quantities import find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
+from ._significance import read_errors
 from ._titles import period_text
 from ._titles import time_text as time_text
 from ._titles import title_text as title_text
@@ -95,6 +95,9 @@ def speed_map(
     Pixels without a velocity are hatched grey, or show the background image. The colour scale is linear or
     logarithmic by the range of the data (see `style.speed_limits`); its ends are robust percentiles. The scale bar is
     in map units; the north arrow points to true north. A large mosaic of a region is read from its pyramid.
+
+    If the dataset has errors, colours and arrows follow the cells whose speed exceeds twice its error. Other cells
+    fade, unless their error is small beside the colours: those are known to be slow.
 
     Parameters
     ----------
@@ -160,30 +163,20 @@ def speed_map(
         opacity=opacity,
         for_print=is_for_print(path, width_mm),
     )
-    speed = setting.clip_values(maps["v"].values)
+    speed, errors = setting.clip_values(maps["v"].values), read_errors(velocity, when)
     figure = value_figure(
         speed,
         grid.geobox_of(maps),
         style.SPEED_COLOURS,
-        style.speed_norm(speed, scale, limits),
+        style.speed_norm(speed, scale, limits, errors),
         style.SPEED_LABEL,
         title_text(velocity, when, title),
-        vectors=(maps["vx"].values, maps["vy"].values, *_speed_errors(velocity, when)) if arrows else None,
+        vectors=(maps["vx"].values, maps["vy"].values) if arrows else None,
+        errors=errors,
         remarks=find_remarks(velocity, when),
         setting=setting,
     )
     return style.save(figure, path, width_mm)
-
-
-def _speed_errors(velocity: xr.Dataset, when: int | None) -> list[NDArray[Any]]:
-    """The map of errors of a single date, if it has one. A median is better than its dates by an unknown factor."""
-    time = time_dimension(velocity)
-    if when is None and time is not None and velocity.sizes[time] > 1:
-        return []
-    try:
-        return [map_at(with_speed_error(velocity), ["v_error"], when=when)["v_error"].values]
-    except ParameterError:
-        return []
 
 
 @standard_input(directions="unused")

@@ -34,6 +34,7 @@ from ._page import new_figure as new_figure
 from ._page import picture as picture
 from ._page import png as png
 from ._page import save as save
+from ._significance import find_significant
 
 SPEED_UNIT = "m/yr"
 SPEED_LABEL = f"Surface speed ({SPEED_UNIT})"
@@ -46,6 +47,8 @@ SCALES = ("auto", "linear", "log")
 LINES = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9")
 """Okabe-Ito, the yellow left out: it disappears on white paper."""
 OUTLINE = "#B30000"
+_STILL_TOP = 10.0
+"""Least end of the colours where nothing moves significantly [meter/year], so that still ground looks still."""
 
 
 def nice_below(value: float) -> float:
@@ -102,17 +105,22 @@ def robust_limits(values: NDArray[Any], *, low: float = 2.0, high: float = 98.0)
     return (bottom, top) if top > bottom else (bottom - 0.5, top + 0.5)
 
 
-def speed_limits(speed: NDArray[Any]) -> tuple[float, float, bool]:
+def speed_limits(speed: NDArray[Any], errors: NDArray[Any] | None = None) -> tuple[float, float, bool]:
     """Colour limits for speed and whether they are logarithmic.
 
     Logarithmic when the fast ice (98th percentile) is above 500 m/yr and more than 20 times the median: a linear
     scale would then show one bright outlet in a uniform field. Below 500 m/yr the lower decades would fill with noise.
     Two and a half decades are kept below the upper limit, never less than 1 m/yr, which no image pair resolves.
 
+    With errors, noise fades. The scale is then also logarithmic from 50 m/yr on, if a quarter of the significant cells
+    would lie in the palest tenth of a linear one, like a tongue below an icefall.
+
     Parameters
     ----------
     speed : array, any shape
         [meter/year].
+    errors : array (..., y, x), optional
+        Of the speed, 1 sigma. With them, only significant cells count as fast ice.
 
     Returns
     -------
@@ -131,17 +139,26 @@ def speed_limits(speed: NDArray[Any]) -> tuple[float, float, bool]:
     finite = finite[np.isfinite(finite)]
     if not finite.size or finite.max() <= 0:
         return 0.0, 1.0, False
-    middle, top = (float(p) for p in np.percentile(finite, (50, 98)))
-    top = top or float(finite.max())
+    moving = np.asarray(speed, np.float64)[find_significant(speed, errors)]
+    if not moving.size:
+        return 0.0, nice_above(max(_STILL_TOP, float(np.percentile(finite, 98)))), False
+    beyond = min(5.0, 2.0 * finite.size / moving.size)  # 2 % of the map, but little of a small glacier
+    middle, top = float(np.median(finite)), float(np.percentile(moving, 100 - beyond) or moving.max())
     high = nice_above(top)
     if top > 20 * max(middle, 1.0) and high >= 500:
-        high = nice_above(float(np.percentile(finite, 99.5)))
+        high = nice_above(float(np.percentile(moving, 99.5)))
         return max(1.0, nice_below(high / 300)), high, True
+    slowest, slow, fastest = (float(p) for p in np.percentile(moving, (5, 25, 99.5)))
+    if errors is not None and high >= 50 and slow < high / 10:
+        high = nice_above(fastest)
+        return nice_below(max(1.0, slowest, high / 300)), high, True
     return 0.0, high, False
 
 
-def speed_norm(values: NDArray[Any], scale: str, limits: tuple[float, float] | None) -> Normalize:
-    """Colour scale of speeds.
+def speed_norm(
+    values: NDArray[Any], scale: str, limits: tuple[float, float] | None, errors: NDArray[Any] | None = None
+) -> Normalize:
+    """Colour scale of speeds; with their `errors`, of the significant ones.
 
     Raises
     ------
@@ -150,7 +167,7 @@ def speed_norm(values: NDArray[Any], scale: str, limits: tuple[float, float] | N
     """
     if scale not in SCALES:
         raise ParameterError("scale", rule=f"must be one of {', '.join(SCALES)}", value=repr(scale))
-    low, high, logarithmic = speed_limits(values)
+    low, high, logarithmic = speed_limits(values, errors)
     logarithmic = logarithmic if scale == "auto" else scale == "log"
     if limits is not None:
         low, high = read_limits(limits)

@@ -152,6 +152,7 @@ class GridMap:
     def _explain(self, layer: Layer) -> str:
         gaps = f"uncoloured: no value ({100 * (1 - float(layer.valid.mean())):.1f} %)"
         gaps = gaps if layer.veiled is None else "uncoloured: no value; pale: not significant"
+        gaps += "".join(f"; pale: {text}" for _, text, _ in layer.noise())
         return legend(layer, "" if self.backdrop is None else gaps)
 
     def show(self, layer: Layer, title: str, *, arrows: bool = True, keep_view: bool = False) -> None:
@@ -298,7 +299,7 @@ def arrow_lines(layer: Layer) -> list[list[tuple[float, float]]]:
     """Flow arrows as lines of (y, x) [m]: shaft, then head."""
     if layer.vectors is None:
         return []
-    arrows = maps.arrows_on(layer.geobox, *layer.vectors, layer.norm, least=2)
+    arrows = maps.arrows_on(layer.geobox, *layer.vectors, layer.norm, least=2, errors=layer.errors)
     along = np.stack([arrows.north, arrows.east], -1) * (0.35 * arrows.step * abs(layer.geobox.affine.a))
     across = np.stack([-along[:, 1], along[:, 0]], -1)
     middle = np.stack([arrows.y, arrows.x], -1)

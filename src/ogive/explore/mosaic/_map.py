@@ -19,7 +19,7 @@ from ...view.layers import LAYERS, Layer
 from .._widgets.areas import data_url
 from .._widgets.grid_map import LARGEST, GridMap, legend, north, swatch
 
-NEEDED = {"speed": ("vx", "vy"), "error": ("v_error",), "count": ("count",)}
+NEEDED = {"speed": ("vx", "vy", "v_error"), "error": ("v_error",), "count": ("count",)}
 """The variables that are read for each layer, beside `flag` and `quality`."""
 _HATCH = f"repeating-linear-gradient(135deg, {SEASONAL} 0 1px, white 1px 5px)"
 
@@ -65,8 +65,19 @@ def make_layer(cells: xr.Dataset, name: str, when: int, norm: Any, *, pixels: in
     remarks = find_remarks(cells, when)
     assert remarks is not None
     values, geobox = values_of(cells, name)[when], grid.geobox_of(cells)
+    errors = cells["v_error"].values[when] if name == "speed" else None
     return MarkedLayer(
-        name, values, geobox, label, colours, norm, vectors, remarks=remarks, pixels=pixels, hatched=hatched
+        name,
+        values,
+        geobox,
+        label,
+        colours,
+        norm,
+        vectors,
+        errors=errors,
+        remarks=remarks,
+        pixels=pixels,
+        hatched=hatched,
     )
 
 
@@ -94,7 +105,8 @@ class PyramidMap(GridMap):
             self.sharpen(part)
         shown = top if part is None else part
         self.title.value = f"<b>{html.escape(title)}</b> &emsp; {north(shown.geobox)}"
-        entries = zip((style.INVALID, _HATCH, INCOMPLETE), label_remarks(shown.remarks, shown.valid), strict=True)
+        entries = [*zip((style.INVALID, _HATCH, INCOMPLETE), label_remarks(shown.remarks, shown.valid), strict=True)]
+        entries += [(face, text) for face, text, _ in shown.noise()]
         keys = [f'<span style="white-space:nowrap">{swatch(face)} {html.escape(text)}</span>' for face, text in entries]
         self.legend.value = legend(shown, " &emsp; ".join(keys))
 

@@ -206,7 +206,10 @@ class Mosaic:
     def _norm(self, cells: xr.Dataset, name: str) -> Normalize:
         """Choose the colours from all years of a window, so that years can be compared; typed limits win."""
         values = values_of(cells, name)
-        norm = style.speed_norm(values, self.scale.value, None) if name == "speed" else style.plain_norm(values)
+        if name == "speed":
+            norm = style.speed_norm(values, self.scale.value, None, cells["v_error"].values)
+        else:
+            norm = style.plain_norm(values)
         limits = parse_limit(self.low, norm.vmin), parse_limit(self.high, norm.vmax)
         return style.speed_norm(values, "linear" if type(norm) is Normalize else "log", limits)
 

@@ -26,6 +26,8 @@ from ...core._crs import get_transformer
 from ...products.regional._store import MosaicStore
 from ...products.regional.layout import Quality
 from ...view import maps, style
+from ...view._areas import draw_veil
+from ...view._significance import FADED, find_faded, find_significant
 
 MAP_CELLS = 1000
 """Most cells along a side of a map. Each is then about two dots of the picture wide, and none is lost."""
@@ -56,6 +58,8 @@ class RangeMap(NamedTuple):
     """(y, x): the position in `STATES`, or -1 where there is no ice."""
     outlines: NDArray[Any]
     """The outlines that are large enough to be drawn, in the coordinates of the grid."""
+    error: NDArray[np.float32]
+    """(y, x): of the speed, 1 sigma."""
 
 
 def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap:
@@ -63,10 +67,11 @@ def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap
     level = next(level for level in store.levels if max(level.grid.shape) <= MAP_CELLS)
     grid, index = level.grid, level.years.index(year)
     speed, quality = np.full(tuple(grid.shape), np.nan, np.float32), np.zeros(tuple(grid.shape), np.uint8)
+    error = speed.copy()
     for tile in sorted({(row >> level.number, column >> level.number) for row, column in store.tiles}):
-        spans, values = level.spans(tile), level.read(tile, ["v", "quality"])
+        spans, values = level.spans(tile), level.read(tile, ["v", "v_error", "quality"])
         cells = slice(*spans["y"]), slice(*spans["x"])
-        speed[cells], quality[cells] = values["v"][index], values["quality"][index]
+        speed[cells], error[cells], quality[cells] = (values[name][index] for name in ("v", "v_error", "quality"))
     is_rim = quality & Quality.RIM > 0
     speed[is_rim] = np.nan
 
@@ -87,22 +92,26 @@ def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap
         1: quality & Quality.NO_STABLE_GROUND > 0,
     }
     state = np.select(list(cases.values()), list(cases), 0).astype(np.int8)
-    return RangeMap(grid, level.number, speed, state, shapes[is_large] if level.number else shapes)
+    return RangeMap(grid, level.number, speed, state, shapes[is_large] if level.number else shapes, error)
 
 
 def draw_speed(shown: RangeMap, title: str, subtitle: str) -> Figure:
-    """Draw the speed on a logarithmic scale, with the ice that has none in grey."""
+    """Draw the speed on a logarithmic scale, with the ice that has none in grey and noise faded."""
     figure, ax = _start_map(shown, title, subtitle)
     gaps = np.where((shown.state >= 0) & np.isnan(shown.speed), 0.0, np.nan)
     maps.draw(ax, gaps, shown.grid, norm=Normalize(0, 1), cmap=ListedColormap([style.INVALID]))
-    if np.isfinite(shown.speed).any():
+    entries = [Line2D([], [], color=_EDGE, lw=0.8, label="edge of the ice"), Patch(fc=style.INVALID, label="no value")]
+    if (valid := np.isfinite(shown.speed)).any():
+        moving = shown.speed[find_significant(shown.speed, shown.error)]
         # Most of a range is slow and little is fast, so the scale is wider than in the map of one glacier.
-        high = max(10.0, style.nice_above(max(1.0, float(np.nanpercentile(shown.speed, 99.9)))))
+        high = style.nice_above(max(10.0, float(np.percentile(moving, 99.9)) if moving.size else 0.0))
         # Without its palest colours, which a small glacier on white ground would not show.
         colours = ListedColormap(colormaps[style.SPEED_COLOURS](np.linspace(0.1, 1, 256)))
-        image = maps.draw(ax, shown.speed, shown.grid, norm=LogNorm(1, high), cmap=colours)
+        norm = LogNorm(1, high)
+        image = maps.draw(ax, shown.speed, shown.grid, norm=norm, cmap=colours)
         maps.colour_bar(figure, ax, image, style.SPEED_LABEL, shown.speed)
-    entries = [Line2D([], [], color=_EDGE, lw=0.8, label="edge of the ice"), Patch(fc=style.INVALID, label="no value")]
+        if (faded := find_faded(shown.speed, shown.error, norm)) is not None and faded.any():
+            entries.append(draw_veil(ax, shown.grid, faded, valid, meaning=FADED))
     style.legend_below(figure, entries)
     return figure
 
