@@ -5,23 +5,27 @@ A zip file holds two stores with their ledgers and, beside them, the values that
 `python tests/golden/make.py release`, run with a release on the path, writes its public names, its pickled
 tasks, and stores that it left unfinished at each later step.
 `PYTHONPATH=RELEASE/src:tests python tests/golden/make.py freeze COMMIT` writes the names and interface of a release,
-and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs.
+and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs; and
+the values and errors of the fusions, area means and discharges that it computes from those stores.
 What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_names.py` and `test_releases.py` open,
 or finish, it with every later ogive.
 """
 
 import inspect
+import io
 import json
+import lzma
 import pkgutil
 import re
 import sys
 import tempfile
 import zipfile
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import chdir, contextmanager, nullcontext, suppress
 from dataclasses import fields
 from enum import EnumType
+from functools import partial
 from itertools import chain, repeat
 from pathlib import Path
 from typing import Any
@@ -84,9 +88,9 @@ def matches(**how: str) -> xr.Dataset:
     return og.track(cube, og.make_pairs(cube, days=(5, 16)), kernel, tile=8, batch=20, **how)
 
 
-def packed(folder: Path, target: Path) -> None:
+def packed(folder: Path, target: Path | io.BytesIO, compression: int = zipfile.ZIP_DEFLATED) -> None:
     """All files of a folder in one."""
-    with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as archive:
+    with zipfile.ZipFile(target, "w", compression) as archive:
         for path in sorted(p for p in folder.rglob("*") if p.is_file()):
             archive.write(path, path.relative_to(folder))
 
@@ -293,10 +297,77 @@ def write_maps() -> None:
             og.write(plan_map(name), f"{name}-unfinished.zarr", progress=False, workers=1)
 
 
+def write_coarse_pairs() -> None:
+    """Write pairs on larger cells, with a cloud in every other one, and their series.
+
+    Unlike those of the run, they state how their errors are correlated in space.
+    """
+    cube = og.open_cube(og.local_items("images/32VNM")[::2])
+    raw = og.track(cube, og.make_pairs(cube, days=(20, 40)), og.NCC(chip=16, search=4, step=16)).compute()
+    velocity = og.correct.stable_ground(raw, og.masks.stable(raw, ice="ice.geojson", buffer=80), min_count=10)
+    is_cloud = (velocity["pair_id"] % 2 == 0) & (abs(velocity["x"] - 600_720) < 80) & (velocity["y"] > 6_699_600)
+    velocity = og.filters.add_flags(velocity, is_cloud * np.uint16(og.flags.NO_DATA))
+    og.write(velocity.chunk(), "coarse.zarr", progress=False)
+    og.write(og.invert(og.open_velocity("coarse.zarr"), every="20D"), "coarse-series.zarr", progress=False)
+
+
+def plan_derived() -> dict[str, Callable[[], xr.Dataset]]:
+    """Return the calls that carry the errors of the stores in the working folder on to fusions, areas and gates."""
+    gate = {"gate": shapely.LineString([(600_560, 6_699_600), (601_040, 6_699_600)])}
+    places = {"ice": shapely.box(600_600, 6_699_400, 601_000, 6_699_800), **gate}
+    sources = {
+        "matches": partial(og.open_store, "run/matches.zarr"),
+        "pairs": partial(og.open_store, "run/velocity.zarr"),
+        "series": partial(og.open_store, "run/series.zarr"),
+        "cloudy pairs": partial(og.open_store, "coarse.zarr"),
+        "cloudy series": partial(og.open_store, "coarse-series.zarr"),
+        "region": partial(og.open_store, "region/mosaic.zarr"),
+    }
+
+    def fuse(like: GeoBox | None = None) -> xr.Dataset:
+        return og.fuse([sources["pairs"](), sources["cloudy pairs"]()], names=["fine", "coarse"], like=like)
+
+    def fuse_on_another_map() -> xr.Dataset:
+        return fuse(grid.geobox_of(sources["cloudy pairs"]()).to_crs("EPSG:3413"))
+
+    def average(source: str, every: str | None = None) -> xr.Dataset:
+        return og.areas.mean(sources[source](), places, every=every, crs=32632)
+
+    def measure_discharge(source: str, every: str | None = None) -> xr.Dataset:
+        ground = sources["pairs"]()["vx"].isel(mid_date=0, drop=True).compute()
+        depth = 200 * np.clip(1 - ((ground["x"] - 600_800) / 240) ** 2, 0, None).values
+        depth = ground.copy(data=np.broadcast_to(depth, ground.shape)).rename("thickness").assign_attrs(units="m")
+        thickness = og.elevation.read_thickness(depth, error="10%")
+        return og.elevation.discharge(sources[source](), thickness, gate, every=every, crs=32632)
+
+    def compare(source: str) -> xr.Dataset:
+        periods = {"before": "2020-06-01/2020-07-15", "after": "2020-07-16/2020-08-30"}
+        table = og.areas.change_table(sources[source](), places, **periods, crs=32632)
+        return xr.Dataset.from_dataframe(table.select_dtypes("number"))
+
+    sources["fusion"] = fuse
+    calls: dict[str, Callable[[], xr.Dataset]] = {"fusion": fuse, "fusion on another map": fuse_on_another_map}
+    for step, function in (("area", average), ("gate", measure_discharge)):
+        calls |= {f"{step} of {name}": partial(function, name) for name in sources}
+        calls |= {
+            f"{step} of {name} by month": partial(function, name, "month")
+            for name in ("fusion", "cloudy pairs", "cloudy series")
+        }
+    return calls | {f"change of {name}": partial(compare, name) for name in ("pairs", "series", "cloudy series")}
+
+
+def write_derived() -> None:
+    """Write all numbers of each result of `plan_derived`, as plain NumPy arrays."""
+    Path("derived").mkdir()
+    for name, call in plan_derived().items():
+        variables = call().compute().variables
+        np.savez(f"derived/{name}.npz", **{str(k): v.values for k, v in variables.items() if v.dtype.kind in "biufM"})
+
+
 def freeze(commit: str) -> None:
     """Write the names, the interface and the results of the release that is on the path."""
-    target = Path(__file__).resolve().with_name(f"results-{commit}.zip")
-    if target.exists():
+    target = Path(__file__).resolve().with_name(f"results-{commit}.zip.xz")
+    if any(target.parent.glob(f"results-{commit}.*")):
         raise SystemExit(f"{target} stays as it is")
     target.with_name(f"names-{commit}.txt").write_text(names())
     interface = json.dumps(describe_interface(), indent=1, sort_keys=True)
@@ -305,7 +376,11 @@ def freeze(commit: str) -> None:
         write_scenes()
         write_runs()
         write_maps()
-        packed(Path(name), target)
+        write_coarse_pairs()
+        write_derived()
+        # Compressed as a whole, since the stores repeat each other's metadata.
+        packed(Path(name), archive := io.BytesIO(), zipfile.ZIP_STORED)
+        target.write_bytes(lzma.compress(archive.getvalue(), preset=9))
 
 
 def main() -> None:

@@ -1,7 +1,9 @@
 """The interface of each frozen release still holds, and its runs, regions and maps go on as they were begun."""
 
 import inspect
+import io
 import json
+import lzma
 import runpy
 import shutil
 import zipfile
@@ -11,6 +13,7 @@ from pkgutil import resolve_name
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import pytest
 import xarray as xr
 
@@ -20,7 +23,9 @@ from ogive.core._storage import ledger
 from support import GOLDEN
 from support.runs import plain_report
 
-RELEASES = [path.stem.removeprefix("results-") for path in sorted(GOLDEN.glob("results-*.zip"))]
+RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
+WITH_ERRORS = [release for release in RELEASES if release != "3243ade"]
+"""The releases that also froze their fusions, area means and discharges."""
 MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
 """What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
 MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 1e-5, "e2": 1e-5, "rotation": 1e-5}}
@@ -99,7 +104,8 @@ def test_run_files_take_their_released_keys(interface, make) -> None:
 @pytest.fixture(params=RELEASES)
 def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Work in a copy of the folder that a release left."""
-    with zipfile.ZipFile(GOLDEN / f"results-{request.param}.zip") as archive:
+    path = RELEASES[request.param]
+    with zipfile.ZipFile(io.BytesIO(lzma.decompress(path.read_bytes())) if path.suffix == ".xz" else path) as archive:
         archive.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
 
@@ -141,8 +147,51 @@ def test_finished_stores_open_whole(results) -> None:
     for path in stores:
         found = open_whole(path)
         with xr.open_zarr(path) as plain:
-            for name in plain.keys() & {*MATCHES, *MAPS["dhdt"], *MAPS["strain"]}:
+            # Pairs store `v_error` only for other programs.
+            errors = {name for name in plain if "error" in name} - ({"v_error"} if "mid_date" in plain.dims else set())
+            for name in plain.keys() & {*MATCHES, *MAPS["dhdt"], *MAPS["strain"], *errors}:
                 np.testing.assert_array_equal(found[name], plain[name], err_msg=f"{path} {name}")
+
+
+@pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
+def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> None:
+    """Their inputs are the stores of the release, so a change of the matcher or the inversion does not show here."""
+    calls, paths = make["plan_derived"](), sorted(Path("derived").glob("*.npz"))
+    assert {path.stem.split()[0] for path in paths} == {"fusion", "area", "change", "gate"}
+    for path in paths:
+        found = calls[path.stem]().compute()
+        with np.load(path) as frozen:
+            assert any((frozen[name] > 0).any() for name in frozen if name.endswith("_error")), path.stem
+            for name, expected in frozen.items():
+                label = f"{path.stem}: {name}"
+                if expected.dtype.kind != "f":
+                    np.testing.assert_array_equal(found[name], expected, err_msg=label)
+                    continue
+                # Rounding of float32, also where a difference of variances should be zero [m/yr, or Gt/yr].
+                tolerance = 1e-8 if name.startswith("discharge") else 1e-4
+                rtol = 1e-5 if name in found.data_vars else 1e-9
+                np.testing.assert_allclose(found[name], expected, rtol=rtol, atol=tolerance, err_msg=label)
+
+
+@pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
+def test_a_finished_run_is_reported_from_its_stores(results) -> None:
+    before = {path: ledger(path) for path in Path("run").glob("*.zarr")}
+    result = run.report("run")
+    assert Path("run/report.html").is_file()
+    assert result.map.is_file()
+    assert all(ledger(path) == rows for path, rows in before.items())
+
+
+@pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
+def test_a_finished_region_is_reported_with_the_columns_of_its_table(results) -> None:
+    """Later releases may correct the mosaic, so the speeds need only agree within their errors."""
+    before = pd.read_csv("region/glaciers.csv")
+    assert run.run(run.load("region.yaml"), progress=False).failed == {}
+    assert Path("region/report.html").is_file()
+    after = pd.read_csv("region/glaciers.csv")
+    assert set(after) >= set(before)
+    assert (abs(after["v_mean"] - before["v_mean"]) < 2 * before["v_error"]).all()
+    assert (after.filter(like="_error") > 0).all(axis=None)
 
 
 @pytest.mark.parametrize("name", MAPS)
