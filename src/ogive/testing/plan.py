@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 from ..core._dates import parse_timestamp
 from ..errors import ParameterError
 from .glacier import days
+from .relief import StandingRelief
 
 OFFSET_DATE = np.datetime64("2022-01-25", "ns")
 """From this day on (processing baseline 04.00) Sentinel-2 numbers are 1000 higher."""
@@ -45,6 +46,8 @@ class WorldSpec:
         Centre-line speed far from the front [m per 365 d].
     red : bool
         Whether Sentinel-2 scenes have a red band beside the near-infrared one: the same ground, another noise.
+    relief : StandingRelief, optional
+        Shading that stays in place while the ice flows through it, so that long pairs match zero.
 
     Examples
     --------
@@ -65,6 +68,7 @@ class WorldSpec:
     wedge: bool = True
     speed: float = 320.0
     red: bool = False
+    relief: StandingRelief | None = None
 
     def __post_init__(self) -> None:
         for name in ("n_sentinel2", "n_landsat", "noise", "misregistration"):

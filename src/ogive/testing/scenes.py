@@ -174,7 +174,9 @@ def make_surface(spec: WorldSpec, *, seed: int = 0) -> Surface:
     extent = (spec.size_km[0] * 1000, spec.size_km[1] * 1000)
     glacier = Glacier(seed=seed, extent=extent, speed=spec.speed)
     reference = str(first + (last - first) // 2)
-    return Surface(glacier, reference=reference, seed=seed, decorrelation=spec.decorrelation, snow=spec.snow)
+    return Surface(
+        glacier, reference=reference, seed=seed, decorrelation=spec.decorrelation, snow=spec.snow, relief=spec.relief
+    )
 
 
 def render(surface: Surface, plan: ScenePlan, *, noise: float, red: bool = False) -> Scene:

@@ -4,6 +4,7 @@ The ice carries its brightness with it: a particle seen at (y, x) on some date i
 and the texture is read there. So between two dates the pattern moves by `Glacier.displacement`, exactly. On it lie
 crevasses, medial moraines, and ogives: one dark and bright band for each year of travel below the icefall. Rock stands
 still; its shading follows the sun. The snow line goes up and down with the season and mutes what it covers.
+On request, a stretch of the ice has standing relief instead (`StandingRelief`).
 """
 
 from dataclasses import dataclass, replace
@@ -17,12 +18,14 @@ from scipy.ndimage import distance_transform_edt, gaussian_filter
 
 from ...core.grid import YEAR_DAYS
 from ..glacier import Glacier, days, season_integral
+from ..relief import StandingRelief
 from ..textures import Floats, Order, Texture, fractal
 
 _PSF = 6.0  # m; 0.6 px of a 10 m sensor: modulation transfer 0.17 at its Nyquist frequency
 _ICE_STEP, _GROUND_STEP = 5.0, 10.0  # m; both sample the blurred textures above twice their highest frequency
 _MORAINES = ((-0.34, 0.022), (0.10, 0.05), (0.47, 0.03))  # position across the tongue, width
 _ICE, _DEBRIS, _ROCK, _SNOW, _WATER = 0.47, 0.19, 0.21, 0.80, 0.03  # reflectance near 0.84 µm
+_ICE_CONTRAST = 0.055  # standard deviation of the reflectance of clean ice
 
 
 @dataclass(frozen=True)
@@ -57,6 +60,8 @@ class Surface:
         dates is 1 - share · (1 - cos(90° · years / 2)) of what it would be; 0 = the pattern only moves.
     snow : bool
         Whether snow falls.
+    relief : StandingRelief, optional
+        Shading that stays in place on the ice.
 
     Examples
     --------
@@ -73,6 +78,7 @@ class Surface:
     seed: int = 0
     decorrelation: float = 0.4
     snow: bool = True
+    relief: StandingRelief | None = None
 
     def at(self, time: Any, y: ArrayLike, x: ArrayLike, *, sun: tuple[float, float]) -> Ground:
         """The ground at (y, x) on one date.
@@ -113,6 +119,11 @@ class Surface:
             # A spline is linear in its coefficients, so one serves for both.
             mixed = np.cos(angle) * changing[0].coefficients + np.sin(angle) * changing[1].coefficients
             texture = texture + contrast(y + dy, x + dx) * replace(changing[0], coefficients=mixed)(y + dy, x + dx)
+        if self.relief is not None:
+            shading, moving = self._relief_textures
+            moving = self.relief.age(moving, float(days(time) - days(self.reference)), seed=self.seed)
+            icefall = _ICE + _ICE_CONTRAST * (moving(y + dy, x + dx) + self.relief.contrast * shading(y, x))
+            texture = texture + self.relief.share(self.glacier.along(x)) * (icefall - texture)
         cover = self._snow_share(time, self._ice_height(x), 80.0)
         # A quarter of the contrast is left in snow: sastrugi and sagged crevasses.
         return np.asarray(texture + cover * (_SNOW + 0.25 * (texture - _ICE) - texture))
@@ -132,7 +143,7 @@ class Surface:
         pattern = partial(fractal, (rows, columns), rng, exponent=1.3, longest=240.0, psf=_PSF, spacing=_ICE_STEP)
         crevasses, rough = pattern(stretch=(2.5, 1.0)), pattern()
         debris = self._debris(y, x, rough)
-        contrast = 0.055 * (1 - 0.55 * debris)
+        contrast = _ICE_CONTRAST * (1 - 0.55 * debris)
         steady = (0.75 * crevasses + 0.66 * rough) * np.sqrt(1 - self.decorrelation)
         clean = _ICE - 0.06 * g.along(x) + self._ogives(y, x) * (1 - debris)
         bare = clean + debris * (_DEBRIS - clean) + contrast * steady
@@ -144,6 +155,15 @@ class Surface:
             fields += [contrast]
         orders: tuple[Order, ...] = (5, 1, 5, 5)
         return tuple(Texture.through(f, origin, spacing=spacing, order=o) for f, o in zip(fields, orders, strict=False))
+
+    @cached_property
+    def _relief_textures(self) -> tuple[Texture, ...]:
+        """The shading that stands and the surface that moves through it, each of standard deviation 1."""
+        like, rng = self._ice_textures[0], np.random.default_rng([self.seed, 3])
+        # Finer than other ice, as crevasses are. Coarse patterns would blend the two peaks of the correlation into one.
+        law = {"exponent": 0.3, "longest": 240.0, "psf": _PSF, "spacing": _ICE_STEP}
+        fields = (fractal(like.coefficients.shape, rng, **law) for _ in range(2))
+        return tuple(Texture.through(field, like.origin, spacing=like.spacing, order=5) for field in fields)
 
     def _debris(self, y: Floats, x: Floats, rough: Floats) -> Floats:
         """Share of debris: medial moraines that widen downstream, the margins, the last of the tongue."""
