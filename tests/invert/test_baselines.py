@@ -84,6 +84,37 @@ def test_an_annual_mean_well_below_the_summer_stays_if_pairs_agree_on_it():
     assert not dropped(velocity).any()
 
 
+def noisy_velocity(speed, *, chance):
+    """Six scenes of two summers. Short pairs state 200 m/yr, and happen to err alike; long ones mostly fail."""
+    velocity = velocity_of(speed, [0, 20, 40, 365, 380, 400], success=0.3, chance=chance)
+    sigma = xr.where(velocity["days"] > 100, 1.0, 200.0)
+    return velocity.assign(vx=velocity["vx"] + 200.0 * (sigma > 1), vx_error=sigma, vy_error=sigma)
+
+
+@pytest.mark.parametrize("by_vector", [False, True])
+def test_noisy_short_pairs_do_not_veto_precise_long_ones(by_vector):
+    velocity = noisy_velocity(8.0, chance=False)
+    if by_vector:
+        velocity = velocity.assign({f"{c}_error_px": velocity[f"{c}_error"] + 0 * velocity[c] for c in ("vx", "vy")})
+    unstated = dropped(velocity.drop_vars([name for name in velocity if "error" in name]))
+    assert unstated.sum() > 10
+    assert not dropped(velocity).any()
+    assert not (screen(velocity)["screened"] == screening.LONG_BASELINE).any()
+    for method in ("mean", "weighted"):
+        np.testing.assert_array_equal(og.mosaic(velocity, method)["count"], velocity["vx"].count("mid_date"))
+    for adjust in (False, True):
+        maps = [median_map.map_at(v, ["v"], adjust_pairs=adjust) for v in (velocity, velocity.drop_vars("flag"))]
+        xr.testing.assert_equal(*maps)
+    for row, column in np.argwhere(unstated.any("mid_date").values)[:1]:
+        assert "leave out" not in og.why(velocity.chunk(), float(velocity.x[column]), float(velocity.y[row]))
+
+
+def test_noisy_short_pairs_still_expose_chance_matches_far_beyond_their_errors():
+    velocity = noisy_velocity(1500.0, chance=True)
+    assert dropped(velocity).sum() > 50
+    xr.testing.assert_equal(dropped(velocity), dropped(velocity.drop_vars(["vx_error", "vy_error"])))
+
+
 def test_where_all_baselines_fail_a_vector_needs_a_second():
     images = np.arange(0, 50, 5)
     sea, cloudy = (velocity_of(900.0, images, lasts=0, success=0.06, chance=c) for c in (True, False))

@@ -150,7 +150,8 @@ class Times:
             # A filled vector confirms no other, and its match has still failed.
             block[0][self.is_filled(block)] = np.nan
             flag = block[self.layers.index("flag")].T.astype(np.uint16) & ~np.uint16(flags.INTERPOLATED)
-            block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines).T] = np.nan
+            errors = [layer.T for layer in block[2:4]] if "vx_error" in self.layers else []
+            block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines, errors).T] = np.nan
 
 
 @dataclass(frozen=True)

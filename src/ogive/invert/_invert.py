@@ -287,9 +287,9 @@ def _block(
     maps, smoothing = (maps[:-4], [flatten_pixels(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
-    dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, optional[0], baselines)
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
+    dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, optional[0], baselines)
     observations = Observations(**velocities, **pairs, **guide)
     out = method.estimate(observations, edges, options, screening)
     if cut:

@@ -113,7 +113,8 @@ def _block(
 def drop_decorrelated(velocities: dict[str, Any], flag: NDArray[Any], baselines: Baselines) -> NDArray[np.bool_]:
     """Mask in `velocities["vx"]` (N, P) the baselines over which the surface decorrelates; return the mask."""
     vx, vy = velocities["vx"], velocities["vy"]
-    dropped = find_decorrelated(vx.T, vy.T, flag.reshape(vx.shape).T, baselines).T
+    errors = (velocities["ex"].T, velocities["ey"].T)
+    dropped = find_decorrelated(vx.T, vy.T, flag.reshape(vx.shape).T, baselines, errors).T
     if dropped.any():
         velocities["vx"] = np.where(dropped, np.float32(np.nan), vx)
     return dropped

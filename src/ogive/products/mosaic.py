@@ -19,7 +19,7 @@ from ..core._chunks import merge_time_chunks
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._statistics import nmad
-from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
+from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated, read_stated_errors
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import total_error
 from ..core.provenance import correction_attributes, record, without_versions
@@ -104,6 +104,9 @@ def mosaic(
     options = {"method": method, "baselines": baselines}
     if method == "weighted":
         inputs += [vector_errors(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
+    elif baselines is not None:
+        errors = read_stated_errors(velocity).values()
+        inputs += [error.transpose(..., "mid_date") for error in errors if "mid_date" in error.dims]
     results = xr.apply_ufunc(
         _mosaic,
         *(merge_time_chunks(array, "mid_date") for array in inputs),
@@ -170,7 +173,7 @@ def _mosaic(
         errors_there = [e[at] if e.ndim == 3 else e for e in errors]
         kept = vx[at]
         if baselines is not None:
-            kept = np.where(find_decorrelated(kept, vy[at], more[0][at], baselines), np.nan, kept)
+            kept = np.where(find_decorrelated(kept, vy[at], more[0][at], baselines, errors_there), np.nan, kept)
         parts = _cells(kept, vy[at], first, last, *errors_there, method=method)
         for whole, part in zip(maps, parts, strict=True):
             whole[at] = part
@@ -181,7 +184,7 @@ def _cells(vx: Any, vy: Any, first: Any, last: Any, *errors: Any, method: str) -
     """The maps of a few cells."""
     valid = np.isfinite(vx) & np.isfinite(vy)
     weights = [np.ones((), np.float64)] * 2
-    if errors:
+    if method == "weighted":
         with np.errstate(divide="ignore", invalid="ignore"):
             weights = [1.0 / np.asarray(e, np.float64) ** 2 for e in errors]
         valid &= np.isfinite(weights[0]) & np.isfinite(weights[1])

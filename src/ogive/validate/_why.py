@@ -184,10 +184,11 @@ def _cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
     wanted = ("vx", "vy", "v", "v_error", "flag", "count", "screened", "n_pairs", "n_screened", "n_rejected", "dt_max",
               "kappa", "residual", "stack_count", "date_dt", "time_bnds", "acquisition_date_img1",
               "acquisition_date_img2")  # fmt: skip
-    present = [name for name in wanted if name in data.variables]
-    cell = data[present].isel(y=line, x=column).compute()
-    baselines = baselines_of(cell)
-    return cell if baselines is None else cell.assign(outlasted=find_decorrelated_pairs(cell, baselines))
+    whole = data.isel(y=line, x=column)
+    cell = whole[[name for name in wanted if name in data.variables]]
+    if (baselines := baselines_of(cell)) is not None:
+        cell = cell.assign(outlasted=find_decorrelated_pairs(whole, baselines))
+    return cell.compute()
 
 
 def _format_counts(counts: dict[str, int]) -> str:

@@ -3,10 +3,12 @@
 Where nearly all matches of a baseline fail, the few that pass are random, yet long pairs state the smallest errors. So
 a baseline is suspect at a cell if it matches less than half as often there as shorter ones. Masked cells do not count.
 Unmasked cloud and snow lower the success rate too, so a suspect vector is retained if other pairs confirm it.
+Shorter pairs contradict it only by more than their own errors.
 
 A cell depends only on its own pairs: the result is the same for a map, any chunks of it, and a single cell.
 """
 
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -16,6 +18,7 @@ from numpy.typing import NDArray
 from ... import flags
 from .. import grid, provenance
 from .._chunks import merge_time_chunks
+from .vector_errors import total_error
 
 MIN_RELATIVE_SUCCESS = 0.5
 """A baseline is suspect below this fraction of the success rate of shorter ones. Chance gives 0.2 before any filter."""
@@ -23,6 +26,8 @@ AGREEMENT_FRACTION = 0.2
 """Shorter pairs confirm a vector that differs from them by less than this fraction of the speed."""
 SEASONAL_FRACTION = 0.5
 """The same tolerance if two more vectors of its baseline agree: an annual mean may be that far below summer speed."""
+STANDARD_ERRORS = 4.0
+"""Tolerance for the stated errors of the shorter pairs. Their median errs by more in 3 of 10,000 cells."""
 MIN_FAILURES = 10
 """A vector needs a second that agrees if pairs up to its length fail this often, and twice as often as they match."""
 MAX_SPARSE_VECTORS = 8
@@ -41,7 +46,9 @@ class Baselines(NamedTuple):
     """Pixel size [m], 10 if it is not recorded. Displacements that differ by less agree."""
 
 
-def find_decorrelated(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines: Baselines) -> Mask:
+def find_decorrelated(
+    vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], baselines: Baselines, errors: Sequence[NDArray[Any]] = ()
+) -> Mask:
     """Return a mask of the vectors to drop because the surface has decorrelated.
 
     Parameters
@@ -50,6 +57,8 @@ def find_decorrelated(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], ba
         Velocity [meter/year], NaN where it is not valid.
     flag : (..., pairs) uint16
     baselines : Baselines
+    errors : sequence of arrays that broadcast to (..., pairs)
+        1 sigma of vx and of vy [meter/year]. Without them, only the scatter of the shorter pairs tells their noise.
 
     Examples
     --------
@@ -59,6 +68,7 @@ def find_decorrelated(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], ba
     """
     (days, pixel), shape = baselines, vx.shape
     vx, vy, flag = (array.reshape(-1, len(days)) for array in (vx, vy, flag))
+    errors = [np.broadcast_to(error, shape).reshape(vx.shape) for error in errors]
     dropped = np.zeros(vx.shape, np.bool_)
     # Classes of half an octave; pairs of a class and the two next to it are peers.
     classes = np.rint(2 * np.log2(np.fmax(days, 1e-3))).astype(np.int64)
@@ -71,12 +81,20 @@ def find_decorrelated(vx: NDArray[Any], vy: NDArray[Any], flag: NDArray[Any], ba
         if cells.size:
             vectors = np.empty((cells.size, len(days)), np.complex64)
             vectors.real, vectors.imag = vx[cells], vy[cells]
-            dropped[cells] = _find_unconfirmed(vectors, failed[cells - start], classes, precision)
+            sigma = np.zeros(vectors.shape, np.float32)
+            for error in errors:
+                np.fmax(sigma, error[cells], out=sigma)
+            dropped[cells] = _find_unconfirmed(vectors, sigma, failed[cells - start], classes, precision)
     return dropped.reshape(shape)
 
 
-def _find_unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]) -> Mask:
-    """Apply `find_decorrelated` to some cells. Vectors are complex; `precision` is one pixel as a velocity."""
+def _find_unconfirmed(
+    vectors: NDArray[Any], sigma: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
+) -> Mask:
+    """Apply `find_decorrelated` to some cells.
+
+    Vectors are complex; `sigma` is the larger error of their components, or 0; `precision` is one pixel as a velocity.
+    """
     # A filled vector can be dropped, but confirms no other.
     present = np.isfinite(vectors)
     valid = present & ~failed
@@ -99,7 +117,7 @@ def _find_unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.i
     # 2. Their vectors are retained if they agree with the shorter pairs.
     cells = np.flatnonzero(dropped.any(1))
     shorter = valid[cells] & (class_index < suspect[cells].argmax(1)[:, None])
-    dropped[cells] &= ~_find_confirmed(vectors[cells], shorter, dropped[cells], classes, precision)
+    dropped[cells] &= ~_find_confirmed(vectors[cells], sigma[cells], shorter, dropped[cells], classes, precision)
 
     # 3. Where even the shortest pairs fail, as on the sea, a vector needs a second one that agrees.
     up_to = (labels[:, None] <= labels + 1).astype(np.int64)
@@ -110,14 +128,22 @@ def _find_unconfirmed(vectors: NDArray[Any], failed: Mask, classes: NDArray[np.i
 
 
 def _find_confirmed(
-    vectors: NDArray[Any], shorter: Mask, suspect: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
+    vectors: NDArray[Any],
+    sigma: NDArray[Any],
+    shorter: Mask,
+    suspect: Mask,
+    classes: NDArray[np.int64],
+    precision: NDArray[Any],
 ) -> Mask:
     """Find vectors near the median of the shorter pairs. The tolerance is wider if most peers, at least 3, agree."""
     flow = _compute_masked_median(vectors, shorter)
     deviation, speed = abs(vectors - flow), abs(flow)
     # Three standard errors of the median; errors that pairs share leave half their scatter, however many they are.
-    scatter = _compute_masked_median(deviation, shorter)
-    uncertainty = scatter * np.maximum(3 / np.sqrt(shorter.sum(1, keepdims=True)), 0.5) + precision
+    root_count = np.sqrt(shorter.sum(1, keepdims=True))
+    observed = _compute_masked_median(deviation, shorter) * np.maximum(3 / root_count, 0.5)
+    # A few noisy pairs often agree by chance, so their stated errors set a floor. A median errs 1.25 times a mean.
+    stated = STANDARD_ERRORS * 1.25 * _compute_masked_median(sigma, shorter) / root_count
+    uncertainty = np.maximum(observed, stated) + precision
     confirmed = deviation <= AGREEMENT_FRACTION * speed + uncertainty
     plausible = suspect & (deviation <= SEASONAL_FRACTION * speed + uncertainty)
     for label in np.unique(classes[(plausible & ~confirmed).any(0)]):
@@ -164,17 +190,28 @@ def baselines_of(velocity: xr.Dataset) -> Baselines | None:
     return Baselines(grid.pair_days(velocity).values, provenance.pixel_size(velocity) or 10.0)
 
 
+def read_stated_errors(velocity: xr.Dataset) -> dict[str, xr.DataArray]:
+    """Return the total errors `vx_error` and `vy_error` of pairs, as far as they state any; lazy ones stay lazy."""
+    names = [name for name in ("vx", "vy") if f"{name}_error" in velocity or f"{name}_error_px" in velocity]
+    return {f"{name}_error": total_error(velocity, name) for name in names}
+
+
 def find_decorrelated_pairs(velocity: xr.Dataset, baselines: Baselines, time: str = "mid_date") -> xr.DataArray:
     """Apply `find_decorrelated` to a velocity; a lazy one stays lazy, in blocks with all pairs."""
-    arrays = [merge_time_chunks(velocity[name].transpose(..., time), time) for name in ("vx", "vy", "flag")]
+    arrays = [velocity["vx"], velocity["vy"], velocity["flag"]]
+    arrays += [error for error in read_stated_errors(velocity).values() if time in error.dims]
     dropped: xr.DataArray = xr.apply_ufunc(
-        find_decorrelated,
-        *arrays,
+        _find_in_block,
+        *(merge_time_chunks(array.transpose(..., time), time) for array in arrays),
         kwargs={"baselines": baselines},
-        input_core_dims=[[time]] * 3,
+        input_core_dims=[[time]] * len(arrays),
         output_core_dims=[[time]],
         dask="parallelized",
         output_dtypes=[np.bool_],
         keep_attrs=False,
     )
     return dropped.transpose(*velocity["vx"].dims)
+
+
+def _find_in_block(vx: Any, vy: Any, flag: Any, *errors: Any, baselines: Baselines) -> Mask:
+    return find_decorrelated(vx, vy, flag, baselines, errors)

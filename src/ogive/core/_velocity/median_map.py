@@ -17,7 +17,7 @@ from .._affine import apply_affine
 from .._attrs import ATTRIBUTES
 from .._chunks import merge_time_chunks, reduce_in_batches
 from .._inputs.off_map import is_on_grid, suggest_coordinate_fix
-from .baselines import Baselines, baselines_of, find_decorrelated_pairs
+from .baselines import Baselines, baselines_of, find_decorrelated_pairs, read_stated_errors
 from .speed_anomaly import fit_relative_speed, interpolate_tiles
 
 Block = Mapping[str, slice]
@@ -133,9 +133,12 @@ def compute_map_blocks(
 
 def _fit_gap_adjustment(dataset: xr.Dataset, time: str) -> Callable[[Block], xr.Dataset]:
     """Return a function that estimates the medians that a block's components would have if no cell had gaps."""
-    cube = dataset[[name for name in ("vx", "vy", "flag") if name in dataset]].reset_coords(drop=True)
+    cube = dataset[[name for name in ("vx", "vy", "flag") if name in dataset]]
+    if (baselines := baselines_of(dataset)) is not None:
+        cube = cube.assign(read_stated_errors(_drop_vector_errors(dataset)))
+    cube = cube.reset_coords(drop=True)
     cube = cube.drop_vars(time, errors="ignore").transpose(time, "y", "x")
-    pairs, baselines = time != "time", baselines_of(dataset)
+    pairs = time != "time"
     cube = cube.rename_dims({time: "time"}) if pairs else cube
     cells = cube.sizes["y"] * cube.sizes["x"]
     stride = ceil(sqrt(max(cube["vx"].size / _MAX_SAMPLE_VALUES[time], cells / _MAX_SAMPLE_CELLS)))
@@ -214,8 +217,13 @@ def _mask_decorrelated(dataset: xr.Dataset, time: str, baselines: Baselines | No
     if baselines is None:
         return dataset
     cube = dataset.assign({name: merge_time_chunks(dataset[name], time) for name in ("vx", "vy", "flag")})
-    correlated = ~find_decorrelated_pairs(cube, baselines, time)
+    correlated = ~find_decorrelated_pairs(_drop_vector_errors(cube), baselines, time)
     return cube.assign({name: cube[name].where(correlated) for name in ("vx", "vy")})
+
+
+def _drop_vector_errors(dataset: xr.Dataset) -> xr.Dataset:
+    """Keep only the errors of whole pairs. They serve a median as well, and the others would double what it reads."""
+    return dataset.drop_vars([name for name, array in dataset.items() if "_error" in str(name) and array.ndim > 1])
 
 
 def _mask_invalid(dataset: xr.Dataset, name: str) -> xr.DataArray:

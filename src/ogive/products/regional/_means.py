@@ -49,7 +49,8 @@ def estimate_means(parts: Sequence[Vectors], years: tuple[int, ...]) -> Values:
     values = {name: np.concatenate([part.values[name] for part in parts])[pairs.index] for name in parts[0].values}
     pairs, flag = pairs.reset_index(drop=True), values.pop("flag")
     baselines = Baselines(pairs["days"].to_numpy(), float(pairs["pixel"].min()))
-    is_chance = find_decorrelated(values["vx"].T, values["vy"].T, flag.T, baselines).T
+    errors = (values["vx_error"].T, values["vy_error"].T)
+    is_chance = find_decorrelated(values["vx"].T, values["vy"].T, flag.T, baselines, errors).T
     valid = ~is_chance & np.isfinite(values["vx"]) & (values["vx_error"] > 0) & (values["vy_error"] > 0)
     values = {name: np.where(valid, array, np.float32(np.nan)) for name, array in values.items()}
     annual = _invert_years(pairs, values, years) if valid.any() else None

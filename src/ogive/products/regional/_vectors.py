@@ -228,7 +228,8 @@ def correct_across_orbits(vectors: Vectors) -> Vectors:
     if same_orbit.any():
         is_chance = np.zeros(vx.shape, np.bool_)
         flag = values["flag"][same_orbit]
-        is_chance[same_orbit] = find_decorrelated(vx[same_orbit].T, vy[same_orbit].T, flag.T, baselines).T
+        errors = [values[name][same_orbit].T for name in ("vx_error", "vy_error")]
+        is_chance[same_orbit] = find_decorrelated(vx[same_orbit].T, vy[same_orbit].T, flag.T, baselines, errors).T
         vx[is_chance] = vy[is_chance] = np.nan
     about = orbits.assign(t1=pairs["t1"], t2=pairs["t2"], epoch1=pairs["geometry_img1"], epoch2=pairs["geometry_img2"])
     corrected = remove_parallax(vx, vy, values["vx_error"], values["vy_error"], about)
