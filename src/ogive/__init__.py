@@ -2,7 +2,7 @@
 
 `measure_region` maps a whole range. `measure` does it all for one area; its steps are
 
-search -> open_cube -> make_pairs -> track -> write -> open_velocity -> correct / filter -> invert -> write -> view
+search -> open_cube -> make_pairs -> track -> write -> open_velocity -> correct / filter -> mean_map, invert -> view
 """
 
 import sys
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from .cube.cover import scene_cover
     from .cube.windows import map_windows
     from .errors import OgiveError
-    from .invert import Screening, invert, season
+    from .invert import Screening, invert, mean_map, season
     from .kernels import NCC, Multipass
     from .kernels import enhance as enhance
     from .products import export
@@ -73,7 +73,7 @@ _exports = LazyExports(
         ".cube.cover": "scene_cover",
         ".cube.windows": "map_windows",
         ".errors": "OgiveError",
-        ".invert": "Screening invert season",
+        ".invert": "Screening invert mean_map season",
         ".kernels": "Multipass NCC",
         ".products.flowline": "along flowline",
         ".products.fuse": "fuse regrid",
@@ -168,6 +168,7 @@ __all__ = [
     "make_pairs",
     "map_windows",
     "masks",
+    "mean_map",
     "measure",
     "measure_region",
     "methods",

@@ -95,7 +95,7 @@ class Place:
     def _split(self) -> tuple[Float, Float]:
         """Shares (W,) of the noise that vary from cell to cell, and that are common to all."""
         times, count = self._source.times, self._block.shape[1]
-        if times.kind == "pairs":
+        if times.kind == "pairs" or times.states_common_error:
             return np.ones(len(self._times)), np.zeros(len(self._times))
         # All windows of the block show how its errors divide: a period may have only one.
         some = _sample(count, len(self._seen))

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
-from ..clean._correlation import Correlation, read_correlation
+from ..clean._correlation import Correlation, assume_correlation, read_correlation
 from ..clean._geometry import GEOMETRY_ERROR, add_geometry_error
 from ..clean._holes import find_filled
 from ..clean._scales import scales_of
@@ -29,11 +29,6 @@ log = logging.getLogger("ogive")
 
 Float = NDArray[np.float64]
 
-CAUTIOUS_SHARE, CAUTIOUS_CHIPS = 0.75, 16.0
-"""Share and range [chips] where none is stored. Real stable ground shows 0.3 to 0.4 over 10 to 30 chips, and up to 1
-over 2 to 6 chips; a mean of up to 8 chips gets a larger error than with any of these."""
-_USUAL_CHIP = 4.0
-"""Cells along a chip that is not recorded: 32 px at a step of 8 px."""
 _SLOWEST = AdaptiveOptions().slowest
 _COMPONENTS = ("vx", "vy")
 _DATES = ("acquisition_date_img1", "acquisition_date_img2")
@@ -49,7 +44,7 @@ class Vectors(NamedTuple):
     noise : (2, T, n) float
         1 sigma of all that is none of the other parts.
     registration, smoothing : (2, T, n) float
-        1 sigma of the shift of a pair, and of the chip's smoothing.
+        1 sigma of the shift of a pair or the common error of a mean map, and of the chip's smoothing.
     drift : (T, n) float
         1 sigma of the seasonal drift of a series, before a window averages it.
     displacement : (T, n) float
@@ -99,6 +94,11 @@ class Times:
     baselines: Baselines | None
     current: bool
 
+    @property
+    def states_common_error(self) -> bool:
+        """Whether a map tells the part of its errors that all cells share, as `mean_map` does."""
+        return {"vx_common_error", "vy_common_error"} <= set(self.layers)
+
     def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
         """Which vectors in `block` (layers, T, n) are measured, have errors if any has, and no flag against them."""
         valid: NDArray[np.bool_] = np.isfinite(block[: 4 if "vx_error" in self.layers else 2]).all(axis=0)
@@ -126,6 +126,8 @@ class Times:
             for part in (both("_smoothing_error"), layer.get("v_drift_error", zero), layer.get("d_error", zero))
         )
         total, registration, jump = np.where(valid, total, 0.0), self.registration[:, times, None], zero
+        if self.states_common_error:
+            registration = np.nan_to_num(both("_common_error"))
         if GEOMETRY_ERROR in layer:
             jump = np.where(valid, np.nan_to_num(layer[GEOMETRY_ERROR]), 0.0)
             total, registration = (np.sqrt(np.maximum(part**2 - jump**2, 0.0)) for part in (total, registration))
@@ -249,6 +251,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
     optional += ["v_drift_error", "d_error", "kappa"] * (kind == "series")
+    optional += ["vx_common_error", "vy_common_error"] * (kind == "map")
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
     if errors and GEOMETRY_ERROR in dataset:
         layers[GEOMETRY_ERROR] = dataset[GEOMETRY_ERROR]
@@ -271,10 +274,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
             log.warning("areas: %s", sentence)
     unit = ground.metres_per_unit(geobox)
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
-    if correlation is None:
-        scales = scales_of(dataset)
-        chip = cell[1] * (scales.min_chip if scales.pixel_known and scales.min_chip > 1 else _USUAL_CHIP)
-        correlation = Correlation(chip, CAUTIOUS_SHARE, CAUTIOUS_CHIPS * chip)
+    correlation = correlation or assume_correlation(scales_of(dataset), cell[1])
     times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
     return Source(
         [_order_axes(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note

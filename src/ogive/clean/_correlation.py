@@ -16,6 +16,7 @@ from scipy.spatial import KDTree
 
 from ..core._covariance import Covariance, Exponential, Overlap
 from ..core._statistics import nmad
+from ._scales import Scales
 
 Float = NDArray[np.float64]
 
@@ -23,6 +24,11 @@ ATTRIBUTES = ("error_correlation_chip", "error_correlation_share", "error_correl
 """Global attributes that hold the fields of `Correlation`."""
 MIN_CHIPS = 30
 """Ground that fills fewer chips gives no fit: a correlation of 30 independent values is uncertain by 0.2."""
+CAUTIOUS_SHARE, CAUTIOUS_CHIPS = 0.75, 16.0
+"""Share and range [chips] where none is stored. Real stable ground shows 0.3 to 0.4 over 10 to 30 chips, and up to 1
+over 2 to 6 chips; a mean of up to 8 chips gets a larger error than with any of these."""
+_USUAL_CHIP = 4.0
+"""Cells along a chip that is not recorded: 32 px at a step of 8 px."""
 _MIN_EXTENT_CHIPS = 4.0
 """Minimum extent of the ground [chips], so that there are lags beyond a chip to compare."""
 _MIN_PAIRS_PER_BIN = 200
@@ -92,6 +98,12 @@ def read_correlation(attrs: Mapping[Any, Any]) -> Correlation | None:
     except (KeyError, TypeError, ValueError):
         return None
     return stored if 0 < stored.chip < np.inf and 0 <= stored.share <= 1 and stored.range > 0 else None
+
+
+def assume_correlation(scales: Scales, cell: float) -> Correlation:
+    """Return a cautious correlation for a dataset that stores none, and whose cells have this side [m]."""
+    chip = cell * (scales.min_chip if scales.pixel_known and scales.min_chip > 1 else _USUAL_CHIP)
+    return Correlation(chip, CAUTIOUS_SHARE, CAUTIOUS_CHIPS * chip)
 
 
 def fit_correlation(z: NDArray[Any], y: NDArray[Any], x: NDArray[Any], chip: float) -> Correlation | None:

@@ -1,4 +1,4 @@
-"""Inversion: velocity of image pairs in, time series out.
+"""Inversion: velocity of image pairs in, a mean map (`mean_map`) or time series (`invert`) out.
 
 An estimator is a pure function on arrays (`Estimator`); `invert` gives it labels, windows and laziness. A block of
 the result is a block of the spatial chunks with all pairs of it, cut where they would take too much memory.
@@ -6,6 +6,7 @@ One estimator call per block fills all variables.
 """
 
 from ._invert import METHODS, invert, memory
+from ._mean_map import mean_map
 from ._observations import Estimator, Method, Observations, Screening, Variable
 from ._screen import screen
 from ._windows import season, windows
@@ -24,6 +25,7 @@ __all__ = [
     "TicoiOptions",
     "Variable",
     "invert",
+    "mean_map",
     "memory",
     "screen",
     "season",

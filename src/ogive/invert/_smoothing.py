@@ -70,7 +70,7 @@ def with_smoothing(
         ("vx", "vy"), (pairs.vx, pairs.vy), (pairs.ex, pairs.ey), parts[:2], parts[2:], strict=True
     ):
         usable = np.isfinite(values) & np.isfinite(error) & (noise > 0)
-        smoothing = _average_in_windows(pairs, windows, np.where(usable, noise, np.inf), error, estimate)
+        smoothing = average_smoothing((pairs.t1, pairs.t2), windows, np.where(usable, noise, np.inf), error, estimate)
         per_window.append(np.where(np.isfinite(series[name]), smoothing[:-1], np.nan))
         overall.append(smoothing[-1])
         out[f"{name}_smoothing_error"] = per_window[-1]
@@ -83,8 +83,8 @@ def with_smoothing(
     return out
 
 
-def _average_in_windows(
-    pairs: Observations, windows: NDArray[np.float64], noise: Real, error: Real, estimate: Real
+def average_smoothing(
+    dates: tuple[Any, Any], windows: NDArray[np.float64], noise: Real, error: Real, estimate: Real
 ) -> Any:
     """Return the smoothing error (W, P) as a weighted mean of the pairs in each window.
 
@@ -94,7 +94,7 @@ def _average_in_windows(
     # Pair by pair: the order of a sum must not depend on the block.
     sums, squares = np.zeros((4, len(windows), error.shape[1])), np.zeros((len(windows), error.shape[1]))
     for k in np.flatnonzero(np.isfinite(noise).any(1)):
-        start, end = pairs.t1[k], pairs.t2[k]
+        start, end = dates[0][k], dates[1][k]
         overlap = (np.minimum(end, windows[:, 1]) - np.maximum(start, windows[:, 0])) / (end - start)
         rows = np.flatnonzero(overlap > 0)
         weight = overlap[rows, None] / noise[k].astype(np.float64) ** 2

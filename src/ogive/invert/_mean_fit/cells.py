@@ -1,0 +1,358 @@
+"""The mean velocity of one cell, and the class of each of its pairs: good, stuck or wild.
+
+Classes and mean are found in turn. The mean is that of generalised least squares: pairs with a common image share its
+local error, and all share the drift of the shading and the season. Conjugate gradients give its weights, at a cost
+that grows only with the number of pairs.
+
+Vectors are complex, east + i north. Variances are those of one component.
+"""
+
+import math
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ...core._jit.cache import njit
+from .._numerics.median import median_of_copy
+from .._numerics.structs import JIT
+from .pairs import SHORT_YEARS, Pairs
+
+IMAGE_SHARE, MIN_PAIR_SHARE = 0.6, 0.3
+"""Share of a cell's typical variance that comes with the images, and the least share that is left to a pair."""
+SUN_PX = 0.2
+"""Features move with the sun by so much from equinox to solstice, but by no more than the cell's pairs scatter."""
+SEASON_YEARS = 0.024
+"""Amplitude of the yearly wave of the position, as the time in which the ice moves that far: 15 % of the speed."""
+UNSTEADY_FRACTION = 0.1
+"""A pair differs from the mean by this fraction of the speed, unless the cell shows more."""
+ACROSS_FRACTION = 0.25
+"""Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
+WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
+"""Share of wild matches, and how far they scatter beyond the displacement of the ice."""
+_STUCK_SEPARATION = 2.0
+"""Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
+_PRIOR_PAIRS = 2.0
+"""The priors of the stuck share and of the unsteady fraction weigh as much as so many pairs."""
+_SCALE_PRIOR_PAIRS = 4.0
+"""The stated errors weigh as much as so many pairs against a larger scatter."""
+_MIN_GOOD_SHARE = 1 / 3
+"""Among three or more vectors, fewer good ones are chance, as on open water."""
+_ITERATIONS, _MAX_CG_STEPS, _CG_TOLERANCE = 3, 30, 1e-6
+
+START_X, START_Y, START_VARIANCE, AROUND_X, AROUND_Y, AROUND_VARIANCE, STUCK_FACTOR, N_PRIOR = range(8)
+"""Columns of a prior: the velocity by which pairs are classed at first, that of the neighbours alone (NaN where
+unknown), and a factor on the prior of stuck matches."""
+VX, VY, LOCAL_X, LOCAL_Y, COMMON_X, COMMON_Y, GOOD, STUCK, EXPOSURE, MONTHS, IS_RANDOM, N_RESULT = range(12)
+"""Columns of a result: the velocity, its errors that neighbours can reduce and that they share, the numbers of good
+and stuck pairs, the mean prior that the good ones are stuck, their months, and 1 where the vectors are chance."""
+
+
+class _Cell(NamedTuple):
+    """Work space: the first n entries of each array belong to the n valid pairs of a cell."""
+
+    pair: Any
+    shift: Any
+    """Displacement [m]."""
+    noise: Any
+    """Variance of the displacement that is stated, registration included [m2]."""
+    stuck_prior: Any
+    good: Any
+    stuck: Any
+    """Probabilities of the classes."""
+    precision: Any
+    """1 / the variance that a pair shares with no other, times its robust weight."""
+    weight: Any
+    """The mean is the sum of these times the displacements [1/year]."""
+    residual: Any
+    direction: Any
+    product: Any
+    """The vectors of conjugate gradients."""
+    images: Any
+    """One entry for each image; all 0 between uses."""
+
+
+class _Model(NamedTuple):
+    """The variances of a cell [m2], and its unsteady fraction."""
+
+    image: float
+    sun: float
+    season: float
+    unsteady: float
+
+
+def fit_cells(vectors: Any, variances: Any, pairs: Pairs, prior: Any, pixel: float) -> tuple[Any, Any]:
+    """Fit C cells to P pairs.
+
+    Parameters
+    ----------
+    vectors : (C, P) complex64
+        Velocities [meter/year], NaN where there is none.
+    variances : (2, C, P) float32
+        Of their components, without the parts that `pairs` lists and without the chip's smoothing.
+    pairs : Pairs
+    prior : (C, N_PRIOR) float64
+    pixel : float
+        Of the images [m].
+
+    Returns
+    -------
+    result : (C, N_RESULT) float64
+        NaN in cells without a vector.
+    classes : (2, C, P) float32
+        The probabilities that a vector is good, and that it is stuck.
+    """
+    n_cells, n_pairs = vectors.shape
+    result, classes = np.full((n_cells, N_RESULT), np.nan), np.zeros((2, n_cells, n_pairs), np.float32)
+    images = np.zeros(max(pairs.image1.max(initial=0), pairs.image2.max(initial=0)) + 1)
+    cell = _Cell._make((np.empty(n_pairs, np.int64), np.empty(n_pairs, complex), *np.empty((9, n_pairs)), images))
+    _fit_cells(vectors, variances, pairs, prior, float(pixel), cell, result, classes)
+    return result, classes
+
+
+@njit(**JIT)
+def _fit_cells(
+    vectors: Any, variances: Any, pairs: Pairs, prior: Any, pixel: float, cell: _Cell, result: Any, classes: Any
+) -> None:
+    for c in range(vectors.shape[0]):
+        # 1. The valid pairs, and the sizes of the errors that they share.
+        n, log_noise = 0, 0.0
+        for p in range(vectors.shape[1]):
+            local = (variances[0, c, p] + variances[1, c, p]) * pairs.years[p] ** 2
+            noise = (local + pairs.registration[0, p] ** 2 + pairs.registration[1, p] ** 2) / 2
+            if noise > 0 and math.isfinite(vectors[c, p].real + vectors[c, p].imag + noise):
+                cell.pair[n], cell.shift[n], cell.noise[n] = p, vectors[c, p] * pairs.years[p], noise
+                cell.stuck_prior[n] = pairs.stuck[p] * prior[c, STUCK_FACTOR]
+                n, log_noise = n + 1, log_noise + math.log(noise)
+        if n == 0:
+            continue
+        typical = math.exp(log_noise / n)
+        flow, doubt = complex(prior[c, START_X], prior[c, START_Y]), prior[c, START_VARIANCE]
+        if not math.isfinite(doubt):
+            flow, doubt = _find_median(cell, n, pairs)
+        # 2. Classes and mean in turn. The neighbours have a say in the classes, but not in the cell's own mean.
+        around, own, variance, stuck_ratio = complex(prior[c, AROUND_X], prior[c, AROUND_Y]), flow, doubt, 1.0
+        model = _Model(0.0, 0.0, 0.0, 0.0)
+        for _ in range(_ITERATIONS):
+            sun, season = min(typical, (SUN_PX * pixel) ** 2), SEASON_YEARS**2 * _square(flow)
+            model = _Model(IMAGE_SHARE * typical / 2, sun, season, _measure_unsteadiness(cell, n, pairs, flow, doubt))
+            stuck_ratio = _classify(cell, n, pairs, model, flow, doubt, stuck_ratio, pixel)
+            own, variance = _solve(cell, n, pairs, model)
+            flow, doubt = own, variance
+            if math.isfinite(prior[c, AROUND_VARIANCE]):
+                # The prior has heavy tails, so precise pairs can contradict the neighbours.
+                spread = prior[c, AROUND_VARIANCE] + _square(own - around) / 8
+                doubt = 1 / (1 / variance + 1 / spread)
+                flow = doubt * (own * (1 / variance) + around * (1 / spread))
+        # 3. The results.
+        result[c, VX], result[c, VY] = own.real, own.imag
+        _split_errors(cell, n, pairs, model, own, variance, variances, c, result)
+        _count_classes(cell, n, pairs, c, result, classes)
+
+
+@njit(**JIT)
+def _square(vector: complex) -> float:
+    return vector.real**2 + vector.imag**2
+
+
+@njit(**JIT)
+def _find_median(cell: _Cell, n: int, pairs: Pairs) -> tuple[complex, float]:
+    """Return the median velocity, and roughly its variance."""
+    for k in range(n):
+        years = pairs.years[cell.pair[k]]
+        cell.residual[k], cell.direction[k] = cell.shift[k].real / years, cell.shift[k].imag / years
+        cell.product[k] = cell.noise[k] / years**2
+    median = complex(median_of_copy(cell.residual, n), median_of_copy(cell.direction, n))
+    return median, 2 * median_of_copy(cell.product, n) / n
+
+
+@njit(**JIT)
+def _measure_unsteadiness(cell: _Cell, n: int, pairs: Pairs, flow: complex, doubt: float) -> float:
+    """Return the fraction of the speed by which the pairs vary, so that a surge does not count as wild.
+
+    A change of speed lies along the flow, and shows in two pairs that follow each other.
+    """
+    speed, total, before = math.sqrt(_square(flow)), 0.0, 0.0
+    if speed == 0:
+        return UNSTEADY_FRACTION
+    for k in range(n):
+        years = pairs.years[cell.pair[k]]
+        turned, sigma = cell.shift[k] * flow.conjugate() * (1 / (speed * years)), math.sqrt(cell.noise[k]) / years
+        # Stuck matches are no slowdown.
+        is_flow = years < SHORT_YEARS and turned.real > 2 * sigma
+        is_flow = is_flow and abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real
+        change = turned.real - speed
+        change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + doubt), 0.0), change) if is_flow else 0.0
+        total += min(change**2, before**2) if change * before > 0 else 0.0
+        before = change
+    return max(UNSTEADY_FRACTION, math.sqrt(total / (n + _PRIOR_PAIRS)) / speed)
+
+
+@njit(**JIT)
+def _classify(
+    cell: _Cell, n: int, pairs: Pairs, model: _Model, flow: complex, doubt: float, stuck_ratio: float, pixel: float
+) -> float:
+    """Set the classes and precisions of the pairs; return how many are stuck, over the number that the prior expects.
+
+    Good and stuck matches follow Student's t with 4 degrees of freedom.
+    """
+    speed, n_stuck, n_expected = math.sqrt(_square(flow)), _PRIOR_PAIRS, _PRIOR_PAIRS
+    heading = flow.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
+    for k in range(n):
+        p = cell.pair[k]
+        years, motion = pairs.years[p], speed * pairs.years[p]
+        own = max(cell.noise[k] - 2 * model.image, MIN_PAIR_SHARE * cell.noise[k])
+        noise, unsteady = own + 2 * model.image + model.sun * pairs.sun[p] ** 2, (model.unsteady * motion) ** 2
+        varying = unsteady + model.season * (pairs.season[0, p] ** 2 + pairs.season[1, p] ** 2)
+        along, across = noise + doubt * years**2 + varying, noise + doubt * years**2 + ACROSS_FRACTION**2 * varying
+        miss = cell.shift[k] * heading - motion
+        misfit = 1 + (miss.real**2 / along + miss.imag**2 / across) / 4
+        share = min(cell.stuck_prior[k] * stuck_ratio, 0.98)
+        share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise))
+        good = (1 - share) / (misfit**3 * 2 * math.sqrt(along * across))
+        stuck = share / ((1 + _square(cell.shift[k]) / (4 * noise)) ** 3 * 2 * noise)
+        wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)
+        cell.good[k], cell.stuck[k] = good / (good + stuck + wild), stuck / (good + stuck + wild)
+        cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / (own + unsteady * pairs.unsteady[p])
+        n_stuck += cell.stuck[k]
+        n_expected += cell.stuck_prior[k] * (cell.good[k] + cell.stuck[k])
+    return n_stuck / n_expected
+
+
+@njit(**JIT)
+def _solve(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> tuple[complex, float]:
+    """Set the weights of the pairs, and return their mean and its variance.
+
+    The weights solve covariance @ weights = baselines. The mean is unbiased even if that has not converged.
+    """
+    size = 0.0
+    for k in range(n):
+        cell.weight[k], cell.residual[k] = 0.0, pairs.years[cell.pair[k]]
+        cell.direction[k] = cell.precision[k] * cell.residual[k]
+        size += cell.direction[k] * cell.residual[k]
+    limit = _CG_TOLERANCE * size
+    for _ in range(_MAX_CG_STEPS):
+        step, new_size = size / _multiply(cell, n, pairs, model), 0.0
+        for k in range(n):
+            cell.weight[k] += step * cell.direction[k]
+            cell.residual[k] -= step * cell.product[k]
+            new_size += cell.precision[k] * cell.residual[k] ** 2
+        if new_size < limit:
+            break
+        for k in range(n):
+            cell.direction[k] = cell.precision[k] * cell.residual[k] + new_size / size * cell.direction[k]
+        size = new_size
+    precision, mean = 0.0, complex(0.0, 0.0)
+    for k in range(n):
+        precision += cell.weight[k] * pairs.years[cell.pair[k]]
+    for k in range(n):
+        cell.weight[k] /= precision
+        mean += cell.weight[k] * cell.shift[k]
+    return mean, 1 / precision
+
+
+@njit(**JIT)
+def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
+    """Set `product` to the covariance of the pairs times `direction`; return the scalar product of the two."""
+    sun = cosine = sine = total = 0.0
+    for k in range(n):
+        p, value = cell.pair[k], cell.direction[k]
+        cell.images[pairs.image2[p]] += value
+        cell.images[pairs.image1[p]] -= value
+        sun, cosine, sine = (
+            sun + value * pairs.sun[p],
+            cosine + value * pairs.season[0, p],
+            sine + value * pairs.season[1, p],
+        )
+    for k in range(n):
+        p = cell.pair[k]
+        cell.product[k] = (
+            cell.direction[k] / cell.precision[k]
+            + model.image * (cell.images[pairs.image2[p]] - cell.images[pairs.image1[p]])
+            + model.sun * sun * pairs.sun[p]
+            + model.season * (cosine * pairs.season[0, p] + sine * pairs.season[1, p])
+        )
+    for group in range(pairs.shared.shape[0]):
+        shared = _sum_over_pairs(cell.direction, cell.pair, n, pairs.shared, group)
+        for k in range(n):
+            cell.product[k] += shared * pairs.shared[group, cell.pair[k]]
+    for k in range(n):
+        cell.images[pairs.image1[cell.pair[k]]] = cell.images[pairs.image2[cell.pair[k]]] = 0.0
+        total += cell.direction[k] * cell.product[k]
+    return total
+
+
+@njit(**JIT)
+def _sum_over_pairs(weights: Any, pair: Any, n: int, table: Any, row: int) -> float:
+    total = 0.0
+    for k in range(n):
+        total += weights[k] * table[row, pair[k]]
+    return total
+
+
+@njit(**JIT)
+def _propagate(cell: _Cell, n: int, pairs: Pairs, row: int) -> float:
+    """Return the variance from a row of `registration`. It belongs to the pairs or to their images; the larger counts."""
+    of_pairs = of_images = 0.0
+    for k in range(n):
+        p = cell.pair[k]
+        error = cell.weight[k] * pairs.registration[row, p]
+        of_pairs += error**2
+        cell.images[pairs.image2[p]] += error
+        cell.images[pairs.image1[p]] -= error
+    for k in range(n):
+        for image in (pairs.image1[cell.pair[k]], pairs.image2[cell.pair[k]]):
+            of_images += cell.images[image] ** 2 / 2
+            cell.images[image] = 0.0
+    return max(of_pairs, of_images)
+
+
+@njit(**JIT)
+def _split_errors(
+    cell: _Cell, n: int, pairs: Pairs, model: _Model, mean: complex, variance: float, stated: Any, c: int, result: Any
+) -> None:
+    """Split the variance of the mean into what is local and what neighbours share, for each component."""
+    sun = unsteady = stated_x = stated_y = scatter = n_good = shared = 0.0
+    speed = math.sqrt(_square(mean))
+    for k in range(n):
+        p, weight = cell.pair[k], cell.weight[k]
+        varying, part = (model.unsteady * speed * pairs.years[p]) ** 2, (weight * pairs.years[p]) ** 2
+        sun, unsteady = sun + weight * pairs.sun[p], unsteady + weight**2 * varying * pairs.unsteady[p]
+        stated_x, stated_y = stated_x + part * stated[0, c, p], stated_y + part * stated[1, c, p]
+        expected = cell.noise[k] + varying + model.sun * pairs.sun[p] ** 2
+        scatter += cell.good[k] * min(_square(cell.shift[k] - mean * pairs.years[p]) / (2 * expected), 6.0)
+        n_good += cell.good[k]
+    for row in range(2):
+        unsteady += model.season * _sum_over_pairs(cell.weight, cell.pair, n, pairs.season, row) ** 2
+    for group in range(pairs.shared.shape[0]):
+        shared += _sum_over_pairs(cell.weight, cell.pair, n, pairs.shared, group) ** 2
+    sun, offset_x, offset_y = model.sun * sun**2, _propagate(cell, n, pairs, 0), _propagate(cell, n, pairs, 1)
+    # What is left of the variance is local. It grows where the good pairs scatter more than they state.
+    local = max(variance - sun - unsteady - shared - (offset_x + offset_y) / 2, (stated_x + stated_y) / 2)
+    local *= max(1.0, (scatter + _SCALE_PRIOR_PAIRS) / (max(n_good - 1, 0.0) + _SCALE_PRIOR_PAIRS))
+    local_x = stated_x / (stated_x + stated_y) if stated_x + stated_y > 0 else 0.5
+    # Half of the drift follows the slope of the cell, and half the sun alone. Changes of speed lie along the flow.
+    east = mean.real**2 / speed**2 if speed > 0 else 0.5
+    result[c, LOCAL_X] = math.sqrt(2 * local * local_x + sun / 2)
+    result[c, LOCAL_Y] = math.sqrt(2 * local * (1 - local_x) + sun / 2)
+    result[c, COMMON_X] = math.sqrt(offset_x + shared + sun / 2 + unsteady * max(east, ACROSS_FRACTION**2))
+    result[c, COMMON_Y] = math.sqrt(offset_y + shared + sun / 2 + unsteady * max(1 - east, ACROSS_FRACTION**2))
+
+
+@njit(**JIT)
+def _count_classes(cell: _Cell, n: int, pairs: Pairs, c: int, result: Any, classes: Any) -> None:
+    """Store the classes of the pairs, and their counts."""
+    n_good = n_stuck = n_short = n_good_short = months = 0
+    exposure = 0.0
+    for k in range(n):
+        p, is_good = cell.pair[k], cell.good[k] > 0.5
+        classes[0, c, p], classes[1, c, p] = cell.good[k], cell.stuck[k]
+        n_good, n_stuck = n_good + is_good, n_stuck + (cell.stuck[k] > 0.5)
+        months |= pairs.months[p] if is_good else 0
+        exposure += cell.weight[k] * pairs.years[p] * cell.stuck_prior[k]
+        if pairs.years[p] < SHORT_YEARS:
+            n_short, n_good_short = n_short + 1, n_good_short + is_good
+    # Long pairs may fail where short ones are sound.
+    n_judges, n_agree = (n_short, n_good_short) if n_short >= 3 else (n - n_stuck, n_good)
+    result[c, GOOD], result[c, STUCK], result[c, MONTHS] = n_good, n_stuck, months
+    result[c, EXPOSURE] = min(max(exposure, 0.0), 1.0)
+    result[c, IS_RANDOM] = n_judges >= 3 and n_agree <= _MIN_GOOD_SHARE * n_judges

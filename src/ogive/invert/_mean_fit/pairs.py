@@ -1,0 +1,110 @@
+"""What the mean of a cell needs to know of its pairs, apart from their vectors."""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core.grid import YEAR_DAYS
+
+Float = NDArray[np.float64]
+
+SHORT_YEARS = 0.4
+"""Pairs within one season. They seldom stick, so they tell whether the longer ones do."""
+STUCK_PRIOR = 0.9
+"""Share of stuck matches that pairs of a year may have; it grows with the square of the baseline. On Alpine icefalls
+the surface outlasts two months, but not a winter."""
+_SOLSTICE_DAY, _JULIAN_YEAR_DAYS = 171.0, 365.25
+
+
+class Pairs(NamedTuple):
+    """P pairs in the order of their dates. The last axis of every array runs over them."""
+
+    years: Float
+    """The baseline."""
+    image1: NDArray[np.int64]
+    image2: NDArray[np.int64]
+    registration: Float
+    """(2, P): 1 sigma of the offset that remains along x and y [m]."""
+    shared: Float
+    """(K, P): what 1 sigma of each error that whole groups of pairs share adds to them [m]."""
+    sun: Float
+    """Change of the sun's height between the images, which is 2 from winter to summer; 0 for radar."""
+    season: Float
+    """(2, P): how far two yearly waves of the position, of amplitude 1, move the pair off the mean of the period."""
+    unsteady: Float
+    """The part of a change of speed in the pair that is no change of the period's mean: 0 if it spans the period."""
+    stuck: Float
+    """Prior probability of a stuck match."""
+    months: NDArray[np.int64]
+    """The months of the year that the pair overlaps, as bits."""
+
+    def select(self, indices: NDArray[Any]) -> "Pairs":
+        """Return some of the pairs."""
+        return Pairs._make(np.ascontiguousarray(field[..., indices]) for field in self)
+
+
+def describe_pairs(
+    fields: Mapping[str, Any],
+    registration: Float,
+    shared: Float,
+    *,
+    is_radar: Any = False,
+    period: tuple[float, float] | None = None,
+) -> Pairs:
+    """Describe pairs for the mean over a period.
+
+    Parameters
+    ----------
+    fields : mapping
+        `t1`, `t2` [days since 1970] and the numbers of the images `image1`, `image2`, each (P,).
+    registration, shared : (2, P) and (K, P) float
+        As in `Pairs`, but in meter/year.
+    is_radar : bool or (P,) bool
+    period : (float, float), optional
+        Start and end [days since 1970]; default from the first image to the last.
+
+    Examples
+    --------
+    >>> fields = {"t1": np.zeros(2), "t2": np.array([36.5, 365.0]), "image1": [0, 0], "image2": [1, 2]}
+    >>> pairs = describe_pairs(fields, np.ones((2, 2)), np.zeros((0, 2)))
+    >>> pairs.unsteady.tolist(), pairs.stuck.round(3).tolist(), bin(pairs.months[0])
+    ([0.9, 0.0], [0.009, 0.9], '0b11')
+    """
+    t1, t2 = fields["t1"], fields["t2"]
+    start, end = period or (t1.min(), t2.max())
+    days, years = t2 - t1, (t2 - t1) / YEAR_DAYS
+    wave = _compute_wave(t2) - _compute_wave(t1)
+    season = wave - days / (end - start) * (_compute_wave(end) - _compute_wave(start))
+    overlap = np.maximum(np.minimum(t2, end) - np.maximum(t1, start), 0)
+    return Pairs(
+        years,
+        np.asarray(fields["image1"], np.int64),
+        np.asarray(fields["image2"], np.int64),
+        np.ascontiguousarray(registration * years, np.float64),
+        np.ascontiguousarray(shared * years, np.float64),
+        np.where(is_radar, 0.0, wave.real),
+        np.stack([season.real, season.imag]),
+        np.maximum(1 - overlap**2 / (days * (end - start)), 0),
+        estimate_stuck_share(years),
+        _list_months(t1, t2),
+    )
+
+
+def estimate_stuck_share(years: Any) -> Any:
+    """Return the prior probability that a match over this baseline is stuck."""
+    return STUCK_PRIOR * np.minimum(years, 1.0) ** 2
+
+
+def _compute_wave(days: Any) -> Any:
+    """Return the phase of the year as a complex number, which is 1 at the June solstice."""
+    return np.exp(2j * np.pi * (days - _SOLSTICE_DAY) / _JULIAN_YEAR_DAYS)
+
+
+def _list_months(t1: Float, t2: Float) -> NDArray[np.int64]:
+    first, last = (
+        np.asarray(day, np.int64).astype("M8[D]").astype("M8[M]").astype(np.int64) for day in (t1, np.ceil(t2) - 1)
+    )
+    is_covered = (np.arange(12) - first[:, None]) % 12 <= (last - first)[:, None]
+    return np.asarray(is_covered @ (1 << np.arange(12)), np.int64)

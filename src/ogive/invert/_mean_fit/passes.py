@@ -1,0 +1,170 @@
+"""From the vectors of cells to the mean map: one pass over the short pairs, and one over all."""
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ... import flags
+from ...clean._correlation import Correlation
+from ...core._velocity.speed import speed
+from . import cells
+from .neighbours import RADIUS_CELLS, Estimates, Pooled, pool_neighbours
+from .pairs import SHORT_YEARS, Pairs
+
+Float = NDArray[np.float64]
+Real = NDArray[np.float32]
+
+REACH_CELLS = 2 * RADIUS_CELLS
+"""A value depends on the pairs within this distance."""
+SMOOTHING_X, SMOOTHING_Y, N_FIELDS = range(cells.N_RESULT, cells.N_RESULT + 3)
+"""Columns of a fit after those of `cells`: the error from the chip's smoothing."""
+MIN_ANNUAL_MONTHS = 10
+"""Good pairs that cover fewer months of the year give the mean of a season."""
+_OFF_ICE_FACTOR = 0.01
+"""Outside the outlines, a long pair that shows no motion is nearly always right."""
+_HIDDEN_PX_PER_YEAR, _HIDDEN_ODDS = 3.0, 3.0
+"""Typical motion of ice that hides behind standing relief, and the odds of such ice where long pairs show none."""
+_AMBIGUOUS_PROBABILITY = 0.5
+
+
+class Remark(IntEnum):
+    """The bits of the variable `quality`; the mosaic of a region has the same, and more."""
+
+    SEASONAL = 1
+    """The good pairs cover only the `months` of a season."""
+    MAYBE_STUCK = 32
+    """Long pairs show no motion, and the short ones do not confirm that: it may be relief that stays in place."""
+
+
+class Vectors(NamedTuple):
+    """The vectors of P pairs in C cells [meter/year]."""
+
+    flow: NDArray[np.complex64]
+    """(C, P): east + i north, NaN where there is none."""
+    variances: Real
+    """(2, C, P): of the components, without the parts that `Pairs` lists and without the chip's smoothing."""
+
+
+class Ground(NamedTuple):
+    """The map on which cells lie."""
+
+    is_ice: NDArray[np.bool_]
+    """(y, x); all True without outlines."""
+    cell: float
+    pixel: float
+    """Sides of a cell, and of a pixel of the images [m]."""
+    correlation: Correlation
+    """Of the errors of the vectors."""
+
+
+Fit = Callable[[Float, bool], Float]
+"""Takes the prior (y, x, `cells.N_PRIOR`) and whether to use short pairs only. Returns (y, x, `N_FIELDS`)."""
+
+
+def is_short(pairs: Pairs) -> NDArray[np.bool_]:
+    """Test which pairs the first pass takes."""
+    return pairs.years < SHORT_YEARS
+
+
+def fit_alone(vectors: Vectors, pairs: Pairs, pixel: float) -> tuple[Float, Real]:
+    """Make both passes without neighbours; see `cells.fit_cells`."""
+    prior = np.full((len(vectors.flow), cells.N_PRIOR), np.nan)
+    prior[:, cells.STUCK_FACTOR] = 1.0
+    short = cells.fit_cells(np.where(is_short(pairs), vectors.flow, np.nan), vectors.variances, pairs, prior, pixel)[0]
+    prior[:, [cells.START_X, cells.START_Y]] = short[:, [cells.VX, cells.VY]]
+    prior[:, cells.START_VARIANCE] = (short[:, cells.LOCAL_X : cells.COMMON_Y + 1] ** 2).sum(1) / 2
+    return cells.fit_cells(*vectors, pairs, prior, pixel)
+
+
+def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
+    """Return the variables of a mean map, each (y, x). `fit` is called twice."""
+    prior = np.full((*ground.is_ice.shape, cells.N_PRIOR), np.nan)
+    prior[..., cells.STUCK_FACTOR] = np.where(ground.is_ice, 1.0, _OFF_ICE_FACTOR)
+    # 1. Short pairs, in every cell that they reach through its neighbours.
+    own = _read_estimates(first := fit(prior, True))
+    has_own = np.isfinite(own.local)
+    expected = np.where(has_own, own.flow, 0), np.where(has_own, own.local**2, _UNKNOWN_VARIANCE)
+    short = _pool(first, own, expected, ground)
+    short_variance = sum(_compute_variances(short, ground)).mean(0)
+    prior[..., cells.START_X], prior[..., cells.START_Y] = short.flow.real, short.flow.imag
+    prior[..., cells.AROUND_X], prior[..., cells.AROUND_Y] = short.around.real, short.around.imag
+    prior[..., cells.START_VARIANCE] = short_variance
+    prior[..., cells.AROUND_VARIANCE] = short.around_variance + (short.errors[..., 2:4] ** 2).mean(-1)
+    # 2. All pairs, in the cells that have a vector.
+    own = _read_estimates(second := fit(prior, False))
+    is_better = own.local**2 < np.where(np.isnan(short_variance), np.inf, short_variance)
+    variance = np.where(is_better, own.local**2, short_variance)
+    is_seen = second[..., cells.IS_RANDOM] == 0
+    pooled = _pool(
+        second, own, (np.where(is_better, own.flow, short.flow), np.where(is_seen, variance, np.nan)), ground
+    )
+    return _collect(second, pooled, _weigh_standing_relief(second, pooled, short, short_variance, ground), ground)
+
+
+_UNKNOWN_VARIANCE = 1e20
+
+
+def _read_estimates(fitted: Float) -> Estimates:
+    """Return the cells' own estimates; random vectors give none."""
+    local, common = (
+        np.where(fitted[..., cells.IS_RANDOM] == 0, np.sqrt((fitted[..., k : k + 2] ** 2).mean(-1)), np.nan)
+        for k in (cells.LOCAL_X, cells.COMMON_X)
+    )
+    return Estimates(fitted[..., cells.VX] + 1j * fitted[..., cells.VY], np.maximum(local, 1e-6), common)
+
+
+def _pool(fitted: Float, own: Estimates, expected: tuple[Any, Float], ground: Ground) -> Pooled:
+    errors = np.ascontiguousarray(fitted[..., [*range(cells.LOCAL_X, cells.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y]])
+    return pool_neighbours(own, errors, expected, ground.is_ice.astype(np.int8), ground.cell)
+
+
+def _compute_variances(pooled: Pooled, ground: Ground) -> tuple[Any, ...]:
+    """Return the local and the common variance and that of smoothing, each (2, y, x)."""
+    local, common, smoothing = np.moveaxis(pooled.errors**2, -1, 0).reshape(3, 2, *pooled.bias.shape)
+    remaining = ground.correlation.covariance.average_patch(np.maximum(pooled.cells, 1.0), ground.cell)
+    return local * remaining, common, smoothing + pooled.bias**2
+
+
+def _weigh_standing_relief(
+    fitted: Float, pooled: Pooled, short: Pooled, short_variance: Float, ground: Ground
+) -> tuple[Float, Float]:
+    """Return the probability that a cell reads zero only because its pairs are stuck, and the variance from that."""
+    odds = _HIDDEN_ODDS * fitted[..., cells.EXPOSURE] * np.exp(-((np.abs(pooled.flow) / ground.pixel) ** 2) / 2)
+    # The short pairs either scatter around the result, or show a hidden flow.
+    dissent, hidden = np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2), (_HIDDEN_PX_PER_YEAR * ground.pixel) ** 2
+    variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
+    resolved = hidden / (hidden + variance)
+    odds = odds * (1 - resolved) * np.exp(np.minimum(dissent * resolved / (2 * variance), 30))
+    probability = odds / (1 + odds)
+    return probability, probability * dissent / 2
+
+
+def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground: Ground) -> dict[str, NDArray[Any]]:
+    """Return the variables of the map."""
+    local, common, smoothing = _compute_variances(pooled, ground)
+    common = common + relief[1]
+    errors, has_value = np.sqrt(local + common + smoothing), np.isfinite(pooled.bias)
+    maps = dict(zip(("v", "v_error"), speed(pooled.flow.real, pooled.flow.imag, *errors), strict=True))
+    for k, (name, values) in enumerate({"vx": pooled.flow.real, "vy": pooled.flow.imag}.items()):
+        maps |= {name: values, f"{name}_error": errors[k]}
+        maps |= {f"{name}_common_error": np.sqrt(common[k]), f"{name}_smoothing_error": np.sqrt(smoothing[k])}
+    count, n_stuck, months = (
+        np.where(has_value, fitted[..., k], 0).astype(np.uint32) for k in (cells.GOOD, cells.STUCK, cells.MONTHS)
+    )
+    flag = np.select(
+        [count > 0, has_value, fitted[..., cells.IS_RANDOM] == 1],
+        [0, flags.INTERPOLATED, flags.RANDOM_MATCHES],
+        flags.TOO_FEW_PAIRS,
+    )
+    is_seasonal = has_value & (sum(months >> k & 1 for k in range(12)) < MIN_ANNUAL_MONTHS)
+    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * (relief[0] > _AMBIGUOUS_PROBABILITY)
+    return {name: values.astype(np.float32) for name, values in maps.items()} | {
+        "count": count,
+        "stuck_count": n_stuck,
+        "months": months.astype(np.uint16),
+        "flag": flag.astype(np.uint16),
+        "quality": quality.astype(np.uint8),
+    }

@@ -1,0 +1,257 @@
+"""`mean_map`: labels, samples and blocks around the estimator of `_mean_fit`."""
+
+import zlib
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import flags
+from ..clean._correlation import assume_correlation, read_correlation
+from ..clean._geometry import add_geometry_error, list_jumps, read_geometries
+from ..clean._masks import read_mask
+from ..clean._scales import scales_of
+from ..clean._smoothing import add_smoothing_error
+from ..core import grid
+from ..core._advice import advise
+from ..core._attrs import RATE, map_attributes
+from ..core._chunks import merge_time_chunks, reduce_in_batches
+from ..core._datasets import standard_input
+from ..core._velocity.baselines import baselines_of
+from ..core._velocity.vector_errors import is_radar, registration_error, total_error
+from ..core.ground import LENGTHS
+from ..core.provenance import correction_attributes, record
+from ..errors import enough_memory
+from ._mean_fit.blocks import CellFitter
+from ._mean_fit.neighbours import RADIUS_CELLS
+from ._mean_fit.offsets import estimate_offsets
+from ._mean_fit.pairs import describe_pairs
+from ._mean_fit.passes import N_FIELDS, Ground, Remark, estimate_map, is_short
+from ._pairs import read_pair_fields
+from ._smoothing import read_smoothing
+
+Float = NDArray[np.float64]
+
+STEP = "mean_map"
+"""The name of the step in the provenance."""
+_COMPONENTS = ("vx", "vy")
+_MAX_LOADED_VECTORS = 2**22
+"""A cube of up to so many vectors is read once, and stays in memory: 150 MB."""
+_SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
+"""Size of the sample that gives the offsets."""
+_MONTHS = "january february march april may june july august september october november december"
+_PARTS = {
+    "error": "error of {}, 1 sigma",
+    "common_error": "part of {}_error that cells share: offsets of images, shading, seasons, standing relief",
+    "smoothing_error": "part of {}_error from the smoothing by chips and among neighbours",
+}
+VARIABLES: dict[str, dict[str, Any]] = {
+    **{name: map_attributes(name) for name in ("vx", "vy", "v")},
+    **{f"{c}_{part}": {**RATE, "long_name": text.format(c)} for part, text in _PARTS.items() for c in _COMPONENTS},
+    "v_error": {**RATE, "long_name": _PARTS["error"].format("v")},
+    "count": {"units": "1", "long_name": "number of good pairs"},
+    "stuck_count": {"units": "1", "long_name": "number of pairs that matched relief which stays in place"},
+    "months": {
+        "long_name": "months of the year that good pairs cover",
+        "flag_masks": 1 << np.arange(12, dtype=np.uint16),
+        "flag_meanings": _MONTHS,
+    },
+    "flag": flags.attributes(),
+    "quality": {
+        "long_name": "remarks on the value",
+        "flag_masks": np.array(list(Remark), np.uint8),
+        "flag_meanings": " ".join(str(bit.name).lower() for bit in Remark),
+    },
+}
+
+
+@enough_memory("mean_map")
+@standard_input(directions="warn", velocity="pairs")
+def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
+    """Estimate the mean velocity from the first image to the last, from all pairs at once.
+
+    Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
+    of images that no stable ground has corrected are removed. Cells with noisy pairs draw on their neighbours.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Filtered pairs with errors, as for `invert`. They are read now, block by block.
+    ice : mask or outlines, optional
+        Neighbours share nothing across its edge, and outside it a long pair that shows no motion is believed.
+
+    Returns
+    -------
+    xr.Dataset
+        dims (y, x), in memory: `vx`, `vy`, `v` and their errors [meter/year]; the parts `vx_common_error`,
+        `vx_smoothing_error` and those of `vy`; `count` of good pairs, their `months`, and `stuck_count`. `flag` is
+        INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none. `quality` marks means of
+        one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`).
+
+    Raises
+    ------
+    ParameterError
+        As `invert`: no errors, no pair, or image 2 not later than image 1.
+    MaskError, GridError
+        The outlines cover no cell, or the mask is on another grid.
+
+    Notes
+    -----
+    A value depends on the pairs within 8 cells, and on a fixed sample of cells that gives the offsets; never on chunks.
+    Where only pairs of one season saw the ice, the error includes 15 % of the speed for the other seasons.
+
+    Examples
+    --------
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> mean = mean_map(velocity_cube("100")[0])
+    >>> mean["v"].dims, mean.attrs["time_coverage_start"][:4]
+    (('y', 'x'), '2017')
+    """
+    _, t1, t2 = read_pair_fields(velocity)
+    is_ice = np.ones((velocity.sizes["y"], velocity.sizes["x"]), np.bool_) if ice is None else _read_ice(ice, velocity)
+    # In the order of the dates, so that no sum depends on the order of the store.
+    pairs, order = add_geometry_error(add_smoothing_error(velocity)), np.lexsort([t2, t1])
+    layers, scales = _collect_layers(pairs), scales_of(velocity)
+    if layers["vx"].size <= _MAX_LOADED_VECTORS:
+        layers = layers.compute()
+    reasons, n_vectors = _survey_cells(layers)
+    fitter = _make_fitter(pairs, order, scales.pixel)
+    fitter = _remove_offsets(fitter, layers, order, n_vectors, _find_uncorrected(pairs)[order])
+
+    def fit(prior: Float, short_only: bool) -> Float:
+        chosen = np.flatnonzero(is_short(fitter.pairs) | (not short_only))
+        return _fit_blocks(layers, order[chosen], fitter.select(chosen), prior)
+
+    correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
+    maps = estimate_map(fit, Ground(is_ice, scales.cell, scales.pixel, correlation))
+    maps["flag"] = np.where((maps["flag"] == flags.TOO_FEW_PAIRS) & (reasons != 0), reasons, maps["flag"])
+    mean = xr.Dataset(
+        {name: (("y", "x"), maps[name], {**about, "grid_mapping": "mapping"}) for name, about in VARIABLES.items()},
+        {name: velocity[name].variable for name in ("y", "x", "mapping") if name in velocity.variables},
+        {
+            "Conventions": "CF-1.11",
+            "title": "Glacier surface velocity, mean map",
+            "kind": "mosaic",
+            "schema_version": grid.SCHEMA_VERSION,
+            "time_coverage_start": pd.Timestamp(t1.min()).isoformat(timespec="seconds"),
+            "time_coverage_end": pd.Timestamp(t2.max()).isoformat(timespec="seconds"),
+            "year_length_days": grid.YEAR_DAYS,
+            **{name: velocity.attrs[name] for name in (LENGTHS, "projection") if name in velocity.attrs},
+            **correction_attributes(velocity),
+            # Cells that share neighbours are correlated as if their chips were larger.
+            **correlation._replace(chip=correlation.chip + RADIUS_CELLS * scales.cell).attributes(),
+            "provenance": velocity.attrs.get("provenance", "{}"),
+        },
+    )
+    return record_mean(mean, None if ice is None else is_ice, len(order))
+
+
+def record_mean(dataset: xr.Dataset, is_ice: NDArray[np.bool_] | None, n_pairs: int) -> xr.Dataset:
+    """Append the step of `mean_map` to the provenance."""
+    checksum = None if is_ice is None else zlib.crc32(np.ascontiguousarray(is_ice).tobytes())
+    return record(dataset, STEP, ice_crc=checksum, pairs=n_pairs)
+
+
+def _read_ice(ice: Any, velocity: xr.Dataset) -> NDArray[np.bool_]:
+    mask = read_mask(ice, velocity, "ice")
+    grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
+    return np.asarray(mask.transpose("y", "x"), np.bool_)
+
+
+def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:
+    """Return the `blocks.Layers` of a velocity on (mid_date, y, x), without labels; errors may lack y and x."""
+    layers = {name: velocity[name] for name in _COMPONENTS}
+    layers |= {f"{name}_error": total_error(velocity, name) for name in _COMPONENTS}
+    names = [f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in _COMPONENTS]
+    layers |= dict(zip(names, read_smoothing(velocity), strict=False))
+    if baselines_of(velocity) is not None:
+        layers["flag"] = velocity["flag"]
+    dims = ("mid_date", "y", "x")
+    return xr.Dataset({name: layer.variable.transpose(*dims, missing_dims="ignore") for name, layer in layers.items()})
+
+
+def _survey_cells(layers: xr.Dataset) -> tuple[NDArray[np.uint16], NDArray[np.int64]]:
+    """Return for each cell a reason for a gap that says more than "too few pairs", or 0; and its number of vectors."""
+    flag = layers.get("flag", xr.zeros_like(layers["vx"][:1, :, :], np.uint16).rename(mid_date="none"))
+    named = {flags.TOO_NARROW: "any", flags.BEYOND_FRONT: "any", flags.OUTSIDE: "all"}
+    found = {str(bits): getattr(flags.has(flag, bits), how)(flag.dims[0]) for bits, how in named.items()}
+    maps = xr.Dataset({**found, "count": layers["vx"].count("mid_date")}).compute()
+    return np.select([maps[name].values for name in found], list(named)).astype(np.uint16), maps["count"].values
+
+
+def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) -> CellFitter:
+    """Describe the pairs in this order, with the errors that they state."""
+    fields = read_pair_fields(velocity)[0]
+    common = np.nan_to_num([registration_error(velocity, name).values for name in _COMPONENTS]).astype(np.float64)
+    jumps = list_jumps(read_geometries(velocity), fields["t2"] - fields["t1"])
+    registration = np.sqrt(np.maximum(common**2 - (jumps**2).sum(0), 0))
+    drift = [np.nan_to_num(velocity["v_sun_drift_error"].values)] if "v_sun_drift_error" in velocity else []
+    pairs = describe_pairs(fields, registration, np.vstack([jumps, *drift]), is_radar=is_radar(velocity, 1))
+    return CellFitter(pairs, common, np.zeros(len(order), np.complex64), pixel).select(order)
+
+
+def _find_uncorrected(velocity: xr.Dataset) -> NDArray[np.bool_]:
+    """Find the pairs that still hold the offset between two images; a stack holds those of many."""
+    is_single = np.full(velocity.sizes["mid_date"], "stack_count" not in velocity)
+    return np.asarray(
+        is_single & (velocity["stable_shift_flag"].values == 0 if "stable_shift_flag" in velocity else True)
+    )
+
+
+def _remove_offsets(
+    fitter: CellFitter, layers: xr.Dataset, order: NDArray[np.intp], n_vectors: NDArray[Any], is_free: NDArray[np.bool_]
+) -> CellFitter:
+    """Give a fitter the offsets from a seeded sample of the cells that have a vector."""
+    candidates = np.flatnonzero(n_vectors)
+    if not (is_free.any() and candidates.size):
+        return fitter
+    size = min(candidates.size, int(np.clip(_SAMPLE_VECTORS // len(order), _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS)))
+    cells = np.unravel_index(np.sort(np.random.default_rng(0).choice(candidates, size, replace=False)), n_vectors.shape)
+    sample = layers.isel(y=xr.Variable("cell", cells[0]), x=xr.Variable("cell", cells[1])).compute()
+    values = {
+        str(name): np.broadcast_to(
+            layer.transpose("mid_date", ...).values.reshape(len(order), -1)[order], (len(order), size)
+        )
+        for name, layer in sample.items()
+    }
+    offsets = estimate_offsets(fitter.read_vectors(values), fitter.pairs, is_free, fitter.pixel)
+    return replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
+
+
+def _fit_blocks(layers: xr.Dataset, indices: NDArray[np.intp], fitter: CellFitter, prior: Float) -> Float:
+    """Fit all cells to the pairs at these positions, one batch of blocks after another; (y, x, `N_FIELDS`)."""
+    if not indices.size:
+        return np.full((*prior.shape[:2], N_FIELDS), np.nan)
+    names = list(map(str, layers))
+    fit_block = partial(_fit_block, names=names, indices=indices, fitter=fitter)
+
+    def reduce(part: xr.Dataset) -> xr.Dataset:
+        merged = [merge_time_chunks(part[name], "mid_date") for name in names]
+        fitted = xr.apply_ufunc(
+            fit_block,
+            part["prior"],
+            *merged,
+            input_core_dims=[["known"]] + [["mid_date"]] * len(names),
+            output_core_dims=[["field"]],
+            dask="parallelized",
+            dask_gufunc_kwargs={"output_sizes": {"field": N_FIELDS}},
+            output_dtypes=[np.float64],
+        )
+        return xr.Dataset({"fitted": fitted})
+
+    with_prior = layers.assign(prior=(("y", "x", "known"), prior))
+    return reduce_in_batches(with_prior, "mid_date", reduce)["fitted"].values
+
+
+def _fit_block(prior: Float, *arrays: Any, names: list[str], indices: NDArray[np.intp], fitter: CellFitter) -> Float:
+    """Fit a block; the arrays are (y, x, pairs), or broadcast to that."""
+    shape = (len(indices), prior.shape[0] * prior.shape[1])
+    layers = {
+        name: np.broadcast_to(np.moveaxis(array, -1, 0)[indices].reshape(len(indices), -1), shape)
+        for name, array in zip(names, arrays, strict=True)
+    }
+    return fitter(layers, prior.reshape(shape[1], -1)).reshape(*prior.shape[:2], N_FIELDS)
