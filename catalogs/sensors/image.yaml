@@ -18,4 +18,8 @@ default_bands: [pan, nir, red, green, blue]
 platforms:
   image:
     codes: [X, X, IMG]
-    bands: {pan: [pan], nir: [nir], red: [red], green: [green], blue: [blue]}
+    bands: &bands {pan: [pan], nir: [nir], red: [red], green: [green], blue: [blue]}
+  # Shaded relief of an elevation model. Its light does not change with the date.
+  hillshade:
+    codes: [X, X, HS]
+    bands: *bands

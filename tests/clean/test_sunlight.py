@@ -143,6 +143,14 @@ def test_rock_and_radar_stay_as_they_are(cube):
     assert float(abs(corrected["vy"] - spoilt["vy"])[~radar, :, :9].max()) > 10
 
 
+def test_hillshades_stay_as_they_are(cube):
+    velocity, truth, ice = cube
+    codes = {"mission_img1": "X", "satellite_img1": "X", "sensor_img1": "HS"}
+    spoilt = drifting(velocity, truth)
+    spoilt = spoilt.assign({name: ("mid_date", [code] * spoilt.sizes["mid_date"]) for name, code in codes.items()})
+    xr.testing.assert_identical(correct.sunlight(spoilt, ice)["vy"], spoilt["vy"])
+
+
 def test_chunks_change_no_bit_and_lazy_stays_lazy(cube):
     velocity, truth, ice = cube
     spoilt = drifting(velocity, truth)

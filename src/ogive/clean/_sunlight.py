@@ -57,6 +57,10 @@ TILT_DEG = 23.44
 CLIMB_DEG_PER_YEAR = TILT_DEG * 2 * np.pi / np.sqrt(2)
 """Rate of change of the sun's height at noon, rms over a year [degree/year]."""
 
+_HILLSHADE = "HS"
+_NOT_SUNLIT = {"S1", "N1", _HILLSHADE}
+"""Sensor families whose light does not change with the date: radars and hillshades."""
+
 NO_MOTION = "no ice moves beyond the errors of its pairs"
 TOO_FEW = "too few images have vectors on moving ice"
 ONE_DIRECTION = "all ice flows in one direction, so a drift along it looks like a change of speed"
@@ -89,7 +93,7 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     For each sensor two vectors, in metres per degree of the sun's height at noon, are fitted to the cross-flow motion
     of the ice: one in step with the sun and, with at least a year of images, one a quarter of a year behind it, as
     snow is. Only their significant part is subtracted: nothing where all ice flows in one direction, where the pairs
-    lie within one season, or where light has no effect. Radar pairs stay as they are.
+    lie within one season, or where light has no effect. Pairs of radar images or hillshades stay as they are.
 
     Parameters
     ----------
@@ -162,7 +166,7 @@ def fit_sun_shifts(velocity: xr.Dataset, ice: NDArray[np.bool_], read: Callable[
     images = np.unique(days, return_inverse=True)[1].reshape(days.shape)
     shift, drift_error = np.zeros((2, len(years))), np.zeros(len(years))
     by_sensor = dict[str, dict[str, Any]]()
-    for sensor in sorted(set(sensors) - {"S1", "N1"}):
+    for sensor in sorted(set(sensors) - _NOT_SUNLIT):
         pairs = np.flatnonzero(sensors == sensor)
         sampled = pairs[:: -(-pairs.size * rows.size // MAX_VECTORS)]
         vx, vy = read(sampled, rows, columns)
@@ -346,12 +350,15 @@ def _span_years(velocity: xr.Dataset, pairs: NDArray[np.int64]) -> float:
 
 
 def _sensor_families(velocity: xr.Dataset) -> NDArray[np.str_]:
-    """Return the sensor family of each pair's first image, "S1", "S2" or "L"; empty if it is not recorded."""
+    """Return the sensor family of each pair's first image, "S1", "S2", "L" or "HS"; empty if it is not recorded."""
     names = ("mission_img1", "satellite_img1")
     if any(name not in velocity for name in names):
         return np.full(velocity.sizes["mid_date"], "")
     mission, satellite = (velocity[name].values.astype(str) for name in names)
-    return np.array([m if m == "L" else f"{m}{s}"[:2] for m, s in zip(mission, satellite, strict=True)])
+    families = np.array([m if m == "L" else f"{m}{s}"[:2] for m, s in zip(mission, satellite, strict=True)])
+    if "sensor_img1" in velocity:
+        families = np.where(velocity["sensor_img1"].values.astype(str) == _HILLSHADE, _HILLSHADE, families)
+    return families
 
 
 def _read_vectors(velocity: xr.Dataset, pairs: Any, rows: Any, columns: Any) -> tuple[Float, Float]:

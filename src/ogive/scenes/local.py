@@ -4,7 +4,8 @@
         ─► set masks, angles and heights aside (`layers`) ─► name the bands (`band_names`)
         ─► find missing dates (`dates`) ─► one item for each time and location (`grouping`)
 
-The steps are modules of `_files`. Unusable files are listed with a reason and skipped. Only corner pixels are read.
+The steps are modules of `_files`. Unusable files are listed with a reason and skipped. Only corner pixels are read,
+and a coarse copy of what may be a hillshade.
 """
 
 import logging
@@ -38,6 +39,7 @@ from ._files.dates import Dates, parse_date_tag, require_unambiguous
 from ._files.dimap import Dimap
 from ._files.grouping import Image, drop_images_without_crs, group_into_items
 from ._files.headers import Header, read_header
+from ._files.hillshades import HILLSHADE, is_hillshade
 from ._files.listing import File, Folder
 from ._files.product_names import Recording
 from ._files.radar import radar_items
@@ -134,6 +136,8 @@ def local_items(
     if their name has a word such as `dem`, `dsm`, `dtm`, `hillshade`, `cloud_mask` or `incidence_angle`, or ends in
     `mask`. Only whole words count: `Demmagletscher` is an image. Words that can name a place (`angle`, `slope`,
     `height`), and the name of the folder, count only beside an image of the same place and time that lacks them.
+    A folder without other images gives its hillshades: files with values of 0 to 255 and a word such as `hillshade`,
+    `shade` or `hs`, and 8-bit files with a word such as `dem` that are rougher than terrain.
 
     Images in raw sensor geometry (levels 1A, 1B and `SENSOR`, or with only RPCs or control points) are left out:
     orthorectify them, and add `_ortho` to their names. Sentinel-1 needs satellite and time in its name, as in
@@ -260,6 +264,9 @@ class _FolderReader:
             progress.update(number, len(others))
             image = self._attempt(file, partial(self._inspect_image, file))
             images += [image] if image is not None else []
+        if not items and not images:  # beside other images, a hillshade is a background
+            heights = [file for file, layer in self.layers.items() if layer.kind == layers.HEIGHTS]
+            images = [image for file in heights if (image := self._attempt(file, partial(self._inspect_relief, file)))]
         scenes = list(group_into_items(drop_images_without_crs(images, self.local_crs, self.left_out), self.left_out))
         # Files of one name in several folders get their dates as a suffix, so that adding a later one changes no id.
         for suffix_format in ("%Y-%m-%d", "%H%M%S"):
@@ -332,6 +339,16 @@ class _FolderReader:
         if len(bands) > 1 or common or (native and not is_sentinel):
             return Image(file, header, recording, bands)
         return Image(file, header, recording, (("nir" if is_sentinel else "pan", native),), guessed=True)
+
+    def _inspect_relief(self, file: File) -> Image | None:
+        """Describe a file that is named like a map of heights, if it is a hillshade."""
+        if not is_hillshade(file):
+            return None
+        del self.layers[file]
+        header = self._georeference(read_header(file.path, file.member))
+        recording = Recording("ogive-images", self._find_date(file, header), properties={"platform": HILLSHADE})
+        # Further bands repeat the grey. The name of a colour in the file's name is that of a place.
+        return Image(file, header, recording, (("pan", ""), *[("", "")] * (len(header.names) - 1)))
 
     def _georeference(self, header: Header) -> Header:
         """Complete the georeferencing of a header from the user's `pixel_size` and `crs`."""

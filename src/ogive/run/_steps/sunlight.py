@@ -41,7 +41,7 @@ def describe_sunlight(velocity: xr.Dataset) -> str:
         return ""
     sensors = steps[-1]["sensors"]
     if not sensors:
-        return f"Not corrected: {steps[-1].get('reason', 'radar images do not depend on the sun')}."
+        return f"Not corrected: {steps[-1].get('reason', 'radar images and hillshades do not depend on the sun')}."
     sentences = [_describe_sensor(_SENSOR_NAMES.get(name, "the images"), fit) for name, fit in sensors.items()]
     largest = float(((velocity["vx_sun_shift"] ** 2 + velocity["vy_sun_shift"] ** 2) ** 0.5).max())
     if largest:

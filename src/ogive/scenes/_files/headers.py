@@ -2,6 +2,8 @@
 
 import re
 import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -111,6 +113,34 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
     ItemError
         The file is not an image, or is truncated.
     """
+    with open_image(path, member) as file:
+        crs = _assets.horizontal_crs(file.crs.to_wkt()) if file.crs else None
+        tags = {**file.tags(), **file.tags(ns="IMAGERY")}
+        assert_not_raw(file, (member or path.name).rpartition("/")[2], f"file {path}")
+        if not mask:
+            _assert_brightness(file)
+        names = [_band_description(file, band) for band in file.indexes]
+        alpha = file.count > 1 and file.colorinterp[-1] == ColorInterp.alpha and not common_name(names[-1])
+        count = file.count - alpha
+        return Header(
+            path,
+            member,
+            file.shape,
+            None if file.transform.is_identity else file.transform,
+            crs,
+            tuple(names[:count]),
+            file.dtypes[0],
+            _infer_nodata(file, satellite),
+            tags,
+            _is_filled(file) if satellite else None,
+            tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]),
+            alpha,
+        )
+
+
+@contextmanager
+def open_image(path: Path, member: str = "") -> Iterator[Any]:
+    """Open an image with rasterio; raise ItemError if it cannot be opened or read."""
     try:
         with warnings.catch_warnings():  # missing georeferencing is reported later, with a better message
             warnings.simplefilter("ignore", NotGeoreferencedWarning)
@@ -120,28 +150,7 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
                 f"/vsitar/{{{path}}}/{member.removeprefix('./')}" if member else path,
                 driver=driver_of(member or path.name),
             ) as file:
-                crs = _assets.horizontal_crs(file.crs.to_wkt()) if file.crs else None
-                tags = {**file.tags(), **file.tags(ns="IMAGERY")}
-                assert_not_raw(file, (member or path.name).rpartition("/")[2], f"file {path}")
-                if not mask:
-                    _assert_brightness(file)
-                names = [_band_description(file, band) for band in file.indexes]
-                alpha = file.count > 1 and file.colorinterp[-1] == ColorInterp.alpha and not common_name(names[-1])
-                count = file.count - alpha
-                return Header(
-                    path,
-                    member,
-                    file.shape,
-                    None if file.transform.is_identity else file.transform,
-                    crs,
-                    tuple(names[:count]),
-                    file.dtypes[0],
-                    _infer_nodata(file, satellite),
-                    tags,
-                    _is_filled(file) if satellite else None,
-                    tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]),
-                    alpha,
-                )
+                yield file
     except (RasterioError, OSError) as error:
         raise ItemError(
             f"file {path}", rule="must be an image and not truncated", value=error, fix="copy the file again"

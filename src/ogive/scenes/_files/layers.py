@@ -89,6 +89,7 @@ _AMBIGUOUS_WORDS = _compile_words(
     "masks?|qa|quality|confidence|scl|aot|wvp|angles?|incidence|[sv][az]a|heights?|slope|aspect|shade|hs|dom|mn[st]"
 )
 """Words for layers that also occur in names of places and of images."""
+_SHADING = _compile_words(r"(?:hill_?)?shad(?:e[ds]?|ing)\d*|hs\d*|shaded_?relief")
 _ORTHO = _compile_words(r"ortho(?:photo|foto|mosaic|image)?\d?")
 
 
@@ -103,6 +104,7 @@ class Layer(NamedTuple):
         fix = "use the images of the product" if self.delivered else "rename it, if it is an image"
         if self.kind == HEIGHTS:
             fix += "; " + advise("{ogive.open_stack} opens elevation models")
+            fix += "; hillshades (0 to 255) are matched in a folder without other images"
         return ItemError(f"file {file}", rule=f"is called {self.kind}", fix=fix)
 
 
@@ -141,6 +143,17 @@ def identify_layer(stem: str, collection: str = "") -> Layer | None:
             if words.search(name, start if kind == HEIGHTS else 0):
                 return Layer(kind, delivered)
     return None
+
+
+def names_shading(stem: str) -> bool:
+    """Return True if a name has a word for shaded relief.
+
+    Examples
+    --------
+    >>> [names_shading(name) for name in ("DEM_hs_az315", "RhoneHillshade", "dem_10m_shade", "Hochschwab_dem")]
+    [True, True, True, False]
+    """
+    return _SHADING.search(_to_snake_case(stem)) is not None
 
 
 def is_layer_band(description: str) -> bool:
