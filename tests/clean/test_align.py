@@ -90,13 +90,15 @@ def test_a_run_that_names_stable_ground_aligns_its_images(tmp_path, caplog):
 
 @pytest.mark.slow
 def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
-    ice = photographs(tmp_path, {2001: (0.0, 0.0), 2002: (0.0, 0.0)})
-    with rasterio.open(tmp_path / "2001-08-01.tif", "r+") as file:
-        file.write(np.random.default_rng(5).integers(1, 254, SIZE).astype("u1"), 1)
+    ice = photographs(tmp_path, dict.fromkeys((2000, 2001, 2002), (0.0, 0.0)))
+    for year in (2000, 2001):
+        with rasterio.open(tmp_path / f"{year}-08-01.tif", "r+") as file:
+            file.write(np.random.default_rng(year).integers(1, 254, SIZE).astype("u1"), 1)
     with caplog.at_level(logging.WARNING, "ogive"):
         items = og.align(local_items(tmp_path), ice=ice, reach=50)
     assert "ogive:shift" not in items[0].assets["pan"].extra_fields
-    assert "2001-08-01: its shift against 2002-08-01 cannot be measured" in caplog.text
+    (warning,) = caplog.messages
+    assert "against 2002-08-01 cannot be measured on stable ground: 2000-08-01, 2001-08-01" in warning
 
 
 @pytest.mark.long

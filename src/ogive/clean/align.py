@@ -26,8 +26,9 @@ from ..core._advice import advise
 from ..core._affine import compose_affine
 from ..core._crs import get_transformer
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.words import format_count
 from ..cube import masks, open_cube, quality
-from ..errors import GridError, MaskError, ParameterError
+from ..errors import GridError, MaskError, ParameterError, join_names
 from ..kernels import NCC
 from ..scenes import _acquisitions, _assets, sensors
 from ..scenes._missing_band import drop_scenes_without_band
@@ -142,14 +143,15 @@ def align_onto(
             if shifted is not None:
                 aligned[item.id] = shifted
                 break
-        else:
-            log.log(
-                level,
-                "%s: its shift against %s cannot be measured on stable ground, so it is not moved. "
-                "Fix: give water or rock if something outside the outlines moves",
-                item.id,
-                reference.id,
-            )
+    if unmoved := [item.id for item in items if item.id not in aligned]:
+        log.log(
+            level,
+            "%s not moved, because the shift against %s cannot be measured on stable ground: %s. "
+            "Fix: give water or rock if something outside the outlines moves",
+            format_count(len(unmoved), "image is", "images are"),
+            reference.id,
+            join_names(unmoved),
+        )
     return aligned
 
 
