@@ -228,6 +228,12 @@ def test_axes_are_kilometres_north_up_with_named_crs() -> None:
     assert "N" in {t.get_text() for t in ax.texts}
 
 
+@pytest.mark.parametrize("name", ["unknown", "unnamed"])
+def test_a_crs_without_a_name_is_called_after_its_projection(name: str) -> None:
+    wkt = rasterio.CRS.from_proj4("+proj=tmerc +lon_0=8.4 +datum=WGS84").to_wkt().replace("unknown", name, 1)
+    assert style.crs_text(GeoBox((2, 2), Affine.scale(10, -10), wkt)) == "Transverse Mercator"
+
+
 @pytest.mark.parametrize(("vx", "vy"), [(0.0, 100.0), (100.0, 0.0), (-60.0, -80.0)])
 def test_arrows_point_along_the_flow(vx: float, vy: float) -> None:
     figure = view.speed_map(single(np.full((40, 60), vx), np.full((40, 60), vy)))

@@ -277,10 +277,13 @@ def emptiest_corner(valid: NDArray[np.bool_]) -> tuple[int, int]:
 
 
 def crs_text(geobox: GeoBox) -> str:
-    """Name of the coordinate system, with its EPSG code where it has one."""
+    """Name of the coordinate system, with its EPSG code where it has one; without a name, that of its projection."""
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
     code = crs.to_epsg()
-    return f"{crs.name} (EPSG:{code})" if code else crs.name
+    name = crs.name
+    if name.lower() in ("", "unnamed", "unknown", "undefined"):
+        name = crs.coordinate_operation.method_name if crs.coordinate_operation else crs.type_name
+    return f"{name} (EPSG:{code})" if code else name
 
 
 def day_number(dates: Any) -> NDArray[np.float64]:
