@@ -32,6 +32,7 @@ from ..core._runtime.words import format_count
 from ..core.ground import PICTURE_GRID
 from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, join_names
 from . import _acquisitions, _assets, _stac_schema
+from ._date_orbits import assume_orbits
 from ._files import layers, product_names
 from ._files import mtl as _mtl
 from ._files.band_names import name_bands
@@ -77,8 +78,9 @@ def local_items(
         Common names of bands that files do not name: one for files of one band (default: `nir` for Sentinel-2, else
         `pan`), or all of a file in their order (`["blue", "green", "red", "nir"]`).
     relative_orbit : int, optional
-        Relative orbit of the Sentinel-2 files, if their names do not carry it (`_R042_`). Without it `relative_orbit`
-        is unknown.
+        Relative orbit of the Sentinel-2 files, if their names do not carry it (`_R042_`). Without it, orbits are
+        assumed where the dates reveal them, also for unnamed images with the pixels of Sentinel-2 or Landsat. Any
+        number turns that off.
     dates : optional
         Acquisition dates of images that lack them: a mapping of names to dates, a table with both (path), a pattern of
         `strptime` for the names (`"%d%m%Y"`), or one date for all. Default: a table in the folder whose name has
@@ -112,7 +114,8 @@ def local_items(
 
     * Bands taken at the same time form one scene, whether they are in one file or several. So do adjacent tiles.
     * Bands are named by their descriptions in the file, else by the maker's order, else by the TIFF's colours. So the
-      first band of Planet's `AnalyticMS` is blue, even where the TIFF calls it red.
+      first band of Planet's `AnalyticMS` is blue, even where the TIFF calls it red. Three bands of unknown origin
+      and without names are `red`, `green` and `blue`.
     * A single band without a name is `pan`. Beside named bands of the same place, it is `pan` only if its pixels are
       finer.
     * SPOT and Pléiades take their bands from the DIMAP document. SPOT 1 to 5 have `green`, `red`, `nir` and, from SPOT
@@ -121,8 +124,8 @@ def local_items(
     * Planet's frames of one pass form one scene. Snow in `udm2` is matched: the cloud bit of its eighth band is
       ignored, because Planet sets it on snow too.
     * 8-bit, 16-bit and floating-point values are used as they are.
-    * Missing pixels come from the file's no-data value, mask or alpha band. Without these, 0, -9999 or the largest
-      value of the data type counts as missing if it fills a corner.
+    * Missing pixels come from the file's no-data value, mask or alpha band. Besides, 0, -9999 or the largest value
+      of the data type counts as missing if it fills a corner. Beside a declared value, the largest must fill three.
     * Pictures with `--pixel-size` or a world file (`.jgw`, `.pgw`, `.tfw`) get a local grid in metres. If the world
       file has real map coordinates, name the system: `--crs EPSG:31254`. On a local grid, x points to the right and y
       up in the picture; the report gives no north and no latitudes.
@@ -179,6 +182,8 @@ def read_folder(
     left_out = dict(sorted(reader.left_out.items()))
     if not items:
         _raise_no_images(root, left_out, reader.errors)
+    if relative_orbit is None:
+        assume_orbits(items)
     items.sort(key=lambda item: (item.datetime, item.id))
     return pystac.ItemCollection(items, extra_fields={LEFT_OUT: left_out} if left_out else {}, clone_items=False)
 

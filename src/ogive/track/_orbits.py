@@ -6,6 +6,7 @@ ice keeps its height, one season, and the provider keeps its model, one geometry
 
 import logging
 import re
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -30,6 +31,7 @@ MIN_REFERENCE_PAIRS = 2
 _SEASON_WIDTH_DAYS = 30.0
 """Width of the bell curve that turns the dates of images into their density over the year."""
 _PATH_AND_ROW = re.compile(r"^(\d{3})\d{3}\b")
+_ASSUMED = re.compile(r"day \d of (\d)")
 
 
 def name_tracks(orbits: Iterable[Any]) -> NDArray[np.str_]:
@@ -48,6 +50,25 @@ def name_tracks(orbits: Iterable[Any]) -> NDArray[np.str_]:
 def is_across(tracks1: NDArray[np.str_], tracks2: NDArray[np.str_]) -> NDArray[np.bool_]:
     """Test which pairs have two known, different ground tracks."""
     return np.asarray((tracks1 != tracks2) & (tracks1 != "") & (tracks2 != ""))
+
+
+def is_assumed(orbits: Iterable[Any]) -> NDArray[np.bool_]:
+    """Test which orbits were assumed from the dates of their scenes."""
+    return np.array([_ASSUMED.fullmatch(str(name)) is not None for name in orbits], bool)
+
+
+def describe_assumed(orbits: Iterable[Any]) -> str:
+    """Say which orbits were assumed from dates; "" if none was."""
+    cycles = Counter(match[1] for name in sorted(set(map(str, orbits))) if (match := _ASSUMED.fullmatch(name)))
+    if not cycles:
+        return ""
+    found = " and ".join(
+        f"{format_count(count, 'orbit')} of {'Sentinel-2' if days == '5' else 'Landsat'} "
+        f"(multiples of {days} days apart within an orbit)"
+        for days, count in cycles.items()
+    )
+    fix = advise("use {ogive.local_items(relative_orbit=1)}")
+    return f"The images name no orbit. By their dates they are taken for {found}. If all share one view, " + fix + "."
 
 
 def count_days(dates: Any) -> NDArray[np.float64]:
@@ -71,7 +92,9 @@ def number_seasons(days: NDArray[np.float64]) -> NDArray[np.int64]:
 
 
 def warn_of_parallax(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
-    """Warn of pairs whose scenes, rows of `pairing_table`, are from two known orbits."""
+    """Warn of pairs whose scenes, rows of `pairing_table`, are from two known orbits, and of assumed orbits."""
+    if text := describe_assumed(scenes["relative_orbit"]):
+        log.warning("%s", text)
     tracks = name_tracks(scenes["relative_orbit"])
     if (across := is_across(tracks[pairs["i1"]], tracks[pairs["i2"]])).any():
         log.warning(

@@ -65,7 +65,7 @@ class OwnFile(Asset):
     bands : tuple of int
         The band to read. Several are those of a mask: the first that is not zero sets bit 0, the next bit 1, ...
     blank : float, optional
-        The value that means "no data" in files without a nodata tag.
+        A value that means "no data", besides that of the file's nodata tag.
     shift : (float, float)
         The image's shift to the right and up [units of the map], which its header does not include.
     tiles : tuple of Tile

@@ -6,7 +6,7 @@ from ...clean._parallax import step
 from ...core import grid, provenance
 from ...core._datasets import standard_input
 from ...core._runtime.words import format_count
-from ...track._orbits import TYPICAL_OFFSET_M
+from ...track._orbits import TYPICAL_OFFSET_M, describe_assumed
 
 
 @standard_input(directions="warn", velocity="pairs")
@@ -26,6 +26,13 @@ def correct_parallax(velocity: xr.Dataset) -> xr.Dataset:
 
 
 def describe_parallax(velocity: xr.Dataset) -> str:
+    """Describe the orbits that were assumed, and the pairs across orbits; "" if there are neither."""
+    pairs = step.list_orbits(velocity)
+    assumed, across = describe_assumed([*pairs["orbit1"], *pairs["orbit2"]]), _describe_across(velocity)
+    return assumed + " " + across if assumed and across else assumed or across
+
+
+def _describe_across(velocity: xr.Dataset) -> str:
     """Describe what became of the pairs across orbits; "" if there are none."""
     across = step.find_across(step.list_orbits(velocity))
     if not across.any():

@@ -17,6 +17,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...store._append import pair_names
 from ...track._geometries import ANY_GEOMETRY
+from ...track._orbits import is_assumed
 from ...track._overpasses import SceneCoverage
 from ...track._scenes import MATCHED_PAIRS, MAX_BASELINE_ERROR_FRACTION, build_scene_table
 from ...track.ladder import candidate_pairs
@@ -34,7 +35,8 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     """Return the cube that reproduces the pairs of a started run, and warn if those pairs are faulty.
 
     Matches without orbits were started by a version of ogive that paired all tiles with each other, and dated scenes
-    without a time of day at midnight. Matches without geometries were paired regardless of them.
+    without a time of day at midnight. Matches without geometries were paired regardless of them, and so were
+    those without assumed orbits.
     """
     path = Path(config.output) / MATCHES
     if not is_store(storage_of(path)):
@@ -43,6 +45,8 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     if ORBITS[0] not in stored.variables:
         _warn_of_faults(cube, stored, path)
         cube = _with_encoding(cube, EVERY_TILE, True)
+    if ORBITS[0] not in stored.variables or not is_assumed(stored[ORBITS[0]].values).any():
+        cube = _rename_assumed_orbits(cube, np.where(cube["sensor"].values == "image", "none", ""))
     if GEOMETRIES[0] not in stored.variables:
         cube = _with_encoding(cube, ANY_GEOMETRY, True)
     dates, names = read_scene_dates(stored), cube["scene_id"].values
@@ -73,7 +77,8 @@ def merge_stored_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame,
     stored_ids = set(stored)
     table = pairs
     if missing := stored_ids - set(_list_pair_ids(pairs)):
-        rules, every_tile = pair_rules(config.pairs), _with_encoding(cube, EVERY_TILE, True)
+        rules = pair_rules(config.pairs)
+        every_tile = _with_encoding(_rename_assumed_orbits(cube, "none"), EVERY_TILE, True)
         all_pairs = candidate_pairs(every_tile, rules) if chooses_pairs(config) else select_pairs(every_tile, rules)
         if any(rows := [pair in missing for pair in _list_pair_ids(all_pairs)]):
             table = pd.concat([pairs, all_pairs.loc[rows, pairs.columns]], ignore_index=True)
@@ -88,6 +93,14 @@ def merge_stored_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame,
 def exclude_matched_cells(cube: xr.Dataset, stored: PairIds) -> xr.Dataset:
     """Return the cube whose new pairs skip the cells that the stored pairs have measured."""
     return _with_encoding(cube, MATCHED_PAIRS, stored)
+
+
+def _rename_assumed_orbits(cube: xr.Dataset, names: Any) -> xr.Dataset:
+    """Replace the assumed orbits; scenes of "none" are paired with each other, and those of "" are not."""
+    orbits = cube["relative_orbit"]
+    return cube.assign_coords(
+        relative_orbit=orbits.copy(data=np.where(is_assumed(orbits.values), names, orbits.values))
+    )
 
 
 def _with_encoding(cube: xr.Dataset, key: str, value: Any) -> xr.Dataset:

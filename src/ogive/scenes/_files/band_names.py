@@ -64,12 +64,14 @@ def name_bands(stem: str, header: Header, recording: Recording, user_names: Sequ
         return described
     if any(header.colours) and not _is_analytic(stem, recording):
         return tuple((colour, colour) for colour in header.colours)
-    if count == 3 and header.dtype == "uint8":  # as every viewer shows it
+    # As every viewer shows it. The bands of a known satellite must be what they are called.
+    if count == 3 and (header.dtype == "uint8" or recording.collection == "ogive-images"):
         return (("red", ""), ("green", ""), ("blue", ""))
+    example = ["blue", "green", "red", "nir", *(f"b{number}" for number in range(5, count + 1))][:count]
     raise ItemError(
         f"file {header.path}",
         rule=f"has {format_count(count, 'band')} without names",
-        fix=advise("name them in their order: {band='blue,green,red,nir'}"),
+        fix=advise("name them in their order: {band=$names}", names=repr(",".join(example))),
     )
 
 

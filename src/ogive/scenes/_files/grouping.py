@@ -307,7 +307,9 @@ def _image_asset(image: Image) -> pystac.Asset:
         if satellite and (header.dtype != "uint16" or not image.recording.scaled):
             extra |= {"raster:bands": [{"scale": 1.0, "offset": 0.0}] * len(image.bands)}
     is_nonstandard = header.path.suffix.lower() not in (".tif", ".tiff", ".jp2") or header.code is None
-    if not satellite or is_multiband or is_nonstandard or "raster:bands" in extra:
+    # Loaders know one nodata value: under another tag, they would resample a rim of zeros into the scene.
+    has_two_fills = not image.mask and header.filled is False and header.nodata_tag not in (None, header.nodata)
+    if not satellite or is_multiband or is_nonstandard or has_two_fills or "raster:bands" in extra:
         extra[_assets.NODATA] = header.nodata
     return file_asset(header, extra)
 

@@ -55,7 +55,7 @@ class Header:
         Descriptions of its bands, "" where they have none; a final alpha band is excluded.
     dtype : str
     nodata : float or None
-        The nodata value, for files that do not declare one.
+        A nodata value that the file does not declare.
     tags : dict
         The file's metadata tags.
     filled : bool or None
@@ -64,6 +64,8 @@ class Header:
         "red", "green", "blue" or "" for each of `names`: the colour interpretation.
     alpha : bool
         True if a further band follows that is marked as alpha.
+    nodata_tag : float or None
+        The nodata value that the file declares.
     """
 
     path: Path
@@ -78,6 +80,7 @@ class Header:
     filled: bool | None = None
     colours: tuple[str, ...] = ()
     alpha: bool = False
+    nodata_tag: float | None = None
 
     @property
     def name(self) -> str:
@@ -135,6 +138,7 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
             _is_filled(file) if satellite else None,
             tuple(_COLOURS.get(colour, "") for colour in file.colorinterp[:count]),
             alpha,
+            file.nodata,
         )
 
 
@@ -200,24 +204,25 @@ def _is_filled(file: Any) -> bool | None:
 
 
 def _infer_nodata(file: Any, satellite: bool) -> float | None:
-    """Infer the nodata value from the corners, if the file declares none. This also detects truncated files."""
+    """Find a constant fill in the corners that the file does not declare. This also detects truncated files."""
     height, width = file.shape
     side = min(_CORNER_PX, height, width)
-    # Reading the last pixels fails if the file is truncated.
-    corners = [file.read(window=Window(width - side, height - side, side, side))[0]]
-    if satellite or MaskFlags.all_valid not in file.mask_flag_enums[0]:
-        return 0.0 if satellite else None
-    corners += [
-        file.read(1, window=Window(x, y, side, side)) for x, y in ((0, 0), (width - side, 0), (0, height - side))
-    ]
+    windows = [Window(x, y, side, side) for x in (width - side, 0) for y in (height - side, 0)]
+    file.read(window=windows[0])  # the last pixels, which a truncated file lacks
+    if satellite:
+        return 0.0
+    corners = [file.read(1, window=window, masked=True) for window in windows]
+    constants = [float(corner[0, 0]) for corner in corners if _is_constant(corner)]
     dtype = np.dtype(file.dtypes[0])
-    fill_values = (
-        [0.0, float(np.iinfo(dtype).max), float(np.iinfo(dtype).min)]
-        if dtype.kind in "ui"
-        else [0.0, -9999.0, -32768.0]
-    )
-    for corner in corners:
-        value = float(corner.flat[0])
-        if (corner == corner.flat[0]).all() and (value in fill_values or value < -1e30):
+    fill_values = [0, np.iinfo(dtype).max, np.iinfo(dtype).min] if dtype.kind in "ui" else [0, -9999, -32768]
+    declares_missing = MaskFlags.all_valid not in file.mask_flag_enums[0]
+    for value in constants:
+        may_be_snow = declares_missing and value > 0 and constants.count(value) < len(corners) - 1
+        if (value in fill_values or value < -1e30) and not may_be_snow:
             return value
     return None
+
+
+def _is_constant(pixels: Any) -> bool:
+    """Test whether masked pixels are all valid and equal."""
+    return not np.ma.is_masked(pixels) and bool((pixels == pixels[0, 0]).all())

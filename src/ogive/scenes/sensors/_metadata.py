@@ -10,6 +10,9 @@ import pystac
 from ._definitions import Sensor
 from ._identify import id_and_product_names, normalise_name, sensor_of
 
+ASSUMED_ORBIT = "ogive:assumed_orbit"
+"""Item property: the orbit that its date reveals, as the day of the satellite's cycle: `day 2 of 5`."""
+
 
 def relative_orbit(item: pystac.Item) -> str:
     """Return the repeated ground track: `R042` for Sentinel-2, path and row `138041` for Landsat; "" if unknown.
@@ -38,6 +41,8 @@ def relative_orbit(item: pystac.Item) -> str:
 def _ground_track(item: pystac.Item) -> str:
     sensor = sensor_of(item)
     values = [item.properties.get(field) for field in sensor.orbit_fields]
+    if ASSUMED_ORBIT in item.properties and all(value is None for value in values):
+        return str(item.properties[ASSUMED_ORBIT])
     if all(value is not None for value in values):
         return sensor.orbit_prefix + "".join(f"{parse_integer(value):03d}" for value in values)
     groups = _search_names(item, sensor, sensor.orbit_pattern)
