@@ -17,8 +17,9 @@ import xarray as xr
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
-from ..errors import PairError
+from ..errors import PairError, ParameterError
 from . import _orbits as orbits
+from ._common_ground import Bounds, CommonGround
 from ._geometries import drop_needless, find_mixed, keeps_geometry, name_geometries
 from ._scenes import Scenes, warn_of_pairs
 from .pairs import ANY_BASELINE_DAYS, EVERY_TILE, TOLERANCE_DAYS, PairRules, log_unpaired, pairing_table, select_pairs
@@ -49,6 +50,8 @@ ANNUAL = BaselineRange(300, 430, 3)
 DEFAULT_BASELINES = (*SHORT, ANNUAL)
 """Default ladder, for ice of unknown speed."""
 
+_SHORT_AND_LONG = BaselineRange(1, 100, 2), BaselineRange(101, 800, 2)
+"""Ranges for ground that a ladder leaves without short or without long pairs; `partners` counts its pairs in all."""
 _MAX_SCENES_FOR_ALL_PAIRS = 500
 """Up to this many scenes, all 125 000 pairs are candidates; with more, only those up to the annual range."""
 _MIN_BASELINE_DAYS = 1 / 24
@@ -68,7 +71,11 @@ _COLUMNS: dict[str, Any] = {
 
 @accepts_text
 def ladder_pairs(
-    scenes: Scenes, rungs: Sequence[Sequence[float]] = DEFAULT_BASELINES, rules: PairRules | None = None
+    scenes: Scenes,
+    rungs: Sequence[Sequence[float]] = DEFAULT_BASELINES,
+    rules: PairRules | None = None,
+    *,
+    area: Bounds | None = None,
 ) -> pd.DataFrame:
     """Pair each scene with a few later ones in every range.
 
@@ -83,6 +90,11 @@ def ladder_pairs(
         See `BaselineRange`.
     rules : PairRules, optional
         All but `days` apply. `reference` and `max_per_scene` limit the pairs instead of `partners`.
+    area : (left, bottom, right, top), optional
+        Choose by common ground within these bounds of a cube, in its coordinates, as runs do. What a partner misses of
+        a scene then counts like cloud, slivers are dropped, and each part of the scene gets its `partners`. A part of
+        the area that is left with fewer in a range gets other pairs, and at least two short and two long ones if the
+        ladder has both.
 
     Returns
     -------
@@ -93,6 +105,8 @@ def ladder_pairs(
     ------
     PairError
         See `make_pairs`.
+    ParameterError
+        `area` is given, and the scenes are no cube.
 
     Examples
     --------
@@ -105,6 +119,11 @@ def ladder_pairs(
     ladder = [BaselineRange(float(low), float(high), int(count)) for low, high, count in rungs]
     rules = replace(rules or PairRules(), days=tuple((span.shortest, span.longest) for span in ladder))
     scenes = scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
+    ground = None
+    if area is not None:
+        if not isinstance(scenes, xr.Dataset):
+            raise ParameterError("area", rule="needs the scenes as a cube", value=area, fix="pass open_cube(items)")
+        ground = CommonGround(scenes, area)
     candidates, table = candidate_pairs(scenes, rules), pairing_table(scenes)
     by_geometry = keeps_geometry(scenes, rules.reference)
     candidates["mixed"] &= by_geometry
@@ -114,7 +133,11 @@ def ladder_pairs(
         selected = np.zeros(len(candidates), bool)
         for span in ladder:
             in_range = candidates[span.contains(candidates)]
-            selected[in_range.index if rules.reference is not None else _best_partners(in_range, span)] = True
+            selected[in_range.index if rules.reference is not None else _best_partners(in_range, span, ground)] = True
+        if ground is not None and rules.reference is None and rules.max_per_scene is None:
+            wide = [span for span in _SHORT_AND_LONG if any(span.shortest <= r.longest <= span.longest for r in ladder)]
+            for span in (*ladder, *wide):
+                selected[_fill_area(candidates, selected, span, ground)] = True
         selected[_link_unpaired(candidates, selected)] = True
         pairs = candidates[selected].drop(columns=["cloud", "across_tiles", "mixed"]).reset_index(drop=True)
         pairs["pair_id"] = np.arange(len(pairs), dtype=np.int64)
@@ -257,13 +280,32 @@ def describe_baselines(days: Any) -> str:
     return format_count(" to ".join(dict.fromkeys(ends)), "day")
 
 
-def _best_partners(pairs: pd.DataFrame, span: BaselineRange) -> "pd.Index[int]":
-    """Return the rows of the best partners of each first scene, among the pairs of one range."""
+def _rank_pairs(pairs: pd.DataFrame, span: BaselineRange, ground: CommonGround | None) -> pd.DataFrame:
+    """Sort the pairs of one range, the best first."""
     ideal = YEAR_DAYS if span.shortest <= YEAR_DAYS <= span.longest else 0.0
-    ranked = pairs.assign(distance=(pairs["date_dt"] - ideal).abs()).sort_values(["cloud", "distance", "pair_id"])
+    missing = 0 if ground is None else 100 * ground.measure_missing(pairs) // _CLOUD_CLASS_PERCENT
+    pairs = pairs.assign(hidden=pairs["cloud"] + missing, distance=(pairs["date_dt"] - ideal).abs())
+    return pairs.sort_values(["hidden", "distance", "pair_id"])
+
+
+def _best_partners(pairs: pd.DataFrame, span: BaselineRange, ground: CommonGround | None = None) -> list[int]:
+    """Return the rows of the best partners of each first scene, among the pairs of one range."""
+    ranked = _rank_pairs(pairs if ground is None else pairs[~ground.is_sliver(pairs)], span, ground)
     # A neighbouring tile covers only a strip of a scene, so it must not displace a partner that covers all of it.
     # Nor must a scene of another geometry.
-    return ranked.groupby(["i1", "across_tiles", "mixed"]).head(span.partners).index
+    groups = ranked.groupby(["i1", "across_tiles", "mixed"])
+    if ground is None:
+        return list(groups.head(span.partners).index)
+    return ground.cover_scenes(ranked, groups.ngroup(), span.partners)
+
+
+def _fill_area(pairs: pd.DataFrame, selected: Any, span: BaselineRange, ground: CommonGround) -> list[int]:
+    """Return further rows for the parts of the area that have too few of the selected pairs in one range."""
+    in_range = span.contains(pairs) & ~pairs["mixed"]
+    spare = pairs[in_range & ~selected]
+    # A sliver is worth its match only for ground that has too few short or long pairs of any length.
+    ranked = _rank_pairs(spare if span in _SHORT_AND_LONG else spare[~ground.is_sliver(spare)], span, ground)
+    return ground.cover_area(ranked, pairs[in_range & selected], span.partners)
 
 
 def _link_unpaired(pairs: pd.DataFrame, selected: Any) -> list[int]:
