@@ -114,9 +114,9 @@ def test_scenes_in_no_range_form_a_chain_and_tiles_of_one_overpass_no_pair() -> 
 
 
 @pytest.mark.slow
-def test_fast_ice_gets_short_pairs(tmp_path: Path) -> None:
+def test_fast_ice_gets_short_pairs_and_a_long_one_for_each_scene(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(4000.0), offset=0.5)
-    assert baselines(tmp_path) == [10, 10, 10, 10, 20, 20, 40, 50]
+    assert baselines(tmp_path) == [10, 10, 10, 10, 20, 20, 40, 50, 320, 360, 360, 360]
 
 
 @pytest.mark.long

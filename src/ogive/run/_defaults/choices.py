@@ -22,6 +22,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...errors import ParameterError
 from ...kernels import Kernel, Multipass
+from ...track._common_ground import Bounds
 from ...track.ladder import (
     ANNUAL,
     DAILY,
@@ -34,7 +35,7 @@ from ...track.ladder import (
 )
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
-from .survey import MAX_SHIFT_PX, Survey
+from .survey import MAX_SHIFT_PX, Survey, bounds_of
 
 _MAX_USEFUL_SHIFT_PX = 64.0
 """Ice that moves further than a large chip between two images has mostly lost its pattern [px]."""
@@ -64,6 +65,9 @@ class Choices:
         Whether `track` gets `ice`, and so matches margins in strips. False in runs begun by an earlier version.
     step : int, optional
         Side of a cell of `Multipass` that suits the outlined ice, if the run file specifies none [px].
+    area : (left, bottom, right, top), optional
+        The bounds of the cube, in which pairs are chosen by their common ground. None in runs begun by an earlier
+        version.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -71,6 +75,7 @@ class Choices:
     survey: Survey = field(default_factory=Survey)
     strips: bool = False
     step: int | None = None
+    area: Bounds | None = None
 
     def kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size."""
@@ -83,7 +88,9 @@ class Choices:
     def pairs(self, config: RunConfig, scenes: Any) -> pd.DataFrame:
         """Select the pairs that the run file specifies, or else those in the ranges."""
         rules = pair_rules(config.pairs)
-        return ladder_pairs(scenes, self.rungs, rules) if chooses_pairs(config) else make_pairs(scenes, rules)
+        if not chooses_pairs(config):
+            return make_pairs(scenes, rules)
+        return ladder_pairs(scenes, self.rungs, rules, area=self.area)
 
 
 def chooses_pairs(config: RunConfig) -> bool:
@@ -104,7 +111,7 @@ def choose(config: RunConfig, cube: xr.Dataset, kernel: Any, survey: Callable[[p
         Candidate pairs -> `Survey`; called only if its result can change the choices.
     """
     strips = isinstance(config.make_kernel() if kernel is None else kernel, Multipass)
-    return replace(_choose_from_speed(config, cube, kernel, survey), strips=strips)
+    return replace(_choose_from_speed(config, cube, kernel, survey), strips=strips, area=bounds_of(cube))
 
 
 def _choose_from_speed(
@@ -132,7 +139,8 @@ def _choose_from_speed(
     # The jump between two geometries would pass for speed.
     surveyed = survey(candidates if candidates["mixed"].all() else candidates[~candidates["mixed"]])
     px_per_day = None if surveyed.fastest is None else surveyed.fastest / grids.YEAR_DAYS / pixel_size
-    ranges = choose_baselines(candidates, px_per_day, surveyed.slow_ice, getattr(kernel, "search", None))
+    search = getattr(kernel, "search", None)
+    ranges = choose_baselines(candidates, px_per_day, surveyed.slow_ice, search, is_bound=surveyed.is_bound)
     ranges = _span_winter(ranges, surveyed)
     if not (adjustable and px_per_day):
         return Choices(ranges, None, surveyed)
@@ -149,9 +157,16 @@ def _choose_from_speed(
 
 
 def choose_baselines(
-    candidates: pd.DataFrame, px_per_day: float | None, slow_ice: bool | None, search: int | None = None
+    candidates: pd.DataFrame,
+    px_per_day: float | None,
+    slow_ice: bool | None,
+    search: int | None = None,
+    *,
+    is_bound: bool = False,
 ) -> tuple[BaselineRange, ...]:
-    """Choose baselines for the surveyed ice. The shortest are always included, in case of a later surge.
+    """Choose baselines for the surveyed ice, and always short and long ones, so that each can check the other.
+
+    A low speed takes no short pair away: only these see an icefall or a surge, and the survey may have missed it.
 
     Parameters
     ----------
@@ -163,32 +178,37 @@ def choose_baselines(
         As in `Survey`.
     search : int, optional
         Search range of a kernel with a fixed one [px], which no chosen pair should exceed.
+    is_bound : bool
+        As in `Survey`.
 
     Examples
     --------
     >>> candidates = pd.DataFrame({"date_dt": [10.0, 20.0, 40.0, 365.0]})
-    >>> [span.longest for span in choose_baselines(candidates, 1.5, False)]
-    [12, 25]
+    >>> [tuple(span) for span in choose_baselines(candidates, 1.5, False)]
+    [(5, 12, 2), (13, 25, 2), (300, 430, 1)]
     >>> [tuple(span) for span in choose_baselines(candidates, 0.005, True)]
-    [(5, 12, 1), (13, 25, 1), (26, 50, 1), (51, 100, 1), (300, 430, 3)]
+    [(5, 12, 2), (13, 25, 2), (26, 50, 2), (51, 100, 2), (300, 430, 3)]
     """
-    if px_per_day is None:
-        return DEFAULT_BASELINES if search is None else SHORT
+    if px_per_day is None and search is not None:
+        return SHORT
+    only_slow = px_per_day is not None and (is_bound or px_per_day * SHORT[-1].longest < _SLOW_SHIFT_PX)
+    px_per_day = px_per_day or 0.0
     usable_shift = _MAX_USEFUL_SHIFT_PX if search is None else max(1.0, search - _SCENE_OFFSET_PX)
-    has_annual = bool(ANNUAL.contains(candidates).any())
-    only_slow = px_per_day * SHORT[-1].longest < _SLOW_SHIFT_PX
-    ranges = [DAILY] if px_per_day * DAILY.longest >= _MIN_DAILY_SHIFT_PX else []
+    ranges = [DAILY] if not is_bound and px_per_day * DAILY.longest >= _MIN_DAILY_SHIFT_PX else []
     for span in SHORT:
         # Whatever the speed, two ranges must hold pairs (one with a fixed search), so that some survive clouds.
         n_filled = sum(bool(lower.contains(candidates).any()) for lower in ranges)
         if px_per_day * span.longest <= usable_shift or n_filled < (2 if search is None else 1):
-            ranges.append(span._replace(partners=1) if only_slow and has_annual else span)
+            ranges.append(span)
         elif search is None and slow_ice is not False:
             ranges.append(span._replace(partners=1))
-    longer = [SEASONAL, ANNUAL] if only_slow and not has_annual else [ANNUAL]
-    if search is not None:
+    longer = [ANNUAL if only_slow or slow_ice is not False else ANNUAL._replace(partners=1)]
+    if not ANNUAL.contains(candidates).any():
+        longer.insert(0, SEASONAL if only_slow else SEASONAL._replace(partners=1))
+    # A bound that is too high for a fixed search must not cost slow ice the only pairs that measure it.
+    if search is not None and not (is_bound and slow_ice):
         longer = [span for span in longer if px_per_day * span.longest <= usable_shift]
-    return (*ranges, *(longer if only_slow or slow_ice is not False else ()))
+    return (*ranges, *longer)
 
 
 def _span_winter(ranges: tuple[BaselineRange, ...], survey: Survey) -> tuple[BaselineRange, ...]:

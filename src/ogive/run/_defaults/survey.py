@@ -1,6 +1,7 @@
 """A rough estimate of the ice speed, from a few pairs matched on reduced images before a run chooses its pairs."""
 
 import math
+from bisect import bisect_left
 from dataclasses import dataclass
 
 import numpy as np
@@ -8,7 +9,9 @@ import pandas as pd
 import pystac
 import xarray as xr
 from numpy.typing import NDArray
+from scipy import ndimage
 
+from ... import flags
 from ...clean import filters
 from ...core import grid as grids
 from ...core import ground
@@ -17,21 +20,26 @@ from ...core._runtime.words import format_count
 from ...cube import open_cube
 from ...kernels import Multipass
 from ...track import track
+from ...track._common_ground import Bounds, CommonGround
 from ...track.ladder import ANNUAL
 from ..config import CubeSection
 
 MAX_SHIFT_PX = 512
 """Largest displacement that a run searches for by itself [px]; the halo of its blocks grows with it."""
-_SHORT_BASELINES_DAYS = (20.0, 10.0, 30.0)
-"""Target baselines, one for each third of the period: fast ice keeps its surface, and slower ice moves a pixel."""
+_SHORT_BASELINES_DAYS = (20.0, 40.0, 10.0, 20.0, 40.0, 10.0)
+"""Target baselines: fast ice keeps its surface, and slower ice moves a pixel. Two of each confirm each other."""
+_MAX_SHORT_DAYS = 60.0
+"""Beyond this, an icefall has lost its surface, and its standing relief matches instead."""
 _REDUCTION_FACTOR, _MIN_SIDE_PX, _MAX_SIDE_PX = 4, 256, 1024
 """Images are reduced 4 times, which costs 1/16; less where fewer than 256 px would be left, more beyond 1024 px."""
 _CHIP_PX, _STEP_PX = 16, 8
 """Chip size and grid step, in pixels of the reduced images."""
-_FASTEST_QUANTILE = 0.995
-"""Quantile of the displacements: a tongue that covers 1 % of the area counts, a patch of false matches does not."""
+_MIN_FASTEST_CELLS, _MIN_FASTEST_FRACTION = 6, 0.001
+"""So many adjacent cells must reach a speed, and so many of all: a narrow tongue counts, a false chip does not."""
+_NOISE_PX = 0.25
+"""Smallest displacement that a pair tells from noise and from shading, in pixels of the reduced images."""
 _MIN_VALID_FRACTION = 0.1
-"""A pair with a smaller fraction of valid cells is treated as cloud or snow."""
+"""A pair that matches a smaller fraction of the cells that both images show is treated as cloud or snow."""
 _MAX_SCENE_OFFSET_PX = 2.0
 """Largest displacement that may be just the offset between two scenes [px]."""
 _SLOW_SHIFT_RANGE_PX = 1.0, 20.0
@@ -49,18 +57,21 @@ class Survey:
     pairs : int
         Number of pairs matched.
     fastest : float or None
-        Speed of the fastest ice [meter/year]; 0 where nothing moved measurably.
+        Speed of the fastest ice [meter/year], or its upper bound.
     slow_ice : bool or None
         True if some ice needs annual pairs.
     match_rates : tuple of float or None
         The share of the cloud-free ice that short pairs match in each month, from January on. Empty but for the units
         of a region whose archive is dense.
+    is_bound : bool
+        True if no ice moved beyond the noise of the short pairs, so that `fastest` is the speed of that noise.
     """
 
     pairs: int = 0
     fastest: float | None = None
     slow_ice: bool | None = None
     match_rates: tuple[float | None, ...] = ()
+    is_bound: bool = False
 
     def estimate_bare_ice(self) -> NDArray[np.float64]:
         """Return the match rate of each month per that of the best, interpolated where unknown; 1 without any."""
@@ -79,7 +90,7 @@ def survey_speed(
     section: CubeSection,
     where: NDArray[np.bool_] | None = None,
 ) -> Survey:
-    """Match up to three short and two annual pairs, on at most 1024 x 1024 px.
+    """Match up to six short and two annual pairs, on at most 1024 x 1024 px.
 
     Parameters
     ----------
@@ -98,7 +109,8 @@ def survey_speed(
     least_factor = math.ceil(max(full_grid.shape) / _MAX_SIDE_PX) if where is None else 1
     factor = max(min(_REDUCTION_FACTOR, min(full_grid.shape) // _MIN_SIDE_PX), least_factor)
     rows, columns = (int(n) // factor for n in full_grid.shape)
-    pairs = _select_clearest_pairs(candidates, usable_fraction)
+    overlap = CommonGround(cube, bounds_of(cube)).measure_overlap(candidates)
+    pairs = _select_clearest_pairs(candidates.assign(overlap=overlap), usable_fraction)
     if min(rows, columns) < 4 * _CHIP_PX or pairs.empty:
         return Survey()
     begin_step(f"measuring the speed of the ice in {format_count(len(pairs), 'pair')}")
@@ -118,36 +130,82 @@ def survey_speed(
     cells = None if where is None else _reduce_mask(where, (rows // _STEP_PX, columns // _STEP_PX))
     velocity = track(reduced, pairs, kernel, where=cells)
     if cells is None:
-        velocity = filters.local_median(velocity)[["vx", "vy"]].compute()
+        velocity = filters.local_median(velocity)[["vx", "vy", "flag"]].compute()
     else:  # in a task, which must not submit others
         velocity = filters.local_median(velocity.compute(scheduler="synchronous"))
-    n_cells = velocity["vx"][0].size if cells is None else int(cells.sum())
     speed_per_px = ground.pixel_size(full_grid) * grids.YEAR_DAYS / pairs["date_dt"].to_numpy()
-    shifts = [
-        _measure_motion((velocity["vx"].values[k] + 1j * velocity["vy"].values[k]) / v)
-        for k, v in enumerate(speed_per_px)
-    ]
+    wanted = np.True_ if cells is None else cells
+    vectors = np.where(wanted, velocity["vx"].values + 1j * velocity["vy"].values, np.nan)
+    shifts = np.array([_remove_offset(vector / speed) for vector, speed in zip(vectors, speed_per_px, strict=True)])
+    is_hidden = velocity["flag"].values & np.uint16(flags.NO_DATA | flags.OUTSIDE) != 0
+    is_shown, n_valid = np.isfinite(shifts) | (wanted & ~is_hidden), np.isfinite(shifts).sum((1, 2))
+    is_clear = n_valid >= np.maximum(_MIN_VALID_FRACTION * is_shown.sum((1, 2)), _MIN_FASTEST_CELLS)
 
-    # 3. Fast ice shows in short pairs, slow ice in annual ones.
-    noise_px = max(1.0, factor / 2)
-    speeds: dict[bool, list[float]] = {False: [], True: []}
-    shows_slow_ice = []
-    for shift, speed, annual in zip(shifts, speed_per_px, ANNUAL.contains(pairs), strict=True):
-        if shift.size >= _MIN_VALID_FRACTION * n_cells:
-            largest = float(np.quantile(shift, _FASTEST_QUANTILE))
-            speeds[annual].append(largest * speed if largest >= noise_px else 0.0)
-            if annual:
-                shows_slow_ice.append(
-                    np.mean((shift >= _SLOW_SHIFT_RANGE_PX[0]) & (shift <= _SLOW_SHIFT_RANGE_PX[1]))
-                    >= _MIN_SLOW_FRACTION
-                )
-    # Take the median, so that one pair with drifting cloud or sea ice does not decide. Annual pairs lose fast ice, so
-    # they give its speed alone only if the survey has no other pairs.
-    medians = [float(np.median(values)) for values in speeds.values() if values]
-    is_measured = bool(speeds[False]) or (bool(medians) and ANNUAL.contains(pairs).all())
+    # 3. Slow ice shows in annual pairs.
+    annual = ANNUAL.contains(pairs).to_numpy()
+    is_slow = (np.abs(shifts) >= _SLOW_SHIFT_RANGE_PX[0]) & (np.abs(shifts) <= _SLOW_SHIFT_RANGE_PX[1])
+    shows_slow_ice = (is_slow.sum((1, 2)) >= _MIN_SLOW_FRACTION * n_valid)[is_clear & annual]
     # At a stronger reduction a small glacier is smaller than a chip, so slow ice cannot be ruled out.
-    slow_ice = True if any(shows_slow_ice) else False if shows_slow_ice and factor <= _REDUCTION_FACTOR else None
-    return Survey(len(pairs), max(medians) if is_measured else None, slow_ice)
+    slow_ice = True if shows_slow_ice.any() else False if shows_slow_ice.size and factor <= _REDUCTION_FACTOR else None
+
+    # 4. Annual pairs lose fast ice or match its standing relief. So they can only raise the speed, and give it alone
+    # only if the survey has no other pairs.
+    leading = is_clear & (~annual | annual.all())
+    if not leading.any():
+        return Survey(len(pairs), None, slow_ice)
+    vectors, noise = shifts * speed_per_px[:, None, None], _NOISE_PX * factor * speed_per_px
+    groups = [rows for rows in (leading, is_clear & annual) if rows.any()]
+    fastest = max(find_fastest(vectors[rows], noise[rows], is_shown[rows]) for rows in groups)
+    bound = float(np.sort(noise[leading])[:2].max())  # it takes two pairs to show motion
+    if slow_ice is False and fastest <= _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(full_grid):
+        slow_ice = None  # even the fastest ice is slow
+    return Survey(len(pairs), max(fastest, bound), slow_ice, is_bound=fastest < bound)
+
+
+def bounds_of(cube: xr.Dataset) -> Bounds:
+    """Return the left, bottom, right and top of a cube, in its coordinates."""
+    left, bottom, right, top = map(float, grids.geobox_of(cube).boundingbox)
+    return left, bottom, right, top
+
+
+def find_fastest(
+    vectors: NDArray[np.complexfloating], noise: NDArray[np.float64], is_shown: NDArray[np.bool_]
+) -> float:
+    """Return the highest speed on which pairs agree in a patch of cells; 0 if none exceeds their noise.
+
+    A cell has the speed that most of its pairs, and at least two, reach along their common direction: false matches
+    and drifting cloud point another way in each pair. The patch is the one that most exceeds the noise of two.
+
+    Parameters
+    ----------
+    vectors : (pairs, y, x) complex
+        vx + i vy; NaN where a pair has no match.
+    noise : (pairs,) float
+        In the same unit.
+    is_shown : (pairs, y, x) bool
+        Where both images have data. A pair needs no second one if no two pairs share any ground.
+
+    Examples
+    --------
+    >>> vectors = np.multiply.outer([100, 120, -900], np.ones((3, 3), complex))
+    >>> find_fastest(vectors, np.full(3, 10.0), np.isfinite(vectors))
+    100.0
+    """
+    counts = np.isfinite(vectors).sum(0)
+    needed = 2 if (is_shown.sum(0) > 1).sum() >= _MIN_FASTEST_CELLS else 1
+    direction = np.angle(np.nansum(np.exp(1j * np.angle(vectors)), axis=0))
+    along = (vectors * np.exp(-1j * direction)).real
+    speeds = np.sort(along, axis=0)[(counts - 1) // 2, *np.indices(counts.shape)]  # NaN comes last
+    excess = -np.sort(noise[:, None, None] - np.minimum(along, speeds), axis=0)[needed - 1]
+    min_cells = max(_MIN_FASTEST_CELLS, _MIN_FASTEST_FRACTION * (counts >= needed).sum())
+    levels = np.unique(excess[excess > 0])[::-1]
+    k = bisect_left(levels, True, key=lambda level: _find_largest_patch(excess >= level).sum() >= min_cells)
+    return float(np.median(speeds[_find_largest_patch(excess >= levels[k])])) if k < levels.size else 0.0
+
+
+def _find_largest_patch(mask: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    labels = ndimage.label(mask, np.ones((3, 3)))[0]
+    return np.asarray(labels == np.bincount(labels[mask]).argmax())
 
 
 def _reduce_mask(mask: NDArray[np.bool_], shape: tuple[int, int]) -> NDArray[np.bool_]:
@@ -158,24 +216,32 @@ def _reduce_mask(mask: NDArray[np.bool_], shape: tuple[int, int]) -> NDArray[np.
 
 
 def _select_clearest_pairs(candidates: pd.DataFrame, usable_fraction: pd.Series) -> pd.DataFrame:
-    """Select the clearest short pair of each third of the period, and the clearest annual pair of each half."""
+    """Select the short and annual pairs that show the most ground, each nearest to a target baseline."""
     usable = np.minimum(*(candidates[name].map(usable_fraction).to_numpy(float) for name in ("id1", "id2")))
     # Unreadable scenes have a fraction of NaN, and are dropped too.
-    candidates = candidates.assign(masked=np.round(1 - usable, 1))[usable > 0]
+    candidates = candidates.assign(shown=np.minimum(usable, candidates["overlap"]))[usable > 0]
     annual = ANNUAL.contains(candidates)
     others = candidates[~annual]
-    short = others[others["date_dt"] <= max(2 * max(_SHORT_BASELINES_DAYS), 2 * candidates["date_dt"].min())]
+    short = others[others["date_dt"] <= max(_MAX_SHORT_DAYS, 2 * candidates["date_dt"].min())]
     rows = []
     for group, target_days in ((short, _SHORT_BASELINES_DAYS), (candidates[annual], (grids.YEAR_DAYS,) * 2)):
-        for period, target in zip(np.array_split(group.index, len(target_days)), target_days, strict=True):
-            ranked = group.loc[period].assign(distance=np.abs(np.log(group.loc[period, "date_dt"] / target)))
-            rows += list(ranked.sort_values(["masked", "cloud", "distance", "pair_id"]).index[:1])
+        left = group.assign(masked=((1 - group["shown"] / group["shown"].max()) * 5).round())
+        used: set[str] = set()
+        for k, target in enumerate(target_days[: len(group)]):
+            # Pairs that share a scene share its errors. They are spread over the period, since some months have snow.
+            ranked = left.assign(
+                cost=left["masked"] + left["cloud"] + left["id1"].isin(used) + left["id2"].isin(used),
+                distance=(np.abs(np.log(left["date_dt"] / target)) * np.sqrt(target) / 2).round(),
+                delay=np.abs(left["pair_id"] - group["pair_id"].quantile((k + 0.5) / len(target_days))),
+            )
+            rows.append(row := ranked.sort_values(["cost", "distance", "delay", "pair_id"]).index[0])
+            used |= {left["id1"][row], left["id2"][row]}
+            left = left.drop(index=row)
     return candidates.loc[sorted(rows)].reset_index(drop=True)
 
 
-def _measure_motion(shifts: NDArray[np.complexfloating]) -> NDArray[np.float64]:
-    """Return the lengths of one pair's valid displacements (x + iy), after removing its scene offset [px]."""
-    shifts = shifts[np.isfinite(shifts)]
+def _remove_offset(shifts: NDArray[np.complexfloating]) -> NDArray[np.complex128]:
+    """Return the displacements of one pair (x + iy) without the offset between its scenes [px]."""
     stationary = shifts[np.abs(shifts) <= _MAX_SCENE_OFFSET_PX]
     offset = np.median(stationary.real) + 1j * np.median(stationary.imag) if stationary.size else 0.0
-    return np.asarray(np.abs(shifts - offset), np.float64)
+    return np.asarray(shifts - offset, np.complex128)

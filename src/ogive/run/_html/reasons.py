@@ -95,8 +95,10 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
     seen = f"ice of up to about {_format_speed(survey.fastest)} m/yr" if survey.fastest else "no fast ice"
-    longest = max(span.longest for span in choices.rungs if span != ANNUAL)
-    if ANNUAL not in choices.rungs:
+    if survey.is_bound:
+        seen = f"no ice faster than its noise, about {_format_speed(survey.fastest)} m/yr"
+    longest = max(span.longest for span in choices.rungs if span.longest < ANNUAL.shortest)
+    if choices.rungs[-1].longest < ANNUAL.shortest:
         annual = "it saw no slow ice" if survey.slow_ice is False else "the ice would leave the search range"
         annual = f"Pairs of a year were left out: {annual}."
     elif days.max() < ANNUAL.shortest - 1:
