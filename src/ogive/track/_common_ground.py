@@ -15,7 +15,7 @@ Bounds = tuple[float, float, float, float]
 
 _POINTS_PER_SIDE = 64
 _N_POINTS = _POINTS_PER_SIDE**2
-_EVERYWHERE = 2**_N_POINTS - 1
+_EVERYWHERE = (1 << _N_POINTS) - 1
 _MIN_SCENE_FRACTION = 0.1
 """A partner must bring so much of a scene a pair that it lacks; footprints of one frame differ by less."""
 _SLIVER_AREA_FRACTION, _SLIVER_SCENE_FRACTION = 0.05, 0.25
@@ -80,12 +80,12 @@ class CommonGround:
 
     def measure_missing(self, pairs: pd.DataFrame) -> "pd.Series[float]":
         """Return the fraction of its first scene that each pair lacks."""
-        return 1 - self.measure_overlap(pairs) / self._sizes[pairs["i1"]]
+        return 1 - self.measure_overlap(pairs).div(self._sizes[pairs["i1"]])
 
     def is_sliver(self, pairs: pd.DataFrame) -> "pd.Series[bool]":
         """Test which pairs hardly overlap."""
         larger = np.maximum(self._sizes[pairs["i1"]], self._sizes[pairs["i2"]])
-        return self.measure_overlap(pairs) < np.minimum(_SLIVER_AREA_FRACTION, _SLIVER_SCENE_FRACTION * larger)
+        return self.measure_overlap(pairs).lt(np.minimum(_SLIVER_AREA_FRACTION, _SLIVER_SCENE_FRACTION * larger))
 
     def cover_scenes(self, ranked: pd.DataFrame, groups: Iterable[int], wanted: int) -> list[int]:
         """Return the first rows of each group that give all parts of its first scene the wanted number of pairs."""
