@@ -2,8 +2,8 @@
 
     python benchmarks/narrow.py [--tuning] [--conditions N]
 
-Five images go through the steps of a default run, and every window of the series is scored. The textures are those
-that no constant was chosen on, unless --tuning is given. All figures are per cent:
+Five images go through the steps of a default run; its mean map and every window of its series are scored. The textures
+are those that no constant was chosen on, unless --tuning is given. All figures are per cent:
 
     centre   speed in the middle third of the width, of the truth there
     mean     mean speed of the ice cells that have a value, of the true mean of all: gaps at the margins show
@@ -51,14 +51,16 @@ def make_cube(valley: Valley) -> xr.Dataset:
         return og.open_cube(og.local_items(Path(folder, "images"))).load()
 
 
-def measure(valley: Valley, cube: xr.Dataset, method: str) -> xr.Dataset:
-    """Return the series of a valley. All methods get the same stable ground."""
+def measure(valley: Valley, cube: xr.Dataset, method: str) -> dict[str, xr.Dataset]:
+    """Return the series and the mean map of a valley. All methods get the same stable ground."""
     ice = dict(zip(METHODS, (None, valley.outline(), "auto"), strict=True))[method]
     kernel = og.Multipass(step=choose_step(ice) if method == "with an outline" else 8, max_shift=32)
     raw = og.track(cube, og.make_pairs(cube, days=(5, 430)), kernel, ice=ice).compute(scheduler="synchronous")
     stable = ~valley.is_ice(*valley.to_valley(*locate_cells(raw)), wider=32)
     velocity = og.filters.local_median(og.correct.stable_ground(raw, og.masks.as_mask(stable, raw)))
-    return og.invert(velocity).compute(scheduler="synchronous")
+    cells = tuple(k.astype(int).clip(max=SIZE - 1) for k in locate_cells(raw))
+    mean = og.mean_map(velocity, ice=og.masks.as_mask(ice[cells], raw) if method == "with an outline" else None)
+    return {"series": og.invert(velocity, mean=mean).compute(scheduler="synchronous"), "map": mean.expand_dims("time")}
 
 
 def locate_cells(result: xr.Dataset) -> tuple[np.ndarray, np.ndarray]:
@@ -104,7 +106,7 @@ def _measure_flux(valley: Valley, u: np.ndarray, v: np.ndarray, velocity: np.nda
 
 
 def tabulate(cases, methods=METHODS) -> pd.DataFrame:
-    """Return a row for each method and each case (condition, width, texture)."""
+    """Return a row for each result, method and each case (condition, width, texture)."""
     rows = []
     for condition, width, texture in cases:
         valley = make_valley(condition, width, texture)
@@ -112,7 +114,8 @@ def tabulate(cases, methods=METHODS) -> pd.DataFrame:
         for method in methods:
             if method == "with an outline" or not (valley.outline_off_m or valley.shrunk_m):
                 labels = {"method": method, "condition": condition, "width": width}
-                rows.append(labels | score(valley, measure(valley, cube, method)))
+                results = measure(valley, cube, method).items()
+                rows += [{"result": name} | labels | score(valley, result) for name, result in results]
     return pd.DataFrame(rows)
 
 
@@ -141,7 +144,12 @@ def print_tables(table: pd.DataFrame) -> None:
         ("All conditions", table, "width"),
         ("Widths from 150 m", table[table["width"] >= 150].drop(columns="width"), "condition"),
     ):
-        print(title, rows.groupby(["method", key]).mean(numeric_only=True).round(1).to_string(), sep="\n", end="\n\n")
+        print(
+            title,
+            rows.groupby(["result", "method", key]).mean(numeric_only=True).round(1).to_string(),
+            sep="\n",
+            end="\n\n",
+        )
 
 
 if __name__ == "__main__":

@@ -349,6 +349,11 @@ def _span_years(velocity: xr.Dataset, pairs: NDArray[np.int64]) -> float:
     return float((last.max() - first.min()) / np.timedelta64(1, "D") / grid.YEAR_DAYS)
 
 
+def is_sunlit(velocity: xr.Dataset) -> NDArray[np.bool_]:
+    """Test for each pair whether the light of its images changes with the date."""
+    return ~np.isin(_sensor_families(velocity), list(_NOT_SUNLIT))
+
+
 def _sensor_families(velocity: xr.Dataset) -> NDArray[np.str_]:
     """Return the sensor family of each pair's first image, "S1", "S2", "L" or "HS"; empty if it is not recorded."""
     names = ("mission_img1", "satellite_img1")

@@ -70,10 +70,10 @@ def _list_stores(path: str) -> list[Path]:
     """List the stores in the output of a run; none for any other path."""
     if not os.path.isdir(Path(path) / "matches.zarr"):  # noqa: PTH112  # no error for a name that is too long
         return []
-    from ..run import MATCHES, SERIES, VELOCITY
+    from ..run import MAP, MATCHES, SERIES, VELOCITY
     from ..run._steps.records import list_results
 
-    paths = [*(Path(path) / name for name in (MATCHES, VELOCITY, SERIES)), *list_results(path)]
+    paths = [*(Path(path) / name for name in (MATCHES, VELOCITY, MAP, SERIES)), *list_results(path)]
     return [store for store in paths if store.suffix == ".zarr" and store.is_dir()]
 
 

@@ -31,6 +31,7 @@ from ._observations import Method, Observations, Screening
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error, to_epoch_days
 from ._robust_fit.pixel import ENOUGH
 from ._screen import drop_decorrelated
+from ._stuck import drop_stuck, hash_stuck
 from .adaptive import ADAPTIVE
 from .annual import ANNUAL, AnnualOptions
 from .screening import check_groups
@@ -54,6 +55,7 @@ def invert(
     options: Any = None,
     screening: Screening | Literal["default"] | None = "default",
     guide: xr.Dataset | None = None,
+    mean: xr.Dataset | None = None,
 ) -> xr.Dataset:
     """Estimate time series from the velocities of image pairs.
 
@@ -83,6 +85,8 @@ def invert(
     guide : xr.Dataset, optional
         Series of a first pass on the same grid, for a second one in which each cell takes its smoothness and the phase
         of its season from the cells around, as the first pass found them there; only method "adaptive".
+    mean : xr.Dataset, optional
+        The `mean_map` of these pairs. Long pairs that it shows to be stuck on standing relief stay out, as in a run.
 
     Returns
     -------
@@ -97,8 +101,8 @@ def invert(
     Raises
     ------
     ParameterError
-        Unknown method, no errors, no pair, image 2 not later than image 1, windows that make no sense, a guide of
-        another grid.
+        Unknown method, no errors, no pair, image 2 not later than image 1, windows that make no sense, a guide or a
+        mean of another grid.
 
     Notes
     -----
@@ -151,6 +155,8 @@ def invert(
     bounds, end_windows, cut = plan_windows(t1, t2, WindowRequest(every, length, start, end, partial), options)
     # Raw matches and older stores lack them.
     velocity = add_geometry_error(add_smoothing_error(velocity))
+    stuck_checksum = None if mean is None else hash_stuck(velocity, mean)
+    velocity = velocity if mean is None else drop_stuck(velocity, mean)
     arrays = [velocity[name] for name in ("vx", "vy")] + [
         read_total_error(velocity, name) for name in ("vx_error", "vy_error")
     ]
@@ -192,6 +198,7 @@ def invert(
         **asdict(options),
         "screening": None if screening is None else asdict(screening),
         "guided": guide is not None,
+        **({} if stuck_checksum is None else {"stuck_crc": stuck_checksum}),
     }
     series.attrs = {
         "Conventions": "CF-1.11",

@@ -16,13 +16,14 @@ from ..clean._geometry import add_geometry_error, list_jumps, read_geometries
 from ..clean._masks import read_mask
 from ..clean._scales import scales_of
 from ..clean._smoothing import add_smoothing_error
+from ..clean._sunlight import is_sunlit
 from ..core import grid
 from ..core._advice import advise
 from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.vector_errors import is_radar, registration_error, total_error
+from ..core._velocity.vector_errors import registration_error, total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
 from ..errors import enough_memory
@@ -36,8 +37,6 @@ from ._smoothing import read_smoothing
 
 Float = NDArray[np.float64]
 
-STEP = "mean_map"
-"""The name of the step in the provenance."""
 _COMPONENTS = ("vx", "vy")
 _MAX_LOADED_VECTORS = 2**22
 """A cube of up to so many vectors is read once, and stays in memory: 150 MB."""
@@ -147,13 +146,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
             "provenance": velocity.attrs.get("provenance", "{}"),
         },
     )
-    return record_mean(mean, None if ice is None else is_ice, len(order))
-
-
-def record_mean(dataset: xr.Dataset, is_ice: NDArray[np.bool_] | None, n_pairs: int) -> xr.Dataset:
-    """Append the step of `mean_map` to the provenance."""
-    checksum = None if is_ice is None else zlib.crc32(np.ascontiguousarray(is_ice).tobytes())
-    return record(dataset, STEP, ice_crc=checksum, pairs=n_pairs)
+    return record(mean, "mean_map", ice_crc=None if ice is None else zlib.crc32(is_ice.tobytes()))
 
 
 def _read_ice(ice: Any, velocity: xr.Dataset) -> NDArray[np.bool_]:
@@ -190,7 +183,7 @@ def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) ->
     jumps = list_jumps(read_geometries(velocity), fields["t2"] - fields["t1"])
     registration = np.sqrt(np.maximum(common**2 - (jumps**2).sum(0), 0))
     drift = [np.nan_to_num(velocity["v_sun_drift_error"].values)] if "v_sun_drift_error" in velocity else []
-    pairs = describe_pairs(fields, registration, np.vstack([jumps, *drift]), is_radar=is_radar(velocity, 1))
+    pairs = describe_pairs(fields, registration, np.vstack([jumps, *drift]), is_radar=~is_sunlit(velocity))
     return CellFitter(pairs, common, np.zeros(len(order), np.complex64), pixel).select(order)
 
 

@@ -26,10 +26,12 @@ from ._run import (
     write_velocity,
 )
 from ._steps.ice import keep_ice
+from ._steps.mean import write_map
 from ._steps.parallax import correct_parallax
 from ._steps.stable import find_ground, ice_mask, stable_mask
 from ._steps.sunlight import correct_sunlight
 from .config import (
+    MAP,
     MATCHES,
     SERIES,
     VELOCITY,
@@ -45,6 +47,7 @@ from .config import (
 from .result import RunResult
 
 __all__ = [
+    "MAP",
     "MATCHES",
     "SERIES",
     "VELOCITY",
@@ -81,6 +84,7 @@ __all__ = [
     "stable_mask",
     "without_empty",
     "write_analyses",
+    "write_map",
     "write_masks",
     "write_matches",
     "write_series",

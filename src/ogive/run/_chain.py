@@ -13,6 +13,7 @@ from ..scenes._remote.kept import keep_searches
 from . import _run
 from ._advice import RUN_FILE
 from ._analyses.steps import write_analyses, write_masks
+from ._steps.mean import write_map
 from ._steps.warmup import compile_in_background
 from .config import RunConfig
 from .result import RunResult
@@ -42,7 +43,8 @@ def plan_steps() -> list[Step]:
         Step("ground", _run.find_and_save_ground, ("matches",)),
         Step("clean", _run.correct_and_filter, ("matches",), ("velocity",)),
         Step("velocity", _run.write_velocity, ("velocity",), ("velocity",), writing),
-        Step("series", _run.write_series, ("velocity",), ("series",), writing),
+        Step("map", write_map, ("velocity",), ("mean",), writing),
+        Step("series", _run.write_series, ("velocity", "mean"), ("series",), writing),
         Step("analyse", write_analyses, ("analyses", "series"), (), writing),
     ]
 

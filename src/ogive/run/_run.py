@@ -54,6 +54,7 @@ from ._steps.changed_settings import find_changed_setting, read_saved_config, re
 from ._steps.checks import check_errors
 from ._steps.fronts import flag_velocity
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
+from ._steps.mean import describe_map, renew_map, write_map
 from ._steps.overwrite import clear_results
 from ._steps.parallax import correct_parallax
 from ._steps.scenes import list_matched_scenes, select_items
@@ -62,7 +63,7 @@ from ._steps.stable import check_masks, find_ground, ice_mask, mask_outlined_ice
 from ._steps.stored_pairs import label_stored_pairs, restore_stored_cube
 from ._steps.sunlight import correct_sunlight
 from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults
-from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, RunResult
+from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, MEAN_MAP, RunResult
 
 log = logging.getLogger("ogive")
 
@@ -287,9 +288,15 @@ def write_velocity(config: RunConfig, velocity: xr.Dataset, **options: Any) -> x
     return open_corrected(config)
 
 
-def write_series(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset | None:
-    """Invert the pairs and open the series, or return None if the run has none; options as in `write_velocity`."""
-    if (series := plan_series(config, velocity)[0]) is None:
+def write_series(
+    config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None = None, **options: Any
+) -> xr.Dataset | None:
+    """Invert the pairs and open the series, or return None if the run has none; options as in `write_velocity`.
+
+    `mean` is the map of `write_map`, which tells the stuck pairs; without it, that step is taken first.
+    """
+    mean = write_map(config, velocity, **options) if mean is None else mean
+    if (series := plan_series(config, velocity, mean)[0]) is None:
         return None
     begin_step("computing the time series")
     log_end_windows(series)
@@ -404,10 +411,11 @@ def _report_stores(
 ) -> RunResult:
     """Write the report of a run whose stores are open."""
     output = Path(config.output)
+    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
     begin_step("drawing figures and report")
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
-    listed_reasons = reasons.list_reasons(config, raw, velocity, series)
+    listed_reasons = reasons.list_reasons(config, raw, velocity, series) | {MEAN_MAP: describe_map(config, mean)}
     notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
     if CHANGED_OUTLINES in notes:
         log.warning("%s", notes[CHANGED_OUTLINES])
@@ -422,7 +430,7 @@ def _report_stores(
         from ._html.areas import report_areas  # loads matplotlib
 
         chapters.insert(0, report_areas(config, choose_dataset(velocity, series)))
-    path = summary.write(output, config, raw, velocity, series, tables, notes, chapters)
+    path = summary.write(output, config, raw, velocity, series, tables, notes, chapters, mean=mean)
     stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
     return RunResult(*stores, path, tables, notes).add_chapters(chapters)
 

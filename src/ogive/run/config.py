@@ -38,7 +38,7 @@ from ._schema.structure import StructureSection
 
 log = logging.getLogger("ogive")
 
-MATCHES, VELOCITY, SERIES = "matches.zarr", "velocity.zarr", "series.zarr"
+MATCHES, VELOCITY, MAP, SERIES = "matches.zarr", "velocity.zarr", "map.zarr", "series.zarr"
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
 """Files in a run's folder: the settings chosen before matching, and the stable ground that the run found."""

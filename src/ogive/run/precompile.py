@@ -24,7 +24,7 @@ from ..clean import filters
 from ..core._jit.cache import PACKAGE
 from ..core._jit.function import Compiled
 from ..errors import OgiveError
-from ..invert import METHODS, AnnualOptions, Screening, invert
+from ..invert import METHODS, AnnualOptions, Screening, invert, mean_map
 from ..kernels import KERNELS, NCC, Multipass
 from ..products.flowline import flowline
 from ..products.overview import coarse
@@ -97,6 +97,7 @@ def _series() -> Steps:
     velocity, _ = velocity_cube("100")
     for test in (filters.outliers, filters.local_median, filters.vector_median, filters.fill, filters.median):
         yield test.__name__, lambda test=test: test(velocity).compute()  # type: ignore[misc]
+    yield "mean map", lambda: mean_map(velocity)
     years: dict[str, Any] = {"start": "2017-01-01", "end": "2019-01-01"}  # the pairs begin and end within one
     for method in METHODS:
         yield method, lambda method=method: invert(velocity, method=method, **years)  # type: ignore[misc]

@@ -16,12 +16,15 @@ from ..core._advice import advise
 from ..errors import ParameterError
 from ._schema import elevation, structure
 from ._steps.records import list_results, read_result_table
+from .config import MAP
 from .report import Chapter
 
 CHECK, FAILED_CHECK = "Errors", "Errors too small"
 """Keys of `RunResult.notes` for the check of a run's errors; a run has exactly one of them."""
 NARROW, CHANGED_OUTLINES = "Narrow ice", "Outlines"
 """Keys of `RunResult.notes` for ice narrower than a chip, and for outlines that changed after matching began."""
+MEAN_MAP = "Mean map"
+"""Key of `RunResult.notes` for the cover of the mean map, and the values that need care."""
 CHECK_TABLE = "Check of the errors"
 """Key of `RunResult.tables` for the statistics of that check."""
 
@@ -42,10 +45,10 @@ class RunResult:
     tables : dict of DataFrame
     notes : dict of str to str
         The chosen settings and their reasons, under the keys "Matching", "Pairs", "Stable ground", "Registration",
-        "Sunlight" (if enabled) and "Time series". "Warning" is present if the ice left the search range. The check of
-        the errors is under "Errors", or under "Errors too small" if they failed it. "Areas" summarises the means and
-        the change, "Elevation" and "Structure" the results of those sections. "Narrow ice" says how ice narrower than
-        a chip was matched, and "Outlines" is present if they have changed since the matches were begun.
+        "Sunlight" (if enabled), "Time series" and "Mean map". "Warning" is present if the ice left the search range.
+        The check of the errors is under "Errors", or under "Errors too small" if they failed it. "Areas" summarises
+        the means and the change, "Elevation" and "Structure" the results of those sections. "Narrow ice" says how ice
+        narrower than a chip was matched, and "Outlines" is present if they have changed since the matches were begun.
     files : tuple of Path
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
     """
@@ -66,6 +69,10 @@ class RunResult:
     def open_velocity(self) -> xr.Dataset:
         """Lazily open the corrected and filtered velocities of all pairs."""
         return store.open_velocity(self.velocity)
+
+    def open_map(self) -> xr.Dataset:
+        """Lazily open the mean velocity of the whole period with its errors, as `mean_map` returns it."""
+        return store.open_velocity(self.velocity.parent / MAP)
 
     def open_series(self) -> xr.Dataset:
         """Lazily open the time series.

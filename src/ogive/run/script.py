@@ -213,5 +213,5 @@ def _name(store: str) -> str:
     return plain if plain.isidentifier() and plain not in _TAKEN else f"store_{plain}"
 
 
-_TAKEN = {"og", "run", "main", "config", "client", "cube", "pairs", "matching", "analyses"}
+_TAKEN = {"og", "run", "main", "config", "client", "cube", "pairs", "matching", "analyses", "mean"}
 _TAKEN |= {"points", "line", "places", "table", "change"}

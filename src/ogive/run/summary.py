@@ -22,11 +22,12 @@ from ..errors import enough_memory
 from ..validate._why import coverage
 from ._html import text as _wording
 from ._html.background import background as background
-from ._paper import FILES, describe_run
+from ._paper import FILES, describe_run, phrases
 from ._steps.alignment import load_alignment
+from ._steps.mean import estimate_run_map
 from ._steps.stable import ice_outlines
 from .report import Chapter, Exhibit, write_report
-from .result import CHANGED_OUTLINES, CHECK, FAILED_CHECK, NARROW
+from .result import CHANGED_OUTLINES, CHECK, FAILED_CHECK, MEAN_MAP, NARROW
 
 if TYPE_CHECKING:
     from .config import RunConfig
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
-_ELSEWHERE = ("Warning", "Sunlight", NARROW, CHANGED_OUTLINES, *_ACCURACY)
+_ELSEWHERE = ("Warning", "Sunlight", MEAN_MAP, NARROW, CHANGED_OUTLINES, *_ACCURACY)
 """Notes that have a place of their own in the report."""
 
 
@@ -162,10 +163,13 @@ def write(
     found: dict[str, pd.DataFrame],
     notes: dict[str, str] | None = None,
     chapters: Sequence[Chapter] = (),
+    *,
+    mean: xr.Dataset | None = None,
 ) -> Path:
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
-    `found` are the tables of `tables`, `notes` those of `RunResult`, `chapters` those of areas and analyses.
+    `found` are the tables of `tables`, `notes` those of `RunResult`, `chapters` those of areas and analyses. `mean`
+    is the run's mean map; by default it is estimated here.
 
     Returns
     -------
@@ -176,16 +180,15 @@ def write(
 
     notes = notes or {}
     windows = None if series is None else _windows(series)
-    mapped = series if series is not None and windows is not None and windows.valid else corrected
     outlines = ice_outlines(config, corrected)
-    speed = map_at(mapped, ["vx", "vy", "v"], adjust_pairs=True)
-    points = {} if series is None else config.points or {"A": _fast_cell(speed, series["n_pairs"])}
+    mean = estimate_run_map(config, corrected) if mean is None else mean
+    points = {} if series is None else config.points or {"A": _fast_cell(mean, series["n_pairs"])}
     points = name_points(points, grid.geobox_of(corrected))
-    results = [_figures.speed_map(output, config, speed, mapped, points, outlines)]
+    results = [_figures.speed_map(output, config, mean, points, outlines)]
     if series is not None:
         results.append(_figures.time_series(output, series, corrected, points))
     if config.profile:
-        figure, found["Profile"] = _figures.profile(output, mapped, corrected, config.profile)
+        figure, found["Profile"] = _figures.profile(output, mean, config.profile)
         results.append(figure)
     pairs = found["Pairs"]
     write_file(output / "pairs.csv", pairs.to_csv(index=False))
@@ -198,9 +201,10 @@ def write(
     shares = _valid_shares(corrected, pairs)
     if windows is not None:
         shares["series"] = windows.valid
-    shares["map"] = float(speed["v"].notnull().mean())
+    shares["map"] = float(mean["v"].notnull().mean())
     glaciers = _figures.list_glacier_ids(config, outlines)
-    last, analyses = corrected if series is None else series, [chapter.methods for chapter in chapters]
+    last = corrected if series is None else series
+    analyses = [phrases.STEPS["mean_map"], *(chapter.methods for chapter in chapters)]
     methods = describe_run(last, corrected, glaciers, alignment=load_alignment(output), analyses=analyses)
     methods.write(output, overwrite=True)
     sections: dict[str, list[str | Exhibit]] = {
@@ -225,7 +229,7 @@ def write(
     findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
     if series is None and config.invert is not None and "Time series" in notes:
         findings.append(notes["Time series"])
-    findings += [f"{topic}. {notes[topic]}" for topic in (NARROW, "Sunlight", "Parallax") if topic in notes]
+    findings += [f"{topic}. {notes[topic]}" for topic in (MEAN_MAP, NARROW, "Sunlight", "Parallax") if topic in notes]
     findings += [f"{chapter.topic}. {chapter.summary}" for chapter in chapters if chapter.summary]
     warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", CHANGED_OUTLINES, FAILED_CHECK) if topic in notes]
     warnings += [f"Warning: {text}" for chapter in chapters for text in chapter.warnings]

@@ -2,6 +2,7 @@
 
     matches.zarr     new pairs appended
     velocity.zarr    new pairs appended, unless they change the errors of the old ones: then it is recomputed
+    map.zarr         estimated anew
     series.zarr      tiles in which a new pair has a vector are inverted again, the others copied; written to a second
                      store, which replaces the old one when it is complete
 
@@ -69,6 +70,7 @@ from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice
+from ._steps.mean import renew_map
 from ._steps.quiet import suppress_log
 from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
@@ -140,7 +142,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
     reused, so old pairs keep their velocities. In the series, tiles without a new match keep their values; windows that
     only other tiles need are flagged GAP there. Registration errors that come from other pairs, the parallax between
     orbits, `correct.sunlight` and the calving fronts change with every new scene: velocity and series are then
-    recomputed from the matches.
+    recomputed from the matches. The whole series is also inverted again if the mean map finds stuck pairs.
     """
     config = _resolve_config(config)
     if config.region.wanted:
@@ -173,7 +175,8 @@ def _plan_update(output: Path) -> list[Step]:
     appending = [
         Step("match", _update_matches, (), ("matches", "analyses"), writing),
         Step("velocity", _update_velocity, ("matches",), ("velocity",), writing),
-        Step("series", _update_series, ("velocity",), ("series",), writing),
+        Step("map", renew_map, ("velocity",), ("mean",), writing),
+        Step("series", _update_series, ("velocity", "mean"), ("series",), writing),
     ]
     # These prepare and clean for themselves, because the stores decide on which grid, and whether at all.
     skipped = {"prepare", "clean"} | ({"ground"} if (output / STABLE).exists() else set())
@@ -436,8 +439,10 @@ def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -
     return open_corrected(config)
 
 
-def _update_series(config: RunConfig, velocity: xr.Dataset, **write_options: Any) -> xr.Dataset | None:
-    if (series := plan_series(config, velocity)[0]) is None:
+def _update_series(
+    config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset, **write_options: Any
+) -> xr.Dataset | None:
+    if (series := plan_series(config, velocity, mean)[0]) is None:
         return None
     update_series(velocity, series, Path(config.output), write_options)
     return store.open_velocity(Path(config.output) / SERIES)

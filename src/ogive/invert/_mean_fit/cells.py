@@ -291,7 +291,7 @@ def _sum_over_pairs(weights: Any, pair: Any, n: int, table: Any, row: int) -> fl
 
 @njit(**JIT)
 def _propagate(cell: _Cell, n: int, pairs: Pairs, row: int) -> float:
-    """Return the variance from a row of `registration`. It belongs to the pairs or to their images; the larger counts."""
+    """Return the variance from a row of `registration`, as an error of pairs or of images, whichever is larger."""
     of_pairs = of_images = 0.0
     for k in range(n):
         p = cell.pair[k]

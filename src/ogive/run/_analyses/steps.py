@@ -12,8 +12,10 @@ from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...errors import ParameterError, command
+from ...invert._stuck import drop_stuck
 from .._steps import records
 from .._steps.fronts import remove_fronts
+from .._steps.mean import renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
 from .._steps.series_update import is_finished_store
@@ -84,7 +86,8 @@ def write_analyses(
         results = Results(output, name, Record(results=stores), partial(write_store, config, **options))
         save_record(output, name, results.record)
         inputs = records.hash_inputs(config, name)
-        analyses[name].write(store.open_velocity(output / VELOCITY), series, results)
+        velocity = store.open_velocity(output / VELOCITY)
+        analyses[name].write(drop_stuck(velocity, renew_map(config, velocity, **options)), series, results)
         records.remove_results(config, set(results.record.results) - set(results.written))
         origin = {"settings": records.hash_settings(config, name), "velocity": _hash_velocity(config), "inputs": inputs}
         save_record(

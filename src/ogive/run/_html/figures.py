@@ -11,7 +11,6 @@ from matplotlib.figure import Figure
 from ... import view
 from ...core import grid
 from ...core._files import write_file
-from ...errors import ParameterError
 from ...view import maps, style
 from ..config import RunConfig
 from ..report import Exhibit
@@ -28,29 +27,14 @@ def list_glacier_ids(config: RunConfig, outlines: gpd.GeoDataFrame | None) -> li
 
 
 def speed_map(
-    output: Path,
-    config: RunConfig,
-    speed: xr.Dataset,
-    cube: xr.Dataset,
-    points: Points,
-    outlines: gpd.GeoDataFrame | None,
+    output: Path, config: RunConfig, mean: xr.Dataset, points: Points, outlines: gpd.GeoDataFrame | None
 ) -> Exhibit:
-    """The map `speed`, which is the median of `cube`; also as `map.png`."""
-    title, notes = "Surface speed", []
-    if cube["vx"].size > speed["vx"].size:
-        title += ", median over time"
-        notes.append(
-            f"Magnitude of the median of each component over the {'time windows' if 'time' in cube.dims else 'pairs'}. "
-            "Cells have gaps at different dates, so each value is first divided by the relative speed of the "
-            "surrounding ice at its date, where that can be measured. This is not an annual mean: seasons count by "
-            "how often they were observed."
-        )
-    notes.append("Arrows show the direction of flow only.")
-    under, credit = read_run_background(config, speed)
-    notes += filter(None, [credit])
-    figure = view.speed_map(speed, outlines=outlines, background=under, title=maps.title_text(cube, None))
+    """The mean map; also as `map.png`."""
+    under, credit = read_run_background(config, mean)
+    note = f"The mean velocity from all pairs at once (map.zarr). Arrows show its direction only. {credit or ''}"
+    figure = view.speed_map(mean, outlines=outlines, background=under)
     maps.draw_places(figure.axes[0], points, config.profile)
-    return Exhibit(title, _save_figure(figure, output / "map.png"), " ".join(notes))
+    return Exhibit("Surface speed", _save_figure(figure, output / "map.png"), note.strip())
 
 
 def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
@@ -63,22 +47,12 @@ def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Poi
     return Exhibit("Speed through time", _save_figure(figure, output / "series.png"), note)
 
 
-def profile(
-    output: Path, mapped: xr.Dataset, pairs: xr.Dataset, line: Sequence[tuple[float, float]]
-) -> tuple[Exhibit, pd.DataFrame]:
+def profile(output: Path, mean: xr.Dataset, line: Sequence[tuple[float, float]]) -> tuple[Exhibit, pd.DataFrame]:
     """Speed along a line, also as `profile.png`, and about a dozen of its values."""
-    try:
-        figure, values = view.speed_profile(mapped, line)
-        note = "The speed of the map along its orange line."
-    except ParameterError:
-        if mapped is pairs:
-            raise
-        figure, values = view.speed_profile(pairs, line)
-        note = "The speed of the pairs along the orange line of the map, where the time series has no value."
+    figure, values = view.speed_profile(mean, line)
+    note = "The speed of the map along its orange line."
     table = values.iloc[:: max(1, len(values) // 12)].reset_index(drop=True)
     table.attrs["units"] = {column: "m" if column in ("distance", "x", "y") else "m/yr" for column in table.columns}
-    if "v_spread" in table:
-        note += " The band is the NMAD over time, which holds both noise and real change."
     return Exhibit("Speed along the profile", _save_figure(figure, output / "profile.png"), note), table
 
 

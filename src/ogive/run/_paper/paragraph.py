@@ -24,7 +24,7 @@ from ...errors import ParameterError
 from ...track._ice import AUTO
 from .._steps.alignment import Alignment, load_alignment
 from .._steps.records import load_record
-from ..config import ANALYSES, MATCHES, SERIES, VELOCITY
+from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY
 from . import phrases
 from .document import Methods, quote
 from .phrases import fill_phrase, format_days, join, name_with_parameters
@@ -86,7 +86,7 @@ def methods(data: Any, pairs: Any = None) -> Methods:
         fix = "take methods.txt and references.bib from the folder of the region"
         raise ParameterError("data", rule="is the mosaic of a region, whose run has written its methods", fix=fix)
     source = Path(str(dataset.encoding.get("source", "")))
-    if pairs is None and source.name == SERIES and (source.parent / VELOCITY).is_dir():
+    if pairs is None and source.name in (MAP, SERIES) and (source.parent / VELOCITY).is_dir():
         pairs = source.parent / VELOCITY
     pairs = None if pairs is None else _open(pairs, "pairs")
     if pairs is not None and not _has_pairs(pairs):
@@ -97,9 +97,10 @@ def methods(data: Any, pairs: Any = None) -> Methods:
             "with its attributes"
         )
         raise ParameterError("data", rule="must record how it was made", value="no provenance", fix=fix)
-    alignment = load_alignment(source.parent) if source.name in (MATCHES, VELOCITY, SERIES) else None
+    alignment = load_alignment(source.parent) if source.name in (MATCHES, VELOCITY, MAP, SERIES) else None
     is_run = not isinstance(data, xr.Dataset) and (hasattr(data, "report") or Path(data).name != source.name)
     analyses = [load_record(source.parent, name).methods for name in ANALYSES] if is_run else []
+    analyses = [phrases.STEPS["mean_map"], *analyses] if is_run and (source.parent / MAP).is_dir() else analyses
     return describe_run(dataset, pairs, alignment=alignment, analyses=analyses)
 
 

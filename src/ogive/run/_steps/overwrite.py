@@ -8,7 +8,7 @@ from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.lock import only_writer
 from ...errors import ParameterError
-from ..config import ANALYSES, AREAS, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
+from ..config import ANALYSES, AREAS, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
@@ -27,7 +27,7 @@ def clear_results(config: RunConfig) -> None:
         Another run is writing, or the name of a store holds something else; nothing has been deleted.
     """
     output = Path(config.output)
-    matches, *derived = (storage_of(output / name) for name in (MATCHES, VELOCITY, SERIES, SERIES_NEXT))
+    matches, *derived = (storage_of(output / name) for name in (MATCHES, VELOCITY, MAP, SERIES, SERIES_NEXT))
     analysed = [storage_of(path) for path in list_results(output) if path.suffix == ".zarr"]
     with ExitStack() as locks:
         for target in (matches, *derived, *analysed):

@@ -28,7 +28,7 @@ from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
 from ...store._resume import state_token
 from .._schema.parsing import PATHS, convert_paths
-from ..config import ANALYSES, MATCHES, SERIES, VELOCITY, RunConfig
+from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig
 from .series_update import is_finished_store
 
 _TEXT_COLUMNS = ("name", "scene_id", "note")
@@ -137,8 +137,8 @@ def list_inputs(config: RunConfig, sections: Iterable[str] = PATHS) -> set[Path]
 def is_report_outdated(output: Path) -> bool:
     """Return True if the report is missing, or older than the settings, a store or an analysis."""
     page = output / "report.html"
-    sources = [output / "run.json", *(output / f"{name}.ledger" / "plan.json" for name in (MATCHES, VELOCITY, SERIES))]
-    sources += [record_path(output, name) for name in ANALYSES]
+    sources = [output / f"{name}.ledger" / "plan.json" for name in (MATCHES, VELOCITY, MAP, SERIES)]
+    sources += [output / "run.json", *(record_path(output, name) for name in ANALYSES)]
     return not page.exists() or any(p.exists() and p.stat().st_mtime_ns > page.stat().st_mtime_ns for p in sources)
 
 

@@ -13,7 +13,9 @@ from ...invert._windows import NO_WINDOW_FIX
 from ..config import SERIES, RunConfig
 
 
-def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | None, str]:
+def plan_series(
+    config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None = None
+) -> tuple[xr.Dataset | None, str]:
     """Return the lazy series and "", or None and a sentence that explains why there is no series.
 
     A run plans its series several times, so this logs nothing: the step that writes it calls `log_end_windows`.
@@ -28,7 +30,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset) -> tuple[xr.Dataset | N
     default_windows = config.invert.every is None
     try:
         with quiet_windows():
-            series = invert(velocity, **dict(config.invert))
+            series = invert(velocity, mean=mean, **dict(config.invert))
     except ParameterError as error:
         if not (default_windows and error.fix == NO_WINDOW_FIX):
             raise

@@ -13,7 +13,7 @@ from dask.system import CPU_COUNT
 
 from ...clean import filters
 from ...core._runtime.progress import on_compiling
-from ...invert import invert
+from ...invert import invert, mean_map
 from ...kernels._refinement import refine, scene
 from ...testing.velocity_cubes import velocity_cube
 
@@ -43,9 +43,10 @@ def compile_in_background(*, has_series: bool) -> Iterator[None]:
 
 
 def compile_series() -> None:
-    """Filter and invert a few cells, with an error for each vector as matching produces it."""
+    """Filter, average and invert a few cells, with an error for each vector as matching produces it."""
     velocity, _ = velocity_cube("100")
     filters.local_median(velocity).compute()
+    mean_map(velocity)
     velocity = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"]))
     for n_pairs in (30, 6):  # few pairs take another code path
         invert(velocity.isel(mid_date=slice(n_pairs)), every="10D", partial=False)

@@ -1,0 +1,91 @@
+"""The mean map of a run: its store, and what the report says of it."""
+
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import xarray as xr
+
+from ... import flags, store
+from ...core._runtime.progress import begin_step
+from ...core._storage import storage_of
+from ...core._storage._ledger import attributes_of
+from ...cube import masks
+from ...invert import mean_map
+from ...invert._mean_fit.passes import Remark
+from ...products.regional.layout import describe_months
+from ..config import MAP, VELOCITY, RunConfig
+from .ice import rasterize_ice
+from .records import hash_content, hash_stores
+from .series_update import is_finished_store
+
+_INPUTS = "inputs_checksum"
+"""The attribute of the store that tells whether velocity, outlines or ogive have changed since."""
+_USUAL_MONTH_SHARE = 0.5
+"""A month is named if it was seen in this share of the cells that have only a season."""
+
+
+def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
+    """Return the mean map of these pairs, with the outlines of the run."""
+    return mean_map(velocity, ice=_mask_ice(config, velocity))
+
+
+def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **options: Any) -> xr.Dataset:
+    """Estimate the mean map of the pairs, write it and return it; options as in `write_velocity`."""
+    begin_step("estimating the mean map")
+    path = Path(config.output) / MAP
+    mean = estimate_run_map(config, velocity).assign_attrs({_INPUTS: _hash_inputs(config, velocity)})
+    cells = {axis: velocity["vx"].chunksizes.get(axis, (-1,))[0] for axis in ("y", "x")}
+    store.write(mean.chunk(cells), path, overwrite=True, resume=True, **options)
+    return mean
+
+
+def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
+    """Return the mean map of the run's stored pairs; write it first if it is missing or outdated."""
+    path = Path(config.output) / MAP
+    if is_finished_store(path) and attributes_of(storage_of(path)).get(_INPUTS) == _hash_inputs(config, velocity):
+        return store.open_velocity(path).compute()
+    return write_map(config, velocity, **options)
+
+
+def _mask_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
+    ice = rasterize_ice(config, velocity)
+    return masks.as_mask(ice, velocity, "ice") if isinstance(ice, np.ndarray) else None
+
+
+def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
+    ice = _mask_ice(config, velocity)
+    cells = None if ice is None else np.packbits(ice.values).tobytes().hex()
+    return hash_content([hash_stores(config.output, [VELOCITY]), cells, version("ogive")])
+
+
+def describe_map(config: RunConfig, mean: xr.Dataset) -> str:
+    """Say how much of the ice has a value, and which values need care."""
+    ice = _mask_ice(config, mean)
+    cells, what = (np.ones(mean["v"].shape, np.bool_), "the area") if ice is None else (ice.values, "the ice")
+    has_value = cells & np.isfinite(mean["v"].values)
+    if not has_value.any():
+        return f"No cell of {what} has a value."
+    flag, quality, months, stuck = (
+        mean[name].values[has_value] for name in ("flag", "quality", "months", "stuck_count")
+    )
+
+    def percent(found: Any) -> str:
+        share = 100 * np.count_nonzero(found) / cells.sum()
+        return "under 1 %" if share < 0.5 else f"{share:.0f} %"
+
+    first, last = (mean.attrs[f"time_coverage_{end}"][:10] for end in ("start", "end"))
+    text = f"It is the mean from {first} to {last}, and covers {percent(has_value)} of {what}."
+    if (is_seasonal := quality & Remark.SEASONAL != 0).any():
+        seen = months[is_seasonal]
+        usual = sum(1 << k for k in range(12) if np.mean(seen >> k & 1) >= _USUAL_MONTH_SHARE)
+        season = f" (mostly {describe_months(usual)})" if usual else ""
+        text += f" On {percent(is_seasonal)}, only pairs of one season{season} saw the surface move: no annual mean."
+    if stuck.any():
+        text += f" On {percent(stuck)}, long pairs matched relief that stays in place, and were left out."
+    if (is_doubtful := quality & Remark.MAYBE_STUCK != 0).any():
+        text += f" On {percent(is_doubtful)}, a speed near zero may be such relief."
+    if (is_borrowed := flag == flags.INTERPOLATED).any():
+        text += f" On {percent(is_borrowed)}, the value rests on neighbours alone."
+    return text
