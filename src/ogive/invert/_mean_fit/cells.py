@@ -1,8 +1,9 @@
 """The mean velocity of one cell, and the class of each of its pairs: good, stuck or wild.
 
 Classes and mean are found in turn. The mean is that of generalised least squares: pairs with a common image share its
-local error, and all share the drift of the shading and the season. Conjugate gradients give its weights, at a cost
-that grows only with the number of pairs.
+local error, pairs of the same days share a change of speed, and all share the drift of the shading and the season. So
+every day of the period counts alike, however often it was seen. Conjugate gradients give the weights, at a cost that
+grows only with the number of pairs.
 
 Vectors are complex, east + i north. Variances are those of one component.
 """
@@ -13,7 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
-from .._numerics.median import median_of_copy
+from .._numerics.median import clear, median_of_copy
 from .._numerics.structs import JIT
 from .pairs import SHORT_YEARS, Pairs
 
@@ -21,10 +22,16 @@ IMAGE_SHARE, MIN_PAIR_SHARE = 0.6, 0.3
 """Share of a cell's typical variance that comes with the images, and the least share that is left to a pair."""
 SUN_PX = 0.2
 """Features move with the sun by so much from equinox to solstice, but by no more than the cell's pairs scatter."""
+BIAS_PX, BIAS_FRACTION = 0.03, 0.2
+"""Matches lean towards whole pixels and towards zero, alike in all pairs: by so much, or this part of their noise."""
 SEASON_YEARS = 0.024
 """Amplitude of the yearly wave of the position, as the time in which the ice moves that far: 15 % of the speed."""
 UNSTEADY_FRACTION = 0.1
 """A pair differs from the mean by this fraction of the speed, unless the cell shows more."""
+MEMORY_YEARS = 0.1
+"""A change of speed lasts about so long."""
+_OWN_CHANGE_SHARE = 0.25
+"""Share of the variance of such changes that counts as the pair's own, so that no single pair decides a period."""
 ACROSS_FRACTION = 0.25
 """Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
 WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
@@ -69,6 +76,8 @@ class _Cell(NamedTuple):
     """The vectors of conjugate gradients."""
     images: Any
     """One entry for each image; all 0 between uses."""
+    positions: Any
+    """One entry for each image, and one for the end of the period."""
 
 
 class _Model(NamedTuple):
@@ -78,6 +87,8 @@ class _Model(NamedTuple):
     sun: float
     season: float
     unsteady: float
+    walk: float
+    """The growth of the position's variance through changes of speed [m2/year]."""
 
 
 def fit_cells(vectors: Any, variances: Any, pairs: Pairs, prior: Any, pixel: float) -> tuple[Any, Any]:
@@ -103,8 +114,8 @@ def fit_cells(vectors: Any, variances: Any, pairs: Pairs, prior: Any, pixel: flo
     """
     n_cells, n_pairs = vectors.shape
     result, classes = np.full((n_cells, N_RESULT), np.nan), np.zeros((2, n_cells, n_pairs), np.float32)
-    images = np.zeros(max(pairs.image1.max(initial=0), pairs.image2.max(initial=0)) + 1)
-    cell = _Cell._make((np.empty(n_pairs, np.int64), np.empty(n_pairs, complex), *np.empty((9, n_pairs)), images))
+    images = np.zeros((2, pairs.intervals.shape[1]))
+    cell = _Cell._make((np.empty(n_pairs, np.int64), np.empty(n_pairs, complex), *np.empty((9, n_pairs)), *images))
     _fit_cells(vectors, variances, pairs, prior, float(pixel), cell, result, classes)
     return result, classes
 
@@ -131,10 +142,11 @@ def _fit_cells(
             flow, doubt = _find_median(cell, n, pairs)
         # 2. Classes and mean in turn. The neighbours have a say in the classes, but not in the cell's own mean.
         around, own, variance, stuck_ratio = complex(prior[c, AROUND_X], prior[c, AROUND_Y]), flow, doubt, 1.0
-        model = _Model(0.0, 0.0, 0.0, 0.0)
+        model = _Model(0.0, 0.0, 0.0, 0.0, 0.0)
         for _ in range(_ITERATIONS):
             sun, season = min(typical, (SUN_PX * pixel) ** 2), SEASON_YEARS**2 * _square(flow)
-            model = _Model(IMAGE_SHARE * typical / 2, sun, season, _measure_unsteadiness(cell, n, pairs, flow, doubt))
+            unsteady = _measure_unsteadiness(cell, n, pairs, flow, doubt)
+            model = _Model(IMAGE_SHARE * typical / 2, sun, season, unsteady, unsteady**2 * _square(flow) * MEMORY_YEARS)
             stuck_ratio = _classify(cell, n, pairs, model, flow, doubt, stuck_ratio, pixel)
             own, variance = _solve(cell, n, pairs, model)
             flow, doubt = own, variance
@@ -145,7 +157,10 @@ def _fit_cells(
                 flow = doubt * (own * (1 / variance) + around * (1 / spread))
         # 3. The results.
         result[c, VX], result[c, VY] = own.real, own.imag
+        bias = min(BIAS_PX * pixel, BIAS_FRACTION * math.sqrt(typical)) * cell.weight[:n].sum()
         _split_errors(cell, n, pairs, model, own, variance, variances, c, result)
+        for k in (COMMON_X, COMMON_Y):
+            result[c, k] = math.sqrt(result[c, k] ** 2 + bias**2)
         _count_classes(cell, n, pairs, c, result, classes)
 
 
@@ -171,20 +186,19 @@ def _measure_unsteadiness(cell: _Cell, n: int, pairs: Pairs, flow: complex, doub
 
     A change of speed lies along the flow, and shows in two pairs that follow each other.
     """
-    speed, total, before = math.sqrt(_square(flow)), 0.0, 0.0
+    speed, total, before, count = math.sqrt(_square(flow)), 0.0, 0.0, 0
     if speed == 0:
         return UNSTEADY_FRACTION
     for k in range(n):
         years = pairs.years[cell.pair[k]]
         turned, sigma = cell.shift[k] * flow.conjugate() * (1 / (speed * years)), math.sqrt(cell.noise[k]) / years
-        # Stuck matches are no slowdown.
-        is_flow = years < SHORT_YEARS and turned.real > 2 * sigma
-        is_flow = is_flow and abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real
         change = turned.real - speed
-        change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + doubt), 0.0), change) if is_flow else 0.0
-        total += min(change**2, before**2) if change * before > 0 else 0.0
-        before = change
-    return max(UNSTEADY_FRACTION, math.sqrt(total / (n + _PRIOR_PAIRS)) / speed)
+        # A long pair that is too slow may be stuck.
+        if abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real and (years < SHORT_YEARS or change > 0):
+            change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + doubt), 0.0), change)
+            total += min(change**2, before**2) if change * before > 0 else 0.0
+            before, count = change, count + 1
+    return max(UNSTEADY_FRACTION, math.sqrt(total / (count + _PRIOR_PAIRS)) / speed)
 
 
 @njit(**JIT)
@@ -212,7 +226,8 @@ def _classify(
         stuck = share / ((1 + _square(cell.shift[k]) / (4 * noise)) ** 3 * 2 * noise)
         wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)
         cell.good[k], cell.stuck[k] = good / (good + stuck + wild), stuck / (good + stuck + wild)
-        cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / (own + unsteady * pairs.unsteady[p])
+        own += _OWN_CHANGE_SHARE * unsteady * pairs.unsteady[p]
+        cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / own
         n_stuck += cell.stuck[k]
         n_expected += cell.stuck_prior[k] * (cell.good[k] + cell.stuck[k])
     return n_stuck / n_expected
@@ -254,10 +269,9 @@ def _solve(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> tuple[complex, f
 def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
     """Set `product` to the covariance of the pairs times `direction`; return the scalar product of the two."""
     sun = cosine = sine = total = 0.0
+    mean_change = _walk(cell, n, pairs, cell.direction)[0]
     for k in range(n):
         p, value = cell.pair[k], cell.direction[k]
-        cell.images[pairs.image2[p]] += value
-        cell.images[pairs.image1[p]] -= value
         sun, cosine, sine = (
             sun + value * pairs.sun[p],
             cosine + value * pairs.season[0, p],
@@ -268,6 +282,8 @@ def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
         cell.product[k] = (
             cell.direction[k] / cell.precision[k]
             + model.image * (cell.images[pairs.image2[p]] - cell.images[pairs.image1[p]])
+            + model.walk * (cell.positions[pairs.image2[p]] - cell.positions[pairs.image1[p]])
+            - model.walk * mean_change * pairs.years[p]
             + model.sun * sun * pairs.sun[p]
             + model.season * (cosine * pairs.season[0, p] + sine * pairs.season[1, p])
         )
@@ -279,6 +295,29 @@ def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
         cell.images[pairs.image1[cell.pair[k]]] = cell.images[pairs.image2[cell.pair[k]]] = 0.0
         total += cell.direction[k] * cell.product[k]
     return total
+
+
+@njit(**JIT)
+def _walk(cell: _Cell, n: int, pairs: Pairs, weights: Any) -> tuple[float, float]:
+    """Sum the weights of the pairs at their `images`, and set `positions` to their covariance with the mean's error.
+
+    That error arises from a random walk of the position, on the days that the weights cover more or less than the
+    mean of the period does. Returns the mean velocity of `positions` in the period, and the variance of the error.
+    """
+    total = cover = position = mean = variance = 0.0
+    for k in range(n):
+        p = cell.pair[k]
+        cell.images[pairs.image2[p]] += weights[k]
+        cell.images[pairs.image1[p]] -= weights[k]
+        total += weights[k] * pairs.years[p]
+    for image in range(pairs.intervals.shape[1]):
+        years, share = pairs.intervals[0, image], pairs.intervals[1, image]
+        if years > 0:
+            excess = cover - total * share / years
+            position, mean, variance = position + excess * years, mean + excess * share, variance + excess**2 * years
+        cell.positions[image] = position
+        cover -= cell.images[image]
+    return mean, variance
 
 
 @njit(**JIT)
@@ -311,12 +350,16 @@ def _split_errors(
     cell: _Cell, n: int, pairs: Pairs, model: _Model, mean: complex, variance: float, stated: Any, c: int, result: Any
 ) -> None:
     """Split the variance of the mean into what is local and what neighbours share, for each component."""
-    sun = unsteady = stated_x = stated_y = scatter = n_good = shared = 0.0
-    speed = math.sqrt(_square(mean))
+    sun = stated_x = stated_y = scatter = n_good = shared = 0.0
+    speed, unsteady = math.sqrt(_square(mean)), model.walk * _walk(cell, n, pairs, cell.weight)[1]
+    clear(cell.images, len(cell.images))
     for k in range(n):
         p, weight = cell.pair[k], cell.weight[k]
         varying, part = (model.unsteady * speed * pairs.years[p]) ** 2, (weight * pairs.years[p]) ** 2
-        sun, unsteady = sun + weight * pairs.sun[p], unsteady + weight**2 * varying * pairs.unsteady[p]
+        sun, unsteady = (
+            sun + weight * pairs.sun[p],
+            unsteady + weight**2 * _OWN_CHANGE_SHARE * varying * pairs.unsteady[p],
+        )
         stated_x, stated_y = stated_x + part * stated[0, c, p], stated_y + part * stated[1, c, p]
         expected = cell.noise[k] + varying + model.sun * pairs.sun[p] ** 2
         scatter += cell.good[k] * min(_square(cell.shift[k] - mean * pairs.years[p]) / (2 * expected), 6.0)

@@ -45,6 +45,8 @@ class Pooled(NamedTuple):
     """The number of cells among which the local error is shared."""
     bias: Float
     """1 sigma of the flow's own variation that the mean hides."""
+    own_share: Float
+    """The weight of the cell itself."""
     around: NDArray[np.complex128]
     around_variance: Float
     """What the neighbours alone expect of the cell."""
@@ -67,8 +69,9 @@ def pool_neighbours(
     cell : float
         Side of a cell [m].
     """
-    complex_maps, real_maps = np.full((2, *side.shape), np.nan * (1 + 1j)), np.full((3, *side.shape), np.nan)
-    pooled = Pooled(complex_maps[0], np.zeros(errors.shape), real_maps[0], real_maps[1], complex_maps[1], real_maps[2])
+    flow, around = np.full((2, *side.shape), np.nan * (1 + 1j))
+    cells, bias, own_share, around_variance = np.full((4, *side.shape), np.nan)
+    pooled = Pooled(flow, np.zeros(errors.shape), cells, bias, own_share, around, around_variance)
     _pool(own, errors, *expected, side, STRAIN_PER_YEAR * cell, _WINDOW, np.empty(len(_WINDOW)), pooled)
     pooled.errors[np.isnan(pooled.bias)] = np.nan
     return pooled
@@ -121,7 +124,7 @@ def _pool(
                     others, around = others + weight, around + weight * value
             if total > 0:
                 out.flow[y, x], out.cells[y, x] = mean * (1 / total), local**2 / squares
-                out.bias[y, x] = math.sqrt(_BIAS_SHARE) * bias / total
+                out.bias[y, x], out.own_share[y, x] = math.sqrt(_BIAS_SHARE) * bias / total, 1 - others / total
                 for part in range(errors.shape[2]):
                     out.errors[y, x, part] /= total
             if others > 0:

@@ -19,12 +19,13 @@ _SOLSTICE_DAY, _JULIAN_YEAR_DAYS = 171.0, 365.25
 
 
 class Pairs(NamedTuple):
-    """P pairs in the order of their dates. The last axis of every array runs over them."""
+    """P pairs in the order of their dates. The last axis of every array but `intervals` runs over them."""
 
     years: Float
     """The baseline."""
     image1: NDArray[np.int64]
     image2: NDArray[np.int64]
+    """The images are numbered in the order of their dates."""
     registration: Float
     """(2, P): 1 sigma of the offset that remains along x and y [m]."""
     shared: Float
@@ -39,10 +40,12 @@ class Pairs(NamedTuple):
     """Prior probability of a stuck match."""
     months: NDArray[np.int64]
     """The months of the year that the pair overlaps, as bits."""
+    intervals: Float
+    """(2, images + 1): the years before each image and after the last, and the share of the period that they hold."""
 
     def select(self, indices: NDArray[Any]) -> "Pairs":
         """Return some of the pairs."""
-        return Pairs._make(np.ascontiguousarray(field[..., indices]) for field in self)
+        return Pairs._make([*(np.ascontiguousarray(field[..., indices]) for field in self[:-1]), self.intervals])
 
 
 def describe_pairs(
@@ -78,23 +81,28 @@ def describe_pairs(
     wave = _compute_wave(t2) - _compute_wave(t1)
     season = wave - days / (end - start) * (_compute_wave(end) - _compute_wave(start))
     overlap = np.maximum(np.minimum(t2, end) - np.maximum(t1, start), 0)
+    images, dates = _sort_images(np.concatenate([fields["image1"], fields["image2"]]), np.concatenate([t1, t2]))
+    edges = np.concatenate([[min(start, dates[0])], dates, [max(end, dates[-1])]])
     return Pairs(
         years,
-        np.asarray(fields["image1"], np.int64),
-        np.asarray(fields["image2"], np.int64),
+        images[: len(t1)],
+        images[len(t1) :],
         np.ascontiguousarray(registration * years, np.float64),
         np.ascontiguousarray(shared * years, np.float64),
         np.where(is_radar, 0.0, wave.real),
         np.stack([season.real, season.imag]),
         np.maximum(1 - overlap**2 / (days * (end - start)), 0),
-        estimate_stuck_share(years),
+        STUCK_PRIOR * np.minimum(years, 1.0) ** 2,
         _list_months(t1, t2),
+        np.stack([np.diff(edges) / YEAR_DAYS, np.diff(edges.clip(start, end)) / (end - start)]),
     )
 
 
-def estimate_stuck_share(years: Any) -> Any:
-    """Return the prior probability that a match over this baseline is stuck."""
-    return STUCK_PRIOR * np.minimum(years, 1.0) ** 2
+def _sort_images(numbers: NDArray[Any], days: Float) -> tuple[NDArray[np.int64], Float]:
+    """Return the images numbered anew by their dates, and these dates."""
+    _, first, inverse = np.unique(numbers, return_index=True, return_inverse=True)
+    order = np.argsort(days[first], kind="stable")
+    return np.argsort(order)[inverse].astype(np.int64), days[first][order]
 
 
 def _compute_wave(days: Any) -> Any:

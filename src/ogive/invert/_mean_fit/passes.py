@@ -28,6 +28,9 @@ _OFF_ICE_FACTOR = 0.01
 _HIDDEN_PX_PER_YEAR, _HIDDEN_ODDS = 3.0, 3.0
 """Typical motion of ice that hides behind standing relief, and the odds of such ice where long pairs show none."""
 _AMBIGUOUS_PROBABILITY = 0.5
+_UNKNOWN_VARIANCE = 1e20
+_PULL_VARIANCES = 4.0
+"""Noise alone exceeds this squared distance in one cell of seven."""
 
 
 class Remark(IntEnum):
@@ -94,17 +97,16 @@ def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
     prior[..., cells.START_VARIANCE] = short_variance
     prior[..., cells.AROUND_VARIANCE] = short.around_variance + (short.errors[..., 2:4] ** 2).mean(-1)
     # 2. All pairs, in the cells that have a vector.
-    own = _read_estimates(second := fit(prior, False))
+    alone, own = own, _read_estimates(second := fit(prior, False))
     is_better = own.local**2 < np.where(np.isnan(short_variance), np.inf, short_variance)
     variance = np.where(is_better, own.local**2, short_variance)
     is_seen = second[..., cells.IS_RANDOM] == 0
     pooled = _pool(
         second, own, (np.where(is_better, own.flow, short.flow), np.where(is_seen, variance, np.nan)), ground
     )
+    pull = np.where(_is_seasonal(second), _measure_pull(alone, pooled), 0)
+    pooled = pooled._replace(bias=np.hypot(pooled.bias, pull))
     return _collect(second, pooled, _weigh_standing_relief(second, pooled, short, short_variance, ground), ground)
-
-
-_UNKNOWN_VARIANCE = 1e20
 
 
 def _read_estimates(fitted: Float) -> Estimates:
@@ -126,6 +128,17 @@ def _compute_variances(pooled: Pooled, ground: Ground) -> tuple[Any, ...]:
     local, common, smoothing = np.moveaxis(pooled.errors**2, -1, 0).reshape(3, 2, *pooled.bias.shape)
     remaining = ground.correlation.covariance.average_patch(np.maximum(pooled.cells, 1.0), ground.cell)
     return local * remaining, common, smoothing + pooled.bias**2
+
+
+def _is_seasonal(fitted: Float) -> NDArray[np.bool_]:
+    months = np.nan_to_num(fitted[..., cells.MONTHS]).astype(np.int64)
+    return np.asarray(sum(months >> k & 1 for k in range(12)) < MIN_ANNUAL_MONTHS)
+
+
+def _measure_pull(own: Estimates, pooled: Pooled) -> Float:
+    """Return the error of cells that their neighbours have pulled away from what their own short pairs show."""
+    excess = np.abs(own.flow - pooled.flow) ** 2 - _PULL_VARIANCES * (own.local**2 + own.common**2)
+    return np.asarray((1 - pooled.own_share) * np.sqrt(np.fmax(excess, 0) / 2))
 
 
 def _weigh_standing_relief(
@@ -159,7 +172,7 @@ def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground:
         [0, flags.INTERPOLATED, flags.RANDOM_MATCHES],
         flags.TOO_FEW_PAIRS,
     )
-    is_seasonal = has_value & (sum(months >> k & 1 for k in range(12)) < MIN_ANNUAL_MONTHS)
+    is_seasonal = has_value & _is_seasonal(fitted)
     quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * (relief[0] > _AMBIGUOUS_PROBABILITY)
     return {name: values.astype(np.float32) for name, values in maps.items()} | {
         "count": count,
