@@ -44,6 +44,7 @@ nav:
       - Narrow glaciers: narrow.md
       - Optical flow: flow.md
       - Corrections and filters: corrections.md
+      - The mean map: mean-map.md
       - Time series: inversion.md
       - Errors: errors.md
       - Accuracy and speed: accuracy.md

@@ -211,6 +211,7 @@ CALLS = {
     "mosaic": lambda d, _: og.mosaic(d.velocity, "weighted"),
     "fuse": lambda d, _: og.fuse([d.velocity, d.raw], like=d.coarse),
     "regrid": lambda d, _: og.regrid(d.series, d.raw),
+    "mean_map": lambda d, _: og.mean_map(d.velocity, ice=d.ice),
     "invert": lambda d, _: og.invert(d.velocity, every="30D", guide=d.series),
     "screen": lambda d, _: screen(d.velocity),
     "mean": lambda d, _: og.areas.mean(d.series, ICE),

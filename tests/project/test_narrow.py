@@ -25,7 +25,7 @@ def bench(data):
 )
 def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
     table = bench.tabulate([("parabolic flow", width, bench.SCORING[0])], bench.METHODS[1:])
-    for row, tolerance in zip(table.itertuples(), (outlined, not_outlined), strict=True):
+    for row, tolerance in zip(table.itertuples(), (outlined, outlined, not_outlined, not_outlined), strict=True):
         assert [row.centre, row.flux] == pytest.approx([100, 100], abs=tolerance)
         assert row.valid > 90
         assert row.inside > 90
@@ -34,9 +34,9 @@ def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
 
 @pytest.mark.long
 def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):
-    (row,) = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"]).itertuples()
-    assert row.mean == pytest.approx(100, abs=7)
-    assert row.valid > 85
+    table = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"])
+    assert table["mean"].tolist() == pytest.approx([100, 100], abs=7)
+    assert table["valid"].min() > 85
 
 
 @pytest.mark.long

@@ -31,7 +31,8 @@ UNSTEADY_FRACTION = 0.1
 MEMORY_YEARS = 0.1
 """A change of speed lasts about so long."""
 _OWN_CHANGE_SHARE = 0.25
-"""Share of the variance of such changes that counts as the pair's own, so that no single pair decides a period."""
+"""Share of the variance of such changes that counts as the pair's own, so that no single pair decides a period.
+It shapes the weights, and is no part of the error."""
 ACROSS_FRACTION = 0.25
 """Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
 WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
@@ -162,6 +163,7 @@ def _fit_cells(
         for k in (COMMON_X, COMMON_Y):
             result[c, k] = math.sqrt(result[c, k] ** 2 + bias**2)
         _count_classes(cell, n, pairs, c, result, classes)
+        result[c, IS_RANDOM] = _is_random(cell, n, pairs, own, pixel)
 
 
 @njit(**JIT)
@@ -350,16 +352,14 @@ def _split_errors(
     cell: _Cell, n: int, pairs: Pairs, model: _Model, mean: complex, variance: float, stated: Any, c: int, result: Any
 ) -> None:
     """Split the variance of the mean into what is local and what neighbours share, for each component."""
-    sun = stated_x = stated_y = scatter = n_good = shared = 0.0
+    sun = stated_x = stated_y = scatter = n_good = shared = own_change = 0.0
     speed, unsteady = math.sqrt(_square(mean)), model.walk * _walk(cell, n, pairs, cell.weight)[1]
     clear(cell.images, len(cell.images))
     for k in range(n):
         p, weight = cell.pair[k], cell.weight[k]
         varying, part = (model.unsteady * speed * pairs.years[p]) ** 2, (weight * pairs.years[p]) ** 2
-        sun, unsteady = (
-            sun + weight * pairs.sun[p],
-            unsteady + weight**2 * _OWN_CHANGE_SHARE * varying * pairs.unsteady[p],
-        )
+        sun += weight * pairs.sun[p]
+        own_change += weight**2 * _OWN_CHANGE_SHARE * varying * pairs.unsteady[p]
         stated_x, stated_y = stated_x + part * stated[0, c, p], stated_y + part * stated[1, c, p]
         expected = cell.noise[k] + varying + model.sun * pairs.sun[p] ** 2
         scatter += cell.good[k] * min(_square(cell.shift[k] - mean * pairs.years[p]) / (2 * expected), 6.0)
@@ -370,7 +370,7 @@ def _split_errors(
         shared += _sum_over_pairs(cell.weight, cell.pair, n, pairs.shared, group) ** 2
     sun, offset_x, offset_y = model.sun * sun**2, _propagate(cell, n, pairs, 0), _propagate(cell, n, pairs, 1)
     # What is left of the variance is local. It grows where the good pairs scatter more than they state.
-    local = max(variance - sun - unsteady - shared - (offset_x + offset_y) / 2, (stated_x + stated_y) / 2)
+    local = max(variance - sun - unsteady - own_change - shared - (offset_x + offset_y) / 2, (stated_x + stated_y) / 2)
     local *= max(1.0, (scatter + _SCALE_PRIOR_PAIRS) / (max(n_good - 1, 0.0) + _SCALE_PRIOR_PAIRS))
     local_x = stated_x / (stated_x + stated_y) if stated_x + stated_y > 0 else 0.5
     # Half of the drift follows the slope of the cell, and half the sun alone. Changes of speed lie along the flow.
@@ -384,7 +384,7 @@ def _split_errors(
 @njit(**JIT)
 def _count_classes(cell: _Cell, n: int, pairs: Pairs, c: int, result: Any, classes: Any) -> None:
     """Store the classes of the pairs, and their counts."""
-    n_good = n_stuck = n_short = n_good_short = months = 0
+    n_good = n_stuck = months = 0
     exposure = 0.0
     for k in range(n):
         p, is_good = cell.pair[k], cell.good[k] > 0.5
@@ -392,10 +392,23 @@ def _count_classes(cell: _Cell, n: int, pairs: Pairs, c: int, result: Any, class
         n_good, n_stuck = n_good + is_good, n_stuck + (cell.stuck[k] > 0.5)
         months |= pairs.months[p] if is_good else 0
         exposure += cell.weight[k] * pairs.years[p] * cell.stuck_prior[k]
-        if pairs.years[p] < SHORT_YEARS:
-            n_short, n_good_short = n_short + 1, n_good_short + is_good
-    # Long pairs may fail where short ones are sound.
-    n_judges, n_agree = (n_short, n_good_short) if n_short >= 3 else (n - n_stuck, n_good)
     result[c, GOOD], result[c, STUCK], result[c, MONTHS] = n_good, n_stuck, months
     result[c, EXPOSURE] = min(max(exposure, 0.0), 1.0)
-    result[c, IS_RANDOM] = n_judges >= 3 and n_agree <= _MIN_GOOD_SHARE * n_judges
+
+
+@njit(**JIT)
+def _is_random(cell: _Cell, n: int, pairs: Pairs, mean: complex, pixel: float) -> bool:
+    """Test whether most vectors are wild, or point away from the flow by more than their errors and a pixel."""
+    speed = math.sqrt(_square(mean))
+    heading = mean.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
+    n_short = n_short_agree = n_moving = n_agree = 0
+    for k in range(n):
+        turned, tolerance = cell.shift[k] * heading, 3 * math.sqrt(cell.noise[k]) + pixel
+        agrees = cell.good[k] > 0.5 and abs(turned.imag) < tolerance + ACROSS_FRACTION * turned.real
+        n_moving, n_agree = n_moving + (cell.stuck[k] <= 0.5), n_agree + agrees
+        if pairs.years[cell.pair[k]] < SHORT_YEARS:
+            n_short, n_short_agree = n_short + 1, n_short_agree + agrees
+    # Long pairs may fail where short ones are sound.
+    if n_short >= 3:
+        return n_short_agree <= _MIN_GOOD_SHARE * n_short
+    return n_moving >= 3 and n_agree <= _MIN_GOOD_SHARE * n_moving

@@ -19,10 +19,12 @@ Float = NDArray[np.float64]
 RADIUS_CELLS = 4
 STRAIN_PER_YEAR, SPEED_FRACTION = 0.1, 0.17
 """Adjacent cells differ by this strain rate times their distance, plus this fraction of their speed."""
+_VARIATION_SHARE = 1 / 3
+"""Share of the variance on the way to a neighbour that counts against it: a slope cancels between opposite ones."""
 _SIGNIFICANT_VARIANCES = 9.0
 """A squared difference beyond so many variances is an edge of the flow, or a blunder."""
 _BIAS_SHARE = 0.15
-"""Share of the flow's variance within the window that counts as error; a uniform slope cancels in the mean."""
+"""Share of that variance which is left as an error of the mean."""
 
 
 class Estimates(NamedTuple):
@@ -108,13 +110,14 @@ def _pool(
                 row, column, way = y + window[k, 0], x + window[k, 1], ways[k]
                 if not (math.isfinite(way) and math.isfinite(own.local[row, column])):
                     continue
+                variation = _VARIATION_SHARE * way
                 # An error that all cells share gives none of them more weight.
                 noise = own.local[row, column] ** 2 + (own.common[row, column] - least_common) ** 2
                 value, distance_squared = own.flow[row, column], window[k, 0] ** 2 + window[k, 1] ** 2
                 excess = (value.real - flow[y, x].real) ** 2 + (value.imag - flow[y, x].imag) ** 2
-                excess = max(excess - _SIGNIFICANT_VARIANCES * (noise + variance[y, x] + way), 0.0)
+                excess = max(excess - _SIGNIFICANT_VARIANCES * (noise + variance[y, x] + variation), 0.0)
                 # Cells farther out are many, but the flow deviates alike in them.
-                weight = 1 / (noise + distance_squared * (way / 2 + 4 * excess))
+                weight = 1 / (noise + distance_squared * (variation + 4 * excess))
                 total, mean, bias = total + weight, mean + weight * value, bias + weight * math.sqrt(way)
                 local += weight * own.local[row, column]
                 squares += (weight * own.local[row, column]) ** 2

@@ -25,8 +25,10 @@ MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 _OFF_ICE_FACTOR = 0.01
 """Outside the outlines, a long pair that shows no motion is nearly always right."""
-_HIDDEN_PX_PER_YEAR, _HIDDEN_ODDS = 3.0, 3.0
+_HIDDEN_PX_PER_YEAR, _HIDDEN_ODDS = 3.0, 5.0
 """Typical motion of ice that hides behind standing relief, and the odds of such ice where long pairs show none."""
+_MAX_LOG_EVIDENCE = 4.0
+"""Short pairs may also differ because the speed has changed, so they never make ice that clearly moves a suspect."""
 _AMBIGUOUS_PROBABILITY = 0.5
 _UNKNOWN_VARIANCE = 1e20
 _PULL_VARIANCES = 4.0
@@ -150,7 +152,8 @@ def _weigh_standing_relief(
     dissent, hidden = np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2), (_HIDDEN_PX_PER_YEAR * ground.pixel) ** 2
     variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
     resolved = hidden / (hidden + variance)
-    odds = odds * (1 - resolved) * np.exp(np.minimum(dissent * resolved / (2 * variance), 30))
+    evidence = np.log1p(-resolved.clip(max=1 - 1e-12)) + dissent * resolved / (2 * variance)
+    odds = odds * np.exp(np.minimum(evidence, _MAX_LOG_EVIDENCE))
     probability = odds / (1 + odds)
     return probability, probability * dissent / 2
 
@@ -159,7 +162,9 @@ def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground:
     """Return the variables of the map."""
     local, common, smoothing = _compute_variances(pooled, ground)
     common = common + relief[1]
-    errors, has_value = np.sqrt(local + common + smoothing), np.isfinite(pooled.bias)
+    errors = np.sqrt(local + common + smoothing)
+    # Without a good pair, a cell needs its neighbours.
+    has_value = np.isfinite(pooled.bias) & ((fitted[..., cells.GOOD] > 0) | (pooled.own_share < 0.5))
     maps = dict(zip(("v", "v_error"), speed(pooled.flow.real, pooled.flow.imag, *errors), strict=True))
     for k, (name, values) in enumerate({"vx": pooled.flow.real, "vy": pooled.flow.imag}.items()):
         maps |= {name: values, f"{name}_error": errors[k]}
@@ -168,13 +173,13 @@ def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground:
         np.where(has_value, fitted[..., k], 0).astype(np.uint32) for k in (cells.GOOD, cells.STUCK, cells.MONTHS)
     )
     flag = np.select(
-        [count > 0, has_value, fitted[..., cells.IS_RANDOM] == 1],
+        [count > 0, has_value, np.isfinite(fitted[..., cells.IS_RANDOM])],
         [0, flags.INTERPOLATED, flags.RANDOM_MATCHES],
         flags.TOO_FEW_PAIRS,
     )
     is_seasonal = has_value & _is_seasonal(fitted)
-    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * (relief[0] > _AMBIGUOUS_PROBABILITY)
-    return {name: values.astype(np.float32) for name, values in maps.items()} | {
+    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * (has_value & (relief[0] > _AMBIGUOUS_PROBABILITY))
+    return {name: np.where(has_value, values, np.nan).astype(np.float32) for name, values in maps.items()} | {
         "count": count,
         "stuck_count": n_stuck,
         "months": months.astype(np.uint16),

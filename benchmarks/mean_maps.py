@@ -1,0 +1,192 @@
+"""Mean maps of default runs on real mountain glaciers; needs OGIVE_DATA, and prints Markdown tables.
+
+    python benchmarks/mean_maps.py [--keep FOLDER]
+
+Swiss glaciers: beside the map of Millan and others (2022), which is smooth, noisy in basins, and no ground truth. With
+AUTORIFT_PYTHON (see real_pairs.py), autoRIFT matches the same pairs, and its map is their median.
+Khumbu: hillshades, with rock that must stand still.
+Perito Moreno: two maps of one period from halves of the images, with and without rock.
+"""
+
+import argparse
+import json
+import logging
+import os
+import subprocess
+import tempfile
+import warnings
+from pathlib import Path
+
+import geopandas as gpd
+import numpy as np
+import pandas as pd
+import pyproj
+import rasterio
+import shapely
+import xarray as xr
+from errors import perito_moreno
+from real_pairs_methods import WORKER
+
+import ogive as og
+from ogive.run.report import to_markdown
+
+DATA = Path(os.environ.get("OGIVE_DATA", "../shared/data"))
+SWISS = {"Oberaletsch": "oberaletsch", "Fiescher": "fiescher_be", "Rhone": "rhone", "Morteratsch": "morteratsch"}
+UTM, FAST = 32632, 30.0
+MISPLACED = (-50.0, 50.0)
+"""The published file lies so far east and north of its outlines [m]."""
+KHUMBU, ICEFALL = (86.80, 27.91, 86.93, 28.02), {"x": slice(487_000, 487_700), "y": slice(3_097_000, 3_096_200)}
+
+
+def run_once(output: Path, **arguments) -> Path:
+    """Return the folder of a default run, which is made unless it is there."""
+    if not (output / "report.html").exists():
+        og.measure(**arguments, output=output, progress=False)
+    return output
+
+
+def run_swiss(name: str, folder: Path) -> tuple[Path, Path]:
+    """Return the folders of a Swiss glacier's data and of its run."""
+    data = DATA / "imagery" / f"swiss_s2_{SWISS[name]}"
+    return data, run_once(folder / data.name, source=data / "images", stable={"ice": data / "outline.geojson"})
+
+
+def track_with_autorift(python: str, data: Path, velocity: xr.Dataset) -> xr.Dataset:
+    """Return the median of autoRIFT's vectors over the pairs of a run, with chips of 16 to 64 px every 8 px."""
+    files = {file.stem: str(file) for file in (data / "images").glob("*.tif")}
+    with tempfile.TemporaryDirectory() as folder:
+        jobs = [
+            {"files": [next(file for stem, file in files.items() if stem.startswith(scene)) for scene in scenes]}
+            | {"chips": [16, 32, 64], "spacing": 8, "centre": 4, "output": f"{folder}/{k}.npz"}
+            for k, scenes in enumerate(zip(velocity["image_id1"].values, velocity["image_id2"].values, strict=True))
+        ]
+        subprocess.run([python, WORKER], input=json.dumps(jobs), text=True, capture_output=True, check=True)
+        shifts = np.array([[(saved := np.load(job["output"]))["dx"], -saved["dy"]] for job in jobs])
+    with rasterio.open(jobs[0]["files"][0]) as image, warnings.catch_warnings(action="ignore"):
+        place = image.transform
+        vx, vy = np.nanmedian(shifts * place.a * 365 / velocity["date_dt"].values[:, None, None, None], axis=0)
+    rows, columns = (4 + 8 * np.arange(n) for n in vx.shape)
+    cells = {"y": place.f + place.e * rows, "x": place.c + place.a * columns}
+    return xr.Dataset({"vx": (("y", "x"), vx), "vy": (("y", "x"), vy)}, cells)
+
+
+def score_swiss(speeds: xr.Dataset, data: Path, crs: pyproj.CRS) -> dict[str, float]:
+    """Score a map at the nodes of a grid of 100 m that lie 50 m inside the outline; gaps count as infinitely wrong."""
+    ice = gpd.read_file(data / "outline.geojson").to_crs(UTM).make_valid().union_all().buffer(-50)
+    if (data / "millan.nc").exists():
+        file = xr.load_dataset(data / "millan.nc")
+        x, y = np.meshgrid(file["x"].values - MISPLACED[0], file["y"].values - MISPLACED[1])
+        published = file["millan_vx"].values + 1j * file["millan_vy"].values
+    else:
+        x, y = np.meshgrid(*(np.arange(ice.bounds[k], ice.bounds[k + 2], 100.0) for k in (0, 1)))
+        published = np.zeros(x.shape, complex)
+    on_map = dict(zip("xy", map(xr.DataArray, pyproj.Transformer.from_crs(UTM, crs, always_xy=True).transform(x, y))))
+    names = [name for name in ("vx", "vy", "vx_error", "vy_error") if name in speeds]
+    at = speeds[names].reset_coords(drop=True).interp(on_map, method="nearest")
+    inside = shapely.contains_xy(ice, x, y)
+    flow = np.where(inside, at["vx"].values + 1j * at["vy"].values, np.nan)
+    valid, known = np.isfinite(flow), inside & (np.abs(published) > 0)
+    windows = np.lib.stride_tricks.sliding_window_view(np.pad(flow, 1, constant_values=np.nan), (3, 3))
+    with warnings.catch_warnings(action="ignore"):
+        windows = np.where(np.isfinite(windows), windows, np.nan * (1 + 1j))
+        around = np.nanmedian(windows.real, (2, 3)) + 1j * np.nanmedian(windows.imag, (2, 3))
+    is_spike = np.abs(flow - around) > np.maximum(15, np.abs(around) / 2)
+    row = {"valid [%]": 100 * valid[inside].mean(), "spikes [%]": 100 * is_spike[valid].mean()}
+    sigma = (
+        np.hypot(at["vx_error"], at["vy_error"]).values / np.sqrt(2) if "vx_error" in at else np.full(x.shape, np.nan)
+    )
+    row["median 1σ"] = np.median(sigma[valid])
+    if not known.any():
+        return row
+    miss, is_fast, both = np.where(valid, np.abs(flow - published), np.inf), np.abs(published) > FAST, known & valid
+    return row | {
+        "slow": np.median(miss[known & ~is_fast]),
+        "fast": np.median(miss[known & is_fast]),
+        "ratio": np.median(np.nan_to_num((flow[known & is_fast] / published[known & is_fast]).real)),
+        "RMS difference": np.sqrt(np.mean(miss[both] ** 2)),
+        # A circle of 2.45 sigma holds 95 %.
+        "inside [%]": 100 * np.mean(miss[both] < 2.45 * sigma[both]) if "vx_error" in at else np.nan,
+    }
+
+
+def tabulate_swiss(folder: Path) -> pd.DataFrame:
+    """Return a row for each Swiss glacier and map."""
+    rows = []
+    for name in SWISS:
+        data, run = run_swiss(name, folder)
+        mean, series = (og.open_velocity(run / store) for store in ("map.zarr", "series.zarr"))
+        maps = {"ogive": mean.compute(), "median of its series": og.export.map_at(series, ["vx", "vy"])}
+        if python := os.environ.get("AUTORIFT_PYTHON"):
+            maps["autoRIFT"] = track_with_autorift(python, data, og.open_velocity(run / "velocity.zarr"))
+        crs = pyproj.CRS(mean["mapping"].attrs["crs_wkt"])
+        rows += [{"glacier": name, "map": kind} | score_swiss(speeds, data, crs) for kind, speeds in maps.items()]
+    return pd.DataFrame(rows)
+
+
+def tabulate_khumbu(folder: Path) -> pd.DataFrame:
+    """Return the scores on rock, and the values in the icefall."""
+    outlines = DATA / "outlines/rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"
+    images = DATA / "imagery/khumbu_hillshades/images"
+    mean = og.open_velocity(
+        run_once(folder / "khumbu", area=KHUMBU, source=images, stable={"ice": outlines}) / "map.zarr"
+    )
+    rock, icefall = (
+        mean.where(og.masks.stable(mean, ice=outlines)),
+        mean.where(og.masks.ice(outlines, mean)).sel(ICEFALL),
+    )
+    row = _summarize(*(np.ravel([rock[f"{c}{part}"] for c in ("vx", "vy")]) for part in ("", "_error")))
+    row["valid [%]"] = 100 * float(rock["v"].count() / og.masks.stable(mean, ice=outlines).sum())
+    figures = {
+        f"icefall, {how} {name}": float(getattr(icefall[name].compute(), how)())
+        for name in ("v", "v_error")
+        for how in ("median", "max")
+    }
+    return pd.DataFrame([row | figures])
+
+
+def tabulate_perito_moreno(folder: Path) -> pd.DataFrame:
+    """Compare the maps of the even and the odd dates on the ice."""
+    (cases, ice), rows = perito_moreno(folder), []
+    for name in ("rock", "no rock, by the ice"):
+        dates = [cases[name][f"acquisition_date_img{k}"].values for k in (1, 2)]
+        numbers = np.unique(dates, return_inverse=True)[1].reshape(2, -1) % 2
+        one, other = (og.mean_map(cases[name].isel(mid_date=(numbers == k).all(0))).where(ice) for k in (0, 1))
+        differences = np.ravel([one[c] - other[c] for c in ("vx", "vy")])
+        errors = np.ravel([np.hypot(one[f"{c}_error"], other[f"{c}_error"]) for c in ("vx", "vy")])
+        valid = 100 * np.isfinite(differences).sum() / (2 * int(ice.sum()))
+        rows.append(
+            {"errors from": name, "median speed": float(one["v"].median())}
+            | _summarize(differences, errors)
+            | {"valid [%]": valid}
+        )
+    return pd.DataFrame(rows)
+
+
+def _summarize(misses: np.ndarray, errors: np.ndarray) -> dict[str, float]:
+    misses, errors = misses[np.isfinite(misses)], errors[np.isfinite(misses)]
+    return {
+        "bias": misses.mean(),
+        "RMSE": np.sqrt(np.mean(misses**2)),
+        "median width": 3.92 * np.median(errors),
+        "inside [%]": 100 * np.mean(np.abs(misses) < 1.96 * errors),
+    }
+
+
+def main() -> None:
+    """Print the tables."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--keep", type=Path, help="keep the runs in this folder, and use those that are there")
+    keep = parser.parse_args().keep
+    logging.getLogger("ogive").setLevel(logging.ERROR)
+    with tempfile.TemporaryDirectory(prefix="ogive-bench-") as name:
+        (folder := keep or Path(name)).mkdir(exist_ok=True)
+        tables = {
+            "Swiss glaciers [m/yr]": tabulate_swiss(folder),
+            "Khumbu, rock and icefall [m/yr]": tabulate_khumbu(folder),
+            "Perito Moreno, two halves of the images [m/yr]": tabulate_perito_moreno(Path(name)),
+        }
+    print(to_markdown(tables))
+
+
+if __name__ == "__main__":
+    main()

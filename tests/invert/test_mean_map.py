@@ -1,0 +1,210 @@
+"""The mean map on pairs with known motion: each part of its model, its errors, and the block rule."""
+
+import numpy as np
+import pandas as pd
+import pytest
+import shapely
+import xarray as xr
+from affine import Affine
+from odc.geo.geobox import GeoBox
+
+import ogive as og
+from ogive import flags
+from ogive.errors import GridError, ParameterError
+from ogive.invert import _mean_map
+from ogive.invert._mean_fit.passes import REACH_CELLS, Remark
+from ogive.testing.velocity_cubes import velocity_cube, velocity_of
+from support import long
+
+SHAPE = (24, 30)
+SUMMERS = [f"{year}-{day}" for year in (2016, 2017, 2018) for day in ("07-10", "07-30", "08-19", "09-08")]
+EAST = np.indices(SHAPE)[1] >= SHAPE[1] // 2
+
+
+def make_pairs(speed, *, noise=1.0, local=0.0, offset=0.0, stuck=False, days=(1, 430), seed=0, corrected=True):
+    """Pairs of three summers, of ice that flows east; the errors [m] are as stated. Pairs of a year may be stuck."""
+    rng, dates = np.random.default_rng(seed), pd.to_datetime(SUMMERS).values.astype("M8[ns]")
+    apart = (dates - dates[:, None]) / np.timedelta64(1, "D")
+    first, second = np.nonzero((apart >= days[0]) & (apart <= days[1]))
+    years = apart[first, second][:, None, None] / 365
+    images = local * rng.normal(size=(2, len(dates), *SHAPE)) + offset * rng.normal(size=(2, len(dates), 1, 1))
+    moved = images[:, second] - images[:, first] + noise * rng.normal(size=(2, len(first), *SHAPE))
+    moved[0] += np.where((years > 0.5) & stuck, 0, speed * years)
+    values = {"flag": np.zeros(moved[0].shape, np.uint16)}
+    for name, component in zip(("vx", "vy"), moved, strict=True):
+        total = np.sqrt(noise**2 + 2 * local**2 + 2 * offset**2) / years + 0 * component
+        parts = {"": component / years, "_error_px": total, "_error": total.mean((1, 2))}
+        parts["_registration_error"] = 2**0.5 * offset / years.ravel()
+        values |= {name + part: array.astype(np.float32) for part, array in parts.items()}
+    box = GeoBox(SHAPE, Affine(80, 0, 500_000, 0, -80, 5_100_000), "EPSG:32632")
+    velocity = velocity_of(box, dates[first], dates[second], values, {"date_dt": 365 * years.ravel()})
+    return velocity.assign(stable_shift_flag=("mid_date", np.full(len(first), corrected, np.uint8)))
+
+
+def rmse(mean, speed):
+    return float(np.sqrt(((mean["vx"] - speed) ** 2 + mean["vy"] ** 2).mean() / 2))
+
+
+def inside(mean, speed):
+    return float((abs(mean["vx"] - speed) < 1.96 * mean["vx_error"]).mean())
+
+
+@pytest.mark.parametrize("name", ["100", "slow", *long("500", "fast", "out25")])
+def test_it_is_the_mean_of_the_period(name):
+    velocity, truth = velocity_cube(name, shared=0.5)
+    mean = og.mean_map(velocity)
+    period = [np.array([mean.attrs[f"time_coverage_{end}"]], "M8[ns]") for end in ("start", "end")]
+    vx, vy = (component[0] for component in truth.velocity(*period))
+    assert float(np.hypot(mean["vx"] - vx, mean["vy"] - vy).mean()) < 0.015 * np.hypot(vx, vy).mean()
+    assert inside(mean, vx) > 0.88
+    assert float(mean["v_error"].mean()) < 0.02 * np.hypot(vx, vy).mean()
+
+
+def test_a_surge_is_part_of_the_mean():
+    velocity, truth = velocity_cube("surge")
+    period = velocity["acquisition_date_img1"].values.min(), velocity["acquisition_date_img2"].values.max()
+    speed = np.hypot(*truth.velocity(*(date[None] for date in period))).mean()
+    assert float(og.mosaic(velocity, "median")["v"].mean()) < 0.8 * speed
+    assert float(og.mean_map(velocity)["v"].mean()) == pytest.approx(speed, rel=0.05)
+
+
+def test_stuck_pairs_are_left_out_and_the_summer_is_named():
+    mean = og.mean_map(make_pairs(100.0, stuck=EAST))
+    assert rmse(mean, 100) < 4
+    assert inside(mean, 100) > 0.95
+    assert np.array_equal(mean["stuck_count"] > 20, EAST)
+    assert np.array_equal(mean["quality"] == Remark.SEASONAL, EAST)
+    assert (mean["months"].values[EAST] == 0b000111000000).all()
+
+
+def test_the_series_leaves_out_the_same_pairs():
+    velocity = make_pairs(100.0, stuck=EAST, days=(1, 400)).isel(y=slice(0, 6), x=slice(12, 18))
+    mean = og.mean_map(velocity)
+    series = og.invert(velocity.chunk(x=4), mean=mean).compute()
+    assert abs(series["vx"].median("time") - 100).max() < 25
+    assert og.invert(velocity, mean=mean).identical(series)
+    with pytest.raises(GridError):
+        og.invert(velocity, mean=mean.isel(x=[0, 1]))
+    with pytest.raises(ParameterError):
+        og.invert(velocity, mean=og.mosaic(velocity))
+
+
+def test_slow_ice_is_not_taken_for_stuck():
+    mean = og.mean_map(make_pairs(4.0, noise=1.5, local=1.0))
+    assert float(mean["vx"].mean()) == pytest.approx(4, abs=0.4)
+    assert inside(mean, 4) > 0.93
+
+
+def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
+    velocity = make_pairs(100.0, stuck=True, days=(300, 430))
+    mean = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))
+    assert np.array_equal(mean["quality"] & Remark.MAYBE_STUCK > 0, EAST)
+    assert not (og.mean_map(make_pairs(0.0, noise=0.2))["quality"] & Remark.MAYBE_STUCK).any()
+
+
+def test_offsets_of_images_are_removed_without_rock():
+    speed = np.where(EAST, 60.0, 5.0)
+    free, fixed = (og.mean_map(make_pairs(speed, offset=5.0, stuck=EAST, corrected=c)) for c in (False, True))
+    assert rmse(free, speed) < 0.3 * rmse(fixed, speed)
+    assert inside(free, speed) > 0.9
+
+
+def test_a_drift_of_all_images_stays_in_the_error():
+    """One summer without rock: each draw of the offsets is one sample, whatever the number of cells."""
+    means = [
+        og.mean_map(make_pairs(80.0, offset=5.0, days=(1, 70), seed=k, corrected=False).isel(mid_date=slice(6)))
+        for k in range(20)
+    ]
+    scores = [float(((mean["vx"] - 80) / mean["vx_error"]).median()) for mean in means]
+    assert 0.6 < np.sqrt(np.mean(np.square(scores))) < 1.4
+
+
+def test_local_errors_of_images_do_not_average_out_with_pairs():
+    mean = og.mean_map(make_pairs(30.0, noise=0.5, local=2.0))
+    assert inside(mean, 30) > 0.93
+    assert rmse(mean, 30) < 1
+
+
+def test_noisy_cells_draw_on_their_neighbours_and_precise_ones_do_not():
+    noisy = make_pairs(30.0, noise=6.0, days=(1, 70))
+    assert rmse(og.mean_map(noisy), 30) < 0.4 * rmse(og.mosaic(noisy, "weighted"), 30)
+    stripes = np.where(np.indices(SHAPE)[1] % 2, 50.0, 40.0)
+    assert rmse(og.mean_map(make_pairs(stripes, noise=0.3)), stripes) < 0.2
+
+
+def test_nothing_is_shared_across_the_outline_or_a_shear_margin():
+    speed = np.where(EAST, 40.0, 0.0)
+    velocity = make_pairs(speed, noise=np.where(EAST, 6.0, 1.0), days=(1, 70))
+    edge = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))["vx"][:, SHAPE[1] // 2]
+    assert float(edge.mean()) == pytest.approx(40, abs=6)
+    assert float(og.mean_map(velocity)["vx"][:, SHAPE[1] // 2].mean()) < 25
+    assert rmse(og.mean_map(make_pairs(5 * speed, noise=2.0, days=(1, 70))), 5 * speed) < 5
+
+
+def test_a_value_from_neighbours_alone_is_marked_and_a_gap_stays():
+    velocity = make_pairs(100.0, stuck=True)
+    is_short = velocity["date_dt"].values < 100
+    for name in ("vx", "vy"):
+        velocity[name].values[is_short, 10, 10] = velocity[name].values[:, 5, 5] = np.nan
+    mean = og.mean_map(velocity)
+    assert (int(mean["flag"][10, 10]), int(mean["count"][10, 10])) == (flags.INTERPOLATED, 0)
+    assert float(mean["vx"][10, 10]) == pytest.approx(100, abs=10)
+    assert int(mean["flag"][5, 5]) == flags.TOO_FEW_PAIRS
+    assert np.count_nonzero(mean["flag"]) == 2
+    assert int(mean["v"].isnull().sum()) == 1
+
+
+def test_random_matches_give_no_value():
+    velocity, rng = make_pairs(300.0, days=(1, 70)), np.random.default_rng(1)
+    for name in ("vx", "vy"):
+        chance = rng.uniform(-150, 150, velocity[name].shape) * 365 / velocity["date_dt"].values[:, None, None]
+        velocity[name].values[:, EAST] = chance[:, EAST]
+    mean = og.mean_map(velocity)
+    assert (mean["flag"].values[EAST] == flags.RANDOM_MATCHES).mean() > 0.99
+    assert rmse(mean.where(~EAST), 300) < 5
+
+
+def test_filled_vectors_are_not_measured():
+    velocity = make_pairs(50.0)
+    velocity["flag"].values[:, EAST] = flags.INTERPOLATED
+    assert np.array_equal(og.mean_map(velocity)["v"].isnull(), EAST)
+
+
+def test_one_precise_pair_keeps_its_vectors_and_errors():
+    speed = 200 + 30.0 * np.indices(SHAPE)[1]
+    pair = make_pairs(speed, noise=0.1).isel(mid_date=[0])
+    mean = og.mean_map(pair)
+    np.testing.assert_allclose(mean["vx"], pair["vx"][0], atol=0.5 * float(pair["vx_error"][0]))
+    np.testing.assert_allclose(mean["vx_error"], pair["vx_error_px"][0], rtol=0.1)
+
+
+def test_one_cell_has_a_mean():
+    mean = og.mean_map(make_pairs(100.0, stuck=True).isel(y=[3], x=[4]))
+    assert float(mean["vx"].item()) == pytest.approx(100, abs=10)
+
+
+def test_chunks_and_the_order_of_pairs_change_no_bit(monkeypatch):
+    velocity = make_pairs(np.where(EAST, 60.0, 5.0), local=1.0, offset=3.0, stuck=EAST, corrected=False)
+    whole = og.mean_map(velocity)
+    assert whole["vx"].notnull().all()
+    monkeypatch.setattr(_mean_map, "_MAX_LOADED_VECTORS", 0)
+    monkeypatch.setattr("ogive.core._chunks.MAX_BATCH_BYTES", 50_000)
+    shuffled = velocity.isel(mid_date=np.random.default_rng(0).permutation(velocity.sizes["mid_date"]))
+    xr.testing.assert_identical(og.mean_map(shuffled.chunk(mid_date=20, y=13, x=7)), whole)
+
+
+def test_a_value_depends_on_a_fixed_reach():
+    velocity, inner = make_pairs(30.0, noise=5.0, stuck=EAST), {"x": slice(REACH_CELLS, None)}
+    part = og.mean_map(velocity.isel(x=slice(7, None)))
+    assert part["vx"].isel(inner).equals(og.mean_map(velocity)["vx"].isel(x=slice(7 + REACH_CELLS, None)))
+
+
+def test_means_over_areas_count_the_shared_neighbours():
+    box = shapely.box(500_800, 5_098_800, 501_280, 5_099_280)
+    rows = []
+    for seed in range(25):
+        mean = og.mean_map(make_pairs(30.0, noise=6.0, days=(1, 70), seed=seed))
+        area = og.areas.mean(mean, box, crs=32632)
+        rows.append([area["vx"].item() - 30, area["vx_error"].item(), float(mean["vx_error"].median())])
+    misses, errors, of_cells = np.array(rows).T
+    assert np.sqrt(np.mean(misses**2)) < errors.mean() < of_cells.mean()
