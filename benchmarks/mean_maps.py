@@ -57,11 +57,13 @@ def track_with_autorift(python: str, data: Path, velocity: xr.Dataset) -> xr.Dat
     with tempfile.TemporaryDirectory() as folder:
         jobs = [
             {"files": [next(file for stem, file in files.items() if stem.startswith(scene)) for scene in scenes]}
-            | {"chips": [16, 32, 64], "spacing": 8, "centre": 4, "output": f"{folder}/{k}.npz"}
+            | {"chips": [16, 32, 64], "spacing": 8, "centre": 4, "sparse": 1, "output": f"{folder}/{k}.npz"}
             for k, scenes in enumerate(zip(velocity["image_id1"].values, velocity["image_id2"].values, strict=True))
         ]
         subprocess.run([python, WORKER], input=json.dumps(jobs), text=True, capture_output=True, check=True)
-        shifts = np.array([[(saved := np.load(job["output"]))["dx"], -saved["dy"]] for job in jobs])
+        fields = [np.stack([(saved := np.load(job["output"]))["dx"], -saved["dy"]]) for job in jobs]
+    height, width = np.min([field.shape[1:] for field in fields], axis=0)
+    shifts = np.array([field[:, :height, :width] for field in fields])
     with rasterio.open(jobs[0]["files"][0]) as image, warnings.catch_warnings(action="ignore"):
         place = image.transform
         vx, vy = np.nanmedian(shifts * place.a * 365 / velocity["date_dt"].values[:, None, None, None], axis=0)
@@ -116,7 +118,7 @@ def tabulate_swiss(folder: Path) -> pd.DataFrame:
         data, run = run_swiss(name, folder)
         mean, series = (og.open_velocity(run / store) for store in ("map.zarr", "series.zarr"))
         maps = {"ogive": mean.compute(), "median of its series": og.export.map_at(series, ["vx", "vy"])}
-        if python := os.environ.get("AUTORIFT_PYTHON"):
+        if (python := os.environ.get("AUTORIFT_PYTHON")) and (data / "millan.nc").exists():
             maps["autoRIFT"] = track_with_autorift(python, data, og.open_velocity(run / "velocity.zarr"))
         crs = pyproj.CRS(mean["mapping"].attrs["crs_wkt"])
         rows += [{"glacier": name, "map": kind} | score_swiss(speeds, data, crs) for kind, speeds in maps.items()]
@@ -167,6 +169,7 @@ def _summarize(misses: np.ndarray, errors: np.ndarray) -> dict[str, float]:
     return {
         "bias": misses.mean(),
         "RMSE": np.sqrt(np.mean(misses**2)),
+        "median miss": np.median(np.abs(misses)),
         "median width": 3.92 * np.median(errors),
         "inside [%]": 100 * np.mean(np.abs(misses) < 1.96 * errors),
     }

@@ -2,6 +2,7 @@
 
 Reads a JSON list of jobs from standard input. Each names two `files`, `chips` and `spacing` [px], and the `output`: an
 .npz file with the displacements `dx`, `dy` [px, y down] of its grid, CPU `seconds` from files to arrays, and `version`.
+`sparse` lowers the step of autoRIFT's first search from its default, 4, which misses narrow ice.
 """
 
 import json
@@ -17,7 +18,7 @@ OVERSAMPLING = {16: 16, 32: 32, 64: 64}
 """Steps per pixel of the peak of each chip size, as ITS_LIVE has them for optical images."""
 
 
-def track(files, chips, spacing, centre):
+def track(files, chips, spacing, centre, sparse=4):
     """Displacements at every `spacing`-th pixel from `centre` on, which counts the edges of pixels."""
     tracker = autoRIFT.autoRIFT()
     tracker.I1, tracker.I2 = (gdal.Open(name).ReadAsArray().astype(np.float32) for name in files)
@@ -33,10 +34,12 @@ def track(files, chips, spacing, centre):
     # Its first, sparse search needs five points along a side at the largest chip, or it returns nothing at all.
     points = min(shape) * min(chips) // max(chips) - 2
     fitting = points // (5 * max(1, min(chips) // spacing))
-    tracker.sparseSearchSampleRate = int(np.clip(fitting, 1, tracker.sparseSearchSampleRate))
+    tracker.sparseSearchSampleRate = int(np.clip(fitting, 1, sparse))
     tracker.preprocess_filt_hps()
     tracker.uniform_data_type()
     tracker.runAutorift()
+    if tracker.Dx is None:  # the sparse search has found too little
+        return np.full((2, *shape), np.nan)
     return tracker.Dx, -tracker.Dy
 
 
@@ -47,7 +50,7 @@ def main():
     vars(np).update({kind.__name__: kind for kind in (bool, int) if kind.__name__ not in vars(np)})
     for job in json.load(sys.stdin):
         start = time.process_time()
-        dx, dy = track(job["files"], job["chips"], job["spacing"], job["centre"])
+        dx, dy = track(job["files"], job["chips"], job["spacing"], job["centre"], job.get("sparse", 4))
         np.savez(job["output"], dx=dx, dy=dy, seconds=time.process_time() - start, version=autoRIFT.__version__)
 
 

@@ -42,7 +42,7 @@ def test_icefalls_flow_and_basins_are_no_noise(bench, tmp_path, name, slow, fast
 @pytest.mark.long
 def test_rock_stands_still_in_hillshades(bench, tmp_path):
     row = bench.tabulate_khumbu(tmp_path).iloc[0]
-    assert row["RMSE"] < 3
+    assert row["median miss"] < 1
     assert row["inside [%]"] > 90
 
 
