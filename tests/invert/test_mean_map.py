@@ -95,6 +95,14 @@ def test_slow_ice_is_not_taken_for_stuck():
     assert inside(mean, 4) > 0.93
 
 
+def test_one_noisy_short_pair_does_not_overrule_still_long_ones():
+    velocity = make_pairs(0.0, noise=1.0)
+    velocity = velocity.isel(mid_date=[0, *np.flatnonzero(velocity["date_dt"].values > 300)[:3]])
+    velocity["vx"][0] += 150
+    velocity["vx_error_px"][0] = velocity["vy_error_px"][0] = 500
+    assert rmse(og.mean_map(velocity), 0) < 2
+
+
 def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     velocity = make_pairs(100.0, stuck=True, days=(300, 430))
     mean = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))

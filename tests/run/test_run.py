@@ -226,6 +226,8 @@ def test_a_finished_run(finished: Path, world: World) -> None:
         "matches.zarr.ledger",
         "velocity.zarr",
         "velocity.zarr.ledger",
+        "map.zarr",
+        "map.zarr.ledger",
         "series.zarr",
         "series.zarr.ledger",
         "run.json",

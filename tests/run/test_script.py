@@ -143,5 +143,5 @@ def test_the_program_holds_all_settings(sections: dict[str, Any]) -> None:
 
 def test_every_step_that_writes_gets_the_cluster() -> None:
     text = script(RunConfig(search={"source": "images"}, cluster="local"))
-    assert text.count("client=client") == 4
+    assert text.count("client=client") == 5
     assert text.index("client = og.cluster.connect(") < text.index("client=client")

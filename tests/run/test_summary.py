@@ -134,7 +134,7 @@ def test_a_dem_shows_as_relief_through_still_ground(tmp_path, field: str) -> Non
     ridge = raster(tmp_path / "dem.tif", BOX.pad(9), lambda easting: 3000 - abs(easting - 602_000) / 2)
     config = RunConfig(**{field: {"dem": ridge} if field == "stable" else ridge})
     still = GRID.assign(dict.fromkeys(("vx", "vy"), (("y", "x"), np.zeros(BOX.shape))))
-    figure = figures.speed_map(tmp_path, config, still, still, {r"$\no formula$": (600_500, 5_099_800)}, None)
+    figure = figures.speed_map(tmp_path, config, still, {r"$\no formula$": (600_500, 5_099_800)}, None)
     assert "hillshade of dem.tif" in figure.note
     picture = imread(tmp_path / "map.png")[..., :3].mean(-1)
     west, east = (picture[len(picture) // 2, int(share * picture.shape[1])] for share in (0.3, 0.66))
@@ -158,11 +158,10 @@ def test_a_run_without_a_valid_vector_says_so(moving) -> None:
 
 
 @pytest.mark.slow
-def test_a_profile_that_the_series_misses_comes_from_the_pairs(tmp_path) -> None:
-    pair = GRID.assign(dict.fromkeys(("vx", "vy"), (("y", "x"), np.ones(BOX.shape))))
-    figure, table = figures.profile(tmp_path, pair * np.nan, pair, [(600_500, 5_099_000), (603_000, 5_099_000)])
-    assert "speed of the pairs" in figure.note
-    np.testing.assert_allclose(table["vx"], 1)
+def test_a_profile_has_the_speed_and_the_error_of_the_map(tmp_path) -> None:
+    mean = GRID.assign(dict.fromkeys(("vx", "vy", "vx_error", "vy_error"), (("y", "x"), np.ones(BOX.shape))))
+    _, table = figures.profile(tmp_path, mean, [(600_500, 5_099_000), (603_000, 5_099_000)])
+    np.testing.assert_allclose(table[["vx", "v_error"]], 1)
 
 
 def test_the_outline_of_a_mask_image_follows_its_cells(monkeypatch) -> None:

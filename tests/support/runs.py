@@ -136,7 +136,7 @@ class _Reader:
         return READER.read(asset, window, resampling)
 
 
-def plain_report(output: Path, *told: Any) -> Path:
+def plain_report(output: Path, *told: Any, **more: Any) -> Path:
     """In the place of `run.summary.write`."""
     (output / "report.html").write_text("figures take longer than all the rest")
     return output / "report.html"

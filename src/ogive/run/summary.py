@@ -276,10 +276,11 @@ def fastest(velocity: xr.Dataset) -> tuple[float, float]:
 
 
 def _fast_cell(velocity: xr.Dataset, pairs: xr.DataArray) -> tuple[float, float]:
-    """`fastest` of a single map and the number of valid pairs in each of its cells."""
+    """`fastest` of a single map, less twice its error, given the number of valid pairs in each of its cells."""
     count = pairs.compute().sel(y=velocity["y"]).values
     often = count >= max(1, np.quantile(count, 0.9))
-    speed = np.where(often, velocity["v"].fillna(-1.0), -1.0)
+    certain = velocity["v"] - 2 * velocity.get("v_error", 0)
+    speed = np.where(often, certain.clip(0).fillna(-1.0), -1.0)
     # A high quantile, not the maximum: the very fastest cell is the one that is wrong.
     target = np.quantile(speed[speed >= 0], 0.98) if (speed >= 0).any() else 0.0
     i, j = np.unravel_index(int(np.abs(speed - target).argmin()), speed.shape)

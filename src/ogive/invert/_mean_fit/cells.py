@@ -37,6 +37,8 @@ ACROSS_FRACTION = 0.25
 """Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
 WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
 """Share of wild matches, and how far they scatter beyond the displacement of the ice."""
+HIDDEN_PX_PER_YEAR = 3.0
+"""Typical motion of ice that hides behind standing relief."""
 _STUCK_SEPARATION = 2.0
 """Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
 _PRIOR_PAIRS = 2.0
@@ -213,6 +215,8 @@ def _classify(
     """
     speed, n_stuck, n_expected = math.sqrt(_square(flow)), _PRIOR_PAIRS, _PRIOR_PAIRS
     heading = flow.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
+    # Short pairs that are too noisy to show hidden flow never overrule precise long ones.
+    blur = max(doubt - (HIDDEN_PX_PER_YEAR * pixel) ** 2, 0.0)
     for k in range(n):
         p = cell.pair[k]
         years, motion = pairs.years[p], speed * pairs.years[p]
@@ -223,7 +227,7 @@ def _classify(
         miss = cell.shift[k] * heading - motion
         misfit = 1 + (miss.real**2 / along + miss.imag**2 / across) / 4
         share = min(cell.stuck_prior[k] * stuck_ratio, 0.98)
-        share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise))
+        share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise + blur * years**2))
         good = (1 - share) / (misfit**3 * 2 * math.sqrt(along * across))
         stuck = share / ((1 + _square(cell.shift[k]) / (4 * noise)) ** 3 * 2 * noise)
         wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)

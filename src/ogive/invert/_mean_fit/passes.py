@@ -25,8 +25,8 @@ MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 _OFF_ICE_FACTOR = 0.01
 """Outside the outlines, a long pair that shows no motion is nearly always right."""
-_HIDDEN_PX_PER_YEAR, _HIDDEN_ODDS = 3.0, 5.0
-"""Typical motion of ice that hides behind standing relief, and the odds of such ice where long pairs show none."""
+_HIDDEN_ODDS = 5.0
+"""The odds that ice hides behind standing relief, where pairs of a year show no motion."""
 _MAX_LOG_EVIDENCE = 4.0
 """Short pairs may also differ because the speed has changed, so they never make ice that clearly moves a suspect."""
 _AMBIGUOUS_PROBABILITY = 0.5
@@ -149,7 +149,10 @@ def _weigh_standing_relief(
     """Return the probability that a cell reads zero only because its pairs are stuck, and the variance from that."""
     odds = _HIDDEN_ODDS * fitted[..., cells.EXPOSURE] * np.exp(-((np.abs(pooled.flow) / ground.pixel) ** 2) / 2)
     # The short pairs either scatter around the result, or show a hidden flow.
-    dissent, hidden = np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2), (_HIDDEN_PX_PER_YEAR * ground.pixel) ** 2
+    dissent, hidden = (
+        np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2),
+        (cells.HIDDEN_PX_PER_YEAR * ground.pixel) ** 2,
+    )
     variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
     resolved = hidden / (hidden + variance)
     evidence = np.log1p(-resolved.clip(max=1 - 1e-12)) + dissent * resolved / (2 * variance)

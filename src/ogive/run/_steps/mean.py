@@ -15,9 +15,9 @@ from ...cube import masks
 from ...invert import mean_map
 from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
-from ..config import MAP, VELOCITY, RunConfig
+from ..config import MAP, RunConfig
 from .ice import rasterize_ice
-from .records import hash_content, hash_stores
+from .records import hash_content
 from .series_update import is_finished_store
 
 _INPUTS = "inputs_checksum"
@@ -57,7 +57,8 @@ def _mask_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
 def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
     ice = _mask_ice(config, velocity)
     cells = None if ice is None else np.packbits(ice.values).tobytes().hex()
-    return hash_content([hash_stores(config.output, [VELOCITY]), cells, version("ogive")])
+    errors = velocity["vx_error"].values.tobytes().hex()
+    return hash_content([velocity.attrs.get("provenance"), errors, cells, version("ogive")])
 
 
 def describe_map(config: RunConfig, mean: xr.Dataset) -> str:

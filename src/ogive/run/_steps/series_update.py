@@ -18,7 +18,7 @@ from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
 from ...invert._end_windows import log_end_windows
 from ...store._append_state import APPENDED
-from ..config import SERIES
+from ..config import MAP, SERIES
 
 log = logging.getLogger("ogive")
 
@@ -141,8 +141,8 @@ def _replace_series(output: Path) -> None:
 
 
 def remove_series(output: Path) -> None:
-    """Delete the series of a run, and a new one that was begun."""
-    for name in (SERIES_NEXT, SERIES):
+    """Delete the series of a run, a new one that was begun, and the mean map on which both rest."""
+    for name in (SERIES_NEXT, SERIES, MAP):
         store.remove(storage_of(output / name))
 
 
