@@ -92,6 +92,8 @@ class _Model(NamedTuple):
     unsteady: float
     walk: float
     """The growth of the position's variance through changes of speed [m2/year]."""
+    beyond: float
+    """The square of the speed, which scales `Pairs.beyond`."""
 
 
 def fit_cells(vectors: Any, variances: Any, pairs: Pairs, prior: Any, pixel: float) -> tuple[Any, Any]:
@@ -145,11 +147,12 @@ def _fit_cells(
             flow, doubt = _find_median(cell, n, pairs)
         # 2. Classes and mean in turn. The neighbours have a say in the classes, but not in the cell's own mean.
         around, own, variance, stuck_ratio = complex(prior[c, AROUND_X], prior[c, AROUND_Y]), flow, doubt, 1.0
-        model = _Model(0.0, 0.0, 0.0, 0.0, 0.0)
+        model = _Model(0.0, 0.0, 0.0, 0.0, 0.0, 0.0)
         for _ in range(_ITERATIONS):
             sun, season = min(typical, (SUN_PX * pixel) ** 2), SEASON_YEARS**2 * _square(flow)
             unsteady = _measure_unsteadiness(cell, n, pairs, flow, doubt)
-            model = _Model(IMAGE_SHARE * typical / 2, sun, season, unsteady, unsteady**2 * _square(flow) * MEMORY_YEARS)
+            walk = unsteady**2 * _square(flow) * MEMORY_YEARS
+            model = _Model(IMAGE_SHARE * typical / 2, sun, season, unsteady, walk, _square(flow))
             stuck_ratio = _classify(cell, n, pairs, model, flow, doubt, stuck_ratio, pixel)
             own, variance = _solve(cell, n, pairs, model)
             flow, doubt = own, variance
@@ -274,7 +277,7 @@ def _solve(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> tuple[complex, f
 @njit(**JIT)
 def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
     """Set `product` to the covariance of the pairs times `direction`; return the scalar product of the two."""
-    sun = cosine = sine = total = 0.0
+    sun = cosine = sine = before = after = total = 0.0
     mean_change = _walk(cell, n, pairs, cell.direction)[0]
     for k in range(n):
         p, value = cell.pair[k], cell.direction[k]
@@ -283,6 +286,7 @@ def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
             cosine + value * pairs.season[0, p],
             sine + value * pairs.season[1, p],
         )
+        before, after = before + value * pairs.beyond[0, p], after + value * pairs.beyond[1, p]
     for k in range(n):
         p = cell.pair[k]
         cell.product[k] = (
@@ -292,6 +296,7 @@ def _multiply(cell: _Cell, n: int, pairs: Pairs, model: _Model) -> float:
             - model.walk * mean_change * pairs.years[p]
             + model.sun * sun * pairs.sun[p]
             + model.season * (cosine * pairs.season[0, p] + sine * pairs.season[1, p])
+            + model.beyond * (before * pairs.beyond[0, p] + after * pairs.beyond[1, p])
         )
     for group in range(pairs.shared.shape[0]):
         shared = _sum_over_pairs(cell.direction, cell.pair, n, pairs.shared, group)
@@ -370,6 +375,7 @@ def _split_errors(
         n_good += cell.good[k]
     for row in range(2):
         unsteady += model.season * _sum_over_pairs(cell.weight, cell.pair, n, pairs.season, row) ** 2
+        unsteady += model.beyond * _sum_over_pairs(cell.weight, cell.pair, n, pairs.beyond, row) ** 2
     for group in range(pairs.shared.shape[0]):
         shared += _sum_over_pairs(cell.weight, cell.pair, n, pairs.shared, group) ** 2
     sun, offset_x, offset_y = model.sun * sun**2, _propagate(cell, n, pairs, 0), _propagate(cell, n, pairs, 1)

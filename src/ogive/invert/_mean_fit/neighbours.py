@@ -55,7 +55,7 @@ class Pooled(NamedTuple):
 
 
 def pool_neighbours(
-    own: Estimates, errors: Float, expected: tuple[Any, Float], side: NDArray[np.int8], cell: float
+    own: Estimates, errors: Float, expected: tuple[Any, Float], side: NDArray[np.int8], cell: float, sharing: float
 ) -> Pooled:
     """Average the estimates around each cell.
 
@@ -70,11 +70,14 @@ def pool_neighbours(
         Only cells with the same number share.
     cell : float
         Side of a cell [m].
+    sharing : float
+        The flow's variance is divided by it in the weights.
     """
     flow, around = np.full((2, *side.shape), np.nan * (1 + 1j))
     cells, bias, own_share, around_variance = np.full((4, *side.shape), np.nan)
     pooled = Pooled(flow, np.zeros(errors.shape), cells, bias, own_share, around, around_variance)
-    _pool(own, errors, *expected, side, STRAIN_PER_YEAR * cell, _WINDOW, np.empty(len(_WINDOW)), pooled)
+    rule = STRAIN_PER_YEAR * cell, float(sharing)
+    _pool(own, errors, *expected, side, rule, _WINDOW, np.empty(len(_WINDOW)), pooled)
     pooled.errors[np.isnan(pooled.bias)] = np.nan
     return pooled
 
@@ -97,8 +100,9 @@ _WINDOW = _list_window()
 
 @njit(**JIT)
 def _pool(
-    own: Estimates, errors: Any, flow: Any, variance: Any, side: Any, step: float, window: Any, ways: Any, out: Pooled
+    own: Estimates, errors: Any, flow: Any, variance: Any, side: Any, rule: Any, window: Any, ways: Any, out: Pooled
 ) -> None:
+    step, sharing = rule
     for y in range(side.shape[0]):
         for x in range(side.shape[1]):
             if not math.isfinite(variance[y, x]):
@@ -117,7 +121,7 @@ def _pool(
                 excess = (value.real - flow[y, x].real) ** 2 + (value.imag - flow[y, x].imag) ** 2
                 excess = max(excess - _SIGNIFICANT_VARIANCES * (noise + variance[y, x] + variation), 0.0)
                 # Cells farther out are many, but the flow deviates alike in them.
-                weight = 1 / (noise + distance_squared * (variation + 4 * excess))
+                weight = 1 / (noise + distance_squared * (variation / sharing + 4 * excess))
                 total, mean, bias = total + weight, mean + weight * value, bias + weight * math.sqrt(way)
                 local += weight * own.local[row, column]
                 squares += (weight * own.local[row, column]) ** 2

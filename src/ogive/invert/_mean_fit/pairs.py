@@ -15,6 +15,8 @@ SHORT_YEARS = 0.4
 STUCK_PRIOR = 0.9
 """Share of stuck matches that pairs of a year may have; it grows with the square of the baseline. On Alpine icefalls
 the surface outlasts two months, but not a winter."""
+OTHER_PERIOD_FRACTION = 1.0
+"""Outside the period, the speed may differ by this fraction: so much that other years do not leak into it."""
 _SOLSTICE_DAY, _JULIAN_YEAR_DAYS = 171.0, 365.25
 
 
@@ -36,6 +38,9 @@ class Pairs(NamedTuple):
     """(2, P): how far two yearly waves of the position, of amplitude 1, move the pair off the mean of the period."""
     unsteady: Float
     """The part of a change of speed in the pair that is no change of the period's mean: 0 if it spans the period."""
+    beyond: Float
+    """(2, P): 1 sigma of what the speeds before and after the period add to the pair, as the time in which the ice
+    moves that far [years]. All pairs that reach there share it."""
     stuck: Float
     """Prior probability of a stuck match."""
     months: NDArray[np.int64]
@@ -92,6 +97,7 @@ def describe_pairs(
         np.where(is_radar, 0.0, wave.real),
         np.stack([season.real, season.imag]),
         np.maximum(1 - overlap**2 / (days * (end - start)), 0),
+        OTHER_PERIOD_FRACTION * np.clip([start - t1, t2 - end], 0, days) / YEAR_DAYS,
         STUCK_PRIOR * np.minimum(years, 1.0) ** 2,
         _list_months(t1, t2),
         np.stack([np.diff(edges) / YEAR_DAYS, np.diff(edges.clip(start, end)) / (end - start)]),

@@ -63,6 +63,8 @@ class Ground(NamedTuple):
     """Sides of a cell, and of a pixel of the images [m]."""
     correlation: Correlation
     """Of the errors of the vectors."""
+    sharing: float = 1.0
+    """A factor on the weight that the flow's variation leaves to neighbours; less keeps the map sharper."""
 
 
 Fit = Callable[[Float, bool], Float]
@@ -122,7 +124,7 @@ def _read_estimates(fitted: Float) -> Estimates:
 
 def _pool(fitted: Float, own: Estimates, expected: tuple[Any, Float], ground: Ground) -> Pooled:
     errors = np.ascontiguousarray(fitted[..., [*range(cells.LOCAL_X, cells.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y]])
-    return pool_neighbours(own, errors, expected, ground.is_ice.astype(np.int8), ground.cell)
+    return pool_neighbours(own, errors, expected, ground.is_ice.astype(np.int8), ground.cell, ground.sharing)
 
 
 def _compute_variances(pooled: Pooled, ground: Ground) -> tuple[Any, ...]:
