@@ -131,17 +131,19 @@ def _fit_cells(
 ) -> None:
     for c in range(vectors.shape[0]):
         # 1. The valid pairs, and the sizes of the errors that they share.
-        n, log_noise = 0, 0.0
+        n, log_noise, local_share, total = 0, 0.0, 0.0, 0.0
         for p in range(vectors.shape[1]):
             local = (variances[0, c, p] + variances[1, c, p]) * pairs.years[p] ** 2
             noise = (local + pairs.registration[0, p] ** 2 + pairs.registration[1, p] ** 2) / 2
             if noise > 0 and math.isfinite(vectors[c, p].real + vectors[c, p].imag + noise):
                 cell.pair[n], cell.shift[n], cell.noise[n] = p, vectors[c, p] * pairs.years[p], noise
                 cell.stuck_prior[n] = pairs.stuck[p] * prior[c, STUCK_FACTOR]
-                n, log_noise = n + 1, log_noise + math.log(noise)
+                n, log_noise, total = n + 1, log_noise + math.log(noise) / noise, total + 1 / noise
+                local_share += local / (2 * noise**2)
         if n == 0:
             continue
-        typical = math.exp(log_noise / n)
+        typical = math.exp(log_noise / total)  # by precision: noisy pairs must not spoil the images of precise ones
+        matching = typical * local_share / total  # without the offsets of whole images
         flow, doubt = complex(prior[c, START_X], prior[c, START_Y]), prior[c, START_VARIANCE]
         if not math.isfinite(doubt):
             flow, doubt = _find_median(cell, n, pairs)
@@ -149,7 +151,7 @@ def _fit_cells(
         around, own, variance, stuck_ratio = complex(prior[c, AROUND_X], prior[c, AROUND_Y]), flow, doubt, 1.0
         model = _Model(0.0, 0.0, 0.0, 0.0, 0.0, 0.0)
         for _ in range(_ITERATIONS):
-            sun, season = min(typical, (SUN_PX * pixel) ** 2), SEASON_YEARS**2 * _square(flow)
+            sun, season = min(matching, (SUN_PX * pixel) ** 2), SEASON_YEARS**2 * _square(flow)
             unsteady = _measure_unsteadiness(cell, n, pairs, flow, doubt)
             walk = unsteady**2 * _square(flow) * MEMORY_YEARS
             model = _Model(IMAGE_SHARE * typical / 2, sun, season, unsteady, walk, _square(flow))
@@ -163,7 +165,7 @@ def _fit_cells(
                 flow = doubt * (own * (1 / variance) + around * (1 / spread))
         # 3. The results.
         result[c, VX], result[c, VY] = own.real, own.imag
-        bias = min(BIAS_PX * pixel, BIAS_FRACTION * math.sqrt(typical)) * cell.weight[:n].sum()
+        bias = min(BIAS_PX * pixel, BIAS_FRACTION * math.sqrt(matching)) * cell.weight[:n].sum()
         _split_errors(cell, n, pairs, model, own, variance, variances, c, result)
         for k in (COMMON_X, COMMON_Y):
             result[c, k] = math.sqrt(result[c, k] ** 2 + bias**2)
