@@ -23,7 +23,7 @@ from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.vector_errors import registration_error, total_error
+from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
 from ..errors import enough_memory
@@ -42,6 +42,9 @@ _MAX_LOADED_VECTORS = 2**22
 """A cube of up to so many vectors is read once, and stays in memory: 150 MB."""
 _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 """Size of the sample that gives the offsets."""
+_ASSUMED_COMMON_FRACTION = 0.5**0.5
+"""Other products state no registration error, and the sensor's would take up their whole error: half of its variance
+counts."""
 _MONTHS = "january february march april may june july august september october november december"
 _PARTS = {
     "error": "error of {}, 1 sigma",
@@ -180,6 +183,8 @@ def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) ->
     """Describe the pairs in this order, with the errors that they state."""
     fields = read_pair_fields(velocity)[0]
     common = np.nan_to_num([registration_error(velocity, name).values for name in _COMPONENTS]).astype(np.float64)
+    if "vx_registration_error" not in velocity and not has_matcher_errors(velocity):
+        common *= _ASSUMED_COMMON_FRACTION
     jumps = list_jumps(read_geometries(velocity), fields["t2"] - fields["t1"])
     registration = np.sqrt(np.maximum(common**2 - (jumps**2).sum(0), 0))
     drift = [np.nan_to_num(velocity["v_sun_drift_error"].values)] if "v_sun_drift_error" in velocity else []

@@ -25,7 +25,7 @@ MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 _OFF_ICE_FACTOR = 0.01
 """Outside the outlines, a long pair that shows no motion is nearly always right."""
-_HIDDEN_ODDS = 5.0
+_HIDDEN_ODDS = 4.0
 """The odds that ice hides behind standing relief, where pairs of a year show no motion."""
 _MAX_LOG_EVIDENCE = 4.0
 """Short pairs may also differ because the speed has changed, so they never make ice that clearly moves a suspect."""
