@@ -196,6 +196,7 @@ def test_chunks_and_the_order_of_pairs_change_no_bit(monkeypatch):
     whole = og.mean_map(velocity)
     assert whole["vx"].notnull().all()
     monkeypatch.setattr(_mean_map, "_MAX_LOADED_VECTORS", 0)
+    monkeypatch.setattr(_mean_map, "_MAX_STRIP_CELLS", 0)
     monkeypatch.setattr("ogive.core._chunks.MAX_BATCH_BYTES", 50_000)
     shuffled = velocity.isel(mid_date=np.random.default_rng(0).permutation(velocity.sizes["mid_date"]))
     xr.testing.assert_identical(og.mean_map(shuffled.chunk(mid_date=20, y=13, x=7)), whole)

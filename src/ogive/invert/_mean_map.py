@@ -31,7 +31,7 @@ from ._mean_fit.blocks import CellFitter
 from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.offsets import estimate_offsets
 from ._mean_fit.pairs import describe_pairs
-from ._mean_fit.passes import N_FIELDS, Ground, Remark, estimate_map, is_short
+from ._mean_fit.passes import N_FIELDS, REACH_CELLS, Ground, Remark, estimate_map, is_short
 from ._pairs import read_pair_fields
 from ._smoothing import read_smoothing
 
@@ -40,6 +40,8 @@ Float = NDArray[np.float64]
 _COMPONENTS = ("vx", "vy")
 _MAX_LOADED_VECTORS = 2**22
 """A cube of up to so many vectors is read once, and stays in memory: 150 MB."""
+_MAX_STRIP_CELLS = 2**19
+"""Cells that are estimated at once; each takes some 600 bytes."""
 _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 """Size of the sample that gives the offsets."""
 _ASSUMED_COMMON_FRACTION = 0.5**0.5
@@ -124,12 +126,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     fitter = _make_fitter(pairs, order, scales.pixel)
     fitter = _remove_offsets(fitter, layers, order, n_vectors, _find_uncorrected(pairs)[order])
 
-    def fit(prior: Float, short_only: bool) -> Float:
-        chosen = np.flatnonzero(is_short(fitter.pairs) | (not short_only))
-        return _fit_blocks(layers, order[chosen], fitter.select(chosen), prior)
-
     correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
-    maps = estimate_map(fit, Ground(is_ice, scales.cell, scales.pixel, correlation))
+    maps = _estimate_in_strips(layers, order, fitter, Ground(is_ice, scales.cell, scales.pixel, correlation))
     maps["flag"] = np.where((maps["flag"] == flags.TOO_FEW_PAIRS) & (reasons != 0), reasons, maps["flag"])
     mean = xr.Dataset(
         {name: (("y", "x"), maps[name], {**about, "grid_mapping": "mapping"}) for name, about in VARIABLES.items()},
@@ -172,9 +170,9 @@ def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:
 
 def _survey_cells(layers: xr.Dataset) -> tuple[NDArray[np.uint16], NDArray[np.int64]]:
     """Return for each cell a reason for a gap that says more than "too few pairs", or 0; and its number of vectors."""
-    flag = layers.get("flag", xr.zeros_like(layers["vx"][:1, :, :], np.uint16).rename(mid_date="none"))
+    flag = layers.get("flag", xr.zeros_like(layers["vx"], np.uint16))
     named = {flags.TOO_NARROW: "any", flags.BEYOND_FRONT: "any", flags.OUTSIDE: "all"}
-    found = {str(bits): getattr(flags.has(flag, bits), how)(flag.dims[0]) for bits, how in named.items()}
+    found = {str(bits): getattr(flags.has(flag, bits), how)("mid_date") for bits, how in named.items()}
     maps = xr.Dataset({**found, "count": layers["vx"].count("mid_date")}).compute()
     return np.select([maps[name].values for name in found], list(named)).astype(np.uint16), maps["count"].values
 
@@ -220,12 +218,28 @@ def _remove_offsets(
     return replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
 
 
-def _fit_blocks(layers: xr.Dataset, indices: NDArray[np.intp], fitter: CellFitter, prior: Float) -> Float:
-    """Fit all cells to the pairs at these positions, one batch of blocks after another; (y, x, `N_FIELDS`)."""
-    if not indices.size:
+def _estimate_in_strips(
+    layers: xr.Dataset, order: NDArray[np.intp], fitter: CellFitter, ground: Ground
+) -> dict[str, NDArray[Any]]:
+    """Return the variables of the map, from strips of rows with their halo."""
+    height, width = ground.is_ice.shape
+    n_rows, strips = max(_MAX_STRIP_CELLS // width, REACH_CELLS), []
+    for start in range(0, height, n_rows):
+        rows = slice(max(start - REACH_CELLS, 0), start + n_rows + REACH_CELLS)
+        fit = partial(_fit_blocks, layers.isel(y=rows), order, fitter)
+        maps = estimate_map(fit, ground._replace(is_ice=ground.is_ice[rows]))
+        strips.append({name: values[start - rows.start :][:n_rows] for name, values in maps.items()})
+    return {name: np.concatenate([strip[name] for strip in strips]) for name in strips[0]}
+
+
+def _fit_blocks(
+    layers: xr.Dataset, order: NDArray[np.intp], fitter: CellFitter, prior: Float, short_only: bool
+) -> Float:
+    """Fit all cells, one batch of blocks after another; see `passes.Fit`."""
+    if not (chosen := np.flatnonzero(is_short(fitter.pairs) | (not short_only))).size:
         return np.full((*prior.shape[:2], N_FIELDS), np.nan)
     names = list(map(str, layers))
-    fit_block = partial(_fit_block, names=names, indices=indices, fitter=fitter)
+    fit_block = partial(_fit_block, names=names, indices=order[chosen], fitter=fitter.select(chosen))
 
     def reduce(part: xr.Dataset) -> xr.Dataset:
         merged = [merge_time_chunks(part[name], "mid_date") for name in names]

@@ -8,7 +8,7 @@ The pair is good (g = 1), stuck on relief that stays in place (g = 0), or wild. 
 its local error, from shading and snow. Neighbouring v are alike.
 
     offsets      b, from a fixed sample of cells
-    cells        v and the classes of one cell, given what its neighbours expect
+    cells        v of one cell (`weights`) and the `classes` of its pairs, given what its neighbours expect
     neighbours   the mean of the cells around, weighted by their errors and by how much the flow may differ
     passes       cells and neighbours twice: short pairs first, because they cannot stick, then all
 

@@ -53,7 +53,7 @@ class CellFitter:
         return replace(self, pairs=self.pairs.select(indices), stated_common=common, offsets=offsets)
 
     def __call__(self, layers: Layers, prior: Float) -> Float:
-        """Return the fit (cells, `N_FIELDS`) for a prior (cells, `cells.N_PRIOR`); NaN where a cell has no vector."""
+        """Return the fit (cells, `N_FIELDS`) for a prior (cells, `model.N_PRIOR`); NaN where a cell has no vector."""
         out = np.full((len(prior), N_FIELDS), np.nan)
         seen = np.flatnonzero(np.isfinite(layers["vx"]).any(0))
         size = max(1, _BATCH_VECTORS // max(len(self.offsets), 1))

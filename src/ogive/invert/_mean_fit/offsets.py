@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import linalg, sparse
 
-from . import cells
+from . import model
 from .pairs import Pairs
 from .passes import Vectors, fit_alone
 
@@ -90,9 +90,9 @@ def _sum_squares(network: Any, weights: Float) -> Float:
 
 def _weigh(vectors: Vectors, pairs: Pairs, result: Float, classes: NDArray[Any]) -> tuple[Float, Float]:
     """Return the weights (cells, pairs) of the displacements as good and as stuck matches [1/m2]."""
-    flow = (result[:, cells.VX] + 1j * result[:, cells.VY])[:, None]
+    flow = (result[:, model.VX] + 1j * result[:, model.VY])[:, None]
     noise = (vectors.variances.mean(0) * pairs.years**2) + (pairs.registration**2).mean(0)
-    unsteady = (cells.UNSTEADY_FRACTION * np.abs(flow) * pairs.years) ** 2
+    unsteady = (model.UNSTEADY_FRACTION * np.abs(flow) * pairs.years) ** 2
     good, stuck = (
         np.nan_to_num(probability / (variance + np.abs(miss * pairs.years) ** 2 / 4))
         for probability, variance, miss in zip(

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...clean._correlation import Correlation
 from ...core._velocity.speed import speed
-from . import cells
+from . import cells, model
 from .neighbours import RADIUS_CELLS, Estimates, Pooled, pool_neighbours
 from .pairs import SHORT_YEARS, Pairs
 
@@ -19,8 +19,8 @@ Real = NDArray[np.float32]
 
 REACH_CELLS = 2 * RADIUS_CELLS
 """A value depends on the pairs within this distance."""
-SMOOTHING_X, SMOOTHING_Y, N_FIELDS = range(cells.N_RESULT, cells.N_RESULT + 3)
-"""Columns of a fit after those of `cells`: the error from the chip's smoothing."""
+SMOOTHING_X, SMOOTHING_Y, N_FIELDS = range(model.N_RESULT, model.N_RESULT + 3)
+"""Columns of a fit after those of `model`: the error from the chip's smoothing."""
 MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 _OFF_ICE_FACTOR = 0.01
@@ -68,7 +68,7 @@ class Ground(NamedTuple):
 
 
 Fit = Callable[[Float, bool], Float]
-"""Takes the prior (y, x, `cells.N_PRIOR`) and whether to use short pairs only. Returns (y, x, `N_FIELDS`)."""
+"""Takes the prior (y, x, `model.N_PRIOR`) and whether to use short pairs only. Returns (y, x, `N_FIELDS`)."""
 
 
 def is_short(pairs: Pairs) -> NDArray[np.bool_]:
@@ -78,33 +78,33 @@ def is_short(pairs: Pairs) -> NDArray[np.bool_]:
 
 def fit_alone(vectors: Vectors, pairs: Pairs, pixel: float) -> tuple[Float, Real]:
     """Make both passes without neighbours; see `cells.fit_cells`."""
-    prior = np.full((len(vectors.flow), cells.N_PRIOR), np.nan)
-    prior[:, cells.STUCK_FACTOR] = 1.0
+    prior = np.full((len(vectors.flow), model.N_PRIOR), np.nan)
+    prior[:, model.STUCK_FACTOR] = 1.0
     short = cells.fit_cells(np.where(is_short(pairs), vectors.flow, np.nan), vectors.variances, pairs, prior, pixel)[0]
-    prior[:, [cells.START_X, cells.START_Y]] = short[:, [cells.VX, cells.VY]]
-    prior[:, cells.START_VARIANCE] = (short[:, cells.LOCAL_X : cells.COMMON_Y + 1] ** 2).sum(1) / 2
+    prior[:, [model.START_X, model.START_Y]] = short[:, [model.VX, model.VY]]
+    prior[:, model.START_VARIANCE] = (short[:, model.LOCAL_X : model.COMMON_Y + 1] ** 2).sum(1) / 2
     return cells.fit_cells(*vectors, pairs, prior, pixel)
 
 
 def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
     """Return the variables of a mean map, each (y, x). `fit` is called twice."""
-    prior = np.full((*ground.is_ice.shape, cells.N_PRIOR), np.nan)
-    prior[..., cells.STUCK_FACTOR] = np.where(ground.is_ice, 1.0, _OFF_ICE_FACTOR)
+    prior = np.full((*ground.is_ice.shape, model.N_PRIOR), np.nan)
+    prior[..., model.STUCK_FACTOR] = np.where(ground.is_ice, 1.0, _OFF_ICE_FACTOR)
     # 1. Short pairs, in every cell that they reach through its neighbours.
     own = _read_estimates(first := fit(prior, True))
     has_own = np.isfinite(own.local)
     expected = np.where(has_own, own.flow, 0), np.where(has_own, own.local**2, _UNKNOWN_VARIANCE)
     short = _pool(first, own, expected, ground)
     short_variance = sum(_compute_variances(short, ground)).mean(0)
-    prior[..., cells.START_X], prior[..., cells.START_Y] = short.flow.real, short.flow.imag
-    prior[..., cells.AROUND_X], prior[..., cells.AROUND_Y] = short.around.real, short.around.imag
-    prior[..., cells.START_VARIANCE] = short_variance
-    prior[..., cells.AROUND_VARIANCE] = short.around_variance + (short.errors[..., 2:4] ** 2).mean(-1)
+    prior[..., model.START_X], prior[..., model.START_Y] = short.flow.real, short.flow.imag
+    prior[..., model.AROUND_X], prior[..., model.AROUND_Y] = short.around.real, short.around.imag
+    prior[..., model.START_VARIANCE] = short_variance
+    prior[..., model.AROUND_VARIANCE] = short.around_variance + (short.errors[..., 2:4] ** 2).mean(-1)
     # 2. All pairs, in the cells that have a vector.
     alone, own = own, _read_estimates(second := fit(prior, False))
     is_better = own.local**2 < np.where(np.isnan(short_variance), np.inf, short_variance)
     variance = np.where(is_better, own.local**2, short_variance)
-    is_seen = second[..., cells.IS_RANDOM] == 0
+    is_seen = second[..., model.IS_RANDOM] == 0
     pooled = _pool(
         second, own, (np.where(is_better, own.flow, short.flow), np.where(is_seen, variance, np.nan)), ground
     )
@@ -116,14 +116,14 @@ def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
 def _read_estimates(fitted: Float) -> Estimates:
     """Return the cells' own estimates; random vectors give none."""
     local, common = (
-        np.where(fitted[..., cells.IS_RANDOM] == 0, np.sqrt((fitted[..., k : k + 2] ** 2).mean(-1)), np.nan)
-        for k in (cells.LOCAL_X, cells.COMMON_X)
+        np.where(fitted[..., model.IS_RANDOM] == 0, np.sqrt((fitted[..., k : k + 2] ** 2).mean(-1)), np.nan)
+        for k in (model.LOCAL_X, model.COMMON_X)
     )
-    return Estimates(fitted[..., cells.VX] + 1j * fitted[..., cells.VY], np.maximum(local, 1e-6), common)
+    return Estimates(fitted[..., model.VX] + 1j * fitted[..., model.VY], np.maximum(local, 1e-6), common)
 
 
 def _pool(fitted: Float, own: Estimates, expected: tuple[Any, Float], ground: Ground) -> Pooled:
-    errors = np.ascontiguousarray(fitted[..., [*range(cells.LOCAL_X, cells.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y]])
+    errors = np.ascontiguousarray(fitted[..., [*range(model.LOCAL_X, model.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y]])
     return pool_neighbours(own, errors, expected, ground.is_ice.astype(np.int8), ground.cell, ground.sharing)
 
 
@@ -135,7 +135,7 @@ def _compute_variances(pooled: Pooled, ground: Ground) -> tuple[Any, ...]:
 
 
 def _is_seasonal(fitted: Float) -> NDArray[np.bool_]:
-    months = np.nan_to_num(fitted[..., cells.MONTHS]).astype(np.int64)
+    months = np.nan_to_num(fitted[..., model.MONTHS]).astype(np.int64)
     return np.asarray(sum(months >> k & 1 for k in range(12)) < MIN_ANNUAL_MONTHS)
 
 
@@ -149,11 +149,11 @@ def _weigh_standing_relief(
     fitted: Float, pooled: Pooled, short: Pooled, short_variance: Float, ground: Ground
 ) -> tuple[Float, Float]:
     """Return the probability that a cell reads zero only because its pairs are stuck, and the variance from that."""
-    odds = _HIDDEN_ODDS * fitted[..., cells.EXPOSURE] * np.exp(-((np.abs(pooled.flow) / ground.pixel) ** 2) / 2)
+    odds = _HIDDEN_ODDS * fitted[..., model.EXPOSURE] * np.exp(-((np.abs(pooled.flow) / ground.pixel) ** 2) / 2)
     # The short pairs either scatter around the result, or show a hidden flow.
     dissent, hidden = (
         np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2),
-        (cells.HIDDEN_PX_PER_YEAR * ground.pixel) ** 2,
+        (model.HIDDEN_PX_PER_YEAR * ground.pixel) ** 2,
     )
     variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
     resolved = hidden / (hidden + variance)
@@ -169,16 +169,16 @@ def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground:
     common = common + relief[1]
     errors = np.sqrt(local + common + smoothing)
     # Without a good pair, a cell needs its neighbours.
-    has_value = np.isfinite(pooled.bias) & ((fitted[..., cells.GOOD] > 0) | (pooled.own_share < 0.5))
+    has_value = np.isfinite(pooled.bias) & ((fitted[..., model.GOOD] > 0) | (pooled.own_share < 0.5))
     maps = dict(zip(("v", "v_error"), speed(pooled.flow.real, pooled.flow.imag, *errors), strict=True))
     for k, (name, values) in enumerate({"vx": pooled.flow.real, "vy": pooled.flow.imag}.items()):
         maps |= {name: values, f"{name}_error": errors[k]}
         maps |= {f"{name}_common_error": np.sqrt(common[k]), f"{name}_smoothing_error": np.sqrt(smoothing[k])}
     count, n_stuck, months = (
-        np.where(has_value, fitted[..., k], 0).astype(np.uint32) for k in (cells.GOOD, cells.STUCK, cells.MONTHS)
+        np.where(has_value, fitted[..., k], 0).astype(np.uint32) for k in (model.GOOD, model.STUCK, model.MONTHS)
     )
     flag = np.select(
-        [count > 0, has_value, np.isfinite(fitted[..., cells.IS_RANDOM])],
+        [count > 0, has_value, np.isfinite(fitted[..., model.IS_RANDOM])],
         [0, flags.INTERPOLATED, flags.RANDOM_MATCHES],
         flags.TOO_FEW_PAIRS,
     )

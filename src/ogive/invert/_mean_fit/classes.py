@@ -1,0 +1,132 @@
+"""The class of each pair of a cell, good, stuck or wild, given the flow so far."""
+
+import math
+from typing import Any
+
+from ...core._jit.cache import njit
+from .._numerics.median import median_of_copy
+from .._numerics.structs import JIT
+from .model import (
+    ACROSS_FRACTION,
+    EXPOSURE,
+    GOOD,
+    HIDDEN_PX_PER_YEAR,
+    MIN_PAIR_SHARE,
+    MONTHS,
+    OWN_CHANGE_SHARE,
+    STUCK,
+    UNSTEADY_FRACTION,
+    WILD_PRIOR,
+    WILD_PX,
+    WILD_PX_PER_YEAR,
+    Cell,
+    Model,
+    square,
+)
+from .pairs import SHORT_YEARS, Pairs
+
+_STUCK_SEPARATION = 2.0
+"""Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
+_PRIOR_PAIRS = 2.0
+"""The priors of the stuck share and of the unsteady fraction weigh as much as so many pairs."""
+_MIN_GOOD_SHARE = 1 / 3
+"""Among three or more vectors, fewer good ones are chance, as on open water."""
+
+
+@njit(**JIT)
+def find_median(cell: Cell, n: int, pairs: Pairs) -> tuple[complex, float]:
+    """Return the median velocity, and roughly its variance."""
+    for k in range(n):
+        years = pairs.years[cell.pair[k]]
+        cell.residual[k], cell.direction[k] = cell.shift[k].real / years, cell.shift[k].imag / years
+        cell.product[k] = cell.noise[k] / years**2
+    median = complex(median_of_copy(cell.residual, n), median_of_copy(cell.direction, n))
+    return median, 2 * median_of_copy(cell.product, n) / n
+
+
+@njit(**JIT)
+def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, doubt: float) -> float:
+    """Return the fraction of the speed by which the pairs vary, so that a surge does not count as wild.
+
+    A change of speed lies along the flow, and shows in two pairs that follow each other.
+    """
+    speed, total, before, count = math.sqrt(square(flow)), 0.0, 0.0, 0
+    if speed == 0:
+        return UNSTEADY_FRACTION
+    for k in range(n):
+        years = pairs.years[cell.pair[k]]
+        turned, sigma = cell.shift[k] * flow.conjugate() * (1 / (speed * years)), math.sqrt(cell.noise[k]) / years
+        change = turned.real - speed
+        # A long pair that is too slow may be stuck.
+        if abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real and (years < SHORT_YEARS or change > 0):
+            change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + doubt), 0.0), change)
+            total += min(change**2, before**2) if change * before > 0 else 0.0
+            before, count = change, count + 1
+    return max(UNSTEADY_FRACTION, math.sqrt(total / (count + _PRIOR_PAIRS)) / speed)
+
+
+@njit(**JIT)
+def classify(
+    cell: Cell, n: int, pairs: Pairs, model: Model, flow: complex, doubt: float, stuck_ratio: float, pixel: float
+) -> float:
+    """Set the classes and precisions of the pairs; return how many are stuck, over the number that the prior expects.
+
+    Good and stuck matches follow Student's t with 4 degrees of freedom.
+    """
+    speed, n_stuck, n_expected = math.sqrt(square(flow)), _PRIOR_PAIRS, _PRIOR_PAIRS
+    heading = flow.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
+    # Short pairs that are too noisy to show hidden flow never overrule precise long ones.
+    blur = max(doubt - (HIDDEN_PX_PER_YEAR * pixel) ** 2, 0.0)
+    for k in range(n):
+        p = cell.pair[k]
+        years, motion = pairs.years[p], speed * pairs.years[p]
+        own = max(cell.noise[k] - 2 * model.image, MIN_PAIR_SHARE * cell.noise[k])
+        noise, unsteady = own + 2 * model.image + model.sun * pairs.sun[p] ** 2, (model.unsteady * motion) ** 2
+        varying = unsteady + model.season * (pairs.season[0, p] ** 2 + pairs.season[1, p] ** 2)
+        along, across = noise + doubt * years**2 + varying, noise + doubt * years**2 + ACROSS_FRACTION**2 * varying
+        miss = cell.shift[k] * heading - motion
+        misfit = 1 + (miss.real**2 / along + miss.imag**2 / across) / 4
+        share = min(cell.stuck_prior[k] * stuck_ratio, 0.98)
+        share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise + blur * years**2))
+        good = (1 - share) / (misfit**3 * 2 * math.sqrt(along * across))
+        stuck = share / ((1 + square(cell.shift[k]) / (4 * noise)) ** 3 * 2 * noise)
+        wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)
+        cell.good[k], cell.stuck[k] = good / (good + stuck + wild), stuck / (good + stuck + wild)
+        own += OWN_CHANGE_SHARE * unsteady * pairs.unsteady[p]
+        cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / own
+        n_stuck += cell.stuck[k]
+        n_expected += cell.stuck_prior[k] * (cell.good[k] + cell.stuck[k])
+    return n_stuck / n_expected
+
+
+@njit(**JIT)
+def count_classes(cell: Cell, n: int, pairs: Pairs, c: int, result: Any, classes: Any) -> None:
+    """Store the classes of the pairs, and their counts."""
+    n_good = n_stuck = months = 0
+    exposure = 0.0
+    for k in range(n):
+        p, is_good = cell.pair[k], cell.good[k] > 0.5
+        classes[0, c, p], classes[1, c, p] = cell.good[k], cell.stuck[k]
+        n_good, n_stuck = n_good + is_good, n_stuck + (cell.stuck[k] > 0.5)
+        months |= pairs.months[p] if is_good else 0
+        exposure += cell.weight[k] * pairs.years[p] * cell.stuck_prior[k]
+    result[c, GOOD], result[c, STUCK], result[c, MONTHS] = n_good, n_stuck, months
+    result[c, EXPOSURE] = min(max(exposure, 0.0), 1.0)
+
+
+@njit(**JIT)
+def is_random(cell: Cell, n: int, pairs: Pairs, mean: complex, pixel: float) -> bool:
+    """Test whether most vectors are wild, or point away from the flow by more than their errors and a pixel."""
+    speed = math.sqrt(square(mean))
+    heading = mean.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
+    n_short = n_short_agree = n_moving = n_agree = 0
+    for k in range(n):
+        turned, tolerance = cell.shift[k] * heading, 3 * math.sqrt(cell.noise[k]) + pixel
+        agrees = cell.good[k] > 0.5 and abs(turned.imag) < tolerance + ACROSS_FRACTION * turned.real
+        n_moving, n_agree = n_moving + (cell.stuck[k] <= 0.5), n_agree + agrees
+        if pairs.years[cell.pair[k]] < SHORT_YEARS:
+            n_short, n_short_agree = n_short + 1, n_short_agree + agrees
+    # Long pairs may fail where short ones are sound.
+    if n_short >= 3:
+        return n_short_agree <= _MIN_GOOD_SHARE * n_short
+    return n_moving >= 3 and n_agree <= _MIN_GOOD_SHARE * n_moving

@@ -1,0 +1,88 @@
+"""The constants of the model of a cell, and the arrays that its compiled functions exchange.
+
+Vectors are complex, east + i north. Variances are those of one component.
+"""
+
+from typing import Any, NamedTuple
+
+from ...core._jit.cache import njit
+from .._numerics.structs import JIT
+
+IMAGE_SHARE, MIN_PAIR_SHARE = 0.6, 0.3
+"""Share of a cell's typical variance that comes with the images, and the least share that is left to a pair."""
+SUN_PX = 0.2
+"""Features move with the sun by so much from equinox to solstice, but by no more than the cell's pairs scatter."""
+BIAS_PX, BIAS_FRACTION = 0.03, 0.2
+"""Matches lean towards whole pixels and towards zero, alike in all pairs: by so much, or this part of their noise."""
+SEASON_YEARS = 0.024
+"""Amplitude of the yearly wave of the position, as the time in which the ice moves that far: 15 % of the speed."""
+UNSTEADY_FRACTION = 0.1
+"""A pair differs from the mean by this fraction of the speed, unless the cell shows more."""
+MEMORY_YEARS = 0.1
+"""A change of speed lasts about so long."""
+OWN_CHANGE_SHARE = 0.25
+"""Share of the variance of such changes that counts as the pair's own, so that no single pair decides a period.
+It shapes the weights, and is no part of the error."""
+ACROSS_FRACTION = 0.25
+"""Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
+WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
+"""Share of wild matches, and how far they scatter beyond the displacement of the ice."""
+HIDDEN_PX_PER_YEAR = 3.0
+"""Typical motion of ice that hides behind standing relief."""
+
+START_X, START_Y, START_VARIANCE, AROUND_X, AROUND_Y, AROUND_VARIANCE, STUCK_FACTOR, N_PRIOR = range(8)
+"""Columns of a prior: the velocity by which pairs are classed at first, that of the neighbours alone (NaN where
+unknown), and a factor on the prior of stuck matches."""
+VX, VY, LOCAL_X, LOCAL_Y, COMMON_X, COMMON_Y, GOOD, STUCK, EXPOSURE, MONTHS, IS_RANDOM, N_RESULT = range(12)
+"""Columns of a result: the velocity, its errors that neighbours can reduce and that they share, the numbers of good
+and stuck pairs, the mean prior that the good ones are stuck, their months, and 1 where the vectors are chance."""
+
+
+class Cell(NamedTuple):
+    """Work space: the first n entries of each array belong to the n valid pairs of a cell."""
+
+    pair: Any
+    shift: Any
+    """Displacement [m]."""
+    noise: Any
+    """Variance of the displacement that is stated, registration included [m2]."""
+    stuck_prior: Any
+    good: Any
+    stuck: Any
+    """Probabilities of the classes."""
+    precision: Any
+    """1 / the variance that a pair shares with no other, times its robust weight."""
+    weight: Any
+    """The mean is the sum of these times the displacements [1/year]."""
+    residual: Any
+    direction: Any
+    product: Any
+    """The vectors of conjugate gradients."""
+    images: Any
+    """One entry for each image; all 0 between uses."""
+    positions: Any
+    """One entry for each image, and one for the end of the period."""
+
+
+class Model(NamedTuple):
+    """The sizes of the errors that the pairs of a cell share."""
+
+    image: float
+    sun: float
+    """Variances of an image's local error, and of the drift's amplitude [m2]."""
+    bias: float
+    """1 sigma of the lean of all matches [m]."""
+    season: float
+    """Variance of the amplitude of the position's yearly wave [m2]."""
+    unsteady: float
+    """The fraction of the speed by which a pair differs from the mean."""
+    walk: float
+    """The growth of the position's variance through changes of speed [m2/year]."""
+    beyond: float
+    """The square of the speed, which scales `Pairs.beyond`."""
+
+
+@njit(**JIT)
+def square(vector: complex) -> float:
+    """Return the squared length of a vector."""
+    return vector.real**2 + vector.imag**2
