@@ -217,3 +217,23 @@ def test_means_over_areas_count_the_shared_neighbours():
         rows.append([area["vx"].item() - 30, area["vx_error"].item(), float(mean["vx_error"].median())])
     misses, errors, of_cells = np.array(rows).T
     assert np.sqrt(np.mean(misses**2)) < errors.mean() < of_cells.mean()
+
+
+def test_slow_ice_whose_long_pairs_nearly_all_stick_keeps_the_truth_in_its_interval():
+    velocity = make_pairs(5.0, noise=0.3, stuck=True)
+    velocity = velocity.assign({name: 10 * velocity[name] for name in ("vx_error_px", "vy_error_px")})
+    short = velocity["date_dt"] < 100
+    velocity = velocity.assign({n: velocity[n].where(~short, velocity[n] / 10) for n in ("vx_error_px", "vy_error_px")})
+    assert inside(og.mean_map(velocity), 5) > 0.9
+
+
+@pytest.mark.real
+def test_long_pairs_that_read_a_tenth_of_jakobshavn_are_left_out(data):
+    velocity = og.open_velocity(next((data / "timeseries").glob("itslive_v2_point_jakobshavn*.csv"))).load()
+    is_landsat = np.array([name in "78" for name in velocity["satellite_img1"].values])
+    velocity = velocity.isel(mid_date=is_landsat & (velocity["acquisition_date_img1"].dt.year > 2016).values)
+    is_short = velocity["date_dt"].values < 100
+    assert is_short.mean() < 0.3
+    every, short = (og.mean_map(pairs)["v"].item() for pairs in (velocity, velocity.isel(mid_date=is_short)))
+    assert every == pytest.approx(short, rel=0.03)
+    assert short > 6000

@@ -25,6 +25,8 @@ from .model import (
 )
 from .pairs import SHORT_YEARS, Pairs
 
+_STUCK_FRACTION = 0.05
+"""Stuck matches scatter by this fraction of the motion: on fast ice they lie anywhere in a search that is too small."""
 _STUCK_SEPARATION = 2.0
 """Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
 _PRIOR_PAIRS = 2.0
@@ -89,7 +91,8 @@ def classify(
         share = min(cell.stuck_prior[k] * stuck_ratio, 0.98)
         share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise + blur * years**2))
         good = (1 - share) / (misfit**3 * 2 * math.sqrt(along * across))
-        stuck = share / ((1 + square(cell.shift[k]) / (4 * noise)) ** 3 * 2 * noise)
+        near_zero = noise + (_STUCK_FRACTION * motion) ** 2
+        stuck = share / ((1 + square(cell.shift[k]) / (4 * near_zero)) ** 3 * 2 * near_zero)
         wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)
         cell.good[k], cell.stuck[k] = good / (good + stuck + wild), stuck / (good + stuck + wild)
         own += OWN_CHANGE_SHARE * unsteady * pairs.unsteady[p]

@@ -27,6 +27,7 @@ _OFF_ICE_FACTOR = 0.01
 """Outside the outlines, a long pair that shows no motion is nearly always right."""
 _HIDDEN_ODDS = 4.0
 """The odds that ice hides behind standing relief, where pairs of a year show no motion."""
+_BLEND_PX_PER_YEAR = 0.5
 _MAX_LOG_EVIDENCE = 4.0
 """Short pairs may also differ because the speed has changed, so they never make ice that clearly moves a suspect."""
 _AMBIGUOUS_PROBABILITY = 0.5
@@ -160,7 +161,10 @@ def _weigh_standing_relief(
     evidence = np.log1p(-resolved.clip(max=1 - 1e-12)) + dissent * resolved / (2 * variance)
     odds = odds * np.exp(np.minimum(evidence, _MAX_LOG_EVIDENCE))
     probability = odds / (1 + odds)
-    return probability, probability * dissent / 2
+    # On ice that moves about as far as matches scatter, stuck pairs pass for good ones, and slow the mean.
+    blend = (_BLEND_PX_PER_YEAR * ground.pixel) ** 2
+    blended = fitted[..., model.EXPOSURE] * dissent * (blend / (blend + variance)) ** 2
+    return probability, np.maximum(probability * dissent / 2, blended)
 
 
 def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground: Ground) -> dict[str, NDArray[Any]]:
