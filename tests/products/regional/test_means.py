@@ -5,10 +5,13 @@ import pandas as pd
 import pytest
 
 from ogive import flags
+from ogive.clean._correlation import Correlation
+from ogive.invert._mean_fit.passes import REACH_CELLS, Ground
 from ogive.products.regional import _table, _vectors
 from ogive.products.regional._means import estimate_means
+from ogive.products.regional._pyramid import coarsen
 from ogive.products.regional._vectors import FIELDS, SUN_ERROR, Vectors
-from ogive.products.regional.layout import Quality, describe_months
+from ogive.products.regional.layout import PYRAMID_VARIABLES, Quality, describe_months, make_empty
 
 SUMMER = np.array([0, 10, 20, 35, 55, 70])
 
@@ -21,6 +24,7 @@ def make_vectors(days, speed, cells=1, *, longest=430, common_error=0.0):
     labels = {f"{name}_img{k}": text for name, text in (("mission", "S"), ("satellite", "2A")) for k in (1, 2)}
     labels |= {"geometry_img1": "", "geometry_img2": ""}
     about = {"days": span, "pixel": 10.0, "common_error": common_error, "stable_shift_flag": 2 if common_error else 1}
+    about |= {"vx_registration_error": 0.0, "vy_registration_error": 0.0}
     pairs = pd.DataFrame({"t1": dates[first], "t2": dates[second], **labels, **about})
     noise, per_metre = np.random.default_rng(0).normal(0, 0.5, (2, days.size, cells)), 365 / span[:, None]
     values = {f"{c}{field}": np.zeros((span.size, cells), np.float32) for c in ("vx", "vy") for field in FIELDS}
@@ -31,8 +35,50 @@ def make_vectors(days, speed, cells=1, *, longest=430, common_error=0.0):
     return Vectors(pairs, values | {"flag": failed * np.uint16(flags.LOW_CORRELATION)})
 
 
+def estimate(vectors, years, spacing=REACH_CELLS + 1):
+    """The variables (years, cells) of cells in one row of ice; by default they are too far apart to share."""
+    at = spacing * np.arange(vectors.values["vx"].shape[1])
+    ground = Ground(np.ones((1, at[-1] + 1), bool), 80.0, 10.0, Correlation(320.0, 0.75, 5120.0))
+    means = estimate_means(vectors.pairs, lambda: [(at, vectors.values)], ground, years)
+    return {name: values[:, 0, at] for name, values in means.items()}
+
+
+def test_stuck_long_pairs_do_not_zero_the_mosaic():
+    """The last cell has stuck pairs alone."""
+    icefall = make_vectors(np.concatenate([SUMMER, SUMMER + 365, SUMMER + 730]), 150.0, cells=6)
+    is_long = (icefall.pairs["days"] > 200).to_numpy()
+    icefall.values["vx"][is_long] -= 150
+    icefall.values["vx"][~is_long, -1] = np.nan
+    means = estimate(icefall, (2021, 2022, 2023), spacing=1)
+    np.testing.assert_allclose(means["vx"], 150, atol=8)
+    assert (means["quality"] == Quality.SEASONAL).all()
+    assert (means["flag"] == [0] * 5 + [flags.INTERPOLATED]).all()
+    assert (means["count"] == [15] * 5 + [0]).all()
+
+
+def test_ice_that_only_long_pairs_call_still_is_marked():
+    still = make_vectors(np.array([0, 365, 730]), 0.0)
+    assert estimate(still, (2022,))["quality"].item() == Quality.MAYBE_STUCK
+
+
+@pytest.mark.parametrize("season", [SUMMER, np.arange(0, 365, 30)], ids=["summers", "all year"])
+def test_a_fast_year_does_not_leak_into_its_neighbours(season):
+    vectors = make_vectors(np.concatenate([season + 365 * k for k in range(4)]), 50.0, cells=50)
+    t1, t2 = (vectors.pairs[name].clip(pd.Timestamp("2023"), pd.Timestamp("2024")) for name in ("t1", "t2"))
+    vectors.values["vx"] += 15 * ((t2 - t1).dt.days / vectors.pairs["days"]).to_numpy("f4")[:, None]
+    np.testing.assert_allclose(estimate(vectors, (2022, 2023, 2024))["vx"].mean(1), [50, 65, 50], atol=1)
+
+
+def test_the_pyramid_keeps_the_errors_and_remarks_of_cells_that_share():
+    fine = make_empty((1, 2, 4), PYRAMID_VARIABLES)
+    fine["v_error"][:], fine["cells"][:], fine["flag"][:] = 3, 1, [0] + 3 * [flags.INTERPOLATED]
+    fine["quality"][0, 0, 0] = Quality.MAYBE_STUCK
+    coarse = [coarsen(fine)[name].ravel().tolist() for name in ("v_error", "flag", "quality")]
+    assert coarse == [[3, 3], [0, flags.INTERPOLATED], [Quality.MAYBE_STUCK, 0]]
+
+
 def test_the_error_of_a_season_allows_for_images_that_pairs_share():
-    means = estimate_means([make_vectors(SUMMER, 20.0, cells=2000)], (2021,))
+    means = estimate(make_vectors(SUMMER, 20.0, cells=2000), (2021,))
     assert (means["quality"] == Quality.SEASONAL).all()
     assert describe_months(int(means["months"][0, 0])) == "Jul-Sep"
     assert np.mean(means["vx"]) == pytest.approx(20, abs=0.25)
@@ -45,7 +91,7 @@ def test_fast_ice_gets_its_season_although_a_year_long_pair_matched_by_chance():
     fast = make_vectors(days, 900.0, longest=60)
     chance = np.flatnonzero(fast.pairs["days"] > 300)[[3, 40]]
     fast.values["vx"][chance], fast.values["vy"][chance], fast.values["flag"][chance] = 70, 5, 0
-    means = estimate_means([fast], (2022, 2025))
+    means = estimate(fast, (2022, 2025))
     assert (means["vx"][0].item(), means["quality"][0].item()) == (pytest.approx(900, abs=10), Quality.SEASONAL)
     assert means["flag"][1].item() == flags.GAP
 
@@ -54,7 +100,7 @@ def test_fast_ice_gets_its_season_although_a_year_long_pair_matched_by_chance():
 @pytest.mark.parametrize("speed", [20.0, 100.0])
 def test_misplaced_summer_images_give_no_wild_annual_mean(speed):
     days = np.concatenate([SUMMER, SUMMER + 365, SUMMER + 730])
-    means = estimate_means([make_vectors(days, speed, cells=200)], (2021, 2022, 2023))
+    means = estimate(make_vectors(days, speed, cells=200), (2021, 2022, 2023))
     miss = means["vx"] - speed
     assert np.sqrt(np.mean(miss**2)) < 4  # a summer alone gives 3 m/yr
     assert np.mean(np.abs(miss) <= 1.96 * means["vx_error"]) >= 0.9
@@ -62,12 +108,12 @@ def test_misplaced_summer_images_give_no_wild_annual_mean(speed):
 
 def test_a_lone_vector_counts_only_where_no_other_pair_failed():
     alone, among_failures = make_vectors(SUMMER[:2], 300.0), make_vectors(SUMMER[2:5], 300.0, longest=15)
-    assert estimate_means([alone], (2021,))["count"].item() == 1
-    assert estimate_means([among_failures], (2021,))["flag"].item() == flags.TOO_FEW_PAIRS
+    assert estimate(alone, (2021,))["count"].item() == 1
+    assert estimate(among_failures, (2021,))["flag"].item() == flags.TOO_FEW_PAIRS
 
 
 def test_an_error_that_all_pairs_share_is_not_averaged_away():
-    plain, tied = (estimate_means([make_vectors(SUMMER, 20.0, common_error=e)], (2021,)) for e in (0.0, 8.0))
+    plain, tied = (estimate(make_vectors(SUMMER, 20.0, common_error=e), (2021,)) for e in (0.0, 8.0))
     assert tied["vx_error"].item() == pytest.approx(np.hypot(plain["vx_error"].item(), 8), rel=1e-5)
     assert tied["quality"].item() & Quality.NO_STABLE_GROUND
 
@@ -128,18 +174,20 @@ def test_a_point_beside_the_edge_takes_nothing_from_the_other_side():
     assert out["flag"][0].tolist() == [0, 0, flags.TOO_NARROW]
 
 
-def test_the_jump_between_two_geometries_does_not_average_out():
+@pytest.mark.parametrize(("spans", "miss"), [([50], 1), (range(100), 0)], ids=["one baseline", "many"])
+def test_the_jump_between_two_geometries_does_not_average_out(spans, miss):
+    """Many baselines tell it from the flow."""
     pairs, values = make_vectors(np.arange(0, 100, 5), 20.0, cells=20)
-    rows = ((pairs["t1"] < "2021-08-23") & (pairs["t2"] > "2021-08-23")).to_numpy()
+    rows = ((pairs["t1"] < "2021-08-23") & (pairs["t2"] > "2021-08-23") & pairs["days"].isin(spans)).to_numpy()
     pairs = pairs[rows].assign(geometry_img1="Landsat Collection 1", geometry_img2="Landsat Collection 2")
     values, jump = {name: array[rows] for name, array in values.items()}, 8 * 365 / pairs[["days"]].to_numpy("f4")
     values |= {name: np.hypot(values[name], jump) for name in ("vx_error", "vy_error")} | {"vx": values["vx"] + jump}
-    means = estimate_means([Vectors(pairs, values)], (2021,))
-    np.testing.assert_allclose((means["vx"] - 20) / means["vx_error"], 1, atol=0.2)
+    means = estimate(Vectors(pairs, values), (2021,))
+    np.testing.assert_allclose((means["vx"] - 20) / means["vx_error"], miss, atol=0.2 if miss else 2)
 
 
 def test_a_season_has_the_error_of_the_correction_for_sunlight():
     vectors = make_vectors(SUMMER, 20.0)
-    plain = estimate_means([vectors], (2021,))["vx_error"].item()
+    plain = estimate(vectors, (2021,))["vx_error"].item()
     vectors.pairs[SUN_ERROR] = 3.0
-    assert estimate_means([vectors], (2021,))["vx_error"].item() == pytest.approx(np.hypot(plain, 3), rel=1e-5)
+    assert estimate(vectors, (2021,))["vx_error"].item() == pytest.approx(np.hypot(plain, 3), rel=1e-5)

@@ -122,7 +122,7 @@ def test_ground_far_from_the_ice_has_no_value(mapped):
     is_far = ~shapely.contains_xy(ice.buffer(210), mosaic["x"].values, mosaic["y"].values[:, None])
     assert is_far.mean() > 0.3
     assert (mosaic["flag"].values[:, is_far] == flags.NOT_COMPUTED).all()
-    np.testing.assert_array_equal(np.isfinite(mosaic["v"]), mosaic["flag"] == 0)
+    np.testing.assert_array_equal(np.isfinite(mosaic["v"]), np.isin(mosaic["flag"], [0, flags.INTERPOLATED]))
 
 
 def test_a_block_does_not_depend_on_its_extent_or_its_strips(mapped):

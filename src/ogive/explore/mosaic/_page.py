@@ -59,6 +59,7 @@ _REMARKS = {
     Quality.NO_STABLE_GROUND: "Most pairs had no stable ground in their unit, so the error is larger.",
     Quality.MARGIN: f"Within {MARGIN_M:g} m of the edge of the ice, where speeds are less certain.",
     Quality.RIM: "Outside the outlines.",
+    Quality.MAYBE_STUCK: "Long pairs show no motion, but may have matched relief that stays in place.",
 }
 
 
@@ -356,8 +357,8 @@ def describe_cell(cell: xr.Dataset, when: int) -> str:
     if np.isfinite(speed := float(at["v"])):
         digits = 1 if speed >= 10 and float(at["v_error"]) >= 0.1 else 2
         text = f"{speed:.{digits}f} ± {float(at['v_error']):.{digits}f} {style.SPEED_UNIT} (1σ) from "
-        text += f"{format_count(count, 'pair')}. "
-        text += f"Seasonal mean of {months}, not of the year." if quality & Quality.SEASONAL else f"Months: {months}."
+        seen = f"Seasonal mean of {months}, not of the year." if quality & Quality.SEASONAL else f"Months: {months}."
+        text += "its neighbours." if flag == flags.INTERPOLATED else f"{format_count(count, 'pair')}. {seen}"
     elif flag == flags.NOT_COMPUTED and not quality & Quality.INCOMPLETE:
         is_finished = cell.attrs.get(STATUS) == COMPLETE
         text = "not mapped: beyond the outlines and their rim" + ("." if is_finished else ", or not computed yet.")

@@ -1,36 +1,49 @@
 """One block of the mosaic, from the units that own its ice.
 
-Cells with the same owners are estimated together, from just these units' pairs, so that no value depends on the block.
+Cells with the same owners are estimated together, from just these units' pairs, and draw only on each other. With a
+halo of `REACH_CELLS`, no value then depends on the block, or on a unit that does not own the cell.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import shapely
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ... import flags
+from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
 from ...core import grid as grids
 from ...core import ground
+from ...invert._mean_fit.blocks import Layers
+from ...invert._mean_fit.passes import REACH_CELLS, Ground
 from ..fuse import jacobian
 from ._matches import open_matches
 from ._means import estimate_means
-from ._vectors import Points, UnitState, correct_across_orbits, list_pairs, read_vectors
+from ._vectors import Points, UnitState, Vectors, correct_across_orbits, list_pairs, read_vectors, turn_pairs
 from .layout import MARGIN_M, RIM_M, Quality, Values, make_empty
 from .ownership import find_owners
 
-CONTEXT_M = 1000.0
-"""A block needs the outlines within this distance."""
+Indices = NDArray[np.intp]
+Mask = NDArray[np.bool_]
+
+_CONTEXT_M = 1000.0
+"""A cell needs the outlines within this distance."""
 _SLIVER_M = 10.0
 """Gaps between neighbouring outlines of up to twice this width are ice."""
 MAX_READ_VECTORS = 16_000_000
-"""Vectors that a task holds at once, 34 bytes each; a block with more is read in strips."""
+"""Vectors that a task holds at once, 34 bytes each; a block with more is read in strips, most of them twice."""
 _MAX_FIT_VECTORS = 1_000_000
 """Vectors that are estimated at once; each takes some 200 bytes."""
+
+
+def measure_context(grid: GeoBox) -> float:
+    """Return the distance within which a block of this grid needs the outlines [m]."""
+    return _CONTEXT_M + REACH_CELLS * _measure_cell(grid)
 
 
 def compute_block(
@@ -51,41 +64,48 @@ def compute_block(
         The block.
     years : tuple of int
     outlines : array of shapes
-        The ice within `CONTEXT_M` of the block, on its map.
+        The ice within `measure_context` of the block, on its map.
     units : sequence of UnitState
-        All that cover a part of it.
+        All that cover a part of it or of its halo.
     max_vectors : int
         It changes memory and speed, never the result.
     """
-    axes = grids.coordinates(grid)
+    grid, core = grid.pad(REACH_CELLS), np.s_[..., REACH_CELLS:-REACH_CELLS, REACH_CELLS:-REACH_CELLS]
+    axes, shape = grids.coordinates(grid), (int(grid.shape[0]), int(grid.shape[1]))
     x, y = (array.ravel() for array in np.meshgrid(axes["x"].values, axes["y"].values))
-    out = make_empty((len(years), x.size))
-    ice = _Ice(outlines, str(grid.crs))
-    cells = np.flatnonzero(ice.contains(x, y, -RIM_M))
-    is_ice, is_inner = (ice.contains(x[cells], y[cells], depth) for depth in (0.0, MARGIN_M))
+    out, in_block = make_empty((len(years), x.size)), np.zeros(shape, np.bool_)
+    ice, in_block[core] = _Ice(outlines, str(grid.crs)), True
+    cells, ice_map = np.flatnonzero(ice.contains(x, y, -RIM_M)), ice.contains(x, y, 0.0).reshape(shape)
+    is_ice, is_inner = ice_map.ravel()[cells], ice.contains(x[cells], y[cells], MARGIN_M)
     owners = find_owners([unit.area for unit in units], x[cells], y[cells], str(grid.crs))
-    units = [unit for unit in units if owners[unit.area.name].any()]
-    readable = [unit for unit in units if unit.matches]
+    owned = np.array([owners[unit.area.name] for unit in units], np.bool_).reshape(len(units), cells.size)
     # 1. Cells without matches.
-    out["flag"][:, cells] = flags.OUTSIDE
-    for unit in units:
-        out["flag"][:, cells[owners[unit.area.name]]] = flags.NO_DATA
-    # 2. The others, in strips of rows.
-    n_vectors = sum(len(list_pairs(output, unit)) * owners[unit.area.name] for unit in readable) + 0 * cells
-    strips = np.cumsum(n_vectors) // max_vectors
-    for strip in np.unique(strips[n_vectors > 0]):
-        inside = (strips == strip) & (n_vectors > 0)
-        owned = np.array([owners[unit.area.name][inside] for unit in readable])
-        for at, means in _estimate_strip(output, grid, years, readable, cells[inside], owned, ice):
-            for name, values in means.items():
-                out[name][:, at] = values
+    out["flag"][:, cells] = np.where(owned.any(0), flags.NO_DATA, flags.OUTSIDE)
+    # 2. The others, in groups with the same owners.
+    is_readable = np.array([bool(unit.matches) for unit in units], np.bool_)
+    groups = _group_cells(owned, in_block.ravel()[cells] & owned[is_readable].any(0))
+    order, start = np.concatenate([cells[:0], *groups]), 0
+    reader = _Reader(output, grid, ice, units, cells[order], owned[:, order], max_vectors)
+    for group in groups:
+        members, start = np.arange(start, start + group.size), start + group.size
+        numbers = np.flatnonzero(owned[:, group[0]] & is_readable).tolist()
+        pairs = pd.concat([turn_pairs(output, units[k], str(grid.crs)) for k in numbers], ignore_index=True)
+        on_ground = _describe_ground(output, [units[k] for k in numbers], grid, ice_map)
+        for name, values in estimate_means(pairs, partial(reader.read, members, numbers), on_ground, years).items():
+            out[name][:, cells[group]] = values.reshape(len(years), -1)[:, cells[group]]
     rim = out["flag"][:, cells[~is_ice]]
     out["flag"][:, cells[~is_ice]] = np.where(rim == flags.TOO_NARROW, flags.TOO_FEW_PAIRS, rim)
     # 3. Remarks.
     out["quality"][:, cells] |= np.where(is_inner, 0, np.where(is_ice, Quality.MARGIN, Quality.RIM)).astype(np.uint8)
     for unit in (unit for unit in units if unit.has_failed):
         out["quality"][:, cells[owners[unit.area.name]]] |= np.uint8(Quality.INCOMPLETE)
-    return {name: values.reshape(len(years), *map(int, grid.shape)) for name, values in out.items()}
+    return {name: values.reshape(len(years), *shape)[core].copy() for name, values in out.items()}
+
+
+def _group_cells(owned: Mask, is_wanted: Mask) -> list[Indices]:
+    """List the cells that have the same owners, for each such group with a wanted cell; `owned` is (units, cells)."""
+    combinations: Any = np.unique(owned[:, is_wanted], axis=1).T if is_wanted.any() else []
+    return [np.flatnonzero((combination == owned.T).all(1)) for combination in combinations]
 
 
 class _Ice:
@@ -102,34 +122,69 @@ class _Ice:
         return np.asarray(shapely.intersects_xy(self._shapes[depth], x, y))
 
 
-def _estimate_strip(
-    output: str,
-    grid: GeoBox,
-    years: tuple[int, ...],
-    units: Sequence[UnitState],
-    cells: NDArray[np.intp],
-    owned: NDArray[np.bool_],
-    ice: _Ice,
-) -> list[tuple[NDArray[np.intp], Values]]:
-    """Return cells and their means, piece by piece; `owned` is (units, cells)."""
-    axes, (rows, columns) = grids.coordinates(grid), np.divmod(cells, int(grid.shape[1]))
-    vectors = {}
-    for k, unit in enumerate(units):
-        if (owns := owned[k]).any():
-            matches = open_matches(output, unit.area.name, unit.matches)
-            turn = np.eye(2, dtype=np.float32)[:, :, None]
-            if matches.grid.crs != grid.crs:
-                turn = jacobian(matches.grid, grid)[:, :, rows[owns], columns[owns]]
-            x, y = axes["x"].values[columns[owns]], axes["y"].values[rows[owns]]
-            scales = scales_of(matches.pairs)
-            reach = float(np.clip(round(scales.min_chip * scales.cell / 2, -1), MARGIN_M, CONTEXT_M - RIM_M))
-            points = Points(x, y, str(grid.crs), turn, ice.contains(x, y, 0.0), ~ice.contains(x, y, reach))
-            vectors[k] = read_vectors(output, unit, points, partial(ice.contains, depth=0.0))
-    pieces, column_in_unit = [], np.cumsum(owned, 1) - 1
-    for combination in np.unique(owned, axis=1).T:
-        members, owners = np.flatnonzero((combination == owned.T).all(1)), np.flatnonzero(combination).tolist()
-        n_vectors = members.size * sum(len(vectors[k].pairs) for k in owners)
-        for piece in np.array_split(members, -(-n_vectors // _MAX_FIT_VECTORS)):
-            parts = [correct_across_orbits(vectors[k].select(column_in_unit[k, piece])) for k in owners]
-            pieces.append((cells[piece], estimate_means(parts, years)))
-    return pieces
+class _Reader:
+    """Reads the vectors at some cells of a map in strips, and holds the last strip.
+
+    `owned` is (units, cells); cells with the same owners should follow each other.
+    """
+
+    def __init__(
+        self,
+        output: str,
+        grid: GeoBox,
+        ice: _Ice,
+        units: Sequence[UnitState],
+        cells: Indices,
+        owned: Mask,
+        max_vectors: int,
+    ) -> None:
+        self._output, self._grid, self._ice, self._units, self._cells = output, grid, ice, units, cells
+        self._n_pairs = np.array([len(list_pairs(output, unit)) if unit.matches else 0 for unit in units], np.int64)
+        self._owned, self._strips = owned, np.cumsum(self._n_pairs @ owned) // max_vectors
+        self._strip, self._vectors = -1, dict[int, Vectors]()
+
+    def read(self, members: Indices, owners: Sequence[int]) -> Iterator[tuple[Indices, Layers]]:
+        """Yield some of the cells, piece by piece, with the vectors of the units that own them."""
+        for strip in sorted(np.unique(self._strips[members]), key=lambda strip: strip != self._strip):
+            is_inside = self._strips == strip
+            if strip != self._strip:
+                self._strip, self._vectors = strip, {}
+            for k in (k for k in owners if k not in self._vectors):
+                self._vectors[k] = self._read_unit(self._units[k], self._cells[is_inside & self._owned[k]])
+            column = np.cumsum(self._owned[owners] & is_inside, 1) - 1
+            for piece in _split(members[is_inside[members]], self._n_pairs[owners].sum()):
+                parts = [self._vectors[k].select(at).values for k, at in zip(owners, column[:, piece], strict=True)]
+                yield self._cells[piece], {name: np.concatenate([part[name] for part in parts]) for name in parts[0]}
+
+    def _read_unit(self, unit: UnitState, cells: Indices) -> Vectors:
+        grid, ice, matches = self._grid, self._ice, open_matches(self._output, unit.area.name, unit.matches)
+        axes, (rows, columns) = grids.coordinates(grid), np.divmod(cells, int(grid.shape[1]))
+        turn = np.eye(2, dtype=np.float32)[:, :, None]
+        if matches.grid.crs != grid.crs:
+            turn = jacobian(matches.grid, grid)[:, :, rows, columns]
+        x, y, scales = axes["x"].values[columns], axes["y"].values[rows], scales_of(matches.pairs)
+        reach = float(np.clip(round(scales.min_chip * scales.cell / 2, -1), MARGIN_M, _CONTEXT_M - RIM_M))
+        points = Points(x, y, str(grid.crs), turn, ice.contains(x, y, 0.0), ~ice.contains(x, y, reach))
+        vectors = read_vectors(self._output, unit, points, partial(ice.contains, depth=0.0))
+        for piece in _split(np.arange(cells.size), len(vectors.pairs)):
+            for name, values in correct_across_orbits(vectors.select(piece)).values.items():
+                vectors.values[name][:, piece] = values
+        return vectors
+
+
+def _split(cells: Indices, n_pairs: int) -> list[Indices]:
+    """Split cells into pieces that are estimated at once."""
+    return np.array_split(cells, min(cells.size, -(-cells.size * n_pairs // _MAX_FIT_VECTORS)))
+
+
+def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_ice: Mask) -> Ground:
+    """Describe a map with the finest pixel and the widest chip of these units."""
+    scales = [scales_of(open_matches(output, unit.area.name, unit.matches).pairs) for unit in units]
+    correlation = max(assume_correlation(of_unit, of_unit.cell) for of_unit in scales)
+    # Only the part of an error that neighbours do not have too is worth blurring the map for.
+    pixel, sharing = min(of_unit.pixel for of_unit in scales), 1 - correlation.share
+    return Ground(is_ice, _measure_cell(grid), pixel, correlation, sharing)
+
+
+def _measure_cell(grid: GeoBox) -> float:
+    return float(grid.affine.a * ground.map_unit(str(grid.crs)))

@@ -1,181 +1,177 @@
-"""The mean velocity of each year at some cells: the annual mean where pairs cover the year, else that of the season."""
+"""The mean map of each year, from the pairs that overlap it; `invert._mean_fit` is the estimator.
 
-import json
-from collections.abc import Sequence
+A cell whose good pairs do not cover the year gets the mean of its season instead, from the short pairs alone.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
 import pandas as pd
-import xarray as xr
-from affine import Affine
 from numpy.typing import NDArray
-from odc.geo.geobox import GeoBox
 from scipy import sparse
 
 from ... import flags
-from ...clean._geometry import list_jumps, mark_geometry_error
-from ...core import grid as grids
+from ...clean._geometry import list_jumps
 from ...core._attrs import GEOMETRIES
-from ...core._velocity.baselines import Baselines, find_decorrelated
-from ...core._velocity.median_map import median_valid
-from ...core._velocity.speed import speed
-from ...invert import invert
-from ...invert._end_windows import quiet_windows
-from ...invert._smoothing import without_smoothing
-from ...invert.annual import AnnualOptions
-from ._registration.table import COMPONENTS, Source
-from ._vectors import SUN_ERROR, Vectors
-from .layout import Quality, Values, make_empty
+from ...invert._mean_fit import cells as columns
+from ...invert._mean_fit.blocks import CellFitter, Layers
+from ...invert._mean_fit.pairs import describe_pairs
+from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, N_FIELDS, REACH_CELLS, Ground, estimate_map, is_short
+from ._registration.table import Source
+from ._vectors import REGISTRATION_ERRORS, SUN_ERROR
+from .layout import VARIABLES, Quality, Values
 
 Float = NDArray[np.float64]
-Mask = NDArray[np.bool_]
+Indices = NDArray[np.intp]
+Pieces = Callable[[], Iterable[tuple[Indices, Layers]]]
+"""Yields cells, as flat indices of a map, with the `Vectors.values` of all pairs there."""
 
-MAX_SEASON_DAYS = 200
+_MAX_SEASON_DAYS = 200
 """Longer pairs belong to no season."""
-_VARIATION_FRACTION = 0.03
-"""Part of the speed that is added to a pair's error as a weight, so that no long pair alone decides on fast ice."""
-_TOLERANCE_FRACTION, _TOLERANCE_SIGMAS = 0.1, 4.0
-"""A pair may differ from the season's median by so many sigmas of its error and this part of the speed."""
+_MIN_OWN_MONTHS = 6
+"""Pairs that touch fewer months of the year itself give the mean of another year."""
 _MAX_ERROR_RATIO, _MAX_ERROR_FRACTION = 2.0, 0.1
 """An annual mean gives way to the season's if its error is more than so many times that one's, and this part of the
 speed, by which a summer usually differs from its year. The pairs then span the winter, but do not tell which year
 its motion belongs to."""
+_SEASON_UNSTEADY = 0.4
+"""`Pairs.unsteady` in the mean of a season. That mean is of the times that were seen, so changes of speed only keep a
+long pair from deciding alone."""
+_OWN_MONTHS_SHIFT = 12
+"""`Pairs.months` carries the months of the year itself in the bits above those of any year."""
 
 
-def estimate_means(parts: Sequence[Vectors], years: tuple[int, ...]) -> Values:
-    """Estimate all variables of the mosaic, each (years, cells), from the vectors of the units that own these cells."""
-    # In the order of the dates, so that no sum depends on the order of the stores.
-    pairs = pd.concat([part.pairs for part in parts], ignore_index=True).sort_values(["t1", "t2"], kind="stable")
-    values = {name: np.concatenate([part.values[name] for part in parts])[pairs.index] for name in parts[0].values}
-    pairs, flag = pairs.reset_index(drop=True), values.pop("flag")
-    baselines = Baselines(pairs["days"].to_numpy(), float(pairs["pixel"].min()))
-    errors = (values["vx_error"].T, values["vy_error"].T)
-    is_chance = find_decorrelated(values["vx"].T, values["vy"].T, flag.T, baselines, errors).T
-    valid = ~is_chance & np.isfinite(values["vx"]) & (values["vx_error"] > 0) & (values["vy_error"] > 0)
-    values = {name: np.where(valid, array, np.float32(np.nan)) for name, array in values.items()}
-    annual = _invert_years(pairs, values, years) if valid.any() else None
-    out = make_empty((len(years), valid.shape[1]))
-    is_narrow = np.all([flags.has(part.values["flag"], flags.TOO_NARROW).any(0) for part in parts], 0)
-    for k, year in enumerate(years):
-        months = _list_months(pairs, year)
-        in_season = _is_seasonal(pairs, year)[:, None]
-        mean, used = _average_season(pairs, values, valid & in_season, (flags.failed(flag) & in_season).any(0))
-        is_annual = np.zeros(valid.shape[1], np.bool_) if annual is None else _prefer_annual(annual, k, mean)
-        if annual is not None:
-            mean = {name: np.where(is_annual, annual[name][k], array) for name, array in mean.items()}
-            used = np.where(is_annual, valid & (months > 0)[:, None], used)
-        has_value = np.isfinite(mean["vx"])
-        # Pairs weigh in the remarks as they do in the mean.
-        weights = np.where(used, values["vx_error"].astype(np.float64) ** -2.0, 0)
-        remarks = np.stack([np.ones(len(pairs)), pairs["common_error"], pairs["stable_shift_flag"] != Source.ROCK])
-        total, common_error, off_rock = sparse.csr_array(remarks) @ weights
-        for name in COMPONENTS:
-            out[name][k] = mean[name]
-            out[f"{name}_error"][k] = np.hypot(mean[f"{name}_error"], common_error / np.where(total > 0, total, 1))
-        out["count"][k] = np.where(has_value, used.sum(0), 0)
-        out["months"][k] = np.where(has_value, np.bitwise_or.reduce(used * months[:, None]), 0)
-        out["flag"][k] = np.where(has_value, 0, flags.TOO_FEW_PAIRS if months.any() else flags.GAP)
-        out["flag"][k, is_narrow & ~has_value] = flags.TOO_NARROW
-        is_unreadable = (flags.has(flag, flags.UNREADABLE) & (months > 0)[:, None]).any(0)
-        out["quality"][k] = (
-            Quality.SEASONAL * (has_value & ~is_annual)
-            + Quality.NO_STABLE_GROUND * (has_value & (2 * off_rock > total))
-            + Quality.INCOMPLETE * (~has_value & is_unreadable)
-        )
-    out["v"][:], out["v_error"][:] = speed(out["vx"], out["vy"], out["vx_error"], out["vy_error"])
-    return out
+def estimate_means(pairs: pd.DataFrame, read: Pieces, ground: Ground, years: tuple[int, ...]) -> Values:
+    """Estimate all variables of the mosaic, each (years, y, x). `read` is called twice, whatever the number of years.
 
+    `pairs` has the rows of `turn_pairs`, in any order.
+    """
+    # The years lie below each other on one map, too far apart to share.
+    is_ice = np.pad(ground.is_ice, ((0, REACH_CELLS), (0, 0)))
+    shape, rows = (len(years), is_ice.size), [_find_overlapping(pairs, year) for year in years]
+    fitters = {k: _Year(pairs, rows[k], year, ground.pixel) for k, year in enumerate(years) if rows[k].size}
+    fitted, gaps = np.full((*shape, N_FIELDS), np.nan), np.full(shape, flags.GAP, np.uint16)
+    is_off_rock, is_unreadable = np.zeros((2, *shape), np.bool_)
 
-def _prefer_annual(annual: dict[str, Any], k: int, season: dict[str, Float]) -> Mask:
-    """Test where year k has an annual mean, unless that says far less than the mean of the season."""
-    error, season_error = (
-        np.hypot(annual["vx_error"][k], annual["vy_error"][k]),
-        np.hypot(season["vx_error"], season["vy_error"]),
+    def fit(prior: Float, short_only: bool) -> Float:
+        for at, layers in read():
+            for k, year in fitters.items():
+                fitted[k, at] = (year.fit_short if short_only else year.fit)(layers, prior.reshape(*shape, -1)[k, at])
+                if not short_only:
+                    gaps[k, at], is_off_rock[k, at], is_unreadable[k, at] = year.examine(layers)
+        return fitted.reshape(*prior.shape[:2], N_FIELDS).copy()
+
+    maps = estimate_map(fit, ground._replace(is_ice=np.tile(is_ice, (len(years), 1))))
+    out = {name: maps[name].reshape(shape) for name in VARIABLES}
+    has_value, months = np.isfinite(out["vx"]), _read_months(fitted)
+    out["months"] = has_value * (months >> _OWN_MONTHS_SHIFT)
+    out["flag"] = np.where(has_value, out["flag"], gaps)
+    out["quality"] = np.where(
+        has_value,
+        (out["quality"] & Quality.MAYBE_STUCK)
+        + Quality.SEASONAL * ~_covers_year(months)
+        + Quality.NO_STABLE_GROUND * is_off_rock,
+        Quality.INCOMPLETE * is_unreadable,
     )
-    limit = np.maximum(_MAX_ERROR_RATIO * season_error, _MAX_ERROR_FRACTION * np.hypot(season["vx"], season["vy"]))
-    return np.asarray(np.isfinite(annual["vx"][k]) & ~(error > limit))
-
-
-def _invert_years(pairs: pd.DataFrame, values: dict[str, NDArray[Any]], years: tuple[int, ...]) -> dict[str, Any]:
-    """Run the annual inversion on scattered cells, which it gets as one row of a map."""
-    row = GeoBox((1, values["vx"].shape[1]), Affine(1, 0, 500_000, 0, -1, 0), "EPSG:32631")
-    labels = {
-        f"{name}_img{k}": pairs[f"{name}_img{k}"] for name in ("mission", "satellite", "geometry") for k in (1, 2)
+    return {
+        name: out[name].reshape(len(years), *is_ice.shape)[:, :-REACH_CELLS].astype(dtype)
+        for name, (dtype, _) in VARIABLES.items()
     }
-    labels |= {f"acquisition_date_img{k}": pairs[f"t{k}"] for k in (1, 2)}
-    velocity = xr.Dataset(
-        {name: (("mid_date", "y", "x"), array[:, None], {"units": "meter/year"}) for name, array in values.items()},
-        {
-            "mid_date": (pairs["t1"] + (pairs["t2"] - pairs["t1"]) / 2).to_numpy(),
-            **{name: ("mid_date", column.to_numpy()) for name, column in labels.items()},
-            **grids.georeference(row),
-        },
-        {"provenance": json.dumps({"cube": {"pixel_size": float(pairs["pixel"].min())}})},
-    )
-    velocity = mark_geometry_error(velocity)  # the errors of the vectors include it
-    if SUN_ERROR in pairs:
-        velocity[SUN_ERROR] = "mid_date", pairs[SUN_ERROR].to_numpy()
-    windows = np.array([[str(year), str(year + 1)] for year in years], "M8[ns]")
-    with quiet_windows():
-        series = invert(velocity, method="annual", every=windows, options=AnnualOptions(partial=True))
-    return {name: series[name].values[:, 0] for name in ("vx", "vy", "vx_error", "vy_error")}
 
 
-def _list_months(pairs: pd.DataFrame, year: int) -> NDArray[np.uint16]:
-    """Return the months of a year that each pair overlaps, as bits."""
-    edges = (np.datetime64(f"{year}-01") + np.arange(13)).astype("M8[ns]")
-    overlaps = (pairs["t1"].to_numpy()[:, None] < edges[1:]) & (pairs["t2"].to_numpy()[:, None] > edges[:-1])
-    return np.asarray(overlaps @ (1 << np.arange(12)), np.uint16)
+def _find_overlapping(pairs: pd.DataFrame, year: int) -> Indices:
+    """List the pairs that overlap a year by their dates, so that no sum depends on the order of the stores."""
+    t1, t2 = pairs["t1"].to_numpy(), pairs["t2"].to_numpy()
+    order = np.lexsort([t2, t1])
+    return order[((t1 < np.datetime64(str(year + 1))) & (t2 > np.datetime64(str(year))))[order]]
 
 
-def _is_seasonal(pairs: pd.DataFrame, year: int) -> Mask:
-    middle = pairs["t1"] + (pairs["t2"] - pairs["t1"]) / 2
-    return np.asarray((middle.dt.year == year) & (pairs["days"] <= MAX_SEASON_DAYS))
+class _Year:
+    """Fits cells to the pairs that overlap a year."""
+
+    def __init__(self, pairs: pd.DataFrame, rows: Indices, year: int, pixel: float) -> None:
+        self._rows, pairs, edges = rows, pairs.iloc[rows], _count_days(np.datetime64(f"{year}-01") + np.arange(13))
+        t1, t2 = _count_days(pairs["t1"]), _count_days(pairs["t2"])
+        self._is_off_rock = (pairs["stable_shift_flag"] != Source.ROCK).to_numpy()
+        self._fitter = _make_fitter(pairs, edges, pixel)
+        self._short = np.flatnonzero(is_short(self._fitter.pairs))
+        middle = (t1 + t2) / 2
+        self._season = np.flatnonzero((middle >= edges[0]) & (middle < edges[-1]) & (t2 - t1 <= _MAX_SEASON_DAYS))
+
+    def fit_short(self, layers: Layers, prior: Float) -> Float:
+        """Fit the short pairs."""
+        return self._fitter.select(self._short)(_select(layers, self._rows[self._short]), prior)
+
+    def fit(self, layers: Layers, prior: Float) -> Float:
+        """Fit all pairs; where the good ones do not tell the mean of the year, fit those of the season."""
+        fitted = self._fitter(_select(layers, self._rows), prior)
+        is_covered = _covers_year(months := _read_months(fitted))
+        is_vague = _measure_error(fitted) > _MAX_ERROR_FRACTION * np.hypot(*fitted[:, [columns.VX, columns.VY]].T)
+        at = np.flatnonzero((months > 0) & (is_vague | ~is_covered))
+        season = self._fit_season(_select(layers, *np.ix_(self._rows[self._season], at)), prior[at])
+        is_better = ~is_covered[at] | (_MAX_ERROR_RATIO * _measure_error(season) < _measure_error(fitted[at]))
+        fitted[at[is_better]] = season[is_better]
+        return fitted
+
+    def _fit_season(self, layers: Layers, prior: Float) -> Float:
+        """Fit the mean of the times that were seen, whose error lacks that of all other times.
+
+        Of the drift of shading, it includes only what a correction leaves, `SUN_ERROR`.
+        """
+        fitter = self._fitter.select(self._season)
+        unseen = {name: 0 * getattr(fitter.pairs, name) for name in ("season", "beyond", "intervals", "sun")}
+        pairs = fitter.pairs._replace(**unseen, unsteady=np.full(self._season.size, _SEASON_UNSTEADY))
+        fitted = replace(fitter, pairs=pairs)(layers, prior)
+        # Where matches fail, one alone may be chance.
+        fitted[(fitted[:, columns.GOOD] < 2) & flags.failed(layers["flag"]).any(0)] = np.nan
+        return fitted
+
+    def examine(self, layers: Layers) -> tuple[NDArray[Any], ...]:
+        """Return for each cell the flag that a gap would have, and whether its pairs lack rock or a readable scene."""
+        gaps = np.where(flags.has(layers["flag"], flags.TOO_NARROW).any(0), flags.TOO_NARROW, flags.TOO_FEW_PAIRS)
+        vx, error, flag = (layers[name][self._rows] for name in ("vx", "vx_error", "flag"))
+        # Precise pairs count more. The order of a sparse product does not depend on the number of cells.
+        weights = np.where(np.isfinite(vx) & (error > 0), error, np.inf).astype(np.float64) ** -2.0
+        (balance,) = sparse.csr_array(np.where(self._is_off_rock, 1.0, -1.0)[None]) @ weights
+        return gaps, balance > 0, flags.has(flag, flags.UNREADABLE).any(0)
 
 
-def _average_season(
-    pairs: pd.DataFrame, values: dict[str, NDArray[Any]], candidates: Mask, has_failures: Mask
-) -> tuple[dict[str, Float], Mask]:
-    """Return the weighted mean of the pairs that agree with their median, with its errors, and the pairs used."""
-    used, rows = np.zeros_like(candidates), np.flatnonzero(candidates.any(1))
-    mean = {f"{name}{field}": np.full(used.shape[1], np.nan) for name in COMPONENTS for field in ("", "_error")}
-    if not rows.size:
-        return mean, used
-    valid = candidates[rows]
-    vectors = [np.where(valid, values[name][rows], np.nan).astype(np.float64) for name in COMPONENTS]
-    smoothing = [np.nan_to_num(values[f"{name}_smoothing_error"][rows]) for name in COMPONENTS]
-    noise = [
-        np.where(valid, without_smoothing(values[f"{name}_error"][rows], part), np.nan).astype(np.float64)
-        for name, part in zip(COMPONENTS, smoothing, strict=True)
-    ]
-    # 1. The pairs that agree; they must be the majority. Where matches fail, one alone may be chance.
-    medians = [median_valid(component.T) for component in vectors]
-    flow, vector_variance = np.hypot(*medians), (noise[0] ** 2 + noise[1] ** 2) / 2
-    median_variance = np.pi * median_valid(vector_variance.T) / np.maximum(valid.sum(0), 1)
-    tolerance = _TOLERANCE_SIGMAS * np.sqrt(vector_variance + median_variance + (_TOLERANCE_FRACTION * flow) ** 2)
-    agrees = np.hypot(vectors[0] - medians[0], vectors[1] - medians[1]) <= tolerance
-    count = agrees.sum(0)
-    agrees &= (count >= np.where(has_failures, 2, 1)) & (2 * count > valid.sum(0))
-    used[rows] = agrees
-    # 2. Their mean. Sums are sparse products, whose order does not depend on the number of cells.
-    images = np.unique(pairs[["t1", "t2"]].to_numpy()[rows].T.ravel(), return_inverse=True)[1]
-    network = sparse.csr_array((np.repeat([-1.0, 1.0], rows.size), (images, np.tile(np.arange(rows.size), 2))))
-    jumps = sparse.csr_array(list_jumps(pairs[list(GEOMETRIES)].to_numpy()[rows].T, pairs["days"].to_numpy()[rows]))
+def _make_fitter(pairs: pd.DataFrame, edges: Float, pixel: float) -> CellFitter:
+    """Describe pairs for the year whose months have these edges, with the errors that their registration leaves."""
+    t1, t2 = _count_days(pairs["t1"]), _count_days(pairs["t2"])
+    image1, image2 = np.unique([t1, t2], return_inverse=True)[1].reshape(2, -1)
+    registration = np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T)
+    jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, t2 - t1)
+    shared = np.vstack([jumps, np.nan_to_num(pairs.filter(["common_error", SUN_ERROR]).to_numpy(np.float64).T)])
+    fields = {"t1": t1, "t2": t2, "image1": image1, "image2": image2}
+    described = describe_pairs(fields, registration, shared[shared.any(1)], period=(edges[0], edges[-1]))
+    own_months = ((t1[:, None] < edges[1:]) & (t2[:, None] > edges[:-1])) @ (1 << np.arange(12))
+    described = described._replace(months=described.months | own_months << _OWN_MONTHS_SHIFT)
+    common = np.sqrt(registration**2 + (jumps**2).sum(0))
+    return CellFitter(described, common, np.zeros(len(pairs), np.complex64), pixel)
 
-    def add(terms: Float) -> Float:
-        return np.asarray(sparse.csr_array(np.ones((1, len(terms)))) @ terms).ravel()
 
-    for name, component, error, smoothed in zip(COMPONENTS, vectors, noise, smoothing, strict=True):
-        component, error = np.where(agrees, component, 0), np.where(agrees, error, 0)
-        variance = np.where(agrees, error**2 + (_VARIATION_FRACTION * flow) ** 2, np.inf)
-        weights = 1 / variance / np.where(agrees.any(0), add(1 / variance), np.nan)
-        mean[name] = add(weights * component)
-        # Errors may belong to the pairs, or to the images that they share; the larger result counts.
-        of_mean = np.maximum(add((weights * error) ** 2), add((network @ (weights * error)) ** 2) / 2)
-        scatter = add(weights**2 * (component - mean[name]) ** 2) * count / np.maximum(count - 1, 1)
-        of_jumps = add(np.asarray(jumps @ weights) ** 2)
-        mean[f"{name}_error"] = np.hypot(np.sqrt(np.maximum(of_mean, scatter) + of_jumps), add(weights * smoothed))
-        if SUN_ERROR in pairs:  # one fit corrects all pairs, so its error does not average out
-            of_sun = add(weights * pairs[SUN_ERROR].to_numpy()[rows, None])
-            mean[f"{name}_error"] = np.hypot(mean[f"{name}_error"], of_sun)
-    return mean, used
+def _measure_error(fitted: Float) -> Float:
+    """Return the error of the vector of a fit, without the chip's smoothing."""
+    return np.asarray(np.sqrt((fitted[:, columns.LOCAL_X : columns.COMMON_Y + 1] ** 2).sum(1)))
+
+
+def _read_months(fitted: Float) -> NDArray[np.int64]:
+    return np.nan_to_num(fitted[..., columns.MONTHS]).astype(np.int64)
+
+
+def _covers_year(months: NDArray[np.int64]) -> NDArray[np.bool_]:
+    """Test whether pairs with these `Pairs.months` give an annual mean."""
+    of_any, own = (sum(months >> first + k & 1 for k in range(12)) for first in (0, _OWN_MONTHS_SHIFT))
+    return np.asarray((of_any >= MIN_ANNUAL_MONTHS) & (own >= _MIN_OWN_MONTHS))
+
+
+def _select(layers: Layers, *indices: Indices) -> Layers:
+    return {name: values[indices] for name, values in layers.items()}
+
+
+def _count_days(times: Any) -> Float:
+    """Return the days since 1970."""
+    return np.asarray(np.asarray(times, "M8[ns]").astype(np.int64) / 86_400e9)

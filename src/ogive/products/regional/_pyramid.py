@@ -6,6 +6,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ... import flags
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage, put_all
 from ._store import MosaicStore
@@ -14,7 +15,7 @@ from .layout import BLOCK_CELLS, PYRAMID_VARIABLES, Level, Quality, Tile, Values
 
 _AVERAGED = ("vx", "vy", "vx_error", "vy_error", "v_error", "count")
 """Errors are averaged like values: those of neighbouring cells are far from independent."""
-_INHERITED = np.uint8(Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND)
+_INHERITED = np.uint8(Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND | Quality.MAYBE_STUCK)
 
 
 def renew_pyramid(output: Storage, store: MosaicStore, executor: Executor) -> None:
@@ -70,12 +71,12 @@ def coarsen(fine: Values) -> Values:
         out = {name: np.where(used, group(fine[name]) * weights, 0).sum(0) / total for name in _AVERAGED}
     flag = group(fine["flag"])
     # Valid cells of the rim are no reason for a gap.
-    reasons = np.where(flag == 0, make_empty(())["flag"], flag).min(0)
+    reasons = np.where(flags.invalid(flag), flag, flags.NOT_COMPUTED).min(0)
     quality = np.where(used, group(fine["quality"]) & _INHERITED, group(fine["quality"]) & Quality.INCOMPLETE)
     out |= {
         "v": np.hypot(out["vx"], out["vy"]),
         "count": np.rint(np.nan_to_num(out["count"])),
-        "flag": np.where(total > 0, 0, reasons),
+        "flag": np.where(total > 0, np.where(used, flag & flags.INTERPOLATED, flags.INTERPOLATED).min(0), reasons),
         "quality": np.bitwise_or.reduce(quality),
         "months": np.bitwise_or.reduce(group(fine["months"]) * used),
         "cells": total,

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from scipy.spatial import KDTree
 
 from ... import flags
+from ...clean._correlation import CAUTIOUS_SHARE
 from ...core import grid as grids
 from ...core import ground
 from ...core._inputs.untrusted import parse_error_classes
@@ -206,7 +207,8 @@ def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, 
         speeds, error = v[used].astype(np.float64), float(np.median(v_error[used]))
         if places is not None and is_covered(is_ice):
             filled, errors = fill_gaps(v[is_ice], v_error[is_ice], places[is_ice])
-            whole_error = estimate_mean_error(filled, errors, places[is_ice], ~has_value[is_ice])
+            is_filled = ~has_value | (flag == flags.INTERPOLATED)
+            whole_error = estimate_mean_error(filled, errors, places[is_ice], is_filled[is_ice])
             row |= {"v_whole": float(filled.mean()), "v_whole_error": whole_error}
             if is_narrow:
                 speeds, error = filled, whole_error
@@ -261,9 +263,11 @@ def estimate_mean_error(v: Float, v_error: Float, places: Float, is_filled: NDAr
 
     What all cells have in common is at most the error of the best ones; that of the filling is common too. The rest
     comes from the margins, has either sign, and is shared only nearby. A few cells are just a sample of their glacier.
+
+    Drawing on neighbours lowers a cell's local variance to about `CAUTIOUS_SHARE` at most, but not that of the mean.
     """
     common = np.percentile(v_error, 5)
     squares = np.unique(places[:, 0] // _SHARED_M + 1j * (places[:, 1] // _SHARED_M), return_inverse=True)[1]
     local = np.bincount(squares, np.sqrt(np.maximum(v_error**2 - common**2, 0))) / v.size
     filling = _GUESS_FRACTION * (v * is_filled).mean()
-    return float(np.sqrt(common**2 + (local**2).sum() + filling**2 + v.var(ddof=1) / v.size))
+    return float(np.sqrt(common**2 + (local**2).sum() / CAUTIOUS_SHARE + filling**2 + v.var(ddof=1) / v.size))

@@ -35,6 +35,7 @@ FIELDS = ("", "_error", "_smoothing_error", "_smoothing_estimate")
 """Suffixes of what a vector has for each component."""
 SUN_ERROR = "v_sun_drift_error"
 """Column of pairs that are corrected for sunlight; see `correct.sunlight`."""
+REGISTRATION_ERRORS = [f"{name}_registration_error" for name in COMPONENTS]
 _LABELS = [f"{name}_img{k}" for name in ("mission", "satellite", "orbit", "geometry") for k in (1, 2)]
 
 _SLOPE_DAMPING = 1e-3
@@ -107,6 +108,16 @@ def list_pairs(output: str, unit: UnitState) -> pd.DataFrame:
     if unit.cleaning.sunlight:
         table[SUN_ERROR] = read_sunlight(output, unit.area.name)[0].drift_error
     return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=masks.image_pixel(pairs))
+
+
+def turn_pairs(output: str, unit: UnitState, crs: str) -> pd.DataFrame:
+    """Return `list_pairs` with its `REGISTRATION_ERRORS` along the axes that another map has at the unit's centre."""
+    pairs, centre = list_pairs(output, unit).copy(), unit.area.polygon.centroid
+    transform = get_transformer(unit.area.crs, crs).transform
+    east = complex(*transform(centre.x + 1, centre.y)) - complex(*transform(centre.x, centre.y))
+    variances, kept = pairs[REGISTRATION_ERRORS].to_numpy() ** 2, (east.real / abs(east)) ** 2
+    pairs[REGISTRATION_ERRORS] = np.sqrt(kept * variances + (1 - kept) * variances[:, ::-1])
+    return pairs
 
 
 def describe_mixed_pairs(output: str, units: Sequence[UnitState]) -> str:

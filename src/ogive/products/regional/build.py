@@ -19,7 +19,8 @@ from ...core._crs import get_transformer
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
-from ._block import CONTEXT_M, compute_block
+from ...invert._mean_fit.passes import REACH_CELLS
+from ._block import compute_block, measure_context
 from ._matches import UNITS
 from ._pyramid import forget_pyramid, renew_pyramid
 from ._registration.cleaning import SUNLIGHT, measure_sunlight
@@ -34,7 +35,7 @@ from .layout import BLOCK_CELLS, MOSAIC, RIM_M, Tile
 from .outlines import Outlines, enclose
 from .ownership import UnitArea, find_owners
 
-_METHOD = 2
+_METHOD = 3
 """Raised with every change of the estimates between releases, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 _PROBES = 9
@@ -208,7 +209,8 @@ def build_mosaic(
         Tasks failed.
     """
     crs, units = str(grid.crs), sorted(units, key=lambda unit: unit.area.name)
-    tiles, context = locate_outlines(outlines, grid, RIM_M), locate_outlines(outlines, grid, CONTEXT_M)
+    distance = measure_context(grid)
+    tiles, context = locate_outlines(outlines, grid, RIM_M), locate_outlines(outlines, grid, distance)
     attrs = {
         "incomplete_units": " ".join(unit.area.name for unit in units if unit.has_failed),
         "provenance": json.dumps(
@@ -220,11 +222,14 @@ def build_mosaic(
         forget_pyramid(output, store)
     level, index = store.levels[0], shapely.STRtree([_project_area(unit.area, crs) for unit in units])
     boxes = {tile: level.grid_of(tile).extent.geom for tile in store.tiles}
-    covering = {tile: [units[k] for k in sorted(index.query(box, "intersects"))] for tile, box in boxes.items()}
-    inputs = {
-        tile: hash_values(_METHOD, version("ogive"), outlines.checksum, _select_owners(covering[tile], box, crs))
-        for tile, box in boxes.items()
-    }
+    covering, inputs = {}, {}
+    for tile, box in boxes.items():
+        halo = level.grid_of(tile).pad(REACH_CELLS).extent.geom
+        covering[tile] = [units[k] for k in sorted(index.query(halo, "intersects"))]
+        # Of a unit that owns only cells of the halo, just its area matters.
+        areas = [unit.area for unit in _select_owners(covering[tile], halo, crs)]
+        owners = _select_owners(covering[tile], box, crs)
+        inputs[tile] = hash_values(_METHOD, version("ogive"), outlines.checksum, owners, areas)
 
     # An ice sheet is projected once, not for each of its blocks.
     is_large = outlines.table["radius"].to_numpy() > _LARGE_RADIUS_M
@@ -233,7 +238,7 @@ def build_mosaic(
     def arguments(tile: Tile) -> tuple[Any, ...]:
         positions = np.array(context[tile])
         shapes = [*outlines.project(positions[~is_large[positions]], crs), *(large[k] for k in positions if k in large)]
-        around = boxes[tile].buffer(CONTEXT_M / ground.map_unit(crs), join_style="mitre")
+        around = boxes[tile].buffer(distance / ground.map_unit(crs), join_style="mitre")
         return output.name, level.grid_of(tile), years, shapely.intersection(shapes, around), covering[tile]
 
     begin_step(f"building the {format_count(len(inputs), 'block')} of the mosaic")

@@ -26,9 +26,11 @@ from ... import flags
 from ...core import grid as grids
 from ...core import ground
 from ...core._affine import compose_affine
-from ...core._attrs import RATE, TIME, map_attributes
+from ...core._attrs import TIME
 from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT
+from ...invert import _mean_map
+from ...invert._mean_fit.passes import Remark
 from ...store._template import build_template, decode_block, encode_block, to_buffers
 
 MOSAIC = "mosaic.zarr"
@@ -49,7 +51,7 @@ Values = dict[str, NDArray[Any]]
 class Quality(IntEnum):
     """The bits of the variable `quality`, which qualify a value or a gap."""
 
-    SEASONAL = 1
+    SEASONAL = Remark.SEASONAL
     """The mean of the `months` that were seen, not of the year."""
     INCOMPLETE = 2
     """A unit that covers the cell has failed."""
@@ -59,14 +61,14 @@ class Quality(IntEnum):
     """Within `MARGIN_M` of the edge of the ice."""
     RIM = 16
     """Outside the outlines."""
+    MAYBE_STUCK = Remark.MAYBE_STUCK
+    """Long pairs show no motion, but may have matched relief that stays in place."""
 
 
-_MONTHS = "january february march april may june july august september october november december"
-_ERROR = "error of {}, 1 sigma"
+_OF_MEAN_MAP = _mean_map.VARIABLES
 VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
-    **{name: (np.float32, map_attributes(name)) for name in ("vx", "vy", "v")},
-    **{f"{name}_error": (np.float32, {**RATE, "long_name": _ERROR.format(name)}) for name in ("vx", "vy", "v")},
-    "count": (np.uint16, {"units": "1", "long_name": "pairs of acquisitions with a vector in this year"}),
+    **{name: (np.float32, _OF_MEAN_MAP[name]) for name in ("vx", "vy", "v", "vx_error", "vy_error", "v_error")},
+    "count": (np.uint16, {"units": "1", "long_name": "pairs of acquisitions with a good vector in this year"}),
     "flag": (np.uint16, flags.attributes()),
     "quality": (
         np.uint8,
@@ -76,14 +78,7 @@ VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
             "flag_meanings": " ".join(str(bit.name).lower() for bit in Quality),
         },
     ),
-    "months": (
-        np.uint16,
-        {
-            "long_name": "months of the year that pairs cover",
-            "flag_masks": 1 << np.arange(12, dtype=np.uint16),
-            "flag_meanings": _MONTHS,
-        },
-    ),
+    "months": (np.uint16, _OF_MEAN_MAP["months"]),
 }
 """Type and attributes of the variables at full resolution."""
 PYRAMID_VARIABLES = VARIABLES | {
@@ -105,7 +100,7 @@ def describe_months(months: int) -> str:
     >>> describe_months(0b100000000111), describe_months(0b000111100000), describe_months(0)
     ('Jan-Mar Dec', 'Jun-Sep', '')
     """
-    names = [name[:3].title() for name in _MONTHS.split()]
+    names = [name[:3].title() for name in _OF_MEAN_MAP["months"]["flag_meanings"].split()]
     edges = np.flatnonzero(np.diff([0, *(months >> k & 1 for k in range(12)), 0])).reshape(-1, 2)
     return " ".join("-".join(dict.fromkeys((names[first], names[end - 1]))) for first, end in edges)
 

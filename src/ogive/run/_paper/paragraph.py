@@ -31,8 +31,9 @@ from .phrases import fill_phrase, format_days, join, name_with_parameters
 
 _LIBRARIES = {"numpy": "NumPy {}[@harris2020]", "numba": "Numba {}[@lam2015]", "xarray": "xarray {}[@hoyer2017]"}
 _REGION = (
-    "Annual means came from {annual}. Where the pairs did not constrain a year, the mean of the observed season was "
-    "taken and flagged. Errors are 1σ and include those of the co-registration."
+    "Annual means were fitted by robust generalised least squares, without long pairs that had matched standing "
+    "relief; noisy cells drew on their neighbours. Where the pairs did not constrain a year, the mean of the observed "
+    "season was taken and flagged. Errors are 1σ and include those of the co-registration."
 )
 
 History = Mapping[str, Any]
@@ -139,7 +140,7 @@ def describe_region(units: Sequence[xr.Dataset], glaciers: Sequence[Any], *, acr
         *(_describe_matching(history) for history in histories),
         *(_describe_step(step, unknown) for history in histories for step in history.get("steps", [])),
         phrases.STEPS["correct.parallax"] * across_orbits,
-        _REGION.format(annual=phrases.INVERSIONS["annual"]),
+        _REGION,
         describe_inventory(glaciers),
     ]
     return _finish(list(dict.fromkeys(sentences)), histories)
