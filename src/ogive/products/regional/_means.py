@@ -15,7 +15,7 @@ from scipy import sparse
 from ... import flags
 from ...clean._geometry import list_jumps
 from ...core._attrs import GEOMETRIES
-from ...invert._mean_fit import cells as columns
+from ...invert._mean_fit import model
 from ...invert._mean_fit.blocks import CellFitter, Layers
 from ...invert._mean_fit.pairs import describe_pairs
 from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, N_FIELDS, REACH_CELLS, Ground, estimate_map, is_short
@@ -108,7 +108,7 @@ class _Year:
         """Fit all pairs; where the good ones do not tell the mean of the year, fit those of the season."""
         fitted = self._fitter(_select(layers, self._rows), prior)
         is_covered = _covers_year(months := _read_months(fitted))
-        is_vague = _measure_error(fitted) > _MAX_ERROR_FRACTION * np.hypot(*fitted[:, [columns.VX, columns.VY]].T)
+        is_vague = _measure_error(fitted) > _MAX_ERROR_FRACTION * np.hypot(*fitted[:, [model.VX, model.VY]].T)
         at = np.flatnonzero((months > 0) & (is_vague | ~is_covered))
         season = self._fit_season(_select(layers, *np.ix_(self._rows[self._season], at)), prior[at])
         is_better = ~is_covered[at] | (_MAX_ERROR_RATIO * _measure_error(season) < _measure_error(fitted[at]))
@@ -125,7 +125,7 @@ class _Year:
         pairs = fitter.pairs._replace(**unseen, unsteady=np.full(self._season.size, _SEASON_UNSTEADY))
         fitted = replace(fitter, pairs=pairs)(layers, prior)
         # Where matches fail, one alone may be chance.
-        fitted[(fitted[:, columns.GOOD] < 2) & flags.failed(layers["flag"]).any(0)] = np.nan
+        fitted[(fitted[:, model.GOOD] < 2) & flags.failed(layers["flag"]).any(0)] = np.nan
         return fitted
 
     def examine(self, layers: Layers) -> tuple[NDArray[Any], ...]:
@@ -155,11 +155,11 @@ def _make_fitter(pairs: pd.DataFrame, edges: Float, pixel: float) -> CellFitter:
 
 def _measure_error(fitted: Float) -> Float:
     """Return the error of the vector of a fit, without the chip's smoothing."""
-    return np.asarray(np.sqrt((fitted[:, columns.LOCAL_X : columns.COMMON_Y + 1] ** 2).sum(1)))
+    return np.asarray(np.sqrt((fitted[:, model.LOCAL_X : model.COMMON_Y + 1] ** 2).sum(1)))
 
 
 def _read_months(fitted: Float) -> NDArray[np.int64]:
-    return np.nan_to_num(fitted[..., columns.MONTHS]).astype(np.int64)
+    return np.nan_to_num(fitted[..., model.MONTHS]).astype(np.int64)
 
 
 def _covers_year(months: NDArray[np.int64]) -> NDArray[np.bool_]:
