@@ -29,6 +29,8 @@ _STUCK_FRACTION = 0.05
 """Stuck matches scatter by this fraction of the motion: on fast ice they lie anywhere in a search that is too small."""
 _STUCK_SEPARATION = 2.0
 """Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
+_MAX_STUCK_VOTES = 20.0
+"""However many pairs are stuck, they weigh no more than so many."""
 _PRIOR_PAIRS = 2.0
 """The priors of the stuck share and of the unsteady fraction weigh as much as so many pairs."""
 _MIN_GOOD_SHARE = 1 / 3
@@ -99,6 +101,9 @@ def classify(
         cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / own
         n_stuck += cell.stuck[k]
         n_expected += cell.stuck_prior[k] * (cell.good[k] + cell.stuck[k])
+    # Each stuck pair keeps a little weight. Hundreds of them must not add up to a precise zero.
+    for k in range(n if n_stuck > _MAX_STUCK_VOTES else 0):
+        cell.precision[k] *= _MAX_STUCK_VOTES / n_stuck if cell.stuck[k] > 0.5 else 1.0
     return n_stuck / n_expected
 
 
