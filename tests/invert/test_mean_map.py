@@ -242,15 +242,15 @@ def test_long_pairs_that_read_a_tenth_of_jakobshavn_are_left_out(data):
 @pytest.mark.real
 @pytest.mark.slow
 def test_thousands_of_stuck_pairs_do_not_add_up_to_a_precise_zero(data):
-    """Real pairs of still ground in Tibet; a flow of 14 m/yr is added to the short ones and a tenth of the long."""
+    """Real pairs of still ground in Tibet; a flow of 12 m/yr is added to the short ones and a tenth of the long."""
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr")[
         ["vx", "vy", "vx_error", "vy_error"]
     ]
     is_recent = cube["acquisition_date_img1"].values > np.datetime64("2021-01-01")
     velocity = cube.isel(y=slice(0, 2), x=slice(35, 37), mid_date=is_recent).load()
     days = velocity["date_dt"].values
-    has_moved = (days < 150) | (np.random.default_rng(0).random(days.size) < 0.1)
+    has_moved = np.random.default_rng(0).random(days.size) >= np.interp(days, [60, 250], [0, 0.9])
     still = og.mean_map(velocity)
-    mean = og.mean_map(velocity.assign(vx=velocity["vx"].copy(data=velocity["vx"] + 14 * has_moved[:, None, None])))
+    mean = og.mean_map(velocity.assign(vx=velocity["vx"].copy(data=velocity["vx"] + 12 * has_moved[:, None, None])))
     assert int(mean["stuck_count"].min()) > 1000
-    assert abs(mean["vx"] - still["vx"] - 14).max() < 2
+    assert abs(mean["vx"] - still["vx"] - 12).max() < 2
