@@ -138,4 +138,5 @@ def test_an_image_is_not_moved_by_the_drift_of_sea_ice(tmp_path, caplog):
         file.write(image, 1)
     items = og.align(local_items(tmp_path), ice=ice)
     assert [item.assets["pan"].extra_fields.get("ogive:shift") for item in items] == [None, None]
-    assert "it is not moved. Fix: give water or rock" in caplog.text
+    assert "1 image is not moved" in caplog.text
+    assert "Fix: give water or rock" in caplog.text
