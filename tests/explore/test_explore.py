@@ -324,7 +324,7 @@ def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> 
     app.running.start_button.click()
     app.finish()
     assert app.errors == []
-    assert set(app.session.stores) == {"matches", "velocity"}
+    assert set(app.session.stores) == {"matches", "velocity", "mean"}
     assert "no time series" in app.running.notice.text
     assert "uncorrected" in app.running.notice.text
     assert "uncorrected" in og.view.explore(tmp_path / "result").steps["look"].map.title.value
@@ -394,7 +394,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> App:
 
 @pytest.mark.slow
 def test_a_run_from_the_application_is_the_run_of_its_file(finished: App, tmp_path: Path) -> None:
-    assert set(finished.session.stores) == {"matches", "velocity", "series"}
+    assert set(finished.session.stores) == {"matches", "velocity", "mean", "series"}
     assert finished.running.bar.value == finished.running.bar.max
     assert "blocks" in finished.running.price.value
     assert finished.running.picture.widget.value[:4] == b"\x89PNG"
@@ -486,7 +486,7 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
         matched = [where for where in seen[before:] if "mid_date" in where]
         assert len(matched) >= count["blocks"] - count["done"]
         assert og.verify(path) is not None
-    assert set(app.session.stores) == {"matches", "velocity", "series"}
+    assert set(app.session.stores) == {"matches", "velocity", "mean", "series"}
 
 
 @pytest.mark.long

@@ -35,6 +35,7 @@ from ogive.explore._widgets.grid_map import HEIGHT, WIDTH, GridMap
 from ogive.explore.look import HERE, Look
 from ogive.explore.takeaway import TakeAway
 from ogive.run.config import RunConfig
+from ogive.run.script import script
 from ogive.view import layers, style
 from support import long
 
@@ -69,6 +70,24 @@ def look(session: Session) -> Iterator[Look]:
     assert step.notice.text == ""
     yield step
     assert step.notice.text == ""
+
+
+def test_the_mean_map_is_explained_and_charts_show_its_series(session: Session, tmp_path: Path) -> None:
+    mean = og.mean_map(og.open_velocity(session.stores["velocity"]))
+    og.write(mean.chunk(), tmp_path / "map.zarr", progress=False)
+    session.stores = {**session.stores, "mean": str(tmp_path / "map.zarr")}
+    look = Look(session)
+    assert "mean" not in dict(look.beside.options).values()
+    look.store.label = "mean map"
+    assert np.allclose(look.map.layer.values, mean["v"].values, equal_nan=True)
+    session.point = float(mean["x"][5]), float(mean["y"][5])
+    assert f"{float(mean['v'][5, 5]):.0f} ± " in look.words.value
+    for figure in look.what.options:
+        look.what.value = figure
+        assert look.notice.text == ""
+    program = script(stores=session.stores, view=session.view)
+    assert 'layer_map(mean, "speed"' in program
+    assert "plot_series(series, points" in program
 
 
 def picture_of(overlay: Any) -> np.ndarray:

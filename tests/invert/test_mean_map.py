@@ -75,6 +75,9 @@ def test_stuck_pairs_are_left_out_and_the_summer_is_named():
     assert np.array_equal(mean["stuck_count"] > 20, EAST)
     assert np.array_equal(mean["quality"] == Remark.SEASONAL, EAST)
     assert (mean["months"].values[EAST] == 0b000111000000).all()
+    words = og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
+    assert f"; {int(mean['stuck_count'][0, -1])} pairs matched relief that stays in place." in words
+    assert words.endswith("cover only Jul-Sep, so this is no annual mean.")
 
 
 def test_the_series_leaves_out_the_same_pairs():
@@ -107,6 +110,7 @@ def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     velocity = make_pairs(100.0, stuck=True, days=(300, 430))
     mean = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))
     assert np.array_equal(mean["quality"] & Remark.MAYBE_STUCK > 0, EAST)
+    assert "standing relief" in og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
     assert not (og.mean_map(make_pairs(0.0, noise=0.2))["quality"] & Remark.MAYBE_STUCK).any()
 
 
@@ -160,6 +164,9 @@ def test_a_value_from_neighbours_alone_is_marked_and_a_gap_stays():
     assert int(mean["flag"][5, 5]) == flags.TOO_FEW_PAIRS
     assert np.count_nonzero(mean["flag"]) == 2
     assert int(mean["v"].isnull().sum()) == 1
+    borrowed, gap = (og.why(mean, float(mean["x"][k]), float(mean["y"][k])) for k in (10, 5))
+    assert "from its neighbours alone" in borrowed
+    assert gap == "No mean velocity: too few pairs."
 
 
 def test_random_matches_give_no_value():

@@ -342,6 +342,8 @@ for _command in (export, areas, change, train, finetune):
 
 def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground", "Flags")) -> None:
     """Say where the results of a run are, and print these of its tables."""
+    from ..run import MAP
+
     if hasattr(result, "units"):
         finish_region(result, as_json)
         return
@@ -357,6 +359,7 @@ def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground
     files = [
         ("matches", result.matches),
         ("velocity", result.velocity),
+        ("map", result.velocity.parent / MAP),
         ("series", result.series),
         *(("figure", path) for path in pictures if path.exists()),
         *(("areas" if path.parent != result.report.parent else "result", path) for path in result.files),

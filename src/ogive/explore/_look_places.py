@@ -17,7 +17,7 @@ from ..core._velocity.median_map import locate
 from ..cube.places import read_point
 from ..errors import OgiveError, ParameterError, get_message
 from ..products.flowline import flowline
-from ..run.script import View
+from ..run.script import View, name_dated_store
 from ..scenes.aoi import read_vector
 from ..validate._why import why
 from ..view import maps, style
@@ -230,7 +230,7 @@ class Places(Controls):
     def _velocity(self) -> xr.Dataset | None:
         """The pairs behind a series, if they can be looked at and are wanted."""
         wanted = self.pairs.value and "velocity" in self.session.stores
-        if self.source is None or "time" not in self.source.full.dims or not wanted:
+        if self.source is None or "time" not in self._open_dated(self.source).full.dims or not wanted:
             return None
         behind = self.open_store("velocity").full
         return behind if "mid_date" in behind.dims else None
@@ -267,9 +267,13 @@ class Places(Controls):
         self.picture.show(self.figure, tight=False)
         self._tell()
 
+    def _open_dated(self, source: Source) -> Source:
+        """The store that charts through time show."""
+        return self.open_store(name_dated_store(source.name, self.session.stores))
+
     def _series(self, source: Source) -> Figure:
         self.line = None
-        sources = {source.name: source.full, **{name: self.open_store(name).full for name in self.beside.value}}
+        sources = {name: self.open_store(name).full for name in (self._open_dated(source).name, *self.beside.value)}
         stakes = None if self.stakes is None else self.stakes[self.stakes["name"].isin(list(self.points))]
         together = len(self.points) > 1
         return plot_series(sources, self.points, pairs=self._velocity(), stakes=stakes, together=together)
@@ -299,11 +303,12 @@ class Places(Controls):
 
     def _hovmoller(self, source: Source) -> Figure:
         line = self._trace_flowline(source)
-        return hovmoller(source.coarse(), line, anomaly=self.anomaly.value, scale=self.scale.value)
+        return hovmoller(self._open_dated(source).coarse(), line, anomaly=self.anomaly.value, scale=self.scale.value)
 
     def _network(self, source: Source) -> Figure:
         """The pairs that are valid at the last place."""
-        pairs = source.full if "mid_date" in source.full.dims else self._velocity()
+        dated = self._open_dated(source).full
+        pairs = dated if "mid_date" in dated.dims else self._velocity()
         if pairs is None:
             raise ParameterError("pairs", rule="are not shown", fix="open a run, and tick “show pairs”")
         place = grid.points_on(dict([self.last]), grid.geobox_of(source.full), grid.geobox_of(pairs))

@@ -12,11 +12,12 @@ from ..core._storage import storage_of
 from ..errors import ParameterError
 from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
-from ..run import MATCHES, SERIES, VELOCITY
+from ..run import MAP, MATCHES, SERIES, VELOCITY
 from ..run.config import RunConfig, validate_config
 from ..scenes._places.files import names_file
 
 _SETTINGS = "run.json"
+_STORES = {"matches": MATCHES, "velocity": VELOCITY, "mean": MAP, "series": SERIES}
 _FILE_SUFFIXES = (".nc", ".tif", ".tiff", ".csv", ".h5")
 """Such a name is no output of a region, and a server is not asked for objects below it."""
 
@@ -63,14 +64,14 @@ def _is_region(output: str | Path) -> bool:
 
 def run_of(store: Any) -> Path | None:
     """The folder of the run that made a store, if the store still lies in it."""
-    if isinstance(store, str | Path) and Path(store).name in (MATCHES, VELOCITY, SERIES):
+    if isinstance(store, str | Path) and Path(store).name in _STORES.values():
         return Path(store).parent if is_run(Path(store).parent) else None
     return None
 
 
 def stores_in(folder: Path) -> dict[str, str]:
     """The stores of a run by name."""
-    return {path.stem: str(path) for name in (MATCHES, VELOCITY, SERIES) if (path := folder / name).exists()}
+    return {name: str(path) for name, store in _STORES.items() if (path := folder / store).exists()}
 
 
 def config_in(folder: Path) -> RunConfig:

@@ -33,7 +33,7 @@ class Session(traitlets.HasTraits):
     config : RunConfig or None
         Everything that a run file can say.
     stores : dict of str to str
-        Stores that can be looked at, "matches", "velocity", "series" or any name, and their paths or addresses.
+        Stores that can be looked at, "matches", "velocity", "mean", "series" or any name, and their addresses.
     point : (x, y) or None
         Where the user looks, in the coordinate system of the grid.
     view : View or None

@@ -46,7 +46,7 @@ from ._widgets.forms import parse_limit
 from ._widgets.notice import complaint, show_errors
 from ._widgets.page import file_link
 
-_RESULTS = {"series": "time series", "velocity": "filtered pairs", "matches": "raw matches"}
+_RESULTS = {"mean": "mean map", "series": "time series", "velocity": "filtered pairs", "matches": "raw matches"}
 _REPORT = "report.html"
 _NONE = "nothing"
 _FIRST = ("series", "velocity", "matches")
@@ -152,12 +152,13 @@ class Look(Places):
 
     def _offer(self) -> None:
         others = [n for n in self.session.stores if n != self.store.value]
-        less, chosen = self.minus.value, [n for n in self.beside.value if n in others]
+        dated = [n for n in others if n != "mean"]
+        less, chosen = self.minus.value, [n for n in self.beside.value if n in dated]
         with self._silently():
             self.minus.options = [NO_DIFFERENCE, *((f"minus {_RESULTS.get(n, n)}", n) for n in others)]
             self.minus.value = less if less in others else _NONE
-            self.beside.options, self.beside.value = [(_RESULTS.get(n, n), n) for n in others], chosen
-        self.beside.disabled = not others
+            self.beside.options, self.beside.value = [(_RESULTS.get(n, n), n) for n in dated], chosen
+        self.beside.disabled = not dated
         self._fit_controls()
 
     @show_errors

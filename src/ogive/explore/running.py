@@ -192,7 +192,8 @@ class Running:
             self.notice.error(complaint(error, "run"))
             self.session.mark("running", "open", "The run has failed: see the message above.")
         else:
-            stores = {"matches": result.matches, "velocity": result.velocity, "series": result.series}
+            mean = result.velocity.parent / runs.MAP
+            stores = {"matches": result.matches, "velocity": result.velocity, "mean": mean, "series": result.series}
             self.session.stores = {
                 **self.session.stores,
                 **{name: str(path) for name, path in stores.items() if path is not None},

@@ -1,6 +1,6 @@
 """`script`: a session as a Python program, with the settings of its run and the steps that `run` executes."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from math import isfinite
 from textwrap import wrap
@@ -93,9 +93,9 @@ def script(
     <BLANKLINE>
     """
     lines = _format_run(apply_stored_defaults(config)) if config is not None else []
-    made = {"matches", "velocity", "series"} if config is not None else set()
+    made = {"matches", "velocity", "mean", "series"} if config is not None else set()
     lines += [f"{_name(n)} = og.open_velocity({_text(p)})" for n, p in (stores or {}).items() if n not in made]
-    lines += _pictures(view or View(_choose_store(config, stores)))
+    lines += _pictures(view or View(_choose_store(config, stores)), stores or {})
     if config is not None and regions is None:
         regions = Regions(_choose_store(config, stores), config.areas, config.change)
     lines += [] if regions is None else _regions(regions)
@@ -103,6 +103,11 @@ def script(
     head = "import ogive as og" + ("" if config is None else "\nfrom ogive import run")
     text = f"'''A session of ogive.'''\n\n{head}\n\n\ndef main() -> None:\n{body}\n\n"
     return strip_secrets(text + 'if __name__ == "__main__":\n    main()\n')
+
+
+def name_dated_store(shown: str, stores: Collection[str]) -> str:
+    """Name the store for charts through time: the one shown, but for a run's mean map its series or its pairs."""
+    return next((name for name in ("series", "velocity") if shown == "mean" and name in stores), shown)
 
 
 def _choose_store(config: RunConfig | None, stores: Mapping[str, Any] | None) -> str:
@@ -146,21 +151,21 @@ def _describe_choices(config: RunConfig) -> list[str]:
     return [f"# {line}" for line in wrap(text, 110)]
 
 
-def _pictures(view: View) -> list[str]:
+def _pictures(view: View, stores: Collection[str]) -> list[str]:
     """Lines that draw what was looked at."""
-    store, line = _name(view.store), []
+    store, dated, line = _name(view.store), _name(name_dated_store(view.store, stores)), []
     picture = {"when": view.when, "path": f"{view.layer}.png"}
     out = [_call("og.view.layer_map", f"{store}, {_text(view.layer)}", picture)]
     if view.points:
         places = {name: tuple(round(float(c), 2) for c in point) for name, point in view.points.items()}
         out += [
             f"points = {places!r}",
-            f'og.view.plot_series({store}, points, path="series.png")',
-            f'og.export.to_points({store}, "points.csv", points, overwrite=True)',
+            f'og.view.plot_series({dated}, points, path="series.png")',
+            f'og.export.to_points({dated}, "points.csv", points, overwrite=True)',
         ]
     if view.line is not None:
         x, y = (round(float(c), 2) for c in view.line)
-        line = [f"line = og.flowline({store}, {x}, {y})", f'og.view.hovmoller({store}, line, path="through-time.png")']
+        line = [f"line = og.flowline({store}, {x}, {y})", f'og.view.hovmoller({dated}, line, path="through-time.png")']
     return out + line
 
 
@@ -213,5 +218,5 @@ def _name(store: str) -> str:
     return plain if plain.isidentifier() and plain not in _TAKEN else f"store_{plain}"
 
 
-_TAKEN = {"og", "run", "main", "config", "client", "cube", "pairs", "matching", "analyses", "mean"}
+_TAKEN = {"og", "run", "main", "config", "client", "cube", "pairs", "matching", "analyses"}
 _TAKEN |= {"points", "line", "places", "table", "change"}

@@ -13,6 +13,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import standard_input
+from ..core._datasets.needs import provide
 from ..core._dates import parse_timestamp
 from ..core._inputs.off_map import suggest_coordinate_fix
 from ..core._runtime.words import format_count
@@ -21,7 +22,9 @@ from ..cube.places import read_point
 from ..errors import ParameterError
 from ..invert import screening
 from ..invert._annual_fit.itslive import LEAST
+from ..invert._mean_fit.passes import Remark
 from ..invert._robust_fit.pixel import ENOUGH, MIN_PAIRS
+from ..products.regional.layout import describe_months
 
 SURGE = 1.0
 """kappa from which the velocity changes by its own size within a month: a surge, or a few outliers taken for one."""
@@ -37,9 +40,10 @@ _SCREEN = "add shorter pairs or widen the search where most matches fail; screen
 _WATER = "as on open water"
 _DAY = np.timedelta64(86400 * 10**9, "ns")
 _NAMED = 3
+_OF_MEAN_MAP = ("v", "v_error", "flag", "count", "stuck_count", "quality", "months")
 
 
-@standard_input(directions="unused", data="times", velocity="pairs")
+@standard_input(directions="unused", data="cells", velocity="pairs")
 def why(
     data: xr.Dataset, x: Any, y: float | None = None, *, time: Any = None, velocity: xr.Dataset | None = None
 ) -> str:
@@ -48,7 +52,7 @@ def why(
     Parameters
     ----------
     data : xr.Dataset
-        A series (time, y, x) from `ogive.invert`, or a velocity (mid_date, y, x).
+        A series (time, y, x) from `ogive.invert`, a map from `ogive.mean_map`, or a velocity (mid_date, y, x).
     x, y : float
         Map coordinates [m], or longitude and latitude. Without `y`, `x` is a pair, a Point or a table of one point.
     time : date, optional
@@ -77,8 +81,12 @@ def why(
     >>> why(invert(velocity, end="2019-06-01"), x, y, time="2019-04-01")[:47]
     'No velocity from 2019-03-14 to 2019-04-13: it l'
     """
+    is_mean = all(name in data for name in _OF_MEAN_MAP)
+    data = data if is_mean else provide(data, "data", "times")
     when, (x, y) = _date(time), read_point(x, y, grid.geobox_of(data))
     cell = _cell(data, x, y)
+    if is_mean:
+        return _about_mean(cell)
     if "mid_date" in data.dims:
         return _about_pairs(cell, when)
     lacking = [name for name in ("time_bnds", "flag", "count", "n_pairs", "n_screened") if name not in cell.variables]
@@ -185,7 +193,7 @@ def _cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
               "kappa", "residual", "stack_count", "date_dt", "time_bnds", "acquisition_date_img1",
               "acquisition_date_img2")  # fmt: skip
     whole = data.isel(y=line, x=column)
-    cell = whole[[name for name in wanted if name in data.variables]]
+    cell = whole[[name for name in dict.fromkeys(wanted + _OF_MEAN_MAP) if name in data.variables]]
     if (baselines := baselines_of(cell)) is not None:
         cell = cell.assign(outlasted=find_decorrelated_pairs(whole, baselines))
     return cell.compute()
@@ -220,6 +228,21 @@ def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
         left = {t: n for t, n in counts.items() if n}
         text += f"; screening leaves out {np.count_nonzero(bits)}" + (f" ({_format_counts(left)})" if left else "")
     return text + "."
+
+
+def _about_mean(cell: xr.Dataset) -> str:
+    """The value of a mean map, and what speaks against it."""
+    bits, quality, stuck = (int(cell[name]) for name in ("flag", "quality", "stuck_count"))
+    if not np.isfinite(cell["v"]):
+        return f"No mean velocity: {', '.join(flags.explain(bits)).replace('_', ' ') or 'no reason on record'}."
+    basis = "its neighbours alone" if bits & flags.INTERPOLATED else format_count(int(cell["count"]), "good pair")
+    text = f"{float(cell['v']):.0f} ± {float(cell['v_error']):.0f} m/yr on average, from {basis}"
+    text += f"; {format_count(stuck, 'pair')} matched relief that stays in place." if stuck else "."
+    if quality & Remark.SEASONAL:
+        text += f" The good pairs cover only {describe_months(int(cell['months']))}, so this is no annual mean."
+    if quality & Remark.MAYBE_STUCK:
+        text += " The long pairs may show standing relief instead of still ice: add pairs of a few weeks."
+    return text
 
 
 def _about_series(cell: xr.Dataset) -> str:
