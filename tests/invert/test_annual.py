@@ -84,6 +84,16 @@ def test_better_than_the_composite_and_calibrated(name):
     assert inside.mean() > 0.85
 
 
+@pytest.mark.parametrize("name", ["2000", "slow", "out25"])
+def test_the_trend_has_an_honest_error(name):
+    series, truth = whole_years(name)[0], cubes(name)[1]
+    speeds = np.hypot(*truth.velocity(*series["time_bnds"].values.T)).reshape(series.sizes["time"], -1)
+    miss = series["dv_dt"].values.ravel() - np.polyfit(np.arange(len(speeds)), speeds, 1)[0]
+    errors = series["dv_dt_error"].values.ravel()
+    assert np.mean(np.abs(miss) < 1.96 * errors) > 0.9
+    assert np.mean(errors**2) < 4 * np.mean(miss**2)
+
+
 def test_phase_trend_and_velocity_at_the_intercept():
     series, _, _ = whole_years("2000", intercept="2019-07-02")
     _, truth = cubes("2000")

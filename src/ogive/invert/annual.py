@@ -42,6 +42,7 @@ _CLIMATOLOGY = (
     ("{}_amp", "amplitude of the annual harmonic of {}", "meter/year"),
     ("{}_amp_error", "error of the amplitude of {}, 1 sigma", "meter/year"),
     ("{}_phase", "day of the year at which the annual harmonic of {} is largest", "day"),
+    ("d{}_dt_error", "error of the trend of {}, 1 sigma; only from the robust fit", "meter/year^2"),
 )
 VARIABLES: dict[str, Variable] = {
     **COMMON,
@@ -210,7 +211,7 @@ def annual(
     out = Annual(
         np.full((7, n_years, n_pixels), np.nan),
         np.zeros((n_years, n_pixels), np.uint16),
-        np.full((6, 3, n_pixels), np.nan),
+        np.full((len(_CLIMATOLOGY), 3, n_pixels), np.nan),
         np.zeros((3, n_pixels), np.uint32),
         np.full((2, n_pixels), np.nan),
         np.full(n_pixels, np.nan),

@@ -208,10 +208,11 @@ def _line(picked: Any, covariance: Any, since: Any, annual: Any, climate: Any) -
             misfit += products[2 + c, 2 + c] - s * mean**2 - spread * slope**2
     if count > 1 and between:
         variance += centre**2 / spread
-    if count > 2:
-        # Years that lie off the line by more than their errors make the line less certain.
-        variance *= max(1.0, misfit / (2 * (count - 2)))
-    climate[1, 0] = climate[1, 1] = np.sqrt(variance)
+    # Years that lie off the line by more than their errors make the line less certain.
+    excess = max(1.0, misfit / (2 * (count - 2))) if count > 2 else 1.0
+    climate[1, 0] = climate[1, 1] = np.sqrt(variance * excess)
+    if count > 1:
+        climate[6, 0] = climate[6, 1] = climate[6, 2] = np.sqrt(excess / spread)
 
 
 @njit(nogil=True, cache=True, error_model="numpy")

@@ -71,7 +71,7 @@ class Annual(NamedTuple):
     """(7, Y, P) vx, vy, v, their errors, sum of the weights"""
     flag: NDArray[np.uint16]
     climate: Float
-    """(6, 3, P) intercept, its error, trend, amplitude, its error, phase; each of vx, vy and v"""
+    """(7, 3, P) intercept, its error, trend, amplitude, its error, phase, error of the trend; each of vx, vy and v"""
     counts: NDArray[np.uint32]
     """(3, P) pairs that are valid, rejected, screened out"""
     shares: Float
