@@ -385,3 +385,15 @@ def test_windows_from_a_list_and_from_months():
     assert months[0, 0] == np.datetime64("2020-02-01")
     assert len(months) == 10
     assert len(windows(t1, t2, every="30D", start="2020-06-01", end="2020-08-30")) == 3
+
+
+@every_method
+@pytest.mark.parametrize("screening", ["default", None])
+def test_filled_vectors_do_not_count_as_measured(method, screening):
+    velocity = velocity_cube("100")[0].isel(y=[5], x=[5, 6])
+    is_filled = velocity["vx"].notnull() & xr.DataArray(np.arange(100) % 3 == 0, dims="mid_date")
+    flag = velocity["flag"] | is_filled * np.uint16(flags.INTERPOLATED)
+    series = invert(velocity.assign(flag=flag).chunk(x=1), method=method, screening=screening).compute()
+    measured = velocity.assign({name: velocity[name].where(~is_filled) for name in ("vx", "vy")})
+    assert series.equals(invert(measured, method=method, screening=screening))
+    assert (series["n_pairs"] == measured["vx"].count("mid_date")).all()

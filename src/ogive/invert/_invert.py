@@ -64,7 +64,7 @@ def invert(
     velocity : xr.Dataset
         dims (mid_date, y, x): `vx`, `vy` [meter/year], NaN where invalid; `vx_error`, `vy_error` on mid_date or on
         (mid_date, y, x), and if present `vx_error_px`, `vy_error_px` instead; the acquisition dates. From
-        `open_velocity`, or several of them from `fuse`.
+        `open_velocity`, or several of them from `fuse`. Vectors with the flag INTERPOLATED do not count.
     method : str
         A key of `METHODS`.
     every : str, sequence of dates, or (W, 2) array of dates, optional
@@ -164,7 +164,9 @@ def invert(
     lazy = any(a.chunks is not None for a in arrays[:2])
     history = without_versions(velocity.attrs).get("provenance", {})
     baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
-    if baselines is not None or ("ice" in history and baselines_of(velocity) is not None):
+    # ITS_LIVE's own composites count filled vectors.
+    drops_filled = not isinstance(options, AnnualOptions) or options.robust
+    if baselines is not None or ((drops_filled or "ice" in history) and baselines_of(velocity) is not None):
         arrays.append(velocity["flag"].transpose(*arrays[0].dims))
     if guide is not None:
         arrays += read_guide(guide, velocity)
@@ -283,7 +285,7 @@ def _block(
 ) -> dict[str, NDArray[Any]]:
     """Compute all variables of one block from (N, y, x) velocities and their errors.
 
-    `optional` holds their flags if there are `baselines` or strips, then (y, x) kappa and season if there is a guide,
+    `optional` holds their flags if they have any, then (y, x) kappa and season if there is a guide,
     then the four arrays of `read_smoothing` if the pairs have them. Pickled tasks of earlier releases call this
     function, with a plain tuple for the `InversionSetup`.
     """
@@ -294,6 +296,8 @@ def _block(
     maps, smoothing = (maps[:-4], [flatten_pixels(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
     guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
     velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
+    if has_flags and (is_filled := flags.has(optional[0], flags.INTERPOLATED).reshape(len(vx), -1)).any():
+        velocities |= {name: np.where(is_filled, np.float32(np.nan), velocities[name]) for name in ("vx", "vy")}
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
     dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, optional[0], baselines)
