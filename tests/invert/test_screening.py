@@ -9,6 +9,7 @@ import xarray as xr
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ogive import open_velocity
 from ogive.errors import ParameterError
 from ogive.invert import AdaptiveOptions, Observations, Screening, invert, screen
 from ogive.invert._pairs import read_pair_fields
@@ -85,10 +86,27 @@ def test_slower_long_pairs_of_a_season_are_kept():
     assert longest == np.inf
 
 
-def test_few_long_pairs_say_nothing():
-    o = glacier(np.random.default_rng(3), long=19)
-    assert gathered(o, Screening())[2] == np.inf
-    assert gathered(o, Screening(min_pairs=15))[2] == 180.0  # some begin when no short pair sees them any more
+@pytest.mark.parametrize(("count", "found"), [(5, 0.5), (19, 0.85)])
+def test_few_long_pairs_are_left_out_if_they_are_stuck_and_only_then(count, found):
+    def is_left_out(seed, **arguments):
+        return gathered(glacier(np.random.default_rng(seed), long=count, **arguments), Screening())[2] == 180.0
+
+    # The short pairs see only some of their days, so five long ones do not always decide.
+    assert np.mean([is_left_out(seed) for seed in range(100)]) > found
+    assert not any(is_left_out(seed, stuck=1.0) for seed in range(100))
+    assert not is_left_out(0, short=19)
+
+
+@pytest.mark.real
+def test_five_stuck_pairs_do_not_bend_the_months_of_columbia_glacier(data):
+    velocity = open_velocity(next((data / "timeseries").glob("*columbia*.csv"))).load()
+    years = [velocity[f"acquisition_date_img{k}"].dt.year.values for k in (1, 2)]
+    is_sentinel = np.char.startswith(velocity["satellite_img1"].values.astype(str), "2")
+    velocity = velocity.isel(mid_date=is_sentinel & (years[0] >= 2018) & (years[1] <= 2019))
+    is_long = velocity["date_dt"].values > 180
+    every, short = (invert(pairs, every="MS")["v"] for pairs in (velocity, velocity.isel(mid_date=~is_long)))
+    assert is_long.sum() == 5
+    assert abs(every / short - 1).max() < 0.1
 
 
 def test_a_repeated_image_pair_is_one_witness():

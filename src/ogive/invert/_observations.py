@@ -158,7 +158,7 @@ class Screening(Options):
         Longer baselines are tested, and left out by "auto" [day]. 180: half a year, beyond which a melt season lies
         between the images; pairs of 64-128 d are still good on calving glaciers.
     min_pairs : int
-        Number of distinct short pairs, and of long ones, that a pixel needs to be tested. 20: the error of
+        Number of distinct short pairs that a pixel needs to be tested, besides three long ones. 20: the error of
         a median is then known to about a quarter.
     slowdown : float
         Ratio of the speeds of long and short pairs below which long ones count as slower. 0.7: the speed of short pairs

@@ -51,6 +51,8 @@ REFERENCE_DAYS = (16.0, 32.0, 64.0, 128.0)
 Landsat and their doubles, as in ITS_LIVE."""
 SEEN = 0.1
 """Minimum fraction of a long pair's days that short pairs must cover for the long pair to be tested."""
+MIN_LONG_PAIRS = 3
+"""Long pairs from which a pixel is tested. A few that are stuck bend a series as much as many do."""
 MEDIAN_ERROR = 1.2533 * MAD_TO_SIGMA
 """Standard error of a median, in units of MAD / sqrt(n): sqrt(pi / 2) times sigma / MAD of a normal distribution."""
 
@@ -196,9 +198,9 @@ def screen_pixels(data: Arrays, rules: Rules) -> Screened:
     decorrelated, flow = np.zeros(pixels, np.bool_), np.zeros((pixels, 2))
     always, where_decorrelated = (rules.direction == DIRECTIONS[name] for name in ("always", "decorrelated"))
     auto, is_long = rules.limit == _LIMIT_CODES["auto"], days > rules.long
-    tested = always or ((auto or where_decorrelated) and is_long.sum() >= rules.min_pairs)
+    tested = always or ((auto or where_decorrelated) and is_long.sum() >= MIN_LONG_PAIRS)
     if tested:
-        test_pixels = np.flatnonzero(always | (valid[:, is_long].sum(axis=1) >= rules.min_pairs))
+        test_pixels = np.flatnonzero(always | (valid[:, is_long].sum(axis=1) >= MIN_LONG_PAIRS))
         _find_decorrelated(data, days, rules, reasons, test_pixels, (decorrelated, flow))
     longest = np.where(
         decorrelated if auto else np.full(pixels, rules.limit == _LIMIT_CODES["days"]), rules.days, np.inf
@@ -284,7 +286,7 @@ def _test_decorrelation(pairs: Any, rules: Rules, scratch: Any) -> Any:
         if not length > rules.certainty * short_error:
             continue
         long_speed, count, n_distinct = _median_along(pairs, flow, (long, np.inf), scratch)
-        if n_distinct < min_pairs or not long_speed < rules.slowdown * short_speed:
+        if n_distinct < MIN_LONG_PAIRS or not long_speed < rules.slowdown * short_speed:
             return False, flow_x, flow_y
         long_error = _median_error(scratch, count, long_speed, n_distinct)
         slower = short_speed - long_speed > rules.contrast * np.sqrt(
@@ -348,7 +350,7 @@ def _test_same_interval(pairs: Any, flow: Any, short: Any, rules: Rules, scratch
                 min_speed = (distance[stop] - distance[start]) / days[j]
                 scratch[count] = flow[0] * x[j] + flow[1] * y[j] - rules.slowdown * min_speed
                 count += 1
-    if n_distinct < rules.min_pairs:
+    if n_distinct < MIN_LONG_PAIRS:
         return False
     excess = median_of_copy(scratch, count)
     return excess < -rules.contrast * _median_error(scratch, count, excess, n_distinct)
