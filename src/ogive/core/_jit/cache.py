@@ -167,7 +167,7 @@ def _stable_repr(value: Any) -> str:
             return str([*map(_stable_repr, value)])
         case np.ndarray():
             return f"{value.dtype} {value.shape} {hashlib.sha256(value.tobytes()).hexdigest()}"
-        case None | bool() | int() | float() | complex() | str() | bytes() | np.generic():
+        case None | bool() | int() | float() | complex() | str() | bytes() | np.generic() | np.dtype():
             return repr(value)
         case type():  # a named tuple, for one
             return f"{value.__module__}.{value.__qualname__} {getattr(value, '_fields', '')}"
