@@ -5,6 +5,7 @@ from itertools import product
 import numpy as np
 
 from ogive.core._jit.simd import TWO
+from ogive.invert._numerics import skyline
 from ogive.invert._numerics.banded import PIVOTS, factorise, pad_width, solve
 from ogive.invert._numerics.median import median
 
@@ -34,3 +35,25 @@ def test_medians_with_equal_values():
         values = rng.integers(different, size=count).astype(float)
         assert median(values.copy(), count) == np.median(values)
     assert np.isnan(median(np.full(6, np.nan), 6))
+
+
+def test_skylines_of_any_shape():
+    rng = np.random.default_rng(0)
+    for tiles, _ in product((1, 2, 3, 7), range(5)):
+        top, n = rng.integers(0, np.arange(tiles) + 1), tiles * skyline.TILE
+        row, column = np.nonzero((np.arange(n)[:, None] // 8 >= top.repeat(8)) & np.tri(n, dtype=bool).T)
+        dense = np.zeros((n, n))
+        dense[row, column] = dense[column, row] = rng.normal(size=row.size)
+        dense += (0.1 - np.linalg.eigvalsh(dense)[0]) * np.eye(n)
+        matrix = skyline.allocate(top)
+        at = [skyline.locate(matrix.base, a, b) for a, b in zip(row, column)]
+        matrix.values[at] = dense[row, column]
+        skyline.factorise(matrix)
+        given = rng.normal(size=(n, 8)) * (np.arange(n)[:, None] >= rng.integers(n))
+        sides, inverse = given.copy(), np.linalg.inv(dense)
+        skyline.whiten(matrix, sides.ravel())
+        np.testing.assert_allclose(sides.T @ sides, given.T @ inverse @ given, atol=1e-9)
+        skyline.colour(matrix, sides.ravel())
+        np.testing.assert_allclose(sides, inverse @ given, atol=1e-9)
+        skyline.invert(matrix)
+        np.testing.assert_allclose(matrix.values[at], inverse[row, column], atol=1e-9)
