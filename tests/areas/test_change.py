@@ -10,7 +10,7 @@ from dask.callbacks import Callback
 
 import ogive as og
 from ogive.errors import ParameterError
-from ogive.invert._drift import drift_fraction
+from ogive.invert._series import drift_fraction
 from ogive.testing.correlated import Bend
 from ogive.view.layers import layer
 from support.areas import COLUMNS, ROWS, SIDE, at, box, pairs, series

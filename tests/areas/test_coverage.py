@@ -41,10 +41,11 @@ def test_means_and_changes_of_correlated_pairs_and_their_series(bench):
     scores = bench.cubes(2, {"fast": Bend(shape=(16, 32), every=20.0)}, methods=("series",))
     assert scores["valid %"].min() > 70
     assert scores["independent %"].median() < 50
-    for rows in (scores[scores.index.str.contains(part)] for part in ("pairs, each", "series, each", "change")):
-        assert 90 <= np.average(rows["inside %"], weights=rows["values"]) <= 99
-        # An exact interval is 3.92 RMSE wide.
-        assert np.median(rows["width"] / rows["RMSE"]) < 6
+    # An exact interval is 3.92 RMSE wide. That of a series allows for shading and short events, which this cube lacks.
+    for part, widest in {"pairs, each": 6, "series, each": 7.5, "change": 6}.items():
+        rows = scores[scores.index.str.contains(part)]
+        assert np.average(rows["inside %"], weights=rows["values"]) >= 90
+        assert np.median(rows["width"] / rows["RMSE"]) < widest
 
 
 @pytest.mark.long

@@ -19,7 +19,7 @@ from ogive.core._jit import cache, disk_cache
 from ogive.core._jit.cache import PACKAGE, _scan_imports, hash_dependencies, source_stamp
 from ogive.core._jit.target import _FEATURES, PORTABLE_CPU
 from ogive.invert import METHODS, invert
-from ogive.invert._robust_fit import irls
+from ogive.invert._series_fit import cell, start
 from ogive.run.precompile import signatures
 from ogive.testing.velocity_cubes import velocity_cube
 from support import ROOT
@@ -136,14 +136,15 @@ def test_with_other_private_methods_in_numba_no_code_is_stale(copied, tmp_path, 
 
 
 def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
-    assert isinstance(irls.fit.entry._cache, disk_cache.CodeCache)
+    assert isinstance(start.start_from_short_pairs.entry._cache, disk_cache.CodeCache)
     direct = re.compile(rb"from numba import [^\n]*jit\b|@numba\.")
     assert not [path for path in PACKAGE.rglob("*.py") if direct.search(path.read_bytes())]
 
 
 def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its file, those of the functions that it calls, its options and constants, and nothing else that they import."""
-    fit = irls.fit.py_func
+    compiled = start.start_from_short_pairs
+    fit = compiled.py_func
     made = hash_dependencies(fit)
 
     def changed(place: object, name: str, value: object) -> bool:
@@ -151,13 +152,19 @@ def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
             patch.setattr(place, name, value)
             return hash_dependencies(fit) != made
 
-    assert not changed(irls, "np", irls.np)
-    assert changed(irls, "ASTRAY", irls.ASTRAY * 2)
-    assert changed(irls.fit, "targetoptions", irls.fit.targetoptions | {"fastmath": True})
+    assert not changed(start, "Any", start.Any)
+    assert changed(start, "_SHORT_DAYS", start._SHORT_DAYS * 2)
+    assert changed(compiled, "targetoptions", compiled.targetoptions | {"fastmath": True})
     texts = cache._checksum
     for name, counts in {"invert/_numerics/median.py": True, "errors.py": False, "invert/annual.py": False}.items():
         other = PACKAGE / name
         assert changed(cache, "_checksum", lambda path, other=other: texts(path) + "x" * (path == other)) == counts
+
+
+def test_the_fields_of_a_record_are_part_of_compiled_code(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = hash_dependencies(cell.collect_pairs)
+    monkeypatch.setattr(cell, "PAIR", np.dtype([*cell.PAIR.descr, ("more", "f8")]))
+    assert hash_dependencies(cell.collect_pairs) != made
 
 
 def test_code_that_cannot_be_kept_is_named(monkeypatch, caplog) -> None:

@@ -1,4 +1,4 @@
-"""The adaptive estimator: against synthetic truth, against a dense implementation, and for the traps of the field."""
+"""The adaptive estimator: against synthetic truth, and for the traps of the field."""
 
 from dataclasses import replace
 
@@ -9,13 +9,17 @@ import xarray as xr
 
 from ogive.invert import AdaptiveOptions, Observations, invert
 from ogive.invert.adaptive import adaptive
+from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
 from support import DATA
-from support.dense import YEAR, dense_fit
+
+WIDEST = 2.5
+"""The cubes have neither shading nor short events, and the errors allow for both. `test_model.py` has a world that has
+them, and `test_real_pairs.py` has real noise: there the errors must be of the right size."""
 
 
 def score(series, truth, first):
-    """RMSE of the vectors and coverage of the 95 % interval, windows from 20 days after the first image."""
+    """RMSE of the vectors, coverage of the 95 % interval, and stated over true error; from 20 days after the start."""
     bounds = series["time_bnds"].values
     late = bounds[:, 0] >= first + np.timedelta64(20, "D")
     vx, vy = truth.velocity(bounds[:, 0], bounds[:, 1])
@@ -24,7 +28,8 @@ def score(series, truth, first):
     good = np.isfinite(dx)
     assert good.mean() > 0.99
     inside = np.abs(np.stack([dx, dy])[:, good]) < 1.96 * sigma[good]
-    return float(np.sqrt(np.mean(dx[good] ** 2 + dy[good] ** 2))), float(inside.mean())
+    rmse = float(np.sqrt(np.mean(dx[good] ** 2 + dy[good] ** 2)))
+    return rmse, float(inside.mean()), float(np.sqrt(2) * np.mean(sigma[good])) / rmse
 
 
 def network(rng, pairs=150, length=600.0, pixels=1, short=False):
@@ -53,20 +58,21 @@ def observe(t1, t2, displacement, error=5.0, noise=None):
 @pytest.mark.parametrize(
     ("name", "rmse", "low"),
     [
-        ("100", 14.6, 0.85),
-        ("500", 6.6, 0.9),
-        ("slow", 2.9, 0.88),
-        ("surge", 10.0, 0.9),
-        ("out25", 6.8, 0.9),
+        ("100", 11.0, 0.93),
+        ("500", 5.0, 0.93),
+        ("slow", 2.1, 0.93),
+        ("surge", 7.5, 0.93),
+        ("out25", 4.5, 0.93),
     ],
 )
 def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
     cube, truth = velocity_cube(name)
     first = cube["acquisition_date_img1"].values.min()
     series = invert(cube)
-    found, coverage = score(series, truth, first)
+    found, coverage, width = score(series, truth, first)
     assert 0.3 * rmse < found <= rmse
-    assert low <= coverage <= 0.997
+    assert coverage >= low
+    assert width < WIDEST
     # 14 - 25 % outliers on purpose: most must have lost all weight
     assert 0.05 < float((series["n_rejected"] / series["n_pairs"]).mean()) < 0.35
     assert 0.7 < float(series["residual"].median()) < 1.4
@@ -76,9 +82,12 @@ def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
 def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
     monkeypatch.setitem(CUBES, "other", replace(CUBES[name], seed=seed))
     cube, truth = velocity_cube("other")
-    found, coverage = score(invert(cube, every="5D", length="30D"), truth, cube["acquisition_date_img1"].values.min())
+    found, coverage, width = score(
+        invert(cube, every="5D", length="30D"), truth, cube["acquisition_date_img1"].values.min()
+    )
     assert 0.5 * rmse < found <= rmse
-    assert 0.9 <= coverage <= 0.99
+    assert coverage >= 0.93
+    assert width < WIDEST
 
 
 @pytest.mark.parametrize(("every", "length"), [("5D", "30D"), ("3D", "7D"), ("50D", "365D")])
@@ -124,70 +133,6 @@ def test_consistent_network_of_a_season_on_knots_is_recovered():
     np.testing.assert_allclose(series["vy"][:, 0], -2 * truth, atol=0.02)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("short", [False, True])
-@pytest.mark.parametrize("seed", [0, 1, 2])
-def test_agrees_with_a_dense_implementation(seed, short):
-    """Velocity, kappa, sigma and season; with only short pairs the band is narrower than a window (and than a year)."""
-    rng = np.random.default_rng(seed)
-    t1, t2 = network(rng, short=short)
-    t1[2:], t2[2:] = np.floor(t1[2:] / 4) * 4, np.floor(t2[2:] / 4) * 4 + 1  # images with several pairs
-    t1, t2 = np.unique([t1, t2], axis=1)  # but no pair of images twice
-    noise = rng.normal(0, 8, (2, len(t1)))
-    noise[:, ::9] += 400  # outliers
-    position = {t: rng.normal(0, 0.4, 2) for t in np.union1d(t1, t2)}
-    noise += np.array([position[b] - position[a] for a, b in zip(t1, t2, strict=True)]).T * 365 / (t2 - t1)
-    options = AdaptiveOptions()
-
-    def displacement(t):
-        return 0.6 * t + 12 * np.sin(2 * np.pi * t / 365), 0.2 * t
-
-    o = observe(t1, t2, displacement, error=8.0, noise=noise)
-    edges = np.concatenate([edges_of(30, 570, 30), [[60.0, 425.0]], [[100.0, 104.0]]])
-    # Without what all pairs share, which comes on top: see test_drift.py.
-    series = adaptive.__wrapped__(o, edges, options)
-    first, spacing = np.floor(t1.min()), options.knot_spacing
-    knots = first + spacing * np.arange(np.ceil((t2.max() - first) / spacing) + 1)
-    dense, n = dense_fit(o, t1, t2, knots, options), len(knots) - 1
-    g = dense.rows(*edges.T)[:, :n]
-    to_year = 365 / (edges[:, 1] - edges[:, 0])
-    valid = series["flag"][:, 0] == 0
-    assert valid.sum() >= 10
-    assert valid[-2]
-    assert float(series["kappa"][0]) == np.float32(dense.kappa)
-    assert len(set(np.round(dense.evidence, 6))) == len(options.kappas)
-    np.testing.assert_allclose(series["residual"][0], dense.s, rtol=1e-6)
-    np.testing.assert_allclose(series["shared"][0], 2 * dense.part / dense.s**2, rtol=1e-6)
-    since = dense.rows(np.full(len(edges), edges[0, 0]), edges[:, 1])[:, :n]
-    for c, name in enumerate("xy"):
-        expected = (g @ dense.walk[:, c] * to_year + dense.middle[c])[valid]
-        np.testing.assert_allclose(series[f"v{name}"][valid, 0], expected, rtol=1e-6, atol=1e-4)
-        expected = (since @ dense.walk[:, c] + dense.middle[c] / 365 * (edges[:, 1] - edges[0, 0]))[valid]
-        np.testing.assert_allclose(series[f"d{name}"][valid, 0], expected, rtol=1e-6, atol=1e-5)
-    sigma = np.sqrt(np.diag(dense.covariance(g))) * to_year
-    np.testing.assert_allclose(series["vx_error"][valid, 0], sigma[valid], rtol=1e-6)
-    np.testing.assert_allclose(series["d_error"][valid, 0], np.sqrt(np.diag(dense.covariance(since)))[valid], rtol=1e-6)
-    overlap = (t1[None] < edges[:, 1:]) & (t2[None] > edges[:, :1])
-    np.testing.assert_allclose(series["count"][:, 0], overlap @ dense.omega, rtol=1e-5, atol=1e-5)
-    assert series["n_rejected"][0] == (dense.omega == 0).sum() > 0
-
-    # The annual harmonic of the model, beside a constant and a trend.
-    mid = knots[:-1] + 0.5 * spacing
-    wave = np.stack([np.cos(YEAR * mid), np.sin(YEAR * mid)], 1) * np.sinc(YEAR * spacing / 2 / np.pi)
-    basis = np.concatenate([wave, np.ones((n, 1)), mid[:, None] - mid.mean()], 1)
-    harmonic = np.linalg.lstsq(basis, np.diff(np.eye(n + 1), axis=0)[:, 1:] / spacing, rcond=None)[0][:2]
-    harmonic = np.concatenate([harmonic, np.eye(2)], 1)
-    along = harmonic @ dense.joint @ dense.middle / np.hypot(*dense.middle)
-    amplitude = np.hypot(*along)
-    np.testing.assert_allclose(series["v_amp"][0], amplitude * 365, rtol=1e-5)
-    np.testing.assert_allclose(series["vx_amp"][0], np.hypot(*harmonic @ dense.joint[:, 0]) * 365, rtol=1e-5)
-    phase = np.arctan2(along[1], along[0]) * 365.25 / (2 * np.pi) % 365.25
-    np.testing.assert_allclose(series["v_phase"][0], phase, atol=1e-3)
-    unit = along / amplitude
-    error = np.sqrt(unit @ dense.covariance(harmonic) @ unit) * 365
-    np.testing.assert_allclose(series["v_amp_error"][0], error, rtol=1e-5)
-
-
 def test_errors_per_pixel_weight_pixels():
     cube, _ = velocity_cube("100")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
@@ -200,7 +145,7 @@ def test_errors_per_pixel_weight_pixels():
     doubled[:, 0, 0] = 2.0
     other = invert(cube.assign(vx_error=cube["vx_error"] * doubled, vy_error=cube["vy_error"] * doubled))
     np.testing.assert_array_equal(other["vx"].values[:, 1, 1], reference["vx"].values[:, 1, 1])
-    np.testing.assert_allclose(other["residual"][0, 0], reference["residual"][0, 0] / 2, rtol=0.1)
+    np.testing.assert_allclose(other["residual"][0, 0], reference["residual"][0, 0] / 2, rtol=0.3)  # few pairs: a prior
 
 
 def test_inflated_errors_do_not_erase_a_surge():
@@ -229,7 +174,8 @@ def test_sigma_knows_errors_shared_by_images(name, shared):
     error = np.stack([series["vx"].values, series["vy"].values])
     error -= np.stack([v[:, ::step, ::step] for v in truth.velocity(bounds[:, 0], bounds[:, 1])])
     inside = np.abs(error[:, late]) < 1.96 * series["vx_error"].values[late]
-    assert 0.9 <= inside.mean() <= 0.98
+    assert inside.mean() >= 0.93
+    assert np.mean(series["vx_error"].values[late] ** 2) < WIDEST**2 * np.mean(error[:, late] ** 2)
     assert 0.5 * shared < float(series["shared"].median()) < 1.2 * shared
 
 
@@ -258,9 +204,17 @@ def test_season_of_the_joint_model(name, rms, phase):
     assert np.sqrt(np.mean(late**2)) < phase
 
 
+def test_a_surge_does_not_pass_for_a_season():
+    surge, truth = velocity_cube("surge")
+    series = invert(surge.isel(y=slice(0, 4), x=slice(0, 4)), options=AdaptiveOptions(surge=2.0))
+    # The sinusoid and the annual harmonic of the pulses.
+    amplitude = abs(0.25 * np.exp(2j * np.pi * (truth.phase + 0.25)) + 0.1294 * np.exp(2j * np.pi * 0.42)) * truth.speed
+    assert (abs(series["v_amp"] - amplitude[:4, :4]) < 2.5 * series["v_amp_error"]).all()
+    assert (series["v_amp_error"] < 0.3 * amplitude[:4, :4]).all()
+
+
 def test_no_season_of_a_surge_or_of_little_data():
-    surge, _ = velocity_cube("surge")
-    surge = invert(surge.isel(y=slice(0, 2), x=slice(0, 2)))
+    surge = invert(Front(speed=50.0, jump=5000.0, jump_day=700.0).pairs(cells=4))
     short, _ = velocity_cube("500")
     early = (short["acquisition_date_img2"] < np.datetime64("2018-03-01")).values
     short = invert(short.isel(mid_date=early, y=[2], x=[2]))

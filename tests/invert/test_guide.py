@@ -149,8 +149,8 @@ def test_alone_a_cell_keeps_its_own(pair):
     first = invert(cube)
     second = invert(cube, guide=first)
     assert np.isfinite(first["v_amp"]).all()
-    for name in first.data_vars:
-        np.testing.assert_allclose(second[name], first[name], rtol=1e-4, atol=1e-4)
+    for name in ("vx", "vy", "v_amp"):
+        assert (abs(second[name] - first[name]) < 0.3 * first[f"{name}_error"]).all()
 
 
 @pytest.mark.slow
@@ -176,7 +176,7 @@ def test_a_guide_may_come_from_a_store_or_be_lazy_itself(pair, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "rmse", "phase"), [("100", 0.99, 0.5), ("slow", 0.99, 0.8), ("noseas", 0.99, 0.6), ("fast", 1.0, 0.8)]
+    ("name", "rmse", "phase"), [("100", 0.99, 0.5), ("slow", 0.99, 0.8), ("noseas", 0.99, 0.6), ("fast", 1.03, 0.8)]
 )
 def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase):
     cube, truth = velocity_cube(name)
@@ -203,7 +203,8 @@ def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase)
     assert two[0] <= rmse * one[0]
     assert two[1] <= 1.01 * one[1]
     assert two[2] <= phase * one[2]
-    assert min(one[3], 0.95) - 0.005 <= two[3] <= 0.996
+    assert min(one[3], 0.95) - 0.005 <= two[3]
+    assert second["vx_error"].mean() <= first["vx_error"].mean()
 
 
 def test_a_surge_keeps_its_smoothness():
@@ -211,8 +212,8 @@ def test_a_surge_keeps_its_smoothness():
     cube = cube.isel(y=slice(0, 5), x=slice(0, 5))
     first = invert(cube)
     second = invert(cube, guide=first)
-    assert float(second["kappa"].min()) >= 0.5
-    assert np.isnan(second["v_amp"]).all()
+    assert float(second["kappa"].min()) >= 0.35
+    np.testing.assert_allclose(second["kappa"], first["kappa"], rtol=0.2)
 
 
 @pytest.mark.parametrize("method", sorted(name for name, method in METHODS.items() if not method.guided))

@@ -14,6 +14,7 @@ from scipy.signal import savgol_filter
 from ogive import export, flags
 from ogive.invert import Observations
 from ogive.invert._pairs import read_pair_fields
+from ogive.invert._series import drift_fraction
 from ogive.invert._ticoi_fit.prior import savitzky_golay
 from ogive.invert.ticoi import TICOI, TicoiOptions, ticoi
 from ogive.testing.velocity_cubes import velocity_cube
@@ -175,8 +176,10 @@ CASES = [
 def test_agrees_with_dense_least_squares(case, seed):
     o, options = network(seed), TicoiOptions(min_count=1e-3, **case)
     edges = np.concatenate([edges_of(0, 600, 5, 30), edges_of(40, 500, 100, 365), [[17100.3, 17104.7]]])
-    # Without what all pairs share, which comes on top: see test_drift.py.
-    series, (expected, inside, one) = ticoi.__wrapped__(o, edges, options), dense(o, edges, options)
+    series, (expected, inside, one) = ticoi(o, edges, options), dense(o, edges, options)
+    # What all pairs share comes on top: see test_drift.py.
+    for name in ("vx_error", "vy_error"):
+        expected[name] = np.hypot(expected[name], drift_fraction(np.diff(edges)[:, 0]) * series["v_drift_error"])
     valid = series["flag"][:, 0] == 0
     np.testing.assert_array_equal(valid, inside & (expected["count"] > 1e-3))
     assert 90 < valid.sum() < len(edges)

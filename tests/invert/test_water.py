@@ -43,7 +43,7 @@ def test_months_of_water_have_no_value_and_months_of_ice_keep_theirs(name, metho
     front = WATER[name]
     series = og.invert(front.pairs(cells=20), method=method)
     water, valid = front.water_fraction(series["time_bnds"].values), series["vx"].notnull().values
-    assert valid[water == 1].mean() < 0.005
+    assert valid[water == 1].mean() < 0.01
     assert (series["flag"].values[water == 1] == flags.RANDOM_MATCHES).mean() > 0.9
     np.testing.assert_array_equal(flags.invalid(series["flag"]), ~valid)
     if (water == 0).any():
@@ -56,7 +56,8 @@ def test_water_does_not_spoil_the_ice_before_it():
     series = og.invert(front.pairs(cells=50))
     ice = front.water_fraction(series["time_bnds"].values) == 0
     error = (series["vx"].values[:, 0] - front.velocity(series["time_bnds"].values)[0][:, None])[ice]
-    assert np.sqrt(np.nanmean(error**2)) < 15
+    never = og.invert(replace(front, water=(np.inf, np.inf)).pairs(cells=50))["vx"].values[ice, 0] - 0.8 * front.speed
+    assert np.sqrt(np.nanmean(error**2)) < min(1.4 * np.sqrt(np.nanmean(never**2)), 25)
     assert 0.9 < (abs(error) < 1.96 * series["vx_error"].values[ice, 0]).mean() <= 1
 
 

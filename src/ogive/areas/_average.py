@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ..invert._drift import drift_fraction
+from ..invert._series import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
@@ -134,8 +134,11 @@ class Place:
             vectors = self._vectors(part)
             cover = vectors.valid @ weights
             divisor = np.maximum(cover, 1e-100)
-            noise, registration, smoothing, drift, way = (layer @ weights / divisor for layer in vectors[2:-2])
+            noise, registration, smoothing, drift, way = (layer @ weights / divisor for layer in vectors[2:-3])
             jump = vectors.jump @ weights / divisor
+            # Noisy cells decide how the noise of the place averages over time.
+            shares = (vectors.persistence[0] > 0) * vectors.noise.sum(axis=0) * weights
+            persistence = (vectors.persistence * shares).sum(axis=-1) / np.maximum(shares.sum(axis=-1), 1e-100)
             memory = np.expm1(np.log1p(vectors.memory) @ weights / divisor)  # that of a stagnant margin has no bound
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
             variance += self._common[part] * noise**2
@@ -147,7 +150,7 @@ class Place:
                 filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + registration**2)
             scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
             means = (values @ weights, np.sqrt(variance), registration, smoothing * np.sqrt(aligned), drift)
-            rows.append((cover, *means, way * scale, memory, jump, np.sqrt(values**2 @ weights), filling))
+            rows.append((cover, *means, way * scale, memory, jump, persistence, np.sqrt(values**2 @ weights), filling))
         self._cover, *layers, self._sizes, self._filling = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )

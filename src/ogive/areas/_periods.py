@@ -15,9 +15,10 @@ from ..core._dates import DAY_NS, as_timestamps, split_period
 from ..core._dates import parse_spans as read_spans
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ..invert._drift import WINDOW_DAYS
 from ..invert._pairs import to_epoch_days
+from ..invert._series_fit.model import MONTH_DAYS
 from ..invert._windows import parse_step, windows
+from ._persistence import Persistence
 from ._source import Vectors
 
 Float = NDArray[np.float64]
@@ -127,6 +128,7 @@ class Average(NamedTuple):
         Days over which a series smooths.
     jump : (n,) float
         1 sigma from a change of the images' geometry.
+    persistence : Persistence
     """
 
     weights: Float
@@ -143,6 +145,7 @@ class Average(NamedTuple):
     span: tuple[float, float]
     memory: Float
     jump: Float
+    persistence: Persistence
 
 
 class Errors(NamedTuple):
@@ -205,7 +208,7 @@ class Period:
         for image, sign in zip(number.reshape(-1, 2).T, (-1.0, 1.0), strict=True):
             self._incidence[image, np.arange(len(own))] += sign * np.sqrt(0.5)
         # A series resolves about a month: shorter windows share their errors as if they were that long.
-        middle, half = own.mean(axis=1), np.maximum(self._days[:, 0], WINDOW_DAYS) / 2
+        middle, half = own.mean(axis=1), np.maximum(self._days[:, 0], MONTH_DAYS) / 2
         if not pairs:
             shared = np.minimum.outer(middle + half, middle + half) - np.maximum.outer(middle - half, middle - half)
             self._correlation = np.maximum(shared, 0.0) / (2 * np.sqrt(np.outer(half, half)))
@@ -244,6 +247,9 @@ class Period:
         memory = (weights * vectors.memory).sum(axis=0)
         variance = np.maximum(variance, _alike(self._length, memory) / self._length**2 * noise.sum(axis=1) ** 2)
         variance = np.minimum(variance, self._of_displacement(vectors, seen))
+        persistence = Persistence._make([*(weights * vectors.persistence).sum(1), (weights * self._days).sum(0)])
+        stated = (persistence.scale(seen * self._length) * noise.sum(axis=1)) ** 2
+        variance = np.where(persistence.is_stated, stated, variance)
         variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)
         sizes = vectors.values if sizes is None else sizes
         size = (weights * sizes).sum(axis=1)
@@ -263,6 +269,7 @@ class Period:
             self._span,
             memory,
             (weights * vectors.jump).sum(axis=0),
+            persistence,
         )
 
     def _of_displacement(self, vectors: Vectors, seen: Float) -> Float:
@@ -343,8 +350,10 @@ def change_errors(before: Average, after: Average) -> Errors:
     shared = (_alike(d - a, memory) + _alike(c - b, memory) - _alike(c - a, memory) - _alike(d - b, memory)) / 2
     correlation = shared / np.sqrt(_alike(b - a, memory) * _alike(d - c, memory))
     years = max(round((c - a) / _YEAR), 1) * _YEAR
-    correlation *= max(abs(c - a - years), abs(d - b - years)) < WINDOW_DAYS / 2
+    correlation *= max(abs(c - a - years), abs(d - b - years)) < MONTH_DAYS / 2
     covariance = np.where(correlation > 0.01, np.minimum(correlation, 0.99) * sigmas, covariance)
+    stated = before.persistence.correlate(before.span, after.span) * sigmas
+    covariance = np.where(before.persistence.is_stated, stated, covariance)
     noise = before.variance + after.variance - 2 * covariance + np.abs(after.drift - before.drift) ** 2
     noise += before.jump**2 + after.jump**2
     unseen = np.abs(after.season * after.variation - before.season * before.variation) ** 2

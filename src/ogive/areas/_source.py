@@ -20,9 +20,10 @@ from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelate
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
-from ..invert._drift import drift_fraction
 from ..invert._pairs import to_epoch_days
-from ..invert._robust_fit.gap_errors import MEMORY_DAYS
+from ..invert._series import drift_fraction
+from ..invert._series_fit.model import MONTH_DAYS
+from ..invert._series_fit.results import PERIODS
 from ..invert.adaptive import AdaptiveOptions
 
 log = logging.getLogger("ogive")
@@ -48,11 +49,13 @@ class Vectors(NamedTuple):
     drift : (T, n) float
         1 sigma of the seasonal drift of a series, before a window averages it.
     displacement : (T, n) float
-        1 sigma of the displacement of a series since its start, without drift [m]; 0 if it states none.
+        1 sigma of a series' displacement since its start, without drift [m]; only for series without `persistence`.
     memory : (T, n) float
-        Days over which a series smooths; 0 if it does not state its smoothness.
+        Days over which a series smooths; 0 if it states `persistence`, or no smoothness.
     jump : (T, n) float
         1 sigma from a change of the images' geometry, which all cells and times share.
+    persistence : (4, T, n) float
+        How the noise of a series averages over time: its `PERIODS`; 0 if it does not state them.
     """
 
     valid: NDArray[np.bool_]
@@ -64,6 +67,7 @@ class Vectors(NamedTuple):
     displacement: Float
     memory: Float
     jump: Float
+    persistence: Float
 
 
 @dataclass(frozen=True)
@@ -142,9 +146,10 @@ class Times:
         )
         values = np.where(valid, values, 0.0)
         # A random walk of the velocity by q a day, smoothed over h days, is left with a variance of q h / sqrt(8).
-        walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MEMORY_DAYS
+        walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MONTH_DAYS
         memory = np.sqrt(8) * (noise**2).mean(axis=0) / np.where(walk > 0, walk, np.inf)
-        return Vectors(valid, values, noise, registration, smoothing, drift, displacement, memory, jump)
+        persistence = np.nan_to_num(np.stack([layer.get(name, zero) for name in PERIODS])) * valid
+        return Vectors(valid, values, noise, registration, smoothing, drift, displacement, memory, jump, persistence)
 
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
@@ -250,7 +255,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
-    optional += ["v_drift_error", "d_error", "kappa"] * (kind == "series")
+    optional += ["v_drift_error", *(PERIODS if PERIODS[0] in dataset else ("d_error", "kappa"))] * (kind == "series")
     optional += ["vx_common_error", "vy_common_error"] * (kind == "map")
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
     if errors and GEOMETRY_ERROR in dataset:

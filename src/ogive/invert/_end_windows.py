@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ._observations import Observations
-from ._robust_fit.gap_errors import LEAST_SEEN, MEMORY_DAYS
+from ._series_fit.model import LEAST_SEEN, MONTH_DAYS
 from ._windows import no_window_fits, read_span, touching_windows, windows
 from .annual import AnnualOptions
 from .ticoi import TicoiOptions
@@ -96,7 +96,7 @@ def plan_windows(t1: Dates, t2: Dates, request: WindowRequest, options: Any) -> 
     days, whole_days = np.diff(cut)[:, 0] / _DAY, np.diff(whole)[:, 0] / _DAY
     # 2. Those that count.
     if isinstance(options, AnnualOptions):
-        is_partial = ~is_whole & options.partial & (days >= MEMORY_DAYS * options.min_months)
+        is_partial = ~is_whole & options.partial & (days >= MONTH_DAYS * options.min_months)
         bounds = whole
     else:
         is_partial = ~is_whole & partial & (days >= LEAST_SEEN * whole_days)

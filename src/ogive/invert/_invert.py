@@ -24,14 +24,14 @@ from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
-from ._drift import JUMP_VARIABLES, JumpEstimator
 from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
+from ._from_mean import drop_stuck, hash_mean, remove_offsets
 from ._guide import read_guide
+from ._jumps import JUMP_VARIABLES, JumpEstimator
 from ._observations import Method, Observations, Screening
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error, to_epoch_days
-from ._robust_fit.pixel import ENOUGH
 from ._screen import drop_decorrelated
-from ._stuck import drop_stuck, hash_stuck
+from ._series_fit.model import ENOUGH
 from .adaptive import ADAPTIVE
 from .annual import ANNUAL, AnnualOptions
 from .screening import check_groups
@@ -83,10 +83,11 @@ def invert(
         Rules for the pairs that enter at a pixel. "default": `Screening()`, or the method's own; None lets all enter.
         By default, pairs whose baseline mostly fails at a pixel stay out unless other pairs confirm them.
     guide : xr.Dataset, optional
-        Series of a first pass on the same grid, for a second one in which each cell takes its smoothness and the phase
-        of its season from the cells around, as the first pass found them there; only method "adaptive".
+        Series of a first pass on the same grid, for a second one in which each cell expects the smoothness and the phase
+        of the season that the first pass found in the cells around; only method "adaptive".
     mean : xr.Dataset, optional
-        The `mean_map` of these pairs. Long pairs that it shows to be stuck on standing relief stay out, as in a run.
+        The `mean_map` of these pairs, as in a run. The offsets of whole images that it has found are removed, and
+        long pairs that it shows to be stuck on standing relief stay out.
 
     Returns
     -------
@@ -110,10 +111,6 @@ def invert(
     October. In a window that is cut to the images, a cell needs pairs on three quarters of the days. Acquisitions of
     one satellite within two minutes count as one image, and pairs of the same two images are averaged.
 
-    On nearly stagnant ice the seasonal drift itself sets the direction, so there all motion counts as error. A cell is
-    stagnant if its mean speed is below 30 m/yr and below 1.5 standard deviations of its months: it comes to rest or
-    turns back.
-
     Screening tests each baseline. Where pairs of one baseline match less than half as often as shorter ones, they must
     lie within 20 % of the shorter pairs' median, plus its uncertainty and one pixel. Three agreeing long pairs may
     differ by 50 %. Where ten or more pairs have failed and at most eight vectors are left, a second pair must agree.
@@ -134,29 +131,17 @@ def invert(
     >>> dict(series.sizes), series["vx"].attrs["units"]
     ({'time': 23, 'y': 1, 'x': 1, 'bnds': 2}, 'meter/year')
     """
-    if not isinstance(method, str) or method not in METHODS:
-        raise ParameterError("method", rule=f"must be one of {', '.join(sorted(METHODS))}", value=repr(method))
-    estimator = METHODS[method]
-    options = estimator.options() if options is None else options
-    if type(options) is not type(estimator.options()):
-        rule = f"must be {type(estimator.options()).__name__} for method {method!r}"
-        raise ParameterError("options", rule=rule, value=options)
-    if isinstance(options, AnnualOptions) and not partial:
-        options = replace(options, partial=False)
-    if screening == "default":
-        screening = estimator.screening(options)
-    elif not isinstance(screening, Screening | None):
-        raise ParameterError("screening", rule='must be a Screening, "default" or None', value=screening)
-    if guide is not None and not estimator.guided:
-        raise ParameterError("guide", rule=f"method {method!r} takes none", fix="use method 'adaptive'")
+    estimator, options, screening = _choose_method(method, options, screening, partial, is_guided=guide is not None)
     pairs, t1, t2 = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])
     every = estimator.every if every is None else every
     bounds, end_windows, cut = plan_windows(t1, t2, WindowRequest(every, length, start, end, partial), options)
     # Raw matches and older stores lack them.
     velocity = add_geometry_error(add_smoothing_error(velocity))
-    stuck_checksum = None if mean is None else hash_stuck(velocity, mean)
-    velocity = velocity if mean is None else drop_stuck(velocity, mean)
+    mean_checksum = None if mean is None else hash_mean(velocity, mean)
+    if mean is not None:
+        velocity, pairs["common"] = remove_offsets(velocity, mean)
+        velocity = drop_stuck(velocity, mean)
     arrays = [velocity[name] for name in ("vx", "vy")] + [
         read_total_error(velocity, name) for name in ("vx_error", "vy_error")
     ]
@@ -200,7 +185,7 @@ def invert(
         **asdict(options),
         "screening": None if screening is None else asdict(screening),
         "guided": guide is not None,
-        **({} if stuck_checksum is None else {"stuck_crc": stuck_checksum}),
+        **({} if mean_checksum is None else {"stuck_crc": mean_checksum}),
     }
     series.attrs = {
         "Conventions": "CF-1.11",
@@ -219,6 +204,28 @@ def invert(
     if partial:
         log_end_windows(series)
     return series
+
+
+def _choose_method(
+    method: str, options: Any, screening: Any, partial: bool, *, is_guided: bool
+) -> tuple[Method, Any, Screening | None]:
+    """Check the arguments of `invert` that name the estimator, and fill in its defaults."""
+    if not isinstance(cast(object, method), str) or method not in METHODS:
+        raise ParameterError("method", rule=f"must be one of {', '.join(sorted(METHODS))}", value=repr(method))
+    estimator = METHODS[method]
+    options = estimator.options() if options is None else options
+    if type(options) is not type(estimator.options()):
+        rule = f"must be {type(estimator.options()).__name__} for method {method!r}"
+        raise ParameterError("options", rule=rule, value=options)
+    if isinstance(options, AnnualOptions) and not partial:
+        options = replace(options, partial=False)
+    if screening == "default":
+        screening = estimator.screening(options)
+    elif not isinstance(screening, Screening | None):
+        raise ParameterError("screening", rule='must be a Screening, "default" or None', value=screening)
+    if is_guided and not estimator.guided:
+        raise ParameterError("guide", rule=f"method {method!r} takes none", fix="use method 'adaptive'")
+    return estimator, options, screening
 
 
 class InversionSetup(NamedTuple):

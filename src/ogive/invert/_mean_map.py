@@ -23,13 +23,14 @@ from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
+from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
 from ..errors import enough_memory
+from ._from_mean import describe_offsets, find_uncorrected, read_common_error
 from ._mean_fit.blocks import CellFitter
 from ._mean_fit.neighbours import RADIUS_CELLS
-from ._mean_fit.offsets import estimate_offsets
+from ._mean_fit.offsets import Offsets, estimate_offsets
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import N_FIELDS, REACH_CELLS, Ground, Remark, estimate_map, is_short
 from ._pairs import read_pair_fields
@@ -44,9 +45,6 @@ _MAX_STRIP_CELLS = 2**19
 """Cells that are estimated at once; each takes some 600 bytes."""
 _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 """Size of the sample that gives the offsets."""
-_ASSUMED_COMMON_FRACTION = 0.5**0.5
-"""Other products state no registration error, and the sensor's would take up their whole error: half of its variance
-counts."""
 _MONTHS = "january february march april may june july august september october november december"
 _PARTS = {
     "error": "error of {}, 1 sigma",
@@ -124,7 +122,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         layers = layers.compute()
     reasons, n_vectors = _survey_cells(layers)
     fitter = _make_fitter(pairs, order, scales.pixel)
-    fitter = _remove_offsets(fitter, layers, order, n_vectors, _find_uncorrected(pairs)[order])
+    fitter, offsets = _remove_offsets(fitter, layers, order, n_vectors, find_uncorrected(pairs)[order])
 
     correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
     maps = _estimate_in_strips(layers, order, fitter, Ground(is_ice, scales.cell, scales.pixel, correlation))
@@ -144,6 +142,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
             **correction_attributes(velocity),
             # Cells that share neighbours are correlated as if their chips were larger.
             **correlation._replace(chip=correlation.chip + RADIUS_CELLS * scales.cell).attributes(),
+            **({} if offsets is None else describe_offsets(offsets, t1[order], t2[order])),
             "provenance": velocity.attrs.get("provenance", "{}"),
         },
     )
@@ -180,9 +179,7 @@ def _survey_cells(layers: xr.Dataset) -> tuple[NDArray[np.uint16], NDArray[np.in
 def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) -> CellFitter:
     """Describe the pairs in this order, with the errors that they state."""
     fields = read_pair_fields(velocity)[0]
-    common = np.nan_to_num([registration_error(velocity, name).values for name in _COMPONENTS]).astype(np.float64)
-    if "vx_registration_error" not in velocity and not has_matcher_errors(velocity):
-        common *= _ASSUMED_COMMON_FRACTION
+    common = read_common_error(velocity)
     jumps = list_jumps(read_geometries(velocity), fields["t2"] - fields["t1"])
     registration = np.sqrt(np.maximum(common**2 - (jumps**2).sum(0), 0))
     drift = [np.nan_to_num(velocity["v_sun_drift_error"].values)] if "v_sun_drift_error" in velocity else []
@@ -190,21 +187,13 @@ def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) ->
     return CellFitter(pairs, common, np.zeros(len(order), np.complex64), pixel).select(order)
 
 
-def _find_uncorrected(velocity: xr.Dataset) -> NDArray[np.bool_]:
-    """Find the pairs that still hold the offset between two images; a stack holds those of many."""
-    is_single = np.full(velocity.sizes["mid_date"], "stack_count" not in velocity)
-    return np.asarray(
-        is_single & (velocity["stable_shift_flag"].values == 0 if "stable_shift_flag" in velocity else True)
-    )
-
-
 def _remove_offsets(
     fitter: CellFitter, layers: xr.Dataset, order: NDArray[np.intp], n_vectors: NDArray[Any], is_free: NDArray[np.bool_]
-) -> CellFitter:
-    """Give a fitter the offsets from a seeded sample of the cells that have a vector."""
+) -> tuple[CellFitter, Offsets | None]:
+    """Give a fitter the offsets from a seeded sample of the cells that have a vector, and return these too."""
     candidates = np.flatnonzero(n_vectors)
     if not (is_free.any() and candidates.size):
-        return fitter
+        return fitter, None
     size = min(candidates.size, int(np.clip(_SAMPLE_VECTORS // len(order), _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS)))
     cells = np.unravel_index(np.sort(np.random.default_rng(0).choice(candidates, size, replace=False)), n_vectors.shape)
     sample = layers.isel(y=xr.Variable("cell", cells[0]), x=xr.Variable("cell", cells[1])).compute()
@@ -215,7 +204,7 @@ def _remove_offsets(
         for name, layer in sample.items()
     }
     offsets = estimate_offsets(fitter.read_vectors(values), fitter.pairs, is_free, fitter.pixel)
-    return replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
+    return replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity), offsets
 
 
 def _estimate_in_strips(

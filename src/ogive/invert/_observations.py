@@ -13,6 +13,24 @@ from ..errors import ParameterError
 
 Real = NDArray[np.float32]
 
+RADARS = ("S1A_S1B", "N1")
+"""Satellite groups that see no shading: Sentinel-1, NISAR."""
+REFERENCE_GROUP = "S2A_S2B"
+"""Satellite group with which ITS_LIVE compares the others."""
+
+MISSING = 1
+"""The pair has no velocity, or no positive error."""
+LONG_BASELINE = 2
+"""The baseline is longer than the surface of this pixel stays correlated."""
+DIRECTION = 4
+"""The vector points in another direction than those of the short pairs."""
+SENSOR = 8
+"""The satellite group is excluded, by name or because it is slower than Sentinel-2 here."""
+TOO_FAST = 16
+"""The speed exceeds that of any glacier."""
+RANDOM_MATCH = 32
+"""One image shows open water, or another surface on which all matches are random."""
+
 
 class Arrays(NamedTuple):
     """The fields of `Observations` that compiled code reads for every pixel."""
@@ -54,6 +72,8 @@ class Observations:
         Side of a pixel of the images [m]. 10 where it is unknown: that of Sentinel-2, the finest of ITS_LIVE.
     drift : float
         Seasonal drift that a correction is known to leave, 1 sigma of a component [meter/year].
+    common : float
+        A steady error that all pairs are known to share, 1 sigma of a component [meter/year].
 
     Examples
     --------
@@ -79,6 +99,7 @@ class Observations:
     season: NDArray[np.complex128] = field(default_factory=lambda: np.empty(0, np.complex128))
     pixel: float = 10.0
     drift: float = 0.0
+    common: float = 0.0
 
     def __post_init__(self) -> None:
         # Always one type: any other would trigger a new compilation of all methods.
@@ -109,7 +130,7 @@ class Observations:
 
 
 DIRECTIONS = {"never": 0, "decorrelated": 1, "always": 2}
-"""The values of `Screening.direction` as codes for compiled functions."""
+"""The values of `Screening.direction` as codes."""
 
 
 class Options:
@@ -131,16 +152,14 @@ class Screening(Options):
     Parameters
     ----------
     dt_max : "auto", "itslive", float or None
-        Longest baseline. "auto": `long` days at pixels where longer pairs have decorrelated, else any. "itslive": the
-        dt_max of the ITS_LIVE composites, for each satellite group. A number [day] holds everywhere. None: any.
-        Decorrelated means: pairs longer than `long` days are slower along the flow than the short ones, and moved less
-        than these did on the days that they cover of the same interval, both by the factor `slowdown` and by `contrast`
-        standard errors. "auto" also leaves out, at any baseline, vectors that no other pair confirms where most pairs
-        of that baseline were matched and failed, as `flag` records. "auto" and a number also leave out the pairs of
-        times at which all matches of a pixel are random, as on open water.
+        Longest baseline. "auto": each pair is judged by what the others predict, and stays out if it is stuck near
+        zero. "itslive": the dt_max of the ITS_LIVE composites, for each satellite group. A number [day] holds
+        everywhere. None: any. "auto" also leaves out, at any baseline, vectors that no other pair confirms where most
+        pairs of that baseline were matched and failed, as `flag` records. "auto" and a number also leave out the pairs
+        of times at which all matches of a pixel are random, as on open water.
     direction : "decorrelated", "always" or "never"
-        Where pairs must flow within `angle` of the short ones. "decorrelated": at the pixels of "auto", because
-        elsewhere the test costs up to 6 % in accuracy and gains nothing.
+        "always": pairs must flow within `angle` of the short ones. That makes slow ice faster, because it keeps only
+        the noise that points forwards. The other two values test no direction.
     floor : float
         Added in quadrature to the displacement sigma of each pair [m]. 0: errors are used as stated. 5-10, about one
         pixel, if the errors of long pairs are known to be too small.
@@ -152,21 +171,21 @@ class Screening(Options):
     fastest : float, optional
         Faster pairs do not enter [meter/year]; ITS_LIVE takes 20 000. None: the robust weights handle them.
     angle : float
-        Largest angle to the flow of the short pairs [degree]. 45: noise of fast ice stays well within, and pairs near
-        zero, which have all directions, lose three in four.
+        Largest angle to the flow of the short pairs [degree]. 45: noise of fast ice stays well within.
     long : float
-        Longer baselines are tested, and left out by "auto" [day]. 180: half a year, beyond which a melt season lies
-        between the images; pairs of 64-128 d are still good on calving glaciers.
+        Pairs of longer baselines count as screened where most of them stay out and some are stuck [day]; other pairs
+        that stay out count as rejected. 180: half a year, beyond which a melt season lies between the images.
     min_pairs : int
-        Number of distinct short pairs that a pixel needs to be tested, besides three long ones. 20: the error of
-        a median is then known to about a quarter.
+        Number of short pairs from which they give the direction for "always". 20: the error of a median is then known
+        to about a quarter.
     slowdown : float
-        Ratio of the speeds of long and short pairs below which long ones count as slower. 0.7: the speed of short pairs
-        within a long one is known to a fifth where few or noisy ones cover it.
+        A pair can be stuck only if it moved less than this fraction of what the ice did. 0.7.
     contrast : float
-        Standard errors by which long pairs must be slower. 3: one pixel in a thousand by chance.
+        Standard errors by which the good pairs must show that the ice moves, before any pair counts as stuck. 3: one
+        cell at rest in a hundred by chance.
     certainty : float
-        The speed of short pairs, in standard errors, from which a flow direction is known. 5: to about 10 degrees.
+        The speed of short pairs, in standard errors, from which they give the direction for "always". 5: to about 10
+        degrees.
 
     Examples
     --------
@@ -211,6 +230,21 @@ class Screening(Options):
             rule = f"must be {low} to {high}" if high < np.inf else f"must be at least {low}"
             self._must(name, low <= getattr(self, name) <= high, rule)
         self._must("fastest", self.fastest is None or self.fastest > 0, "must be positive")
+
+
+class Screened(NamedTuple):
+    """The result of screening N pairs at P pixels."""
+
+    reasons: NDArray[np.uint8]
+    """(P, N) bits of `screening.MEANINGS`; 0 = may enter."""
+    valid: NDArray[np.int64]
+    """(P,) number of pairs with a velocity and an error."""
+    entered: NDArray[np.int64]
+    """(P,) number of valid pairs that may enter."""
+    longest: NDArray[np.float64]
+    """(P,) longest baseline that may enter [day, inf = any]."""
+    floor: float
+    """`Screening.floor` [m]."""
 
 
 def default_screening(options: Any) -> Screening:

@@ -13,11 +13,12 @@ from ..clean._smoothing import add_smoothing_error
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..errors import ParameterError
-from ._observations import Observations, Screening
+from ._observations import LONG_BASELINE, RANDOM_MATCH, Observations, Screening
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error
 from ._smoothing import read_smoothing, without_smoothing
 from ._water import find_water
-from .screening import LONG_BASELINE, MEANINGS, RANDOM_MATCH, check_groups, rules_of, screen_pixels
+from .adaptive import screen_with_fit
+from .screening import MEANINGS, check_groups
 
 _DEFAULT_SCREENING = Screening()
 
@@ -122,4 +123,4 @@ def drop_decorrelated(velocities: dict[str, Any], flag: NDArray[Any], baselines:
 
 def find_reasons(observations: Observations, screening: Screening | None) -> NDArray[np.uint8]:
     """Return the bits of `screening.MEANINGS` for N pairs at P pixels, (N, P)."""
-    return np.ascontiguousarray(screen_pixels(observations.arrays, rules_of(screening, observations)).reasons.T)
+    return np.ascontiguousarray(screen_with_fit(observations, screening).reasons.T)

@@ -1,9 +1,20 @@
-"""Variables that every series has."""
+"""Variables that every series has, and how the fit of a block fills them."""
+
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from .. import flags
-from ._observations import Variable
+from ..core._velocity.speed import speed
+from ..core.grid import YEAR_DAYS
+from ._observations import Screened, Variable
+from ._series_fit.block import Fits
+from ._series_fit.model import JULIAN_YEAR, OMEGA
+from ._series_fit.results import SUMMARY
+
+Float = NDArray[np.float64]
+Outputs = dict[str, NDArray[Any]]
 
 
 def window_variable(units: str, long_name: str, **attrs: str) -> Variable:
@@ -31,3 +42,57 @@ COMMON: dict[str, Variable] = {
     "dt_max": pixel_variable("day", "longest baseline let in; inf = any"),
 }
 """The output variables that all methods share."""
+
+
+def collect_common(fits: Fits, screened: Screened, min_pairs: int) -> Outputs:
+    """Return the `COMMON` variables of a block, (W, P) and (P,)."""
+    n_windows = fits.n_good.shape[1]
+    (vx, x_variance), (vy, y_variance) = fits.means[..., :n_windows].transpose(1, 2, 3, 0).copy()
+    out: Outputs = {"vx": vx, "vy": vy, "vx_error": np.sqrt(x_variance), "vy_error": np.sqrt(y_variance)}
+    out["v"], out["v_error"] = speed(*out.values())
+    was_screened = (screened.entered < min_pairs) & (min_pairs <= screened.valid)
+    gap = np.select([fits.n_distinct >= min_pairs, was_screened], [flags.GAP, flags.SCREENED], flags.TOO_FEW_PAIRS)
+    return out | {
+        "count": fits.n_good.T.copy(),
+        "flag": np.where(np.isfinite(vx), 0, gap).astype(np.uint16),
+        "n_pairs": screened.valid.astype(np.uint32),
+        "n_screened": (screened.valid - screened.entered).astype(np.uint32),
+        "n_rejected": fits.n_rejected.astype(np.uint32),
+        "dt_max": screened.longest,
+    }
+
+
+def collect_waves(fits: Fits, is_given: NDArray[np.bool_]) -> Float:
+    """Return the seasons (9, P): cosine and sine of x and y [m/day], their covariance along the flow, and the flow."""
+    x, y = fits.season.transpose(1, 2, 0)
+    east, north = (fits.summary[:, SUMMARY.index(name)] for name in ("flow_x", "flow_y"))
+    share_x = (east**2 + 1e-30) / (east**2 + north**2 + 2e-30)
+    return np.where(is_given, [*x[:2], *y[:2], *(share_x * x[2:] + (1 - share_x) * y[2:]), east, north], np.nan)
+
+
+def describe_seasons(waves: Float) -> Outputs:
+    """Return the amplitudes of vx, vy and v, their errors and their phases, from `collect_waves`."""
+    ax, bx, ay, by, variance_a, covariance, variance_b, east, north = waves
+    out: Outputs = {}
+    with np.errstate(invalid="ignore", divide="ignore"):
+        length = np.hypot(east, north)
+        along = (east * ax + north * ay) / length, (east * bx + north * by) / length
+        for name, (a, b) in {"v": along, "vx": (ax, bx), "vy": (ay, by)}.items():
+            # To first order, the error of an amplitude is that of (cosine, sine) in its own direction.
+            angle = np.arctan2(b, a)
+            u, v = np.cos(angle), np.sin(angle)
+            variance = u * u * variance_a + 2 * u * v * covariance + v * v * variance_b
+            out[f"{name}_amp"], out[f"{name}_amp_error"] = np.hypot(a, b) * YEAR_DAYS, np.sqrt(variance) * YEAR_DAYS
+            out[f"{name}_phase"] = angle / OMEGA % JULIAN_YEAR
+    return out
+
+
+def drift_fraction(days: Float) -> Float:
+    """Return the fraction of an annual drift that is left in a mean over `days`.
+
+    Examples
+    --------
+    >>> drift_fraction(np.array([0.0, 182.625, 365.25])).round(3).tolist()
+    [1.0, 0.637, 0.0]
+    """
+    return np.abs(np.sinc(days / JULIAN_YEAR))

@@ -30,7 +30,7 @@ from ..core.grid import YEAR_DAYS
 from ._numerics.median import copy, make_full, median
 from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
-from ._robust_fit.pixel import ENOUGH
+from ._series_fit.model import ENOUGH
 from .screening import rules_of, screen_single_pairs
 
 Float = NDArray[np.float64]

@@ -1,70 +1,40 @@
-"""The adaptive estimator: cumulative displacement on regular knots, robust, with the smoothness chosen by the data.
+"""The adaptive estimator: the series of each cell from one model of its ice, its images and its pairs.
 
-An image pair measures a displacement between two dates, not a velocity at one. For the cumulative displacement P(t),
-piecewise linear between knots, a pair is a row with at most four non-zeros, so the normal matrix is banded (half-
-bandwidth = the longest pair in knots) and a pixel costs a few band factorisations:
-
-1. start from the component-wise median velocity;
-2. re-weight (two Huber passes, then Tukey) with *one* weight per pair for both components: one factorisation; errors
-   of several data sources are rescaled to the scatter of each source;
-3. once, choose the strength kappa of the random walk of the velocity by the marginal likelihood (evidence);
-4. solve with the final weights; window means, displacements and the effective number of pairs come from that solution;
-5. estimate from the residuals how much of the error is shared by all pairs of one image, and give the sigma of the
-   solution under such errors;
-6. fit random walk and sinusoid together for amplitude and phase of the season;
-7. add the error that all pairs share, estimated from the motion of the series across the flow (`_drift`).
-
-Not modelled: decorrelated long pairs and open water, which robust weights cannot outvote; `Screening` keeps them out.
+`_series_fit` describes the model. Here are its options, and the variables that it fills.
 """
 
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ..core._inputs.arguments import read_fields
-from ..core._jit.cache import njit
-from ..core._jit.references import borrow
-from ..core._jit.simd import VECTOR
-from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
-from ._drift import DRIFT_VARIABLES, add_drift_error
 from ._guide import combine_seasons
-from ._numerics.banded import PIVOTS
-from ._numerics.median import make_full
-from ._numerics.structs import GAP, JIT, Cell, Network, Reads, Tuning
-from ._observations import Arrays, Method, Observations, Options, Screening, Variable
-from ._radar import split_errors
-from ._robust_fit.gap_errors import add_unseen
-from ._robust_fit.image_errors import variances
-from ._robust_fit.pixel import (
-    MIN_PAIRS,
-    allocate_aligned,
-    by_time,
-    collect,
-    fit_cell,
-    locate,
-    part_of,
-    weights_until,
-    without_fit,
-    workspace,
+from ._observations import Method, Observations, Options, Screened, Screening, Variable
+from ._series import (
+    COMMON,
+    Float,
+    Outputs,
+    collect_common,
+    collect_waves,
+    describe_seasons,
+    pixel_variable,
+    window_variable,
 )
-from ._robust_fit.season import JULIAN_YEAR, OMEGA, harmonic, season
-from ._series import COMMON, pixel_variable, window_variable
-from ._sparse import Limits, solve_sparse_cells
+from ._series_fit.block import fit_block
+from ._series_fit.model import ENOUGH, JULIAN_YEAR, MIN_PAIRS, Settings
+from ._series_fit.results import PERIODS, SUMMARY, Windows
 from ._water import exclude_open_water
-from .screening import Screened, rules_of, screen_pixels
+from .screening import NOTHING, rules_of, screen_pixels
 
-Float = NDArray[np.float64]
-
-_MAX_NODE_FRACTION = 0.75
-"""Nodes per knot above which it is cheaper to solve for all knots: symmetry then saves two thirds of the solutions."""
 _SINCE = "since the start of the first window, at the end of the window"
+_OVER_WINDOWS = "over that of one window, without drift and smoothing"
 
 VARIABLES: dict[str, Variable] = {
     **COMMON,
-    **DRIFT_VARIABLES,
+    "v_drift_error": pixel_variable(
+        "meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component"
+    ),
     "dx": window_variable("meter", f"displacement along x {_SINCE}"),
     "dy": window_variable("meter", f"displacement along y {_SINCE}"),
     "d_error": window_variable("meter", "error of dx and of dy, 1 sigma"),
@@ -78,13 +48,12 @@ VARIABLES: dict[str, Variable] = {
     "v_phase": pixel_variable("day", "day of the year at which the season along flow is largest"),
     "vx_phase": pixel_variable("day", "day of the year at which the season of vx is largest"),
     "vy_phase": pixel_variable("day", "day of the year at which the season of vy is largest"),
+    "quarter_error_ratio": pixel_variable("1", f"error of the mean of three months {_OVER_WINDOWS}"),
+    "year_error_ratio": pixel_variable("1", f"error of the mean of a year {_OVER_WINDOWS}"),
+    "next_year_correlation": pixel_variable("1", "correlation of the errors of two years that follow each other"),
+    "far_year_correlation": pixel_variable("1", "correlation of the errors of two years farther apart"),
 }
 """The output variables of the method."""
-_PER_WINDOW, _PER_PIXEL = (
-    ("vx", "vy", "vx_error", "count", "dx", "dy", "d_error"),
-    ("kappa", "residual", "shared", "dt_max"),
-)
-_COUNTS = ("n_pairs", "n_screened", "n_rejected")
 
 
 @dataclass(frozen=True)
@@ -94,33 +63,29 @@ class AdaptiveOptions(Options):
     Parameters
     ----------
     knot_spacing : float
-        Days between knots. 10: with 5, 10 and 15 the error is the same, the cost falls with the spacing.
+        Days between knots, which is also the length of the shortest events. 10.
     min_pairs : int
         Fewer valid pairs at a pixel give NaN. 2: a single pair may be an undetected chance match. 1 accepts it.
-    huber : float
-        Huber constant of the first passes [sigma]. 1.5: 96 % efficient on Gaussian errors in one component.
-    tukey : float
-        Tukey constant of the later passes [sigma]; residuals beyond get weight 0. 5: a little
-        above the usual 4.685 (95 % efficient in one component), because the length of two components is longer.
-    huber_passes : int
-        2: the redescending weights need a start that outliers no longer pull.
+    huber, tukey, huber_passes
+        Have no effect: pairs are classed as good, stuck or wild.
     max_passes : int
-        Maximum number of passes of the robust loop. 10: the loop has usually stopped before.
+        Most passes in which classes and variances are learnt. 7: the longest pairs enter in the fifth, and more passes
+        change no score.
     tolerance : float
-        Stop when the mean change of the weights is below this. 0.02: 0.005 gives no measurable gain against the truth.
+        Stop when a smaller share of the pairs changes its class, and no error changes by five times that share. 0.02.
     kappas : tuple of float
-        Candidates of the relative velocity change per square root of 30 days. 0.03 is a
-        glacier without seasons, 2 a surge; steps of 2, because averaging over neighbouring candidates brings no gain.
+        The least and the largest of these bound the relative change of velocity in a usual month. Jumps and surges
+        exceed it.
     start_kappa : float
-        Kappa of the passes before one is chosen. 0.25: the middle of the candidates, a strong season.
+        Scales the changes of velocity that are expected before the pairs show their own. 0.25: by 20 % between two
+        knots, and by 10 % from month to month.
     slowest : float
-        Lower median speeds are raised to this in the prior [meter/year]. 20: keeps the prior of static ground proper.
+        Slower ice is expected to change as ice of this speed does [meter/year]. 20: ice at rest may start to move.
     min_count : float
-        A window whose sum of weights is below this is a gap. 1.5: a window that one pair alone covers cannot be
-        checked; on the synthetic glacier such windows have an RMSE of 30 m/yr, those with more at most 12. Rounded down
-        at pixels with fewer than 10 pairs, whose errors include the uncertainty of a single pair.
+        A window with fewer good pairs is a gap. 1.5: one pair alone cannot be checked. Rounded down at pixels with
+        fewer than 10 pairs, whose errors include the uncertainty of a single pair.
     surge : float
-        No season where kappa is at least this. 0.5: the surge of the synthetic glacier; its seasons reach 0.25.
+        No season where kappa is at least this. 0.5: the velocity changes by half its mean in a usual month.
     season_years : float
         No season is given for data of fewer years. 1.5: below, a trend is mistaken for a season.
     """
@@ -130,7 +95,7 @@ class AdaptiveOptions(Options):
     huber: float = 1.5
     tukey: float = 5.0
     huber_passes: int = 2
-    max_passes: int = 10
+    max_passes: int = 7
     tolerance: float = 0.02
     kappas: tuple[float, ...] = field(default=tuple(0.25 * 2 ** (k / 2) for k in range(-10, 7)))
     start_kappa: float = 0.25
@@ -143,56 +108,42 @@ class AdaptiveOptions(Options):
         read_fields(self)
         self._must_be_positive("knot_spacing", "min_pairs", "huber", "tukey", "tolerance", "start_kappa", "slowest")
         self._must("kappas", not min(self.kappas, default=0) <= 0, "needs positive candidates")
-        enough = self.max_passes >= self.huber_passes + 2 and self.huber_passes >= 0
-        self._must("max_passes", enough, "must be at least huber_passes + 2")
+        self._must("max_passes", self.max_passes >= 3, "must be at least 3")
 
 
-class _Task(NamedTuple):
-    """The inputs for P pixels in W windows, and the output arrays to fill."""
-
-    times: Float
-    """Acquisition times of the images [day]."""
-    windows: tuple[NDArray[Any], ...]
-    """The windows in the form that `add_unseen` takes."""
-    season_basis: tuple[Float, Float, Float]
-    """The annual harmonic in the form that `season` takes."""
-    kappas: Float
-    guide_kappa: Float
-    """(P,) kappa of a guide, or NaN."""
-    surge: float
-    """Kappa from which no season is fitted."""
-    per_window: NDArray[np.float32]
-    """(`_PER_WINDOW`, W, P)"""
-    per_pixel: NDArray[np.float32]
-    """(`_PER_PIXEL`, P)"""
-    flag: NDArray[np.uint16]
-    rejected: NDArray[np.uint32]
-    waves: Float
-    """(9, P) fitted seasons, in the form that `combine_seasons` takes."""
-
-
-def tuning_of(options: AdaptiveOptions) -> Tuning:
-    """Convert the options to the constants of the compiled robust loop."""
+def settings_of(options: AdaptiveOptions, screening: Screening | None = None) -> Settings:
+    """Convert the options to the constants of the compiled fit."""
+    screening = screening or NOTHING
     # Always floats: any other type triggers a compilation of half a minute.
-    return Tuning(
-        float(options.knot_spacing),
-        float(options.huber),
-        float(options.tukey),
-        float(options.tolerance),
-        float(options.start_kappa),
-        options.slowest / YEAR_DAYS,
-        float(options.min_count),
-        options.min_pairs,
-        options.huber_passes,
-        options.max_passes,
+    return Settings(
+        spacing=float(options.knot_spacing),
+        kappa=float(options.start_kappa),
+        least_kappa=float(min(options.kappas)),
+        most_kappa=float(max(options.kappas)),
+        slowest=options.slowest / YEAR_DAYS,
+        passes=options.max_passes,
+        tolerance=float(options.tolerance),
+        min_pairs=options.min_pairs,
+        floor=float(screening.floor),
+        slowdown=float(screening.slowdown) if screening.dt_max == "auto" else 0.0,
+        contrast=float(screening.contrast),
+        long=float(screening.long),
     )
 
 
-@add_drift_error
+def screen_with_fit(observations: Observations, screening: Screening | None) -> Screened:
+    """Screen the pairs for a method that does not class them itself: the adaptive fit finds those that are stuck."""
+    screened = screen_pixels(observations.arrays, rules_of(screening, observations))
+    if screening and screening.dt_max == "auto" and (observations.t2 - observations.t1 > screening.long + 0.5).any():
+        no_windows = Windows(np.zeros((0, 2)), np.zeros(0, np.bool_), 0.0, np.nan, 0.0, 0.0)
+        fit_block(observations, screened, settings_of(AdaptiveOptions(), screening), no_windows)
+    return screened
+
+
 @exclude_open_water
 def adaptive(
     observations: Observations, edges: Float, options: AdaptiveOptions, screening: Screening | None = None
-) -> dict[str, NDArray[np.generic]]:
+) -> Outputs:
     """Estimate the window-mean velocities of many pixels.
 
     Parameters
@@ -203,16 +154,9 @@ def adaptive(
     Returns
     -------
     dict
-        `VARIABLES`. Velocities in meter/year; `residual` is the robust residual scale in units of the given errors
-        (1 = the errors are right); `count` is the sum of the robust weights of the pairs that overlap a window. The
-        components share weights, so their errors differ only as the stated errors of a window's pairs do.
-
-    Notes
-    -----
-    Regularised displacement inversion with a Gaussian random-walk prior of the velocity, iteratively re-weighted;
-    the prior strength maximises the marginal likelihood (MacKay 1992, doi:10.1162/neco.1992.4.3.415). The sigma is
-    that of the posterior with errors shared by images, exact for windows of any length, and with those shared by all
-    pairs.
+        `VARIABLES`. Velocities in meter/year; `residual` is the size of the errors of pairs and images in units of the
+        given errors (1 = they are right); `count` is the number of good pairs that overlap a window. The errors of a
+        window do not depend on the other windows.
 
     Examples
     --------
@@ -225,202 +169,34 @@ def adaptive(
     >>> round(float(series["dx"][0, 0]), 2)
     8.22
     """
-    first, last = np.floor(observations.t1.min()), np.ceil(observations.t2.max())
-    intervals = max(int(np.ceil((observations.t2.max() - first) / options.knot_spacing)), 2)
-    times, network = by_time(observations)
-    n_windows, n_pixels = len(edges), observations.vx.shape[1]
-    # The spans to read from P: the displacement within every window, then from the first start to every end.
-    spans = np.concatenate([edges, np.stack([np.full(n_windows, edges[0, 0]), edges[:, 1]], 1)])
-    defined = ((spans >= first) & (spans <= last)).all(axis=1)
-    inside = np.clip(spans, first, first + intervals * options.knot_spacing)
-    knots, fractions = locate(inside, first, options.knot_spacing, intervals)
-    # Number of images up to the start of each window, and before its end.
-    images_before = np.stack(
-        [np.searchsorted(times, edges[:, 0], side="right"), np.searchsorted(times, edges[:, 1])], 1
-    )
-    per_window = np.full((len(_PER_WINDOW), n_windows, n_pixels), np.nan, np.float32)
-    per_pixel, waves = np.full((len(_PER_PIXEL), n_pixels), np.nan, np.float32), np.full((9, n_pixels), np.nan)
-    flag, counts = np.zeros((n_windows, n_pixels), np.uint16), np.zeros((3, n_pixels), np.uint32)
-    seasonal = last - first >= options.season_years * JULIAN_YEAR
-    season_basis = (
-        np.stack([np.sin(OMEGA * times), -np.cos(OMEGA * times)], 1) / OMEGA,
-        harmonic(first + options.knot_spacing * np.arange(intervals + 1)),
-        np.eye(2),
-    )
+    out, _ = fit_series(observations, edges, options, screening)
+    return {name: out[name].astype(variable.dtype) for name, variable in VARIABLES.items()}
+
+
+def fit_series(
+    observations: Observations, edges: Float, options: AdaptiveOptions, screening: Screening | None
+) -> tuple[Outputs, Screened]:
+    """Return `VARIABLES` and `SUMMARY`, and the pairs that stayed out, stuck ones too. Open water is not tested."""
+    # The spans to read: every window, then from the first start to every end.
+    n_windows, since = len(edges), np.stack([np.full(len(edges), edges[0, 0]), edges[:, 1]], 1)
+    spans = np.concatenate([edges, since]).astype(np.float64)
+    is_defined = ((spans >= np.floor(observations.t1.min())) & (spans <= np.ceil(observations.t2.max()))).all(axis=1)
+    known = observations.drift / YEAR_DAYS, observations.common / YEAR_DAYS
+    windows = Windows(spans, is_defined[:n_windows], float(options.min_count), np.nan, *known)
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
-    counts[0], counts[1], per_pixel[3] = screened.valid, screened.valid - screened.entered, screened.longest
-    flag[:] = without_fit(screened, options.min_pairs)
-    task = _Task(
-        times,
-        (spans, knots, fractions, defined, images_before),
-        season_basis,
-        np.array(options.kappas, np.float64),
-        np.array(observations.kappa, np.float64),
-        float(options.surge) if seasonal else 0.0,
-        per_window,
-        per_pixel,
-        flag,
-        counts[2],
-        waves,
-    )
-    space = workspace(network, locate(times, first, options.knot_spacing, intervals), intervals)
-    _fit_pixels(
-        observations.arrays,
-        network,
-        screened,
-        space,
-        tuning_of(options),
-        _plan_reads(knots + fractions, intervals),
-        task,
-    )
-    out: dict[str, NDArray[np.generic]] = {
-        **dict(zip(_PER_WINDOW, per_window)),
-        **dict(zip(_PER_PIXEL, per_pixel)),
-        **dict(zip(_COUNTS, counts)),
-        "flag": flag,
-        "vy_error": per_window[2].copy(),
-    }
-    out["v"], out["v_error"] = speed(per_window[0], per_window[1], per_window[2], per_window[2])
-    out |= _season_variables(combine_seasons(waves, observations.season))
-    out = solve_sparse_cells(
-        out,
-        observations,
-        edges,
-        Limits(options.min_pairs, options.min_count, options.start_kappa, options.slowest),
-        screening,
-    )
-    return split_errors(out, observations, edges, screening)
+    fits = fit_block(observations, screened, settings_of(options, screening), windows)
 
-
-def _season_variables(waves: Float) -> dict[str, NDArray[np.generic]]:
-    """Return amplitudes and phases from cosine and sine of x, y [m/day], their covariance, and the flow direction."""
-    ax, bx, ay, by, variance_a, covariance, variance_b, east, north = waves
-    out: dict[str, NDArray[np.generic]] = {}
-    with np.errstate(invalid="ignore", divide="ignore"):
-        length = np.hypot(east, north)
-        components = {"v": (east * ax + north * ay, east * bx + north * by), "vx": (ax, bx), "vy": (ay, by)}
-        components["v"] = (components["v"][0] / length, components["v"][1] / length)
-        for name, (a, b) in components.items():
-            amplitude = np.hypot(a, b)
-            out[f"{name}_amp"] = (amplitude * YEAR_DAYS).astype(np.float32)
-            out[f"{name}_phase"] = (np.arctan2(b, a) / OMEGA % JULIAN_YEAR).astype(np.float32)
-            if name == "v":
-                variance = (a * a * variance_a + 2 * a * b * covariance + b * b * variance_b) / (amplitude * amplitude)
-                out["v_amp_error"] = (np.sqrt(variance) * YEAR_DAYS).astype(np.float32)
-    return out
-
-
-def _plan_reads(positions: Float, intervals: int) -> Reads:
-    """Plan how to read the variances of displacements that start and end at `positions` (F, 2) [knot].
-
-    Nodes are the knots around the starts and ends, or the starts and ends themselves if those are fewer; or all knots.
-
-    Examples
-    --------
-    >>> reads = _plan_reads(np.array([[0.0, 3.5], [3.5, 6.0]]), 10)
-    >>> (reads.knot + reads.fraction).tolist(), (reads.factors + 0.0).tolist()
-    ([0.0, 3.5, 6.0], [[-1.0, 1.0, 0.0, 0.0], [-1.0, 0.0, 0.0, 1.0]])
-    """
-    knots, _ = locate(positions, 0.0, 1.0, intervals)
-    times, around = np.unique(positions), np.unique([knots, knots + 1]).astype(float)
-    nodes = times if 1 < len(times) < len(around) else around
-    all_knots = len(nodes) > _MAX_NODE_FRACTION * intervals
-    if all_knots:
-        nodes = np.arange(intervals + 1.0)
-    before = np.clip(np.searchsorted(nodes, positions, side="right") - 1, 0, len(nodes) - 2)
-    after = (positions - nodes[before]) / (nodes[before + 1] - nodes[before])
-    node_index, factors = np.hstack([before, before + 1]), np.hstack([1 - after, after]) * [-1.0, 1.0, -1.0, 1.0]
-    if all_knots:  # the first is fixed
-        nodes, factors, node_index = nodes[1:], factors * (node_index > 0), np.maximum(node_index - 1, 0)
-    # Covariances are symmetric: each is taken from the batch of its later node.
-    batch, column = np.divmod(np.maximum(node_index[:, :, None], node_index[:, None]), VECTOR)
-    group, row = np.divmod(np.minimum(node_index[:, :, None], node_index[:, None]), PIVOTS)
-    needed = np.zeros((-(-len(nodes) // VECTOR), -(-len(nodes) // PIVOTS)), np.bool_)
-    needed[batch, group] = True
-    tile = (needed.cumsum().reshape(needed.shape) - 1)[batch, group]
-    begin, length = np.append(0, needed.sum(axis=1).cumsum()), VECTOR * (intervals + 1 + PIVOTS)
-    return Reads(
-        *locate(nodes, 0.0, 1.0, intervals),
-        all_knots,
-        begin,
-        PIVOTS * needed.nonzero()[1],
-        np.ascontiguousarray(factors),
-        np.ascontiguousarray(((tile * PIVOTS + row) * VECTOR + column).reshape(len(positions), -1)),
-        allocate_aligned(len(needed) * length).reshape(-1, length),
-        allocate_aligned(begin[-1] * PIVOTS * VECTOR),
-    )
-
-
-@njit(**JIT)
-def _fit_pixels(
-    data: Arrays, network: Network, screened: Screened, space: Cell, tuning: Tuning, reads: Reads, task: _Task
-) -> None:
-    data, network, screened, space = borrow(data), borrow(network), borrow(screened), borrow(space)
-    reads, task = borrow(reads), borrow(task)
-    for pixel in range(task.guide_kappa.size):
-        count, width, median_velocity = collect(data, pixel, network, tuning, screened, space)
-        _fit_pixel(borrow(part_of(space, count, width)), median_velocity, pixel, network, tuning, reads, task)
-
-
-@njit(**JIT, inline="always")
-def _fit_pixel(
-    cell: Cell, median_velocity: Any, pixel: Any, network: Network, tuning: Tuning, reads: Reads, task: _Task
-) -> None:
-    """Fit one pixel; read its windows and its season."""
-    candidates = task.guide_kappa[pixel : pixel + 1] if task.guide_kappa[pixel] > 0.0 else task.kappas
-    fitted = fit_cell(cell, median_velocity, network, tuning, candidates)
-    if not np.isfinite(fitted.scale):
-        return
-    task.per_pixel[0, pixel], task.per_pixel[1, pixel] = fitted.kappa, fitted.scale
-    task.per_pixel[2, pixel] = 2.0 * fitted.share / max(fitted.scale, 1.0) ** 2
-    span_variance = make_full(reads.factors.shape[0], 0.0)
-    variances(cell, fitted, reads, span_variance)
-    add_unseen(task.windows, task.times, cell, fitted, span_variance)
-    _read_windows(cell, median_velocity, span_variance, tuning.min_count, pixel, task)
-    if fitted.kappa < task.surge:
-        season(cell, fitted, task.kappas, task.season_basis, task.waves[:, pixel])
-        task.waves[7, pixel], task.waves[8, pixel] = median_velocity
-
-
-@njit(**JIT)
-def _read_windows(
-    cell: Cell, median_velocity: Any, span_variance: Any, min_count: Any, pixel: Any, task: _Task
-) -> None:
-    """Write the window means, displacements, their sigma and the effective number of pairs of one pixel."""
-    spans, knots, fractions, defined, images_before = task.windows
-    p, per_window, n_windows, robust, rejected = (
-        cell.p,
-        task.per_window,
-        images_before.shape[0],
-        make_full(cell.weight.size, 0.0),
-        0,
-    )
-    for j in range(robust.size):
-        robust[j] = cell.weight[j] / cell.precision[j]
-        rejected += cell.weight[j] == 0.0
-    task.rejected[pixel] = rejected
-    begun, ended = weights_until(cell.image1, cell.image2, robust, cell.knot.size)
-    for w in range(n_windows):
-        # Pairs begun before the end, less those ended before the start.
-        pairs = begun[images_before[w, 1]] - ended[images_before[w, 0]]
-        per_window[3, w, pixel] = pairs if pairs > 1e-9 else 0.0
-        if not defined[w] or pairs < min_count or span_variance[w] == np.inf:
-            task.flag[w, pixel] = GAP
-            continue
-        task.flag[w, pixel] = 0
-        for span in (w, n_windows + w):
-            if not defined[span]:
-                continue
-            days = spans[span, 1] - spans[span, 0]
-            to_year = YEAR_DAYS / days if span == w else 1.0
-            for c in range(2):
-                displacement = median_velocity[c] / YEAR_DAYS * days
-                for end in range(2):
-                    k, f = knots[span, end], fractions[span, end]
-                    a, b = p[2 * k + c], p[2 * k + 2 + c]
-                    displacement += (2 * end - 1) * (a + f * (b - a))
-                per_window[c if span == w else 4 + c, w, pixel] = displacement * to_year
-            per_window[2 if span == w else 6, w, pixel] = np.sqrt(span_variance[span]) * to_year
+    out = collect_common(fits, screened, options.min_pairs)
+    years = np.where(is_defined[n_windows:, None] & np.isfinite(out["vx"]), np.diff(since) / YEAR_DAYS, np.nan)
+    (vx, x_variance), (vy, y_variance) = fits.means[..., n_windows:].transpose(1, 2, 3, 0)
+    out |= {"dx": vx * years, "dy": vy * years, "d_error": np.sqrt((x_variance + y_variance) / 2) * years}
+    out |= dict(zip(SUMMARY, fits.summary.T)) | dict(zip(PERIODS, (fits.periods[:, 0] + fits.periods[:, 1]).T / 2))
+    for name in ("kappa", "shared"):
+        out[name] = np.where(fits.n_distinct >= ENOUGH, out[name], np.nan)
+    out["v_drift_error"] = np.nan_to_num(out["v_drift_error"])
+    has_season = (out["kappa"] < options.surge) & (np.diff(fits.extent)[:, 0] >= options.season_years * JULIAN_YEAR)
+    out |= describe_seasons(combine_seasons(collect_waves(fits, has_season), observations.season))
+    return out, screened
 
 
 ADAPTIVE = Method(adaptive, AdaptiveOptions, VARIABLES, guided=True)

@@ -1,10 +1,8 @@
 """Annual means, trend and season: the ITS_LIVE composite with its variable names, and a robust estimator of the same.
 
 ITS_LIVE fits one constant per calendar year and one sinusoid by least squares. With 15 % outliers its annual means are
-8 - 10 % too slow, and its errors do not show that. The robust estimator (`_annual_fit/robust.py`) gives the same
-variables with the adaptive fit: joint robust weights for both components, a velocity that may also change within a
-year, and errors from the full covariance, that of errors shared by images included. `AnnualOptions(robust=False)` is
-the composite itself (`_annual_fit/itslive.py`).
+8 - 10 % too slow, and its errors do not show that. The robust estimator reads the same variables from the adaptive fit.
+`AnnualOptions(robust=False)` is the composite itself (`_annual_fit/itslive.py`).
 """
 
 from dataclasses import dataclass, replace
@@ -18,21 +16,19 @@ from ..core._advice import advise
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.speed import speed
+from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
 from ._annual_fit.itslive import Dates, itslive_pixels, waves
-from ._annual_fit.robust import KNOTS, SPACING, answers_of, robust_pixels
+from ._guide import sum_in_order
 from ._numerics.structs import Annual, Years
-from ._observations import Method, Observations, Options, Screening, Variable
-from ._robust_fit.gap_errors import MEMORY_DAYS
-from ._robust_fit.pixel import MIN_PAIRS, by_time, locate, without_fit, workspace
-from ._robust_fit.season import JULIAN_YEAR, OMEGA
-from ._series import COMMON, pixel_variable
-from ._sparse import Limits, solve_sparse_cells
+from ._observations import MISSING, REFERENCE_GROUP, Method, Observations, Options, Screening, Variable
+from ._series import COMMON, Float, Outputs, collect_common, collect_waves, describe_seasons, pixel_variable
+from ._series_fit.block import Fits, fit_block
+from ._series_fit.model import ENOUGH, JULIAN_YEAR, MIN_PAIRS, MONTH_DAYS
+from ._series_fit.results import Windows
 from ._water import exclude_open_water
-from .adaptive import AdaptiveOptions, tuning_of
-from .screening import ITS_LIVE, REFERENCE_GROUP, Screened, rules_of, screen_pixels
-
-Float = NDArray[np.float64]
+from .adaptive import AdaptiveOptions, screen_with_fit, settings_of
+from .screening import ITS_LIVE, rules_of, screen_pixels
 
 _COMPONENTS = {"vx": "vx", "vy": "vy", "v": "the velocity along flow"}
 _CLIMATOLOGY = (
@@ -86,7 +82,7 @@ class AnnualOptions(Options):
         Robust only: a year with fewer months covered by accepted pairs is a gap. 6: a polar night is bridged by the
         season of the other years, with a larger error; fewer months do not make an annual mean.
     min_count : float
-        Robust only: a year with a smaller sum of weights is a gap. 1.5: one pair alone cannot be checked. Rounded down
+        Robust only: a year with fewer good pairs is a gap. 1.5: one pair alone cannot be checked. Rounded down
         where a pixel has fewer than 10 pairs.
 
     Raises
@@ -171,8 +167,7 @@ def annual(
     Notes
     -----
     The composite of ITS_LIVE is described by Greene et al. 2020 (doi:10.5194/tc-14-4365-2020) and Gardner et al. 2024
-    (doi:10.5067/JQ6337239C96). The robust estimator re-weights as Huber and Tukey and chooses the smoothness of the
-    walk by its marginal likelihood (MacKay 1992, doi:10.1162/neco.1992.4.3.415).
+    (doi:10.5067/JQ6337239C96). The robust estimator is the model of the method "adaptive".
 
     Examples
     --------
@@ -207,36 +202,16 @@ def annual(
     climatology_pairs = (mid_year >= years[climatology_years].min(initial=9999)) & (
         mid_year < years[climatology_years].max(initial=0) + 1
     )
-    n_pixels = obs.vx.shape[1]
-    out = Annual(
-        np.full((7, n_years, n_pixels), np.nan),
-        np.zeros((n_years, n_pixels), np.uint16),
-        np.full((len(_CLIMATOLOGY), 3, n_pixels), np.nan),
-        np.zeros((3, n_pixels), np.uint32),
-        np.full((2, n_pixels), np.nan),
-        np.full(n_pixels, np.nan),
-    )
-    screened = screen_pixels(obs.arrays, rules_of(screening, obs))
     since = _years_since_intercept(years, years[climatology_years], options.intercept, options.robust)
     table = Years(
         is_complete | options.partial, np.diff(starts).astype(np.float64), since, climatology_years, climatology_pairs
     )
     if options.robust:
-        span = (y1.min(), y2.max())
-        if options.climatology is not None:
-            span = max(span[0], options.climatology[0]), min(span[1], options.climatology[1] + 1)
-        _fit_robust(obs, (first_year, *span), table, options, screened, out)
+        out = _fit_robust(obs, starts.astype(np.float64), table, options, screening)
     else:
-        sentinel = obs.groups.index(REFERENCE_GROUP) if REFERENCE_GROUP in obs.groups and len(obs.groups) > 1 else -1
         dates = Dates(y1, y2, waves(y1, y2), np.lexsort((obs.group, obs.t1, mid_year)), first_year)
-        offset = 5.0 if options.error_offset is None else options.error_offset
-        itslive_pixels(obs.arrays, dates, table, (offset, options.inland, sentinel, screened), out)
-    outputs = _collect_outputs(out, requested_years - first_year)
-    limits = Limits(
-        options.min_pairs, options.min_count, min_coverage=options.min_months / 12, extrapolate=options.partial
-    )
-    outputs = solve_sparse_cells(outputs, obs, edges, limits, screening) if options.robust else outputs
-    return _flag_partial_years(outputs, obs, edges)
+        out = _fit_composite(obs, dates, table, options, screening)
+    return _flag_partial_years(_select_years(out, requested_years - first_year), obs, edges)
 
 
 def _flag_partial_years(
@@ -244,7 +219,7 @@ def _flag_partial_years(
 ) -> dict[str, NDArray[Any]]:
     """Flag the means of years that reach more than a month beyond the images."""
     spanned = np.clip(edges, observations.t1.min(), observations.t2.max())
-    is_partial = np.diff(edges) - np.diff(spanned) > MEMORY_DAYS
+    is_partial = np.diff(edges) - np.diff(spanned) > MONTH_DAYS
     outputs["flag"][is_partial & np.isfinite(outputs["vx"])] |= np.uint16(flags.INTERPOLATED)
     return outputs
 
@@ -256,35 +231,93 @@ def _add_error_offset(observations: Observations, offset: float) -> Observations
 
 
 def _fit_robust(
-    observations: Observations,
-    span: tuple[float, float, float],
-    years: Years,
-    options: AnnualOptions,
-    screened: Screened,
-    out: Annual,
-) -> None:
-    """Fill `out` by the robust fit. `span` holds the year of the first knot, and start and end of the season."""
-    times, network = by_time(observations)
-    first, begin, end = span
-    t = (decimal_year(times) - first) * JULIAN_YEAR
-    position = np.stack([np.sin(OMEGA * t), -np.cos(OMEGA * t)], 1) / OMEGA
-    loop_options = AdaptiveOptions(knot_spacing=SPACING, min_pairs=options.min_pairs, min_count=options.min_count)
-    intervals = KNOTS * len(years.lengths)
-    out.flag[:] = without_fit(screened, options.min_pairs)
-    robust_pixels(
-        observations.arrays,
-        network,
-        workspace(network, locate(t, 0.0, SPACING, intervals), intervals),
-        (position, *answers_of(years.lengths, begin - first, end - first)),
-        years,
-        tuning_of(loop_options),
-        (np.array(loop_options.kappas), screened, options.min_months),
-        out,
+    observations: Observations, starts: Float, years: Years, options: AnnualOptions, screening: Screening | None
+) -> Outputs:
+    """Return the variables of all years from the adaptive fit. `starts` are their first days, and the day after."""
+    # The spans between all New Years give the covariances of the years. The years themselves come first.
+    first, last = np.triu_indices(len(starts), 1)
+    first, last = (ends[np.argsort(last - first, kind="stable")] for ends in (first, last))
+    spans, common = np.stack([starts[first], starts[last]], 1), observations.common / YEAR_DAYS
+    windows = Windows(spans, years.inside, float(options.min_count), options.min_months / 12, 0.0, common)
+    settings = settings_of(AdaptiveOptions(min_pairs=options.min_pairs), screening)
+    screened = screen_pixels(observations.arrays, rules_of(screening, observations))
+    fits = seasonal = fit_block(observations, screened, settings, windows)
+    out = collect_common(fits, screened, options.min_pairs)
+    if options.climatology is not None and not years.chosen.all():
+        chosen = replace(observations, vx=np.where(years.chosen[:, None], observations.vx, np.nan))
+        seasonal = fit_block(chosen, screen_pixels(chosen.arrays, rules_of(screening, chosen)), settings, windows)
+    has_season = (seasonal.n_distinct >= ENOUGH) & (np.diff(seasonal.extent)[:, 0] >= JULIAN_YEAR - MONTH_DAYS)
+    is_used = np.isfinite(out["vx"]) & years.wanted[:, None] & (fits.n_distinct >= ENOUGH)
+    out |= describe_seasons(collect_waves(seasonal, has_season)) | _fit_line(fits, (first, last), years, is_used)
+    used, asked = ((mask & years.chosen).sum(axis=1) for mask in (fits.is_good, screened.reasons & MISSING == 0))
+    out["count0"] = np.where(fits.n_distinct >= ENOUGH, used, np.nan)
+    out["outlier_percent"] = 100 * (1 - out["count0"] / np.where(asked > 0, asked, np.nan))
+    return out
+
+
+def _fit_line(fits: Fits, ends: tuple[Any, Any], years: Years, is_used: NDArray[np.bool_]) -> Outputs:
+    """Return intercept and trend of the line through some annual means (Y, P), with errors from their covariances."""
+    n_years, since, lengths = len(is_used), years.since[:, None], years.lengths[:, None]
+    (vx, x_variance), (vy, y_variance) = np.nan_to_num(fits.means.astype(np.float64)).transpose(1, 2, 3, 0)
+    weight = np.divide(2.0, (x_variance + y_variance)[:n_years], out=np.zeros(is_used.shape), where=is_used)
+    count, elapsed = is_used.sum(axis=0), np.append(0.0, years.lengths.cumsum())
+    with np.errstate(invalid="ignore", divide="ignore"):
+        mean = weight / sum_in_order(weight)
+        centre = sum_in_order(mean * since)
+        slope = np.where(count > 1, weight * (since - centre) / sum_in_order(weight * (since - centre) ** 2), np.nan)
+    # The line is not extrapolated: an intercept outside the years gets their mean.
+    is_between = (is_used & (since <= 0)).any(axis=0) & (is_used & (since >= 0)).any(axis=0) & (count > 1)
+    out: Outputs = {}
+    for name, means, variance in (("vx", vx[:n_years], x_variance), ("vy", vy[:n_years], y_variance)):
+        misses = means - sum_in_order(mean * means) - sum_in_order(slope * means) * (since - centre)
+        # Years that lie off the line by more than their errors make the line less certain.
+        excess = np.where(count > 2, np.maximum(sum_in_order(weight * misses**2) / np.maximum(count - 2, 1), 1), 1)
+        for pattern, factors in (("{}0", np.where(is_between, mean - slope * centre, mean)), ("d{}_dt", slope)):
+            # As factors on the positions at New Year they add up to 0, so the spans' variances give that of the sum.
+            at = np.diff(factors / lengths, axis=0, prepend=0.0, append=0.0)
+            squares = variance * (elapsed[ends[1]] - elapsed[ends[0]])[:, None] ** 2
+            total = np.maximum(-sum_in_order(at[ends[0]] * at[ends[1]] * squares), 0.0)
+            out[pattern.format(name)] = sum_in_order(factors * means)
+            out[pattern.format(name) + "_error"] = np.sqrt(total * excess)
+    out["v0"], out["v0_error"] = speed(out["vx0"], out["vy0"], out["vx0_error"], out["vy0_error"])
+    # Along the mean flow: v0 may be small, or beyond a surge.
+    angle = np.arctan2(fits.summary[:, -1], fits.summary[:, -2])
+    out["dv_dt"] = out["dvx_dt"] * np.cos(angle) + out["dvy_dt"] * np.sin(angle)
+    out["dv_dt_error"] = np.hypot(out["dvx_dt_error"] * np.cos(angle), out["dvy_dt_error"] * np.sin(angle))
+    return out
+
+
+def _fit_composite(
+    observations: Observations, dates: Dates, years: Years, options: AnnualOptions, screening: Screening | None
+) -> Outputs:
+    """Return the variables of all years by the formulas of ITS_LIVE."""
+    n_years, n_pixels, groups = len(years.since), observations.vx.shape[1], observations.groups
+    out = Annual(
+        np.full((7, n_years, n_pixels), np.nan),
+        np.zeros((n_years, n_pixels), np.uint16),
+        np.full((len(_CLIMATOLOGY), 3, n_pixels), np.nan),
+        np.zeros((3, n_pixels), np.uint32),
+        np.full((2, n_pixels), np.nan),
+        np.full(n_pixels, np.nan),
     )
-    # Speeds of the annual means and of the intercept.
-    fitted, climate = out.fitted, out.climate
-    fitted[2], fitted[5] = speed(fitted[0], fitted[1], fitted[3], fitted[4])
-    climate[0, 2], climate[1, 2] = speed(climate[0, 0], climate[0, 1], climate[1, 0], climate[1, 1])
+    sentinel = groups.index(REFERENCE_GROUP) if REFERENCE_GROUP in groups and len(groups) > 1 else -1
+    offset = 5.0 if options.error_offset is None else options.error_offset
+    settings = offset, options.inland, sentinel, screen_with_fit(observations, screening)
+    itslive_pixels(observations.arrays, dates, years, settings, out)
+    names = ("vx", "vy", "v", "vx_error", "vy_error", "v_error")
+    return {
+        **{name: np.where(out.flag == 0, means, np.nan) for name, means in zip(names, out.fitted)},
+        **{
+            pattern.format(name): out.climate[q, c]
+            for q, (pattern, _, _) in enumerate(_CLIMATOLOGY)
+            for c, name in enumerate(_COMPONENTS)
+        },
+        **dict(zip(("count0", "outlier_percent"), out.shares)),
+        **dict(zip(("n_pairs", "n_rejected", "n_screened"), out.counts)),
+        "count": out.fitted[6],
+        "flag": out.flag,
+        "dt_max": out.longest,
+    }
 
 
 def _calendar_years(edges: Float) -> NDArray[np.int64]:
@@ -314,31 +347,18 @@ def _years_since_intercept(
     return decimal_year(dates.astype(np.float64)) - origin
 
 
-def _collect_outputs(out: Annual, position: NDArray[np.int64]) -> dict[str, NDArray[np.generic]]:
-    """Select the requested windows from the fit of all years, and name the variables."""
-    fitted, flag, climate, counts, shares, longest = out
-    has_data = (position >= 0) & (position < flag.shape[0])
+def _select_years(out: Outputs, position: NDArray[np.int64]) -> Outputs:
+    """Select the requested years from the variables of all years with data."""
+    flag = out["flag"]
+    has_data = ((position >= 0) & (position < len(flag)))[:, None]
     # Where a pixel has no result at all, years beyond the data get the same flag.
     gap = np.where((flag & ~np.uint16(flags.GAP)).any(0), flag[0], flags.GAP).astype(np.uint16)
-    position = np.where(has_data, position, 0)
-    valid = (flag[position] == 0) & has_data[:, None]
-    names = ("vx", "vy", "v", "vx_error", "vy_error", "v_error")
-    means = {name: np.where(valid, fitted[i][position], np.nan) for i, name in enumerate(names)}
+    beyond = {"flag": gap, "count": np.where(out["n_pairs"] > 0, 0.0, np.nan)}
     return {
-        **means,
-        "count": np.where(has_data[:, None], fitted[6][position], np.where(counts[0] > 0, 0.0, np.nan)),
-        "flag": np.where(has_data[:, None], flag[position], gap),
-        **{
-            pattern.format(name): climate[q, c]
-            for q, (pattern, _, _) in enumerate(_CLIMATOLOGY)
-            for c, name in enumerate(_COMPONENTS)
-        },
-        "count0": shares[0],
-        "outlier_percent": shares[1],
-        "n_pairs": counts[0],
-        "n_rejected": counts[1],
-        "n_screened": counts[2],
-        "dt_max": longest,
+        name: np.where(has_data, values[position.clip(0, len(flag) - 1)], beyond.get(name, np.nan))
+        if values.ndim > 1
+        else values
+        for name, values in out.items()
     }
 
 

@@ -1,12 +1,7 @@
 """Screening: which pairs of a pixel may enter an inversion, and why the others may not.
 
-Two images far apart in time decorrelate. Their matches cluster near zero displacement, and as the formal error of a
-velocity falls with the baseline, the worst pairs claim the smallest errors. Where they are the majority, robust weights
-do not help, because they agree with each other. So each pixel is tested: did its long pairs move significantly less
-than its short pairs on the same days? Pairs are left out only where they did.
-
-Every estimator begins with `screen_pixels`, which marks pairs and deletes nothing. Each test is a compiled function of
-its own, so a run compiles only the tests that it needs.
+Here are the rules that a user sets, and those of the ITS_LIVE composites. Stuck pairs are found by the fit of the
+series, which judges each pair by the others (`_series_fit/classes.py`). Screening marks pairs and deletes nothing.
 """
 
 from typing import Any, NamedTuple, cast
@@ -18,23 +13,23 @@ from ..core._jit.cache import njit
 from ..core._statistics import MAD_TO_SIGMA
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ._numerics.median import make_full, median, median_of_copy
+from ._numerics.median import median, median_of_copy
 from ._numerics.structs import JIT
-from ._observations import DIRECTIONS, Arrays, Observations, Screening
+from ._observations import (
+    DIRECTION,
+    DIRECTIONS,
+    LONG_BASELINE,
+    MISSING,
+    RANDOM_MATCH,
+    REFERENCE_GROUP,
+    SENSOR,
+    TOO_FAST,
+    Arrays,
+    Observations,
+    Screened,
+    Screening,
+)
 from ._pairs import GROUPS
-
-MISSING = 1
-"""The pair has no velocity, or no positive error."""
-LONG_BASELINE = 2
-"""The baseline is longer than the surface of this pixel stays correlated."""
-DIRECTION = 4
-"""The vector points in another direction than those of the short pairs."""
-SENSOR = 8
-"""The satellite group is excluded, by name or because it is slower than Sentinel-2 here."""
-TOO_FAST = 16
-"""The speed exceeds that of any glacier."""
-RANDOM_MATCH = 32
-"""One image shows open water, or another surface on which all matches are random."""
 
 MEANINGS: dict[int, str] = {
     MISSING: "no_velocity_or_error",
@@ -49,10 +44,6 @@ MEANINGS: dict[int, str] = {
 REFERENCE_DAYS = (16.0, 32.0, 64.0, 128.0)
 """Longest baselines of the short pairs that are tried as the reference, before `Screening.long` [day]: repeat cycles of
 Landsat and their doubles, as in ITS_LIVE."""
-SEEN = 0.1
-"""Minimum fraction of a long pair's days that short pairs must cover for the long pair to be tested."""
-MIN_LONG_PAIRS = 3
-"""Long pairs from which a pixel is tested. A few that are stuck bend a series as much as many do."""
 MEDIAN_ERROR = 1.2533 * MAD_TO_SIGMA
 """Standard error of a median, in units of MAD / sqrt(n): sqrt(pi / 2) times sigma / MAD of a normal distribution."""
 
@@ -62,8 +53,6 @@ _MIN_PAIRS_FOR_DIRECTION = 50
 _MIN_PAIRS_IN_REFERENCE = 49  # not 50: ITS_LIVE counts one too many in the reference bin
 _MIN_SPEED_M_YR = 50.0  # median speed up to which no baseline is too long
 _HALF_WIDTH_MADS = 0.67 * MAD_TO_SIGMA
-REFERENCE_GROUP = "S2A_S2B"
-"""Satellite group with which ITS_LIVE compares the others."""
 _BIN_DAYS = 73.0
 _MIN_PAIRS_PER_BIN = 3
 _TOO_FEW_BINS = 3  # two groups are compared only if they have more bins in common
@@ -114,7 +103,7 @@ class Rules(NamedTuple):
     excluded: NDArray[np.bool_]
     """True for each excluded group."""
     witness: NDArray[np.int64]
-    """Index of each pair's two images, equal for pairs that overlapping tiles repeat; empty if none is repeated."""
+    """Not used, like `slowdown` and `contrast`."""
     reference: int
     """Group with which the others are compared; -1 = none."""
     first: float
@@ -123,30 +112,12 @@ class Rules(NamedTuple):
     """Number of its time bins."""
 
 
-class Screened(NamedTuple):
-    """The result of screening N pairs at P pixels."""
-
-    reasons: NDArray[np.uint8]
-    """(P, N) bits of `MEANINGS`; 0 = may enter."""
-    valid: NDArray[np.int64]
-    """(P,) number of pairs with a velocity and an error."""
-    entered: NDArray[np.int64]
-    """(P,) number of valid pairs that may enter."""
-    longest: NDArray[np.float64]
-    """(P,) longest baseline that may enter [day, inf = any]."""
-    floor: float
-    """`Screening.floor` [m]."""
-
-
 def rules_of(screening: Screening | None, observations: Observations) -> Rules:
     """Convert a `Screening` to the `Rules` of `screen_pixels`; None lets all pairs enter."""
     screening = NOTHING if screening is None else screening
     check_groups(screening, observations.groups)
     limit = "none" if screening.dt_max is None else screening.dt_max if isinstance(screening.dt_max, str) else "days"
     days = {"auto": screening.long, "days": screening.dt_max}.get(limit, np.inf)
-    # A pair of images that overlapping tiles repeat counts once.
-    _, image_pair = np.unique(observations.image1 * observations.images + observations.image2, return_inverse=True)
-    repeated = image_pair.size > 0 and image_pair.max() + 1 < image_pair.size
     reference = (
         observations.groups.index(REFERENCE_GROUP)
         if screening.compare_groups and REFERENCE_GROUP in observations.groups
@@ -170,7 +141,7 @@ def rules_of(screening: Screening | None, observations: Observations) -> Rules:
         float(screening.contrast),
         float(screening.certainty),
         np.isin(np.array(observations.groups), screening.exclude),
-        (image_pair if repeated else image_pair[:0]).astype(np.int64),
+        np.zeros(0, np.int64),
         reference,
         first,
         bins,
@@ -187,7 +158,7 @@ def displacement_sigma(data: Arrays, rules: Rules | Screened, j: Any, pixel: Any
 
 
 def screen_pixels(data: Arrays, rules: Rules) -> Screened:
-    """Decide for each pixel which pairs may enter."""
+    """Decide for each pixel which pairs may enter a fit."""
     pairs, pixels = data.vx.shape
     days = np.floor(data.t2 - data.t1 + 0.5)  # rounded: a 16 d repeat is 16 d, whatever the seconds
     reasons, scratch = screen_single_pairs(data, rules), np.empty(pairs)
@@ -195,23 +166,15 @@ def screen_pixels(data: Arrays, rules: Rules) -> Screened:
     if rules.bins > 0:
         for pixel in range(pixels):
             _compare_groups(data, pixel, rules, reasons[pixel])
-    decorrelated, flow = np.zeros(pixels, np.bool_), np.zeros((pixels, 2))
-    always, where_decorrelated = (rules.direction == DIRECTIONS[name] for name in ("always", "decorrelated"))
-    auto, is_long = rules.limit == _LIMIT_CODES["auto"], days > rules.long
-    tested = always or ((auto or where_decorrelated) and is_long.sum() >= MIN_LONG_PAIRS)
-    if tested:
-        test_pixels = np.flatnonzero(always | (valid[:, is_long].sum(axis=1) >= MIN_LONG_PAIRS))
-        _find_decorrelated(data, days, rules, reasons, test_pixels, (decorrelated, flow))
-    longest = np.where(
-        decorrelated if auto else np.full(pixels, rules.limit == _LIMIT_CODES["days"]), rules.days, np.inf
-    )
+    if rules.direction == DIRECTIONS["always"]:
+        for pixel in range(pixels):
+            _mark_directions(data.vx[:, pixel] + 1j * data.vy[:, pixel], days, rules, reasons[pixel])
+    longest = np.full(pixels, rules.days if rules.limit == _LIMIT_CODES["days"] else np.inf)
     if rules.limit == _LIMIT_CODES["itslive"]:
         for pixel in range(pixels):
             longest[pixel] = _apply_itslive_limit(data, pixel, rules.excluded.size, reasons[pixel], scratch)
     elif np.isfinite(longest).any():
         reasons |= (valid & (days > longest[:, None])) * np.uint8(LONG_BASELINE)
-    if tested and (always or where_decorrelated):
-        _mark_directions(data, flow * (decorrelated | always)[:, None], rules.cosine, reasons)
     return Screened(reasons, valid.sum(axis=1), (reasons == 0).sum(axis=1), longest, rules.floor)
 
 
@@ -234,156 +197,19 @@ def screen_single_pairs(data: Arrays, rules: Rules) -> NDArray[np.uint8]:
     return np.ascontiguousarray(np.where(valid, reasons, np.uint8(MISSING)).T)
 
 
-@njit(**JIT)
-def _mark_directions(data: Arrays, flow: Any, cosine: Any, reasons: Any) -> Any:
-    """Mark the pairs that deviate from the flow direction (P, 2), at pixels where it is not zero."""
-    for pixel in range(flow.shape[0]):
-        flow_x, flow_y = flow[pixel, 0], flow[pixel, 1]
-        length = np.hypot(flow_x, flow_y)
-        if not length > 0.0:
+def _mark_directions(velocity: NDArray[Any], days: NDArray[Any], rules: Rules, reasons: NDArray[np.uint8]) -> None:
+    """Mark the pairs of a pixel that deviate from the flow of the shortest pairs that show one."""
+    cosine, long, min_pairs, certainty = rules.cosine, rules.long, rules.min_pairs, rules.certainty
+    for limit in (*REFERENCE_DAYS, long):
+        short = velocity[(reasons == 0) & (days <= min(limit, long))]
+        if short.size < min_pairs or not (flow := complex(np.median(short.real), np.median(short.imag))):
             continue
-        for j in range(data.t1.size):
-            x, y = data.vx[j, pixel], data.vy[j, pixel]
-            if reasons[pixel, j] != MISSING and not x * flow_x + y * flow_y > cosine * length * np.hypot(x, y):
-                reasons[pixel, j] |= DIRECTION
-
-
-@njit(**JIT)
-def _find_decorrelated(data: Arrays, baselines: Any, rules: Rules, reasons: Any, test_pixels: Any, out: Any) -> Any:
-    """Run `_test_decorrelation` at `test_pixels`, on the pairs that are not yet left out."""
-    (decorrelated, flow), size, image_pair = out, baselines.size, rules.witness
-    # Velocity, baseline, image pair and first day, contiguous in memory.
-    x, y, days, scratch = make_full(size, 0.0), make_full(size, 0.0), make_full(size, 0.0), make_full(size, 0.0)
-    pair_ids, first_day = make_full(size, 0), make_full(size, 0)
-    for pixel in test_pixels:
-        count = 0
-        for j in range(size):
-            if reasons[pixel, j] == 0:
-                x[count], y[count], days[count] = data.vx[j, pixel], data.vy[j, pixel], baselines[j]
-                pair_ids[count] = image_pair[j] if image_pair.size else -1
-                first_day[count] = np.int64(np.floor(data.t1[j]))
-                count += 1
-        pairs = x[:count], y[:count], days[:count], pair_ids[:count], first_day[:count]
-        decorrelated[pixel], flow[pixel, 0], flow[pixel, 1] = _test_decorrelation(pairs, rules, scratch)
-
-
-@njit(**JIT)
-def _test_decorrelation(pairs: Any, rules: Rules, scratch: Any) -> Any:
-    """Return whether the long pairs are too slow, and the flow of the short pairs (0, 0 = unknown)."""
-    long, min_pairs = rules.long, rules.min_pairs
-    for k in range(len(REFERENCE_DAYS) + 1):
-        max_days = long if k == len(REFERENCE_DAYS) else min(REFERENCE_DAYS[k], long)
-        flow_x, count, n_distinct = _median_along(pairs, (1.0, 0.0), (0.0, max_days), scratch)
-        if n_distinct < min_pairs:
-            continue
-        flow_y, _, _ = _median_along(pairs, (0.0, 1.0), (0.0, max_days), scratch)
-        length = np.hypot(flow_x, flow_y)
-        if not length > 0.0:
-            continue
-        flow = (flow_x / length, flow_y / length)
-        short_speed, _, _ = _median_along(pairs, flow, (0.0, max_days), scratch)
-        short_error = _median_error(scratch, count, short_speed, n_distinct)
-        if not length > rules.certainty * short_error:
-            continue
-        long_speed, count, n_distinct = _median_along(pairs, flow, (long, np.inf), scratch)
-        if n_distinct < MIN_LONG_PAIRS or not long_speed < rules.slowdown * short_speed:
-            return False, flow_x, flow_y
-        long_error = _median_error(scratch, count, long_speed, n_distinct)
-        slower = short_speed - long_speed > rules.contrast * np.sqrt(
-            short_error * short_error + long_error * long_error
-        )
-        return slower and _test_same_interval(pairs, flow, (max_days, short_speed), rules, scratch), flow_x, flow_y
-    return False, 0.0, 0.0
-
-
-@njit(**JIT)
-def _test_same_interval(pairs: Any, flow: Any, short: Any, rules: Rules, scratch: Any) -> Any:
-    """Return whether long pairs moved less than the short pairs within their interval.
-
-    Ice does not flow backwards on the days that short pairs miss, so their displacement is a lower bound for a long
-    pair. Short pairs that cover only summers, or only fast years, thus do not count against winters and other years.
-
-    `short` holds the longest baseline and the median speed of the short pairs. Their velocities are clipped to between
-    0 and twice that speed, so that outliers pull up as much as down.
-    """
-    x, y, days, pair_ids, first_day = pairs
-    max_days, short_speed = short
-    first, last = first_day[0], first_day[0]
-    for j in range(first_day.size):
-        first, last = min(first, first_day[j]), max(last, first_day[j] + np.int64(days[j]))
-    # Per day, first the change in the number of short pairs and in the sum of their speeds; then, in place, the
-    # cumulative number of covered days and the distance moved on them.
-    coverage, distance = make_full(last - first + 1, 0.0), make_full(last - first + 1, 0.0)
-    for j in range(first_day.size):
-        if 0.0 < days[j] <= max_days:
-            speed = min(max(flow[0] * x[j] + flow[1] * y[j], 0.0), 2.0 * short_speed)
-            start = first_day[j] - first
-            stop = start + np.int64(days[j])
-            coverage[start] += 1.0
-            coverage[stop] -= 1.0
-            distance[start] += speed
-            distance[stop] -= speed
-    n_covering, speed_sum, days_covered, distance_sum = 0.0, 0.0, 0.0, 0.0
-    for day in range(coverage.size):
-        n_covering += coverage[day]
-        speed_sum += distance[day]
-        coverage[day], distance[day] = days_covered, distance_sum
-        if n_covering > 0.5:
-            days_covered += 1.0
-            distance_sum += speed_sum / n_covering
-    count, n_distinct = 0, 0
-    if pair_ids.size and pair_ids[0] >= 0:
-        for j in range(pair_ids.size):
-            scratch[pair_ids[j]] = 0.0
-    # `scratch` first marks the distinct pairs, and then holds each long pair's excess over its lower bound.
-    for sweep in range(2):
-        for j in range(first_day.size):
-            start = first_day[j] - first
-            stop = start + np.int64(days[j])
-            if days[j] <= rules.long or coverage[stop] - coverage[start] < SEEN * days[j]:
-                continue
-            if sweep == 0:
-                n_distinct += pair_ids[j] < 0 or scratch[pair_ids[j]] == 0.0
-                if pair_ids[j] >= 0:
-                    scratch[pair_ids[j]] = 1.0
-            else:
-                min_speed = (distance[stop] - distance[start]) / days[j]
-                scratch[count] = flow[0] * x[j] + flow[1] * y[j] - rules.slowdown * min_speed
-                count += 1
-    if n_distinct < MIN_LONG_PAIRS:
-        return False
-    excess = median_of_copy(scratch, count)
-    return excess < -rules.contrast * _median_error(scratch, count, excess, n_distinct)
-
-
-@njit(**JIT)
-def _median_along(pairs: Any, direction: Any, span: Any, scratch: Any) -> Any:
-    """Return the median velocity along a direction of the pairs with span[0] < baseline <= span[1].
-
-    Also returns the number of these pairs and of distinct image pairs. Their velocities are left in `scratch`.
-    """
-    x, y, days, pair_ids, _ = pairs
-    count, n_distinct = 0, 0
-    if pair_ids.size and pair_ids[0] >= 0:
-        for j in range(pair_ids.size):
-            scratch[pair_ids[j]] = 0.0
-        for j in range(pair_ids.size):
-            if span[0] < days[j] <= span[1]:
-                n_distinct += scratch[pair_ids[j]] == 0.0
-                scratch[pair_ids[j]] = 1.0
-    for j in range(x.size):
-        if span[0] < days[j] <= span[1]:
-            scratch[count] = direction[0] * x[j] + direction[1] * y[j]
-            count += 1
-    if n_distinct == 0:
-        n_distinct = count
-    return median_of_copy(scratch, count), count, n_distinct
-
-
-@njit(**JIT)
-def _median_error(values: Any, count: Any, centre: Any, n_distinct: Any) -> Any:
-    """Return the standard error of a median; overwrites the values."""
-    return MEDIAN_ERROR * _mad(values, count, centre) / np.sqrt(n_distinct)
+        along = (short / flow).real
+        if certainty * MEDIAN_ERROR * np.median(np.abs(along - np.median(along))) < np.sqrt(short.size):
+            with np.errstate(invalid="ignore"):
+                turned = velocity / flow
+            reasons[(reasons != MISSING) & ~(turned.real > cosine * np.abs(turned))] |= DIRECTION
+            return
 
 
 @njit(**JIT)

@@ -28,18 +28,17 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.speed import speed
 from ..errors import ParameterError
-from ._drift import DRIFT_VARIABLES, add_drift_error
 from ._observations import Method, Observations, Options, Screening, Variable
-from ._robust_fit.pixel import MIN_PAIRS
-from ._series import COMMON, pixel_variable, window_variable
-from ._sparse import Limits, solve_sparse_cells
+from ._series import COMMON, drift_fraction, pixel_variable, window_variable
+from ._series_fit.model import ENOUGH, MIN_PAIRS
 from ._ticoi_fit.pixel import Network, Settings, ticoi_pixels
 from ._ticoi_fit.prior import calendar
 from ._water import exclude_open_water
-from .screening import rules_of, screen_pixels
+from .adaptive import ADAPTIVE, AdaptiveOptions, fit_series
 
 Float = NDArray[np.float64]
 
@@ -50,7 +49,7 @@ FILTERS = (None, "mz_score", "median_angle")
 _XCOUNT = "sum of the weights of the pairs over each interval between images, interpolated as a displacement,"
 VARIABLES: dict[str, Variable] = {
     **COMMON,
-    **DRIFT_VARIABLES,
+    "v_drift_error": ADAPTIVE.variables["v_drift_error"],
     "xcount_x": window_variable("1", f"{_XCOUNT} x"),
     "xcount_y": window_variable("1", f"{_XCOUNT} y"),
     "n_prior": pixel_variable("1", "number of pairs behind the prior; 0 = none, zero steps", np.uint32),
@@ -133,7 +132,6 @@ class TicoiOptions(Options):
         )
 
 
-@add_drift_error
 @exclude_open_water
 def ticoi(
     observations: Observations, edges: Float, options: TicoiOptions, screening: Screening | None = None
@@ -168,6 +166,9 @@ def ticoi(
     >>> series["vx"].round(3).tolist(), series["vy"].round(3).tolist()
     ([[100.0]], [[-100.0]])
     """
+    # The adaptive fit finds the stuck pairs and the drift, and answers where pairs are too few for this method.
+    limits = AdaptiveOptions(min_pairs=options.min_pairs, min_count=options.min_count)
+    adaptive, screened = fit_series(observations, edges, limits, screening)
     network = _build_network(observations)
     n_windows, n_pixels = len(edges), observations.vx.shape[1]
     per_window, flag = (
@@ -179,7 +180,7 @@ def ticoi(
     ticoi_pixels(
         observations.arrays,
         network,
-        screen_pixels(observations.arrays, rules_of(screening, observations)),
+        screened,
         calendar(observations, options.select_baseline, options.t_win, options.order),
         (np.ascontiguousarray(edges), *(np.searchsorted(network.days, e, side) for e, side in _search_sides(edges))),
         Settings(
@@ -206,8 +207,14 @@ def ticoi(
         "passes": passes,
         "dt_max": longest,
     }
+    # Shading is not removed here, and is taken to be as large along the flow as across it.
+    out["v_drift_error"] = np.nan_to_num(np.hypot(adaptive["shading"], observations.drift))
+    for name in ("vx_error", "vy_error"):
+        out[name] = np.hypot(out[name], drift_fraction(np.diff(edges)) * out["v_drift_error"])
     out["v"], out["v_error"] = speed(*(out[name] for name in ("vx", "vy", "vx_error", "vy_error")))
-    return solve_sparse_cells(out, observations, edges, Limits(options.min_pairs, options.min_count), screening)
+    is_sparse = (flag & np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED) != 0).all(axis=0)
+    is_sparse &= screened.entered < ENOUGH
+    return out | {name: np.where(is_sparse, adaptive[name], out[name]) for name in (*COMMON, "v_drift_error")}
 
 
 def _search_sides(edges: Float) -> tuple[tuple[Float, Any], ...]:

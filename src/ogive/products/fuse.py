@@ -27,8 +27,8 @@ from ..core._runtime.words import format_count
 from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.vector_errors import error_parts, registration_error, total_error
 from ..errors import ParameterError
+from ..invert._observations import RADARS
 from ..invert._pairs import read_pair_fields
-from ..invert._radar import RADARS
 from . import _copies, _extent
 from ._regridding import AXES, Weights, in_blocks, jacobian, turn_errors, turn_vectors
 

@@ -101,9 +101,6 @@ def _series() -> Steps:
     years: dict[str, Any] = {"start": "2017-01-01", "end": "2019-01-01"}  # the pairs begin and end within one
     for method in METHODS:
         yield method, lambda method=method: invert(velocity, method=method, **years)  # type: ignore[misc]
-    # With an error for each vector, as matching gives them.
-    few = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"])).isel(mid_date=slice(0, 6))
-    yield "few pairs", lambda: invert(few, every="10D", partial=False)
     yield "groups of satellites", lambda: invert(velocity, screening=Screening(compare_groups=True), partial=False)
     plain = AnnualOptions(robust=False)
     yield "annual, as ITS_LIVE", lambda: invert(velocity, method="annual", **years, options=plain)

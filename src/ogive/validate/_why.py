@@ -23,7 +23,7 @@ from ..errors import ParameterError
 from ..invert import screening
 from ..invert._annual_fit.itslive import LEAST
 from ..invert._mean_fit.passes import Remark
-from ..invert._robust_fit.pixel import ENOUGH, MIN_PAIRS
+from ..invert._series_fit.model import ENOUGH, MIN_PAIRS
 from ..products.regional.layout import describe_months
 
 SURGE = 1.0

@@ -23,6 +23,7 @@ PAIR_VARIABLE_PATTERN = re.compile(
 """Variables with one value for each pair."""
 CELL_VARIABLE_PATTERN = re.compile(
     r"n_(pairs|screened|rejected|prior)|dt_max|count0|outlier_percent|kappa|residual|shared|passes"
+    r"|(quarter|year)_error_ratio|(next|far)_year_correlation"
     r"|v[xy]?(0|_amp|_phase)(_error)?|dv[xy]?_dt(_error)?|v_drift_error|landice|floatingice"
 )
 """Variables with one value for each cell, whatever the time."""

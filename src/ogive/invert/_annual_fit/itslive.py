@@ -16,9 +16,8 @@ from ...core._statistics import MAD_TO_SIGMA
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
 from .._numerics.median import median
 from .._numerics.structs import GAP, SCREENED, TOO_FEW, Annual, Years
-from .._observations import Arrays
-from .._robust_fit.season import JULIAN_YEAR
-from ..screening import MISSING
+from .._observations import MISSING, Arrays
+from .._series_fit.model import JULIAN_YEAR
 
 Float = NDArray[np.float64]
 

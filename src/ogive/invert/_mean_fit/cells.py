@@ -7,6 +7,7 @@ import numpy as np
 
 from ...core._jit.cache import njit
 from ...core._jit.references import borrow
+from .._numerics.median import square
 from .._numerics.structs import JIT
 from .classes import classify, count_classes, find_median, is_random, measure_unsteadiness
 from .model import (
@@ -29,7 +30,6 @@ from .model import (
     VY,
     Cell,
     Model,
-    square,
 )
 from .pairs import Pairs
 from .weights import solve_weights, split_errors

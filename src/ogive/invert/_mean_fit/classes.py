@@ -4,7 +4,7 @@ import math
 from typing import Any
 
 from ...core._jit.cache import njit
-from .._numerics.median import median_of_copy
+from .._numerics.median import median_of_copy, square
 from .._numerics.structs import JIT
 from .model import (
     ACROSS_FRACTION,
@@ -21,7 +21,6 @@ from .model import (
     WILD_PX_PER_YEAR,
     Cell,
     Model,
-    square,
 )
 from .pairs import SHORT_YEARS, Pairs
 

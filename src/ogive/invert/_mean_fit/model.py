@@ -5,9 +5,6 @@ Vectors are complex, east + i north. Variances are those of one component.
 
 from typing import Any, NamedTuple
 
-from ...core._jit.cache import njit
-from .._numerics.structs import JIT
-
 IMAGE_SHARE, MIN_PAIR_SHARE = 0.6, 0.3
 """Share of a cell's typical variance that comes with the images, and the least share that is left to a pair."""
 SUN_PX = 0.2
@@ -80,9 +77,3 @@ class Model(NamedTuple):
     """The growth of the position's variance through changes of speed [m2/year]."""
     beyond: float
     """The square of the speed, which scales `Pairs.beyond`."""
-
-
-@njit(**JIT)
-def square(vector: complex) -> float:
-    """Return the squared length of a vector."""
-    return vector.real**2 + vector.imag**2

@@ -32,6 +32,8 @@ class Offsets(NamedTuple):
     velocity: NDArray[np.complex64]
     """(P,): to be subtracted [meter/year]."""
     pairs: Pairs
+    of_images: NDArray[np.complex128]
+    """The offset of each image of `pairs` [m]; NaN if it has no free pair."""
 
 
 def estimate_offsets(sample: Vectors, pairs: Pairs, is_free: NDArray[np.bool_], pixel: float) -> Offsets:
@@ -46,11 +48,12 @@ def estimate_offsets(sample: Vectors, pairs: Pairs, is_free: NDArray[np.bool_], 
     pixel : float
         Of the images [m].
     """
-    shifts = np.zeros(len(is_free), complex)
+    shifts, of_images = np.zeros(len(is_free), complex), np.full(pairs.intervals.shape[1] - 1, complex(np.nan))
     if not (is_free.any() and len(sample.flow)):
-        return Offsets(shifts.astype(np.complex64), pairs)
+        return Offsets(shifts.astype(np.complex64), pairs, of_images)
     network, stated = _build_network(pairs, is_free), np.sqrt((pairs.registration**2).mean(0))
     prior = np.diag(2 * abs(network).sum(0) / np.maximum(abs(network).T @ stated**2, 1e-12))
+    free_images = np.union1d(pairs.image1[is_free], pairs.image2[is_free])
     share = min(1 / _CELLS_PER_CHIP, _MAX_INDEPENDENT_CELLS / len(sample.flow))
     observed, current = np.nan_to_num(sample.flow * pairs.years), pairs
     for _ in range(_ITERATIONS):
@@ -64,7 +67,8 @@ def estimate_offsets(sample: Vectors, pairs: Pairs, is_free: NDArray[np.bool_], 
         normal = share * (_sum_squares(network, good.sum(0)) - coupling.T @ (coupling / precision[:, None])) + prior
         right = share * (network.T @ ((good + stuck) * observed).sum(0) - coupling.T @ flow)
         factor = linalg.cho_factor(normal + share * _sum_squares(network, stuck.sum(0)))
-        shifts = np.round(network @ linalg.cho_solve(factor, right), _DECIMALS)
+        of_images[free_images] = solution = linalg.cho_solve(factor, right)
+        shifts = np.round(network @ solution, _DECIMALS)
         # 3. What remains. Slow ice may pass for standing relief, so stuck matches do not lower the errors.
         misses = good * (observed - shifts - flow[:, None] * pairs.years) + stuck * (observed - shifts)
         bias = np.abs(misses.sum(0)) / np.maximum((good + stuck).sum(0), 1e-12)
@@ -73,7 +77,8 @@ def estimate_offsets(sample: Vectors, pairs: Pairs, is_free: NDArray[np.bool_], 
                 is_free, np.hypot(_REMAINING_FRACTION * stated, bias / np.sqrt(2)), pairs.registration
             )
         )
-    return Offsets((shifts / pairs.years).astype(np.complex64), _add_uncertainty(current, network, normal))
+    remaining = _add_uncertainty(current, network, normal)
+    return Offsets((shifts / pairs.years).astype(np.complex64), remaining, of_images)
 
 
 def _build_network(pairs: Pairs, is_free: NDArray[np.bool_]) -> Any:

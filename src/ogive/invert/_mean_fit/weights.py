@@ -9,7 +9,7 @@ import math
 from typing import Any
 
 from ...core._jit.cache import njit
-from .._numerics.median import clear
+from .._numerics.median import clear, square
 from .._numerics.structs import JIT
 from .model import (
     ACROSS_FRACTION,
@@ -21,7 +21,6 @@ from .model import (
     UNSTEADY_FRACTION,
     Cell,
     Model,
-    square,
 )
 from .pairs import Pairs
 

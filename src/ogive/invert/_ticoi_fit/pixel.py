@@ -9,12 +9,12 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import EIGHT, ONE, VECTOR
 from ...core.grid import YEAR_DAYS
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
-from .._numerics.median import median
+from .._numerics.median import make_full, median
 from .._numerics.spline import bends, factorise_spline, row_of_window, value
 from .._numerics.structs import FASTMATH, GAP, SCREENED, TOO_FEW
-from .._observations import Arrays
-from .._robust_fit.pixel import ENOUGH, weights_until
-from ..screening import Screened, displacement_sigma
+from .._observations import Arrays, Screened
+from .._series_fit.model import ENOUGH
+from ..screening import displacement_sigma
 from .prior import Calendar, steps
 
 Float = NDArray[np.float64]
@@ -335,7 +335,7 @@ def _read_windows(windows: Any, observed: Any, solution: Any, settings: Settings
     for c in range(4):
         bends(x, spline, curves[c], second[c])
     both = 0.5 * (weight[0, : use.size] + weight[1, : use.size])
-    starts, stops = weights_until(ends[0][use], ends[1][use], both, ends.max() + 1)
+    starts, stops = _sum_weights_until(ends[0][use], ends[1][use], both, ends.max() + 1)
     good = np.empty(edges.shape[0], np.int64)
     valid = 0
     for w in range(edges.shape[0]):
@@ -400,3 +400,16 @@ def _errors(edges: Any, good: Any, spline: Any, solved: Any, errors: Any) -> Non
                     variance += noise[c, k] * gained * gained
                 w = part[lane]
                 errors[c, w] = np.sqrt(variance) * YEAR_DAYS / (edges[w, 1] - edges[w, 0])
+
+
+@njit(nogil=True, cache=True, error_model="numpy")
+def _sum_weights_until(first: Any, second: Any, weight: Any, images: Any) -> Any:
+    """Sum the weights of the pairs whose first image, and whose second, comes before each of the images."""
+    begun, ended = make_full(images + 1, 0.0), make_full(images + 1, 0.0)
+    for j in range(weight.size):
+        begun[first[j] + 1] += weight[j]
+        ended[second[j] + 1] += weight[j]
+    for i in range(images):
+        begun[i + 1] += begun[i]
+        ended[i + 1] += ended[i]
+    return begun, ended

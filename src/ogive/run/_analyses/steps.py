@@ -12,7 +12,7 @@ from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...errors import ParameterError, command
-from ...invert._stuck import drop_stuck
+from ...invert._from_mean import drop_stuck
 from .._steps import records
 from .._steps.fronts import remove_fronts
 from .._steps.mean import renew_map

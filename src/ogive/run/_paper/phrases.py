@@ -96,9 +96,11 @@ STEPS = {
     "update": "",
 }
 INVERSIONS = {
-    "adaptive": "a robust least-squares fit of the cumulative displacement, with knots every {knot_spacing} days and "
-    "a smoothness chosen for each cell by the marginal likelihood [@mackay1992]",
-    "annual": "a robust fit of annual means and a seasonal cycle, adapted from that of ITS_LIVE [@greene2020]",
+    "adaptive": "a Bayesian fit of the cumulative displacement, with knots every {knot_spacing} days, which removes "
+    "the errors of single images, classes each pair as good, stuck or wild, and takes its variances from the marginal "
+    "likelihood of each cell [@mackay1992]",
+    "annual": "a Bayesian fit of the cumulative displacement [@mackay1992], read as the annual means and the seasonal "
+    "cycle of the ITS_LIVE composites [@greene2020]",
     "annual.itslive": "the fit of annual means and a seasonal cycle of ITS_LIVE [@greene2020 @gardner2025]",
     "ticoi": "ogive's implementation of TICOI [@charrier2025], with the regularisation “{regu}” and a coefficient of "
     "{coef}",

@@ -48,8 +48,7 @@ def compile_series() -> None:
     filters.local_median(velocity).compute()
     mean_map(velocity)
     velocity = velocity.assign(vx_error_px=abs(velocity["vx"]), vy_error_px=abs(velocity["vy"]))
-    for n_pairs in (30, 6):  # few pairs take another code path
-        invert(velocity.isel(mid_date=slice(n_pairs)), every="10D", partial=False)
+    invert(velocity.isel(mid_date=slice(30)), every="10D", partial=False)
 
 
 def compile_refinement() -> None:

@@ -1,0 +1,134 @@
+"""What a series takes from the mean map of its pairs: the offsets of whole images, and the pairs that are stuck."""
+
+import json
+import zlib
+from typing import Any
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import flags
+from ..core import grid
+from ..core._advice import advise
+from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
+from ..errors import GridError, ParameterError
+from ._mean_fit.offsets import Offsets
+from ._mean_fit.pairs import SHORT_YEARS
+from ._pairs import read_pair_fields, to_epoch_days
+
+_MIN_MOTION_SIGMAS = 2.0
+"""Where the ice moves by less than so many errors of a pair, a stuck match is as good as any."""
+OFFSETS = "image_offsets"
+"""Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
+of what remains [m]. `velocity_error`: 1 sigma of the part that looks like a uniform flow [meter/year]."""
+_SAME_IMAGE_DAYS = 0.002
+_ASSUMED_COMMON_FRACTION = 0.5**0.5
+"""Other products state no registration error, and the sensor's would take up their whole error: half of its variance
+counts."""
+_MIN_LOCAL_FRACTION = 0.01
+"""Fraction of a vector's variance that is always left, in case a user has replaced the total error."""
+
+
+def find_uncorrected(velocity: xr.Dataset) -> NDArray[np.bool_]:
+    """Find the pairs that still hold the offset between two images; a stack holds those of many."""
+    is_single = np.full(velocity.sizes["mid_date"], "stack_count" not in velocity)
+    return np.asarray(
+        is_single & (velocity["stable_shift_flag"].values == 0 if "stable_shift_flag" in velocity else True)
+    )
+
+
+def read_common_error(velocity: xr.Dataset) -> NDArray[np.float64]:
+    """Return the part of the errors of vx and vy that all cells of a pair share, (2, pairs) [meter/year]."""
+    common = np.nan_to_num([registration_error(velocity, name).values for name in ("vx", "vy")]).astype(np.float64)
+    is_stated = "vx_registration_error" in velocity or has_matcher_errors(velocity)
+    return np.asarray(common if is_stated else common * _ASSUMED_COMMON_FRACTION)
+
+
+def describe_offsets(offsets: Offsets, t1: NDArray[Any], t2: NDArray[Any]) -> dict[str, str]:
+    """Return the attribute `OFFSETS`, given the dates of the offsets' pairs."""
+    pairs, n = offsets.pairs, len(offsets.of_images)
+    images, times = np.concatenate([pairs.image1, pairs.image2]), np.full(n, np.inf)
+    np.minimum.at(times, images, to_epoch_days(np.concatenate([t1, t2])))
+    remaining = np.bincount(images, np.tile((pairs.registration**2).mean(0), 2)) / (2 * np.bincount(images))
+    rows = np.stack([times, offsets.of_images.real, offsets.of_images.imag, np.sqrt(remaining)], 1)
+    uniform = abs(pairs.shared[-1] @ pairs.years) / (pairs.years @ pairs.years)
+    stored = {"images": rows[np.isfinite(rows[:, 1])].round(3).tolist(), "velocity_error": round(float(uniform), 3)}
+    return {OFFSETS: json.dumps(stored, separators=(",", ":"))}
+
+
+def remove_offsets(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[xr.Dataset, float]:
+    """Subtract the map's offsets from the pairs that hold them, and give these pairs the errors that remain.
+
+    Also returns the error that all of them then share [meter/year]. A lazy velocity stays lazy.
+    """
+    if OFFSETS not in mean.attrs:
+        return velocity, 0.0
+    stored, fields = json.loads(mean.attrs[OFFSETS]), read_pair_fields(velocity)[0]
+    rows, is_free = np.array(stored["images"]), find_uncorrected(velocity)
+    ends = []
+    for times in (fields["t1"], fields["t2"]):
+        ends.append(rows[np.searchsorted(rows[:, 0], times - _SAME_IMAGE_DAYS).clip(max=len(rows) - 1)])
+        is_free &= np.abs(ends[-1][:, 0] - times) <= _SAME_IMAGE_DAYS
+    if not is_free.any():
+        return velocity, 0.0
+    rate, changed = is_free * grid.YEAR_DAYS / (fields["t2"] - fields["t1"]), {}
+    for k, (name, common) in enumerate(zip(("vx", "vy"), read_common_error(velocity), strict=True)):
+        parts = (ends[1] - ends[0])[:, 1 + k] * rate, common * is_free, np.hypot(ends[0][:, 3], ends[1][:, 3]) * rate
+        offset, removed, remaining = (xr.Variable("mid_date", values.astype(np.float32)) for values in parts)
+        total = total_error(velocity, name).variable
+        local = np.maximum(total**2 - removed**2, np.float32(_MIN_LOCAL_FRACTION) * total**2)
+        changed[name] = velocity[name].variable - offset
+        changed[f"{name}_error"] = np.sqrt(local + remaining**2).where(total > 0)
+        changed[f"{name}_registration_error"] = remaining  # so that no reader adds that of the sensor
+    return velocity.drop_vars(["vx_error_px", "vy_error_px"], errors="ignore").assign(changed), stored["velocity_error"]
+
+
+def drop_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Remove the long pairs that lie nearer to zero than to the mean, in cells where `mean_map` has found stuck ones.
+
+    They get the flag AMBIGUOUS. A lazy velocity stays lazy, and one without such cells is returned as it is.
+
+    Raises
+    ------
+    ParameterError, GridError
+        `mean` is no mean map of this grid.
+    """
+    if (flow := _read_flow(velocity, mean)) is None:
+        return velocity
+    is_long = grid.pair_days(velocity).variable >= SHORT_YEARS * grid.YEAR_DAYS
+    inputs = [velocity.variables["vx"], velocity.variables["vy"], xr.Variable(("y", "x"), flow), is_long]
+    inputs += [total_error(velocity, name).variable for name in ("vx", "vy")]
+    is_stuck = xr.apply_ufunc(_find_stuck, *inputs, dask="parallelized", output_dtypes=[np.bool_])
+    old = velocity.variables
+    new = {name: old[name].where(~is_stuck) for name in ("vx", "vy", "v") if name in old}  # type: ignore[no-untyped-call]
+    if "flag" in old and old["flag"].dtype.kind == "u":
+        new["flag"] = old["flag"] | is_stuck * old["flag"].dtype.type(flags.AMBIGUOUS)
+    return velocity.assign(
+        {name: old[name].copy(data=values.transpose(*old[name].dims).data) for name, values in new.items()}
+    )
+
+
+def hash_mean(velocity: xr.Dataset, mean: xr.Dataset) -> int | None:
+    """Return a checksum of all that a series takes from a map; None if that is nothing."""
+    flow = _read_flow(velocity, mean)
+    taken = (b"" if flow is None else flow.tobytes()) + str(mean.attrs.get(OFFSETS, "")).encode()
+    return zlib.crc32(taken) if taken else None
+
+
+def _read_flow(velocity: xr.Dataset, mean: xr.Dataset) -> NDArray[np.complex64] | None:
+    """Return the mean velocity (y, x) of the cells with stuck pairs, and 0 elsewhere; None if there are none."""
+    fix = advise("pass what {ogive.mean_map} gives for these pairs")
+    if not all(name in mean and set(mean[name].dims) == {"y", "x"} for name in ("vx", "vy", "stuck_count")):
+        raise ParameterError("mean", rule="needs the maps vx, vy and stuck_count", value=list(mean), fix=fix)
+    if not all(np.isin(velocity[axis].values, mean[axis].values).all() for axis in ("y", "x")):
+        raise GridError("mean", rule="must hold every cell of the velocity", value=dict(mean.sizes), fix=fix)
+    maps = mean[["vx", "vy", "stuck_count"]].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x")
+    flow = np.where(maps["stuck_count"].values > 0, maps["vx"].values + 1j * maps["vy"].values, 0)
+    return np.ascontiguousarray(flow, np.complex64) if flow.any() else None
+
+
+def _find_stuck(vx: Any, vy: Any, flow: Any, is_long: Any, vx_error: Any, vy_error: Any) -> Any:
+    squared_speed = flow.real**2 + flow.imag**2
+    is_resolved = squared_speed > _MIN_MOTION_SIGMAS**2 * (vx_error**2 + vy_error**2) / 2
+    return is_long & is_resolved & (2 * (vx * flow.real + vy * flow.imag) < squared_speed)

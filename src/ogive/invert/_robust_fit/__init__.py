@@ -1,1 +1,0 @@
-"""The robust fit of one pixel and its errors, compiled."""
