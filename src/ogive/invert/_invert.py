@@ -83,8 +83,8 @@ def invert(
         Rules for the pairs that enter at a pixel. "default": `Screening()`, or the method's own; None lets all enter.
         By default, pairs whose baseline mostly fails at a pixel stay out unless other pairs confirm them.
     guide : xr.Dataset, optional
-        Series of a first pass on the same grid, for a second one in which each cell expects the smoothness and the phase
-        of the season that the first pass found in the cells around; only method "adaptive".
+        Series of a first pass on the same grid, for a second one in which each cell expects the smoothness and the
+        phase of the season that the first pass found in the cells around; only method "adaptive".
     mean : xr.Dataset, optional
         The `mean_map` of these pairs, as in a run. The offsets of whole images that it has found are removed, and
         long pairs that it shows to be stuck on standing relief stay out.
