@@ -283,8 +283,8 @@ def test_the_stamp_knows_every_import_within_the_package() -> None:
 
 @pytest.mark.slow
 def test_a_stamp_is_that_of_the_sources_and_not_of_their_place(copied: Path) -> None:
-    program = "from ogive.core._jit.cache import *; print(source_stamp(PACKAGE / 'invert/_robust_fit/irls.py'))"
-    assert printed(copied, program).stdout.strip() == source_stamp(PACKAGE / "invert/_robust_fit/irls.py")
+    program = "from ogive.core._jit.cache import *; print(source_stamp(PACKAGE / 'invert/_series_fit/start.py'))"
+    assert printed(copied, program).stdout.strip() == source_stamp(PACKAGE / "invert/_series_fit/start.py")
 
 
 @pytest.mark.slow
