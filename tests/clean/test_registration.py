@@ -193,7 +193,8 @@ def test_the_series_holds_without_any_rock(step):
         z += [((series[name] - truth[name]) / series[f"{name}_error"]).values.ravel() for name in BOTH]
     z = np.concatenate(z)
     assert np.isfinite(z).mean() > 0.9
-    assert 0.90 <= np.mean(np.abs(z[np.isfinite(z)]) < 1.96) <= 0.995
+    assert np.mean(np.abs(z[np.isfinite(z)]) < 1.96) >= 0.90
+    assert np.nanstd(z) > 0.3  # the errors also allow for shading and events, which do not differ between the two
 
 
 def test_errors_depend_neither_on_chunks_nor_on_the_order_of_the_pairs():

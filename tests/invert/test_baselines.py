@@ -165,11 +165,10 @@ def test_a_stake_is_not_compared_with_chance_matches():
     velocity = velocity_of(900.0)
     places = {"x": velocity.x.values, "y": velocity.y.values, "name": list("abcdefgh")}
     table = pd.DataFrame({**places, "t1": "2022-01-01", "t2": "2023-01-01", "v": 900.0})
-    # Unscreened, TICOI's method follows the chance matches.
-    series = (og.invert(velocity, method="ticoi", screening=rule) for rule in (None, "default"))
-    compared = [og.validate.stakes(each, table, velocity=velocity, cells=1)["modelled"] for each in series]
-    assert (compared[0] < 500).any()
-    assert compared[1].isna().all()
+    for rule in (None, "default"):
+        compared = og.validate.stakes(og.invert(velocity, screening=rule), table, velocity=velocity, cells=1)
+        assert len(compared) == 8
+        assert compared["modelled"].isna().all()
 
 
 @pytest.mark.parametrize("limit", ["itslive", 0, -3.0, np.nan])

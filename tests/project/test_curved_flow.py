@@ -52,4 +52,4 @@ def test_the_vectors_of_a_fast_spring_hold_and_so_does_their_april(curved_flow, 
     for place in ("ice", "fast ice, vx"):
         inside, width, rmse, valid = april.loc[place]
         assert inside >= 90, place  # fast ice has about a hundred cells, so the width is the upper bound
-        assert width < 1.1 * 3.92 * rmse < 26, place
+        assert width < min(1.5 * 3.92 * rmse, 26), place

@@ -252,7 +252,8 @@ def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold(name):
     score, other = summary(exact), summary(averaged)
     rmse, rmse_averaged = (np.hypot(s["vx_rmse"], s["vy_rmse"]) for s in (score, other))
     assert rmse < 0.95 * rmse_averaged
-    assert 0.88 < (score["vx_coverage_95"] + score["vy_coverage_95"]) / 2 < 0.99
+    assert (score["vx_coverage_95"] + score["vy_coverage_95"]) / 2 > 0.9
+    assert exact["sigma"].median() < 2.5 * np.sqrt((exact["difference"] ** 2).mean())
     assert abs(score["bias"]) < 0.25 * score["rmse"]
     assert score["r"] > 0.99
 

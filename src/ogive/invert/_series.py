@@ -34,11 +34,11 @@ COMMON: dict[str, Variable] = {
     "vx_error": window_variable("meter/year", "error of vx, 1 sigma of the window mean"),
     "vy_error": window_variable("meter/year", "error of vy, 1 sigma of the window mean"),
     "v_error": window_variable("meter/year", "error of v, propagated from vx and vy"),
-    "count": window_variable("1", "effective number of pairs: sum of the robust weights"),
+    "count": window_variable("1", "number of good pairs; for TICOI the sum of their weights"),
     "flag": Variable("t", np.uint16, {**flags.attributes(), "grid_mapping": "mapping"}),
     "n_pairs": pixel_variable("1", "number of pairs with a velocity and an error", np.uint32),
     "n_screened": pixel_variable("1", "number of pairs that screening left out", np.uint32),
-    "n_rejected": pixel_variable("1", "number of pairs with robust weight 0", np.uint32),
+    "n_rejected": pixel_variable("1", "number of pairs that the fit rejected", np.uint32),
     "dt_max": pixel_variable("day", "longest baseline let in; inf = any"),
 }
 """The output variables that all methods share."""

@@ -77,7 +77,7 @@ class AdaptiveOptions(Options):
         The least and the largest of these bound the relative change of velocity in a usual month. Jumps and surges
         exceed it.
     start_kappa : float
-        Scales the changes of velocity that are expected before the pairs show their own. 0.25: by 20 % between two
+        Scales the changes of velocity that are expected before the pairs show their own. 0.25: by 18 % between two
         knots, and by 10 % from month to month.
     slowest : float
         Slower ice is expected to change as ice of this speed does [meter/year]. 20: ice at rest may start to move.

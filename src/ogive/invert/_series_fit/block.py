@@ -71,6 +71,7 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
     # What the neighbours found counts as much as what is expected anywhere.
     guided = np.sqrt(observations.kappa / _USUAL_KAPPA_RATIO * settings.kappa)
     kappa = np.where(observations.kappa > 0, guided, settings.kappa)
+    settings = settings._replace(is_corrected=bool(observations.drift > 0))
     _fit_cells(observations.arrays, describe_network(observations), screened, kappa, settings, windows, fits)
     screened.entered[:] = (screened.reasons == 0).sum(axis=1)
     return fits

@@ -22,6 +22,9 @@ LEAST_SEEN = 0.5
 EVENT, WALK, TREND, WAVE, OVERTONE, SLOW, DRIFT, SUN, SNOW, ANCHOR, N_KINDS = range(11)
 """Kinds of terms. Those before SLOW are motion of the ice, the others errors of the images. SUN is a yearly wave in
 phase with the sun, and SNOW one a quarter of a year later. ANCHOR fixes what no pair measures, such as the origin."""
+BEND_SHARE = 0.25
+"""Variance of the position between two knots, over that of a random walk with the same events: speeds change
+gradually."""
 N_HARMONICS, N_SYSTEMS = 5, 3
 SHAPES = (TREND, WAVE, WAVE, *(OVERTONE,) * (2 * N_HARMONICS - 2), *(DRIFT,) * N_SYSTEMS, SUN, SNOW)
 """The terms that span the whole record. They are the last unknowns, and fill whole panels of the matrix."""
@@ -67,6 +70,7 @@ STATE = np.dtype(
         ("pace", "f8"),  # speed to which changes are relative
         ("stated", "f8"),  # typical variance of a pair
         ("kappa", "f8"),  # expected
+        ("is_corrected", "i8"),  # for sunlight
         ("level", "f8", N_KINDS),
         ("across", "f8"),  # the variances of the ice across the flow, over those along it
         ("freedom", "f8"),  # degrees of freedom from which the errors were learnt
@@ -115,3 +119,5 @@ class Settings(NamedTuple):
     """0 where no pair counts as stuck."""
     contrast: float
     long: float
+    is_corrected: bool = False
+    """Whether the pairs were corrected for sunlight."""

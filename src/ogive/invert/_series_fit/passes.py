@@ -31,7 +31,7 @@ def fit_cell(cell: Cell, settings: Settings, kappa: float) -> None:
     """Learn classes and variances, and leave them for reading along x and y. `kappa` is what to expect."""
     state, first, last = cell.state[0], cell.images[0], cell.images[-1]
     longest, running, spread = start_from_short_pairs(cell)
-    state.kappa = kappa
+    state.kappa, state.is_corrected = kappa, settings.is_corrected
     _set_flow(cell, state.start, settings)
     start_classes(cell)
     start_variances(cell, running, spread)

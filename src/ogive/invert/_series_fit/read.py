@@ -15,7 +15,7 @@ from .._numerics.median import clear, make_full
 from .._numerics.skyline import TILE, Skyline, make_aligned, whiten
 from .._numerics.structs import JIT
 from .cell import fill_ice_shapes
-from .model import MONTH_DAYS, N_ICE_SHAPES, Cell
+from .model import BEND_SHARE, MONTH_DAYS, N_ICE_SHAPES, Cell
 
 _LASTING_DAYS = 200.0
 """Memory of the error from stuck pairs: whether they win or lose is decided anew for each summer that they span."""
@@ -167,7 +167,7 @@ def measure_roughness(cell: Cell, x: Any, y: Any) -> Any:
             # A parabola bends four times as much over twice the distance, and a corner twice as much.
             corner = max(_measure_bend(cell, x, y, k, reach) - _measure_bend(cell, x, y, k, 2 * reach) / 4, 0.0)
         event = min(cell.terms[max(k - 1, 0)].variance[0], cell.terms[min(k, n - 2)].variance[0])
-        rough[k] = np.sqrt((_CORNER_FRACTION * corner) ** 2 + event / 4)
+        rough[k] = np.sqrt((_CORNER_FRACTION * corner) ** 2 + BEND_SHARE * event / 4)
     return rough
 
 

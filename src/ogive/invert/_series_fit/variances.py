@@ -13,11 +13,11 @@ from ...core._jit.cache import njit
 from .._numerics.median import make_full
 from .._numerics.structs import JIT
 from .classes import FULL_WEIGHT_SQUARE
-from .model import DRIFT, ENOUGH, EVENT, N_KINDS, SLOW, SNOW, SUN, WALK, Cell, Settings
+from .model import BEND_SHARE, DRIFT, ENOUGH, EVENT, N_KINDS, SLOW, SNOW, SUN, WALK, Cell, Settings
 
 _PAIR_SHARE, _IMAGE_SHARE = 0.5, 0.25
 """Expected shares of a pair's stated variance that are its own, and that come with each of its images."""
-_EVENT_KAPPAS, _WALK_KAPPAS = 0.8, 0.4
+_EVENT_KAPPAS, _WALK_KAPPAS = 0.7, 0.4
 """Expected 1 sigma of the velocity between two knots, and of a month's step, in units of kappa times the speed."""
 _TREND_FRACTION, _WAVE_FRACTION, _OVERTONE_FRACTION, _DRIFT_FRACTION = 0.1, 0.3, 0.05, 0.005
 """Expected 1 sigma in units of the speed; that of the trend is per year."""
@@ -70,10 +70,11 @@ def start_variances(cell: Cell, running: Any, spread: float) -> None:
 def _expect(state: Any, kind: int) -> float:
     """Return the expected variance of a kind of term."""
     pace, step, slow = state.pace, state.kappa * state.pace * state.spacing, np.sqrt(state.level[SLOW])
+    sun = (_SNOW_RATIO if state.is_corrected else _SUN_RATIO) * slow
     sigmas = (
         *(_EVENT_KAPPAS * step, _WALK_KAPPAS * step),
         *(_TREND_FRACTION * pace, _WAVE_FRACTION * pace, _OVERTONE_FRACTION * pace),
-        *(_SLOW_SIGMAS * np.sqrt(state.stated), _DRIFT_FRACTION * pace, _SUN_RATIO * slow, _SNOW_RATIO * slow),
+        *(_SLOW_SIGMAS * np.sqrt(state.stated), _DRIFT_FRACTION * pace, sun, _SNOW_RATIO * slow),
         np.sqrt(state.stated),
     )
     return float(sigmas[kind] ** 2)
@@ -93,7 +94,8 @@ def set_variances(cell: Cell, axis: complex, across: float) -> float:
         for image in cell.images:
             image.own[c] = cell.image_scale[image.group] * image.local * (x * image.stated[c] + y * image.stated[1 - c])
             # Between two knots the ice leaves the straight line, as far as events allow.
-            image.variance[c] = image.own[c] + image.factor[1] * image.factor[2] * cell.terms[image.knot].variance[c]
+            bend = BEND_SHARE * image.factor[1] * image.factor[2] * cell.terms[image.knot].variance[c]
+            image.variance[c] = image.own[c] + bend
     return float(np.sqrt(change) - 1)
 
 
