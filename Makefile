@@ -171,9 +171,10 @@ bench: $(VENV)/.installed  ## speed and accuracy beside other software; fails wh
 bench-first-run: wheel  ## first and second runs in fresh environments: from that wheel, and from the sources
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/first_run.py dist/*.whl .
 
-bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % of a ratio; a whole ITS_LIVE cube
+bench-series: $(VENV)/.installed  ## the inversion beside TICOI, fails at -20 % of a ratio; a whole ITS_LIVE cube; real noise
 	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/inversion.py --check benchmarks/series.json
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_series.py
+	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_noise.py
 
 bench-errors: $(VENV)/.installed  ## whether the 95 % intervals hold: vectors and series on real images, means and changes
 	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/errors.py

@@ -1,0 +1,65 @@
+"""Series with the errors of real pairs: a short version of `benchmarks/real_noise.py`."""
+
+import importlib
+import sys
+
+import numpy as np
+import pytest
+
+import ogive as og
+from support import DATA, ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.real]
+
+
+@pytest.fixture(scope="module")
+def bench():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(ROOT / "benchmarks")
+        yield importlib.import_module("real_noise")
+    del sys.modules["real_noise"]
+
+
+@pytest.fixture(scope="module")
+def cube(bench):
+    return bench.read_cube(DATA)
+
+
+@pytest.mark.parametrize(
+    ("world", "months", "years", "gain"),
+    [
+        ("30 m/yr", 8, 1.4, 0.7),
+        ("100 m/yr, few pairs", 12.5, 1.7, 0.82),
+        ("300 m/yr, short pairs", 20.5, 5.5, 0.92),
+        ("20 m/yr, long pairs stuck", 6, 1.4, 0.65),
+    ],
+)
+def test_a_known_flow_on_still_cells(bench, cube, world, months, years, gain):
+    scores = bench.known(cube, bench.WORLDS[world])
+    assert scores.loc["months", "RMSE"] < months
+    assert scores.loc["years", "RMSE"] < years
+    assert scores.loc["months", "gain"] > gain
+    assert scores.loc["months", "valid %"] > 90
+    assert scores.loc["months", "inside %"] > 90
+    assert scores.loc["months", "width"] < 6.5 * scores.loc["months", "RMSE"]
+    # Cells share their images, and there are three years: that gives 95 % to within about five points. Short pairs of
+    # these cells also creep by 2 m/yr, which the truth lacks.
+    assert scores.loc[["years", "change"], "inside %"].min() > (75 if "short" in world else 80)
+
+
+def test_halves_of_ice_whose_long_pairs_stick_agree(bench, cube):
+    scores = bench.halves(bench.moving_cells(cube), 2021)
+    assert scores.loc["months", "RMSE"] < 7
+    assert scores.loc["years", "RMSE"] < 5.5
+    assert scores["inside %"].min() > 80
+
+
+def test_stuck_pairs_make_no_significant_slowdown(bench, cube):
+    pairs = bench.select_years(cube.isel(y=slice(25, 29), x=slice(13, 18)), 2021)
+    change = og.areas.change(og.invert(pairs, every="MS"), 2022, 2023)
+    short = pairs.isel(mid_date=(pairs["date_dt"].values > 30) & (pairs["date_dt"].values <= 120))
+    speed = short.groupby("date_center.year").median()
+    before, after = (np.hypot(speed["vx"], speed["vy"]).sel(year=year) for year in (2022, 2023))
+    is_steady = after > 5 / 6 * before
+    assert is_steady.sum() > 5
+    assert not (is_steady & change["significant"] & (change["dv"] < -change["v_before"] / 3)).any()
