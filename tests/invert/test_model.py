@@ -132,3 +132,10 @@ def test_the_offsets_of_the_mean_map_are_removed():
     assert rms(miss[1]) < 0.7 * rms(miss[0])
     assert helped["vx_error"].mean() < 0.7 * alone["vx_error"].mean()
     assert (abs(miss[1]) < 1.96 * helped["vx_error"]).sum() > 0.9 * miss[1].count()
+
+
+def test_the_allowance_for_shading_does_not_slow_the_mean_of_an_area():
+    pairs = world(6.0, cells=64)
+    x, y = pairs["x"].values, pairs["y"].values
+    mean = og.areas.mean(og.invert(pairs, every="MS"), (x[0], y[-1], x[-1], y[0]))
+    assert abs(float(mean["v"].mean()) - 6) < 1

@@ -162,11 +162,12 @@ class Place:
     def at_times(self) -> Columns:
         """The means at each time."""
         series, spans, rows = self._series, self._source.times.spans[self._times], []
-        noise = (series.noise**2 + series.registration**2 + (drift_fraction(np.diff(spans)) * series.drift) ** 2)[
-            ..., 0
-        ]
+        drift = (drift_fraction(np.diff(spans)) * series.drift) ** 2
+        noise, removed = (series.noise**2 + series.registration**2 + drift)[..., 0], drift * (series.persistence[1] > 0)
         for part in self._parts:
-            errors = Errors(noise[:, part] + series.jump[part, 0] ** 2, series.smoothing[:, part, 0] ** 2)
+            errors = Errors(
+                noise[:, part] + series.jump[part, 0] ** 2, series.smoothing[:, part, 0] ** 2, removed[part, 0]
+            )
             rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))
         columns = {name: np.concatenate([row[name] for row in rows]) for name in rows[0]}
         return columns | {"cover": self._share * self._cover[:, 0]}
@@ -205,7 +206,7 @@ class Place:
         unseen[2] += np.maximum(bends, later_bends)
         errors = errors._replace(flow=errors.flow + first.filling + second.filling)
         share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
-        variances = [mean_errors(m.average).noise.sum(axis=0) for m in (first, second)]
+        variances = [mean_errors(m.average).inflating() for m in (first, second)]
         along = errors.along(share_x) * widening([speed_before, speed_after], variances)
         dropped = ", ".join(calendar.month_abbr[k + 1] for k in range(12) if not months[:, k].all())
         columns: Columns = {
@@ -253,7 +254,7 @@ class Place:
     def _speed(self, field: Float, noise: Float, errors: Errors) -> tuple[Float, Float]:
         """The mean speed (t,), and the variance that bends below the noise add to it."""
         speed, unresolved = self._squares.speed(field, noise)
-        return without_noise(speed, errors.noise.sum(axis=0)), unresolved**2
+        return without_noise(speed, errors.inflating()), unresolved**2
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""

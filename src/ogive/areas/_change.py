@@ -194,7 +194,7 @@ def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], mi
         months = match_months(periods, [part.valid for part in vectors])
         before, after = (periods[k].average(vectors[k], months=months[k]) for k in (0, 1))
         errors, cover = change_errors(before, after), np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
-        variances = np.array([mean_errors(m).noise.sum(axis=0) for m in (before, after)])
+        variances = np.array([mean_errors(m).inflating() for m in (before, after)])
         speeds = without_noise(np.array([np.hypot(*m.values) for m in (before, after)]), variances)
         # To first order, only the error along the flow changes a speed. The tiny term weighs x and y alike at rest.
         squares = before.values**2 + after.values**2 + 1e-100

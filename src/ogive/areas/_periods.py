@@ -157,10 +157,17 @@ class Errors(NamedTuple):
         Of errors in any direction: a speed has the part along the flow.
     flow
         Of errors that lie along the flow, as those of smoothing and of unseen days do: a speed has their sum.
+    removed
+        The part of `noise` that was removed across the flow, as a series does with its drift.
     """
 
     noise: Float
     flow: Float
+    removed: Any = 0.0
+
+    def inflating(self) -> Float:
+        """The variance (n,) that makes a speed too large."""
+        return np.asarray((self.noise - self.removed).sum(axis=0))
 
     def components(self) -> Float:
         """1 sigma of vx and vy."""
@@ -333,7 +340,8 @@ def mean_errors(mean: Average) -> Errors:
     """The error of the mean of a period."""
     unseen = np.abs(mean.season) ** 2 + (_IRREGULAR * mean.irregular) ** 2
     noise = mean.variance + np.abs(mean.drift) ** 2 + mean.jump**2
-    return Errors(noise, mean.smoothing**2 + unseen * mean.variation**2)
+    removed = np.abs(mean.drift) ** 2 * mean.persistence.is_stated + 0 * noise
+    return Errors(noise, mean.smoothing**2 + unseen * mean.variation**2, removed)
 
 
 def change_errors(before: Average, after: Average) -> Errors:
