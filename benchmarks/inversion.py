@@ -187,7 +187,7 @@ def held_out() -> Table:
             seconds, _ = cases.timed(partial(holdout.score, held, screening=screening), 3)
             found = holdout.score(held, screening=screening)
             figures = {**found, "TICOI's best": best, "ms/px": seconds / held.vx.shape[1] * 1e3}
-            rows.append(Row(f"{name}: {label}", figures, [Limit("median", high=1.3 * best)] if screening else []))
+            rows.append(Row(f"{name}: {label}", figures, [Limit("median", high=best)] if screening else []))
     about = (
         "ITS_LIVE pairs since 2013, a fifth held out and predicted over exactly their intervals; m/yr. TICOI's best is "
         "the published figure of its best setting, chosen knowing the score. It follows the errors of "

@@ -174,7 +174,12 @@ def adaptive(
 
 
 def fit_series(
-    observations: Observations, edges: Float, options: AdaptiveOptions, screening: Screening | None
+    observations: Observations,
+    edges: Float,
+    options: AdaptiveOptions,
+    screening: Screening | None,
+    *,
+    only_sparse: bool = False,
 ) -> tuple[Outputs, Screened]:
     """Return `VARIABLES` and `SUMMARY`, and the pairs that stayed out, stuck ones too. Open water is not tested."""
     # The spans to read: every window, then from the first start to every end.
@@ -182,7 +187,7 @@ def fit_series(
     spans = np.concatenate([edges, since]).astype(np.float64)
     is_defined = ((spans >= np.floor(observations.t1.min())) & (spans <= np.ceil(observations.t2.max()))).all(axis=1)
     known = observations.drift / YEAR_DAYS, observations.common / YEAR_DAYS
-    windows = Windows(spans, is_defined[:n_windows], float(options.min_count), np.nan, *known)
+    windows = Windows(spans, is_defined[:n_windows], float(options.min_count), np.nan, *known, only_sparse)
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
     fits = fit_block(observations, screened, settings_of(options, screening), windows)
 

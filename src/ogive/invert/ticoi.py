@@ -168,7 +168,7 @@ def ticoi(
     """
     # The adaptive fit finds the stuck pairs and the drift, and answers where pairs are too few for this method.
     limits = AdaptiveOptions(min_pairs=options.min_pairs, min_count=options.min_count)
-    adaptive, screened = fit_series(observations, edges, limits, screening)
+    adaptive, screened = fit_series(observations, edges, limits, screening, only_sparse=True)
     network = _build_network(observations)
     n_windows, n_pixels = len(edges), observations.vx.shape[1]
     per_window, flag = (

@@ -10,7 +10,7 @@ from .._numerics.median import make_full
 from .._numerics.structs import JIT
 from .._observations import LONG_BASELINE, Arrays, Observations, Screened
 from .cell import Network, build_cell, collect_pairs, describe_network
-from .model import Cell, Settings
+from .model import ENOUGH, Cell, Settings
 from .passes import fit_cell
 from .read import measure_roughness, open_reader
 from .results import (
@@ -73,7 +73,6 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
     kappa = np.where(observations.kappa > 0, guided, settings.kappa)
     settings = settings._replace(is_corrected=bool(observations.drift > 0))
     _fit_cells(observations.arrays, describe_network(observations), screened, kappa, settings, windows, fits)
-    screened.entered[:] = (screened.reasons == 0).sum(axis=1)
     return fits
 
 
@@ -101,8 +100,13 @@ def _fit_cells(
                 screened.reasons[pixel, j] |= LONG_BASELINE
             else:
                 fits.n_rejected[pixel] += is_first and pair.weight == 0
-        if windows.is_defined.size:
-            _read_cell(cell, windows, settings, fits, pixel)
+        n_entered = 0
+        for reason in screened.reasons[pixel]:
+            n_entered += reason == 0
+        screened.entered[pixel], drift = n_entered, np.nan
+        if windows.is_defined.size and (n_entered < ENOUGH or not windows.only_sparse):
+            drift = _read_cell(cell, windows, settings.min_pairs, fits, pixel)
+        summarize(cell, settings.slowest, drift, fits.summary[pixel])
 
 
 @njit(**JIT)
@@ -117,10 +121,10 @@ def _find_longest(cell: Cell, long: float) -> float:
 
 
 @njit(**JIT)
-def _read_cell(cell: Cell, windows: Windows, settings: Settings, fits: Fits, pixel: int) -> None:
-    """Read all results of a fitted cell. Spans beyond the windows are read if any window has a value."""
+def _read_cell(cell: Cell, windows: Windows, min_pairs: int, fits: Fits, pixel: int) -> float:
+    """Read a fitted cell, and return its drift. Spans beyond the windows are read if any window has a value."""
     n_windows, has_value, start = windows.is_defined.size, fits.has_value[pixel], cell.state[0].start
-    count_pairs(cell, windows, settings.min_pairs, fits.n_good[pixel], has_value)
+    count_pairs(cell, windows, min_pairs, fits.n_good[pixel], has_value)
     has_any = False
     for w in range(n_windows):
         has_any |= has_value[w]
@@ -135,4 +139,4 @@ def _read_cell(cell: Cell, windows: Windows, settings: Settings, fits: Fits, pix
         usual = read_spans(cell, reader, windows, has_value, drift, fits.means[pixel, c])
         read_periods(cell, reader, windows.spans, has_value[:n_windows], drift, usual, fits.periods[pixel, c])
         read_season(cell, reader, fits.season[pixel, c])
-    summarize(cell, settings.slowest, np.hypot(drift, windows.drift), fits.summary[pixel])
+    return float(np.hypot(drift, windows.drift))

@@ -31,6 +31,8 @@ class Windows(NamedTuple):
     drift: float
     common: float
     """Errors that are known besides, as in `Observations` [m/day]."""
+    only_sparse: bool = False
+    """True if the windows are wanted only of cells with few pairs."""
 
 
 @njit(**JIT)
