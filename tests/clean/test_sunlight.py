@@ -109,11 +109,10 @@ def test_the_error_of_the_correction_reaches_the_series(dense):
     corrected = correct.sunlight(between(dense, "05-15", "09-15")).isel(y=slice(2), x=slice(2))
     left = float(corrected["v_sun_drift_error"][0])
     assert left == pytest.approx(104 * np.sqrt(np.mean(np.square(found(corrected)["all"]["error"]))), rel=0.01)
-    with_it, without = (
-        og.invert(pairs, every="30D") for pairs in (corrected, corrected.drop_vars("v_sun_drift_error"))
-    )
-    xr.testing.assert_equal(with_it["vx"], without["vx"])
-    np.testing.assert_allclose(np.sqrt(with_it["vx_error"] ** 2 - without["vx_error"] ** 2), left, rtol=0.05)
+    stated = corrected["v_sun_drift_error"]
+    with_it, tiny = (og.invert(corrected.assign(v_sun_drift_error=k * stated), every="30D") for k in (1, 1e-6))
+    xr.testing.assert_equal(with_it["vx"], tiny["vx"])
+    np.testing.assert_allclose(np.sqrt(with_it["vx_error"] ** 2 - tiny["vx_error"] ** 2), left, rtol=0.05)
 
 
 def test_without_a_mask_the_cells_that_move_are_corrected(cube):

@@ -22,9 +22,10 @@ _STUCK_PRIOR, _STUCK_PRIOR_STEP, _MOST_STUCK = 0.02, 0.08, 0.98
 _STUCK_FRACTION = 0.05
 """A stuck match may still follow the ice by this fraction."""
 _WILD_PRIOR, _WILD_PRIOR_PAIRS, _MOST_WILD = 0.02, 5.0, 0.5
-_SPARED_SHARE = 0.5
 _WILD_SIGMAS = 10.0
 """Wild matches scatter by so many errors, and by the displacement of the ice."""
+_SPARED_SHARE = 0.5
+"""A pair stays for one more pass if it surprises less than this share of the worst pair of its images."""
 
 
 @njit(**JIT)

@@ -11,6 +11,8 @@ _SHORT_DAYS = 50.0
 """Few surfaces are lost in this time. It is lengthened until it holds three pairs, and a tenth of all."""
 _REACH_DAYS, _MIN_NEAR = 20.0, 7
 """The running median takes the pairs within this time, and at least so many."""
+_SEASON_DAYS, _SEASON_FACTOR = 90.0, 4.0
+"""A median that reaches farther is that of other seasons, and a pair may differ from it so many times as much."""
 _UNSTEADY_FRACTION = 0.2
 """A pair may differ from the running median by this fraction of its displacement."""
 _MEDIAN_SQUARE, _FULL_WEIGHT_SQUARE, _SLOW_SQUARE = 1.386, 4.0, 12.0
@@ -34,11 +36,12 @@ def start_from_short_pairs(cell: Cell) -> Any:
     x, y = make_full(n, 0.0), make_full(n, 0.0)
     state.start = _find_median_velocity(pairs, short, x, y)
     running, way = make_full(cell.knots.size - 1, 0j), make_full(cell.knots.size, 0j)
+    reaches = make_full(running.size, 0.0)
     for k in range(running.size):
         reach, first, stop = int(_REACH_DAYS / state.spacing), 0, 0
         while stop - first < min(_MIN_NEAR, n):
             first, stop, reach = begin[max(k - reach, 0)], begin[min(k + reach + 1, running.size)], reach + 1
-        running[k] = _find_median_velocity(pairs, short[first:stop], x, y)
+        running[k], reaches[k] = _find_median_velocity(pairs, short[first:stop], x, y), (reach - 1) * state.spacing
         way[k + 1] = way[k] + running[k] * state.spacing
     for m in range(n):
         pair, moved = pairs[short[m]], 0j
@@ -48,6 +51,8 @@ def start_from_short_pairs(cell: Cell) -> Any:
         x[m], y[m] = square(pair.shift - moved) / variance, ((pair.shift - moved) * moved.conjugate()).real
     spread = max(median_of_copy(x, n) / _MEDIAN_SQUARE, 1.0)
     for m in range(n):
+        if reaches[(images[pairs[short[m]].first].knot + images[pairs[short[m]].second].knot) // 2] > _SEASON_DAYS:
+            x[m] /= _SEASON_FACTOR**2
         # A pair that is far too fast keeps some weight: it may have seen a short surge. One far too slow may be stuck.
         may_count = y[m] > 0 or x[m] < _SLOW_SQUARE * spread
         pairs[short[m]].weight = may_count / max(x[m] / (_FULL_WEIGHT_SQUARE * spread), 1.0) ** 2

@@ -26,6 +26,8 @@ _SLOW_SIGMAS = 0.4
 _SUN_RATIO, _SNOW_RATIO = 3.5, 1.2
 """Expected amplitudes of the shading, in slow errors: surfaces that change from month to month also cast shadows.
 Shading along the flow looks like a season, so these ratios stand in for what a cell cannot measure."""
+_MOST_SHADING_SIGMAS = 2.5
+"""Largest amplitude along the flow that counts as evidence of shading, in stated errors of a pair."""
 _ACROSS_SHARE = 0.01
 """Expected variance of the motion across the flow, over that along it."""
 _SPREADS = (1.0, 2.0, 1.5, 1.0, 2.5, 2.0, 3.0)
@@ -147,7 +149,9 @@ def learn_terms(cell: Cell, settings: Settings) -> None:
         for c in range(2):
             k = across if c and term.kind < SLOW else term.kind
             own_energy, own_used = term.miss[c] ** 2 / term.variance[c], max(1 - term.doubt[c] / term.variance[c], 0.0)
-            energy[k] += own_energy if term.kind >= SUN else min(own_energy, _MOST_ENERGY)
+            # Along the flow a large yearly wave is a season, and no evidence of shading.
+            most_shading = np.inf if c else _MOST_SHADING_SIGMAS**2 * state.stated / term.variance[c]
+            energy[k] += min(own_energy, most_shading if term.kind >= SUN else _MOST_ENERGY)
             used[k] += own_used
             for near in range(max(t - 1, 0), t + 2 if k <= WALK else 0):
                 weight = 1.0 if near == t else _NEIGHBOUR_WEIGHT * (terms[near].kind == k)
@@ -159,7 +163,7 @@ def learn_terms(cell: Cell, settings: Settings) -> None:
         level, expected = state.level[kind], _expect(state, kind)
         state.level[kind] = _improve(level, energy[kind], used[kind], expected, _SPREADS[kind])
     for kind in (SUN, SNOW):
-        # One amplitude across the flow is all the evidence. It counts as much as the expectation, however large it is.
+        # One or two amplitudes are all the evidence. Each counts as much as the expectation, however large it is.
         state.level[kind] = (_expect(state, kind) + energy[kind] * state.level[kind]) / (1 + used[kind])
     state.across = min(_improve(state.across, energy[across], used[across], _ACROSS_SHARE, 1.0), 1.0)
     step = (state.pace * state.spacing) ** 2
