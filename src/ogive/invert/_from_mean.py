@@ -13,6 +13,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
 from ..errors import GridError, ParameterError
+from ._mean_fit.blocks import MIN_LOCAL_FRACTION
 from ._mean_fit.offsets import Offsets
 from ._mean_fit.pairs import SHORT_YEARS
 from ._pairs import read_pair_fields, to_epoch_days
@@ -26,8 +27,6 @@ _SAME_IMAGE_DAYS = 0.002
 _ASSUMED_COMMON_FRACTION = 0.5**0.5
 """Other products state no registration error, and the sensor's would take up their whole error: half of its variance
 counts."""
-_MIN_LOCAL_FRACTION = 0.01
-"""Fraction of a vector's variance that is always left, in case a user has replaced the total error."""
 
 
 def find_uncorrected(velocity: xr.Dataset) -> NDArray[np.bool_]:
@@ -77,7 +76,7 @@ def remove_offsets(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[xr.Dataset, 
         parts = (ends[1] - ends[0])[:, 1 + k] * rate, common * is_free, np.hypot(ends[0][:, 3], ends[1][:, 3]) * rate
         offset, removed, remaining = (xr.Variable("mid_date", values.astype(np.float32)) for values in parts)
         total = total_error(velocity, name).variable
-        local = np.maximum(total**2 - removed**2, np.float32(_MIN_LOCAL_FRACTION) * total**2)
+        local = np.maximum(total**2 - removed**2, np.float32(MIN_LOCAL_FRACTION) * total**2)
         changed[name] = velocity[name].variable - offset
         changed[f"{name}_error"] = np.sqrt(local + remaining**2).where(total > 0)
         changed[f"{name}_registration_error"] = remaining  # so that no reader adds that of the sensor

@@ -169,7 +169,7 @@ class Screening(Options):
         Leave out groups that are significantly slower than Sentinel-2 (first step of the ITS_LIVE composites, which
         take it on narrow glaciers only).
     fastest : float, optional
-        Faster pairs do not enter [meter/year]; ITS_LIVE takes 20 000. None: the robust weights handle them.
+        Faster pairs do not enter [meter/year]; ITS_LIVE takes 20 000. None: the fit judges them.
     angle : float
         Largest angle to the flow of the short pairs [degree]. 45: noise of fast ice stays well within.
     long : float

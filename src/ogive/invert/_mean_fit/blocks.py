@@ -21,7 +21,7 @@ Layers = Mapping[str, NDArray[Any]]
 components `_smoothing_error` with `_smoothing_estimate`."""
 
 _COMPONENTS = ("vx", "vy")
-_MIN_LOCAL_FRACTION = 0.01
+MIN_LOCAL_FRACTION = 0.01
 """Fraction of a vector's variance that always counts as local, in case a user has replaced the total error."""
 _BATCH_VECTORS = 2**20
 """Vectors that are fitted at once; each takes some 60 bytes."""
@@ -73,7 +73,7 @@ class CellFitter:
         for k, name in enumerate(_COMPONENTS):
             smoothing = np.nan_to_num(layers[f"{name}_smoothing_error"].T) if f"{name}_smoothing_error" in layers else 0
             local = errors[k] ** 2 - self.stated_common[k].astype(np.float32) ** 2 - smoothing**2
-            variances[k] = np.where(errors[k] > 0, np.maximum(local, _MIN_LOCAL_FRACTION * errors[k] ** 2), np.nan)
+            variances[k] = np.where(errors[k] > 0, np.maximum(local, MIN_LOCAL_FRACTION * errors[k] ** 2), np.nan)
         if "flag" in layers:
             flag = np.ascontiguousarray(layers["flag"].T, np.uint16)
             flow[flag & np.uint16(0xFFFF & ~flags.WARNINGS | flags.INTERPOLATED) != 0] = np.nan
