@@ -170,12 +170,6 @@ def test_no_pair_within_the_days(desk: Desk) -> None:
     desk.refuse("days", pairs={"days": [300, 400]})
 
 
-def test_scenes_in_two_utm_zones(desk: Desk) -> None:
-    desk.items[1].properties["proj:code"] = "EPSG:32631"
-    line = desk.refuse("must share one coordinate system", "EPSG:32632: 2 scenes", "EPSG:32631: 1 scene")
-    assert "Fix: search one tile" in line
-
-
 def test_a_missing_band(desk: Desk) -> None:
     line = desk.refuse(desk.items[0].id, "has no band 'red'", "nir", cube={"band": "red"})
     assert "Fix: choose one of these" in line

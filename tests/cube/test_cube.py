@@ -531,8 +531,8 @@ def test_every_bad_input_gives_one_clear_error(files) -> None:
     with pytest.raises(GridError) as caught:
         og.open_cube([good, item(5, zone, {"nir": (files["nir"], zone)})])
     assert caught.value.what == "scenes"
-    assert re.search("EPSG:32632: 1 .*EPSG:32633: 1 ", caught.value.value)
-    assert "grid=" in caught.value.fix
+    assert "must share an area" in caught.value.rule
+    assert "aoi=" in caught.value.fix
     with pytest.raises(ItemError, match=r"S2A_32TPS_20210701_0_L2A.*has no band 'pan'.*\['nir'.*band="):
         og.open_cube([good], "pan")
     with pytest.raises(ParameterError, match=r"loader: .*odc, stackstac.* \(found 'gdal'\)"):

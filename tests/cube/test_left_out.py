@@ -10,7 +10,6 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.errors import GridError
 from ogive.run import RunConfig
 from ogive.run._run import open_run_cube
 
@@ -84,8 +83,3 @@ def test_without_an_area_the_strip_that_two_tiles_share_is_no_answer(caplog):
     caplog.clear()
     assert og.open_cube(items, aoi=outlines).sizes["x"] >= 1400
     assert not caplog.text
-
-
-def test_scenes_of_two_zones_are_pointed_to_regions():
-    with pytest.raises(GridError, match=r"one coordinate system.*measure_region.*`region`"):
-        og.open_cube([scene(1), scene(11, crs="EPSG:32631")])

@@ -14,13 +14,13 @@ from odc.geo.geobox import GeoBox
 
 from ..core import ground
 from ..core._advice import advise
-from ..core._runtime.words import format_count
-from ..errors import GridError, ParameterError
+from ..errors import GridError, ParameterError, join_names
 from ..scenes import sensors
 from ._clip import aoi_bounds
 from ._io.rasters import OwnFile
-from ._left_out import REGION_FIX
+from ._pixel_sizes import choose_pixel
 from ._stack import Scene
+from ._zones import choose_zone, reproject_grid, shift_hemisphere
 
 log = logging.getLogger("ogive")
 
@@ -30,26 +30,39 @@ much within a scene of 100 km."""
 
 
 def choose_grid(
-    scenes: Sequence[Scene], aoi: Any, buffer: float, resolution: float | None, *, union: bool = False
+    scenes: Sequence[Scene], aoi: Any, buffer: float, resolution: float | None, *, is_stack: bool = False
 ) -> GeoBox:
-    """Choose a grid on the pixels of a reference scene; without an AOI it covers their intersection, or `union`."""
+    """Choose a grid on the pixels of a reference scene.
+
+    Without an AOI it covers what all scenes share. A stack of rasters is not matched, so its grid covers them all, and
+    has their median pixel.
+    """
     # 1. One coordinate system.
-    images = _grids_in_one_crs(scenes)
-    # 2. The size of a pixel; the first scene that has it is the reference.
-    sizes = [abs(image.resolution.x) for image in images]
-    # User-supplied images may differ tenfold: take the median, as finer pixels would add nothing to the others.
-    is_user_supplied = any(isinstance(band.asset, OwnFile) for s in scenes for band in s.bands)
-    pixel = resolution or (median_high(sizes) if is_user_supplied else min(sizes))
+    crs = _choose_crs(scenes, aoi, buffer)
+    files = [band.asset.geobox for scene in scenes for band in scene.bands]
+    on_map = {file: reproject_grid(file, crs) for file in dict.fromkeys(files)}
+    if others := {str(file.crs) for file in on_map if shift_hemisphere(file, crs).crs != crs}:
+        log.info("images in %s are resampled to %s", join_names(sorted(others)), pyproj.CRS(str(crs)).name)
+    images = [on_map[file] for file in files]
+    # 2. The size of a pixel; the first scene that has it is the reference, unless it comes from another zone.
+    if is_stack:
+        sizes = [abs(image.resolution.x) for image in images]
+        pixel = resolution or median_high(sizes)
+    else:
+        sizes = [min(abs(on_map[band.asset.geobox].resolution.x) for band in scene.bands) for scene in scenes]
+        pixel = resolution or choose_pixel(sizes)
     if not (pixel > 0 and math.isfinite(pixel)):
         raise ParameterError("resolution", rule="must be positive [m]", value=pixel)
     if not (buffer >= 0 and math.isfinite(buffer)):
         raise ParameterError("buffer", rule="must be 0 or more [m]", value=buffer)
     if resolution:
         pixel = _pixel_in_map_units(resolution, images)
-    reference = next((image for image in images if math.isclose(abs(image.resolution.x), pixel)), images[0])
+    candidates = [image for image in images if math.isclose(abs(image.resolution.x), pixel)] or images
+    foreign = {on_map[file] for file in set(_list_products(scenes)) if shift_hemisphere(file, crs).crs != crs}
+    reference = next((image for image in candidates if image not in foreign), candidates[0])
     # 3. The area: the union or intersection of the scenes, or the AOI clipped to their union.
     boxes = np.array([tuple(image.boundingbox) for image in images])
-    if aoi is None and union:
+    if aoi is None and is_stack:
         (left, bottom), (right, top) = boxes[:, :2].min(0), boxes[:, 2:].max(0)
     elif aoi is None:
         left, bottom = boxes[:, :2].max(0)
@@ -78,41 +91,19 @@ def choose_grid(
     return GeoBox((max(1, y1 - y0), max(1, x1 - x0)), transform, reference.crs)
 
 
-def _grids_in_one_crs(scenes: Sequence[Scene]) -> list[GeoBox]:
-    """Return the grids of all images in one coordinate system.
+def _list_products(scenes: Sequence[Scene]) -> list[GeoBox]:
+    """Return the grids of the images that come from an archive."""
+    return [band.asset.geobox for scene in scenes for band in scene.bands if not isinstance(band.asset, OwnFile)]
 
-    Archives deliver the same ground in several UTM zones, which are mixed only on request. User-supplied images go to
-    the coordinate system of the other scenes, or to their UTM zone if that is in degrees.
-    """
+
+def _choose_crs(scenes: Sequence[Scene], aoi: Any, buffer: float) -> Any:
+    """Return the zone of the archive's scenes; without any, the system of most images, or their UTM zone."""
+    if products := _list_products(scenes):
+        return choose_zone(products, aoi, buffer)
     assets = [band.asset for scene in scenes for band in scene.bands]
-    products = [asset for asset in assets if not isinstance(asset, OwnFile)]
-    systems = Counter(str(asset.geobox.crs) for asset in products or assets)
-    if products and len(systems) > 1:
-        raise GridError(
-            "scenes",
-            rule="must share one coordinate system",
-            value=", ".join(f"{crs}: {format_count(n, 'scene')}" for crs, n in sorted(systems.items())),
-            fix=advise("search one tile or path-row", "pass {grid=} to resample all of them to one grid")
-            + "; "
-            + REGION_FIX,
-        )
-    common = next(asset.geobox for asset in assets if str(asset.geobox.crs) == systems.most_common(1)[0][0])
-    crs: Any = common.crs
-    if crs.geographic and not products:
-        crs = common.to_crs("utm").crs
-    others = {str(asset.geobox.crs) for asset in assets} - {str(crs)}
-    if others:
-        log.info("images in %d other coordinate systems are resampled to %s", len(others), pyproj.CRS(str(crs)).name)
-    return [_reproject_grid(asset.geobox, crs) for asset in assets]
-
-
-def _reproject_grid(image: GeoBox, crs: Any) -> GeoBox:
-    """Return an image's grid in another coordinate system, with about the same pixel size, rounded."""
-    if image.crs == crs:
-        return image
-    reprojected = image.to_crs(crs)
-    size = float(f"{abs(reprojected.resolution.x):.2g}")
-    return GeoBox.from_bbox(reprojected.boundingbox, resolution=size)
+    commonest = Counter(str(asset.geobox.crs) for asset in assets).most_common(1)[0][0]
+    image: Any = next(asset.geobox for asset in assets if str(asset.geobox.crs) == commonest)
+    return image.to_crs("utm").crs if image.crs.geographic else image.crs
 
 
 def _pixel_in_map_units(resolution: float, images: list[GeoBox]) -> float:

@@ -36,9 +36,10 @@ from ._grid import check_overlap, choose_grid
 from ._io.assets import Reader, check_asset_href
 from ._io.backscatter import ATTRIBUTES, radar_asset
 from ._io.loaders import READERS, Loader, with_overviews
-from ._io.rasters import OwnReader, adapt_to_grid, asset_from_item
+from ._io.rasters import OwnReader, asset_from_item
 from ._left_out import warn_if_beyond_scenes, warn_if_not_shared
-from ._stack import Band, Scene, SceneStack
+from ._pixel_sizes import mark_own_pixels
+from ._stack import Band, Scene, SceneStack, adapt_scenes
 
 log = logging.getLogger("ogive")
 
@@ -72,8 +73,8 @@ def open_cube(
         (`["red", "nir"]`), which `hs_robust` and `flow_net` compare at once.
         Default: each sensor's default band for matching.
     resolution : float, optional
-        Pixel size [m]. Default: the finest native one; for user-supplied images, the median. Scenes with another pixel
-        size are resampled, and marked in `resampled`.
+        Pixel size [m]. Scenes with another size are resampled, and marked in `resampled`. Default: the finest size that
+        two scenes have; `track` then matches coarser scenes on their own pixels (`own_pixel`).
     aoi : optional
         Area to cover, in any form that `search` takes; a warning says what lies outside all scenes. Default: the area
         that all scenes share, with a warning where that is far more than was searched, or lacks a part of it.
@@ -82,7 +83,8 @@ def open_cube(
     buffer : float
         Extra margin around the AOI [m]; for example, for stable ground next to a glacier.
     grid : GeoBox, optional
-        Take this grid as it is; scenes of another coordinate system are then resampled to it.
+        Take this grid as it is. Default: on the pixels of the scenes, in the UTM zone that covers the area best. Scenes
+        of another zone are resampled; north and south of one zone are the same grid.
     loader : {"odc", "stackstac"} or Reader
     resampling : str
         For scenes that are not congruent with the grid; cubic keeps sharpness, bilinear blurs.
@@ -106,7 +108,7 @@ def open_cube(
     ItemError
         An item lacks the band or its projection fields.
     GridError
-        Scenes in several coordinate systems, or an AOI outside every scene.
+        An AOI outside every scene, or no AOI and no area that all scenes share.
     ParameterError
         Unknown loader or signer, a resolution that is not positive, or bands that are no names or named twice.
 
@@ -172,7 +174,7 @@ def open_cube(
     footprints = _footprints.footprint_coords(ordered, files, geobox)
     if grid is None:
         _warn_of_area(aoi, items, footprints["footprint"][1], geobox)
-    scenes, resampled = _adapt_scenes(scenes, geobox)
+    scenes, resampled = adapt_scenes(scenes, geobox)
     # 2. Wrap images and masks in lazy arrays.
     reader = READERS[loader]() if isinstance(loader, str) and loader in READERS else loader
     if isinstance(reader, str):
@@ -201,7 +203,8 @@ def open_cube(
         log.info("%d of %d scenes are resampled (%s) to the grid", sum(resampled), len(resampled), resampling)
     name = loader if isinstance(loader, str) else type(loader).__name__
     attrs = {"resampling": resampling, "loader": name, **band_attributes(ordered, band)}
-    return xr.Dataset(data, coords, attrs if cloud_mask else {**attrs, "cloud_mask": "off"})
+    cube = xr.Dataset(data, coords, attrs if cloud_mask else {**attrs, "cloud_mask": "off"})
+    return mark_own_pixels(cube) if grid is None and resolution is None else cube
 
 
 def usable_share(
@@ -297,18 +300,6 @@ def _scene_from_item(
 
 def _check_href(item: pystac.Item, key: str) -> str:
     return check_asset_href(item, key, _acquisitions.asset_href(item, key))
-
-
-def _adapt_scenes(scenes: tuple[Scene, ...], grid: GeoBox) -> tuple[tuple[Scene, ...], list[bool]]:
-    """Return the scenes to read for a grid, and for each whether it is resampled."""
-    adapted, resampled = [], []
-    for scene in scenes:
-        images = [adapt_to_grid(band.asset, grid) for band in scene.bands]
-        bands = tuple(replace(band, asset=image) for band, (image, _) in zip(scene.bands, images, strict=True))
-        mask = None if scene.mask is None else adapt_to_grid(scene.mask, grid)[0]
-        adapted.append(replace(scene, bands=bands, mask=mask))
-        resampled.append(any(is_resampled for _, is_resampled in images))
-    return tuple(adapted), resampled
 
 
 def _scene_coordinates(items: list[pystac.Item]) -> dict[str, Any]:

@@ -160,7 +160,7 @@ def check_grid_arguments(grid: Any, aoi: Any, buffer: float, resolution: float |
 def choose_stack_grid(scenes: Sequence[Scene], grid: Any, aoi: Any, buffer: float, resolution: float | None) -> GeoBox:
     """Return the user's grid, or choose one around all rasters; parameters as in `open_stack`."""
     if grid is None:
-        geobox = choose_grid(_commonest_pixels_first(scenes), aoi, buffer, resolution, union=True)
+        geobox = choose_grid(_commonest_pixels_first(scenes), aoi, buffer, resolution, is_stack=True)
     else:
         geobox = grids.geobox_of(grid)
     check_overlap(geobox, scenes)

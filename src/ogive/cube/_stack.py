@@ -1,6 +1,8 @@
 """`SceneStack`: the lazy array behind the variables of a cube, which reads a window when it is indexed."""
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from copy import copy
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -20,7 +22,8 @@ from ._io import cache_policy
 from ._io.assets import Asset, Reader
 from ._io.decode import apply_scale, read_decoded
 from ._io.prefetch import prefetch_assets
-from ._io.rasters import OwnFile
+from ._io.rasters import OwnFile, adapt_to_grid
+from ._zones import shift_hemisphere
 
 Key = tuple[int | slice | NDArray[np.int64], ...]
 """An outer index with one entry for each axis; an integer drops its axis."""
@@ -48,6 +51,24 @@ class Scene:
         """Return the names of the scene's files, without their URLs: these may be signed, and change daily."""
         bands = [(b.asset.scene, b.asset.url.rsplit("/", 1)[-1], b.scale, b.offset) for b in self.bands]
         return bands, self.mask and self.mask.url.rsplit("/", 1)[-1], self.decoder
+
+
+def adapt_scenes(scenes: Sequence[Scene], grid: GeoBox) -> tuple[tuple[Scene, ...], list[bool]]:
+    """Return the scenes to read for a grid, and for each whether it is resampled."""
+    adapted, resampled = [], []
+    for scene in scenes:
+        own = _in_system_of(scene, grid)
+        images = [adapt_to_grid(band.asset, own) for band in scene.bands]
+        bands = tuple(replace(band, asset=image) for band, (image, _) in zip(scene.bands, images, strict=True))
+        mask = None if scene.mask is None else adapt_to_grid(scene.mask, own)[0]
+        adapted.append(replace(scene, bands=bands, mask=mask))
+        resampled.append(any(is_resampled for _, is_resampled in images))
+    return tuple(adapted), resampled
+
+
+def _in_system_of(scene: Scene, window: GeoBox) -> GeoBox:
+    """Name a window as the files of a scene do, so that the other half of its UTM zone is copied and not resampled."""
+    return shift_hemisphere(window, scene.bands[0].asset.geobox.crs)
 
 
 class _Selection(NamedTuple):
@@ -92,13 +113,21 @@ class SceneStack(BackendArray):
         selection = self._select(key)
         if 0 in selection.shape:
             return
-        window = self._bounding_window(selection)
+        bounds = self._bounding_window(selection)
         for scene in (self.scenes[time] for time in selection.times):
+            window = _in_system_of(scene, bounds)
             if self.kind == "image":
                 assets = [scene.bands[band].asset for band in selection.bands]
                 prefetch_assets(assets, window, self.resampling, scene.sign)
             elif scene.mask is not None:
                 prefetch_assets([scene.mask], window, "nearest", scene.sign)
+
+    def regrid(self, geobox: GeoBox) -> "SceneStack":
+        """Return the same scenes on another grid."""
+        stack = copy(self)
+        stack.scenes, stack.geobox = adapt_scenes(self.scenes, geobox)[0], geobox
+        stack.shape = (*self.shape[:-2], *geobox.shape)
+        return stack
 
     def _select(self, key: Key) -> _Selection:
         axes = [np.arange(n)[k] for k, n in zip(key, self.shape, strict=True)]
@@ -132,6 +161,7 @@ class SceneStack(BackendArray):
 
     def read_window(self, scene: Scene, band_index: int, window: GeoBox) -> NDArray[Any]:
         """Read and decode one band of a scene, or its mask, on any window."""
+        window = _in_system_of(scene, window)
         if self.kind == "mask":
             if scene.mask is None:
                 return np.zeros(window.shape, np.uint8)

@@ -8,6 +8,8 @@ from typing import Any
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+from xarray.core.indexing import LazilyIndexedArray, OuterIndexer
 
 from ..core._inputs.urls import is_url
 from ..core._runtime.unreadable import record_unreadable
@@ -127,6 +129,10 @@ class Windows:
         image_scenes, mask_scenes = _list_selected_scenes(self.image), _list_selected_scenes(self.mask)
         return image_scenes if image_scenes == mask_scenes else None
 
+    def regrid(self, grid: GeoBox) -> "Windows":
+        """Return the reader of the same files on another grid; only for a cube whose `scenes` are known."""
+        return Windows(_regrid(self.image, grid), _regrid(self.mask, grid))
+
     def _clip(self, y: Span, x: Span) -> tuple[slice, slice]:
         height, width = self.image.shape[-2:]
         return slice(max(0, y[0]), min(height, y[1])), slice(max(0, x[0]), min(width, x[1]))
@@ -200,12 +206,26 @@ def _region_margins(blocks: Blocks, y: int, x: int) -> Margins:
     return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
 
 
-def _list_selected_scenes(variable: xr.Variable) -> list[Scene] | None:
-    """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
+def _find_selection(variable: xr.Variable) -> Any:
+    """Return the lazy selection of a `SceneStack` that a variable holds; None if it is in memory."""
     lazy = object_state(variable)["_data"]  # `.data` would read the pixels
     while not isinstance(getattr(lazy, "array", None), SceneStack):
         if not hasattr(lazy, "array"):
             return None
         lazy = lazy.array
+    return lazy
+
+
+def _list_selected_scenes(variable: xr.Variable) -> list[Scene] | None:
+    """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
+    if (lazy := _find_selection(variable)) is None:
+        return None
     positions = np.arange(len(lazy.array.scenes))[lazy.key.tuple[0]]
     return [lazy.array.scenes[k] for k in np.atleast_1d(positions)]
+
+
+def _regrid(variable: xr.Variable, grid: GeoBox) -> xr.Variable:
+    """Return the scenes and bands that a lazily indexed variable selects, on another grid."""
+    lazy = _find_selection(variable)
+    key = OuterIndexer((*lazy.key.tuple[:-2], slice(None), slice(None)))
+    return xr.Variable(variable.dims, LazilyIndexedArray(lazy.array.regrid(grid), key))

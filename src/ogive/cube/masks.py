@@ -40,6 +40,7 @@ REFERENCE_CHIP = 320.0
 """Side of a chip of 32 px of 10 m [m]: the default distance between ice and stable ground at such pixels."""
 REFERENCE_PIXEL = 10.0
 """Pixel size [m] that is assumed where that of the images is not known."""
+NO_GROUND_LEFT = "the masks cover everything: no stable ground is left"
 
 
 @standard_input(directions="unused")
@@ -274,8 +275,8 @@ def stable(
         # Ground without an elevation is not stable: NaN compares as false.
         is_stable &= slope(dem, geobox).values <= max_slope
     if not is_stable.any():
-        rule = "the masks cover everything: no stable ground is left"
-        raise MaskError("stable", rule=rule, value=f"buffer {buffer:g} m", fix="use a larger area or a smaller buffer")
+        fix = "use a larger area or a smaller buffer"
+        raise MaskError("stable", rule=NO_GROUND_LEFT, value=f"buffer {buffer:g} m", fix=fix)
     mask = _georeference(is_stable, geobox, "stable ground")
     mask.name = "stable"
     return mask
