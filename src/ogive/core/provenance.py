@@ -10,11 +10,14 @@ from typing import Any, Literal, NamedTuple
 
 import numpy as np
 import xarray as xr
+from numpy.typing import NDArray
 
 from ._inputs.arguments import accepts_text
 
 UNCORRECTED_PAIRS = "uncorrected_pairs"
 """Global attribute of series, mosaics and exports, such as "3 of 20": pairs that keep the offset of their scenes."""
+OWN_PIXELS = "own_pixels"
+"""Entry of the provenance: id and pixel size of each scene that was matched on coarser pixels than the cube's."""
 _STABLE_GROUND = "correct.stable_ground"
 
 
@@ -71,9 +74,24 @@ def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
 
 
 def pixel_size(ds: xr.Dataset) -> float | None:
-    """Return the pixel size of the matched images [map units]; None for third-party products."""
+    """Return the pixel size of the matched images, the finest of several [map units]; None for third-party products."""
     size = _read_leniently(ds).get("cube", {}).get("pixel_size")
     return float(size) if size else None
+
+
+def list_pair_pixels(ds: xr.Dataset) -> NDArray[np.float64]:
+    """Return the size of the pixels on which each pair was matched [map units]; 0 for third-party products."""
+    own, usual = dict(_read_leniently(ds).get(OWN_PIXELS, ())), pixel_size(ds) or 0.0
+    if not own or "image_id1" not in ds.variables:
+        return np.full(ds.sizes.get("mid_date", 1), usual)
+    sizes = [[own.get(scene, usual) for scene in np.ravel(ds[f"image_id{k}"].values)] for k in (1, 2)]
+    return np.asarray(np.max(sizes, axis=0), np.float64)
+
+
+def list_pixel_ratios(ds: xr.Dataset) -> NDArray[np.float64]:
+    """Return the size of each pair's pixels in those of the cube: 1, or more for a coarser sensor."""
+    sizes = list_pair_pixels(ds)
+    return sizes / usual if (usual := pixel_size(ds)) else np.ones_like(sizes)
 
 
 class Correction(NamedTuple):

@@ -50,7 +50,7 @@ from .explain import assert_fits
 
 log = logging.getLogger("ogive")
 
-_MAY_DIFFER = frozenset({"items", "resampled", "pairs", APPENDED})
+_MAY_DIFFER = frozenset({"items", "resampled", provenance.OWN_PIXELS, "pairs", APPENDED})
 """Entries of the provenance in which new layers may differ from the store, which then records them."""
 
 
@@ -341,7 +341,7 @@ def _extend_provenance(new: xr.Dataset, stored: xr.Dataset, dim: str) -> str:
         if new_entries.get(key) != stored_entries.get(key):
             this_append[key_in_append] = new_entries.get(key)
     merged: dict[str, Any] = {}
-    for key in {"items", "resampled"} & {*new_entries, *stored_entries}:
+    for key in {"items", "resampled", provenance.OWN_PIXELS} & {*new_entries, *stored_entries}:
         old_scenes = stored_entries.get(key, [])
         merged[key] = [*old_scenes, *(scene for scene in new_entries.get(key, []) if scene not in old_scenes)]
     if "cube" in new_entries and "cube" in stored_entries:

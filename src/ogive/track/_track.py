@@ -27,6 +27,7 @@ from ..core._dates import parse_duration
 from ..core._tokenize.bytecode import is_library
 from ..core._tokenize.graphs import code_of
 from ..core._velocity.pair_error import modelled_error
+from ..core.provenance import OWN_PIXELS
 from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass, Speckle
@@ -35,6 +36,7 @@ from . import blocks as block_layer
 from . import radar
 from ._ice import IceMask, read_ice
 from ._metres import convert_to_velocity, wrap_pair_factors
+from ._own_pixels import list_pixel_sizes, plan_own_pixels
 from ._scenes import list_earlier_pairs, locate_pairs
 from ._wanted import WantedCells
 
@@ -60,7 +62,8 @@ def track(
     Parameters
     ----------
     cube : xr.Dataset
-        From `open_cube`.
+        From `open_cube`. A pair is matched on the pixels of its coarser scene (`own_pixel`), so that is what the
+        kernel's chips count; its vectors are then interpolated to the cells of the cube.
     pairs : pd.DataFrame
         From `make_pairs`. Their scenes are found by id. Where tiles overlap, a cell that an earlier pair of the
         same two overpasses has measured is left out of the later ones, as no data.
@@ -168,8 +171,10 @@ def track(
     if lengths == ground.MAP:
         ground.assert_nearly_true(geobox)
     # 2. Layers of the result, and the displacements to search around, which widen the halo of the blocks.
+    pixel, scene_pixels = abs(geobox.resolution.x), list_pixel_sizes(cube, has_prior=prior is not None)
+    pairs = pairs.assign(pixel=scene_pixels[pairs[["i1", "i2"]].to_numpy()].max(1))
     rows = [[k] for k in range(len(pairs))] if stack is None else stack_rows(pairs, stack)
-    prior_shifts = None
+    layers, prior_shifts = _tabulate_layers(pairs, rows), None
     if prior is not None:
         kernel, prior_shifts = _convert_prior(prior, pairs, kernel, geobox, lengths)
     # 3. Match, block by block.
@@ -182,15 +187,23 @@ def track(
     ranges = None
     if isinstance(kernel, Multipass):
         pixel_size = ground.pixel_size(geobox)
-        days = pairs["date_dt"].to_numpy()
-        ranges = np.array([kernel.search_range(days[row].max(), pixel_size) for row in rows], np.int64)
+        days, scales = pairs["date_dt"].to_numpy(), pairs["pixel"].to_numpy() / pixel
+        ranges = np.array([kernel.search_range(days[row].max(), pixel_size * scales[row[0]]) for row in rows], np.int64)
     scenes = list_earlier_pairs(cube, pairs) if stack is None else pairs[["i1", "i2"]].to_numpy(np.int64)
     groups = [scenes[row] for row in rows]
     wanted = None
     if where is not None:
         wanted = WantedCells(grids.read_cell_mask(where, grids.coarsen(geobox, kernel.step), "where"), blocks)
-    ice = None if ice is None else IceMask(read_ice(ice, cube, kernel))
-    arrays = block_layer.map_overlapping(cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted, ice)
+    mask = None if ice is None else read_ice(ice, cube, kernel)
+    ice = None if ice is None else IceMask(mask)
+    coarser = {
+        size: plan_own_pixels(cube, size, kernel, mask, strips=ice is not None)
+        for size in set(layers["pixel"]) - {pixel}
+    }
+    own = {layer: coarser[size] for layer, size in enumerate(layers["pixel"]) if size in coarser} or None
+    arrays = block_layer.map_overlapping(
+        cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted, ice, own
+    )
     # 4. Units, coordinates and provenance.
     settings: dict[str, Any] = {"unreadable": unreadable}
     if "band" in cube.dims:
@@ -203,7 +216,10 @@ def track(
         settings["ice"] = ice.checksum
     if prior_shifts is not None:
         settings["prior_crc"] = zlib.crc32(prior_shifts.rate.tobytes())
-    return _build_dataset(arrays, cube, _tabulate_layers(pairs, rows), kernel, geobox, blocks, settings, lengths)
+    if own is not None:
+        used = np.unique(pairs[["i1", "i2"]].to_numpy())
+        settings[OWN_PIXELS] = [(cube["scene_id"].values[k], scene_pixels[k]) for k in used if scene_pixels[k] > pixel]
+    return _build_dataset(arrays, cube, layers, kernel, geobox, blocks, settings, lengths)
 
 
 def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None) -> Kernel:
@@ -246,7 +262,7 @@ def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> lis
     Parameters
     ----------
     pairs : pd.DataFrame
-        `t1`, `date_dt`; for radar also `view`.
+        `t1`, `date_dt`; for radar also `view`. Pairs with another `pixel` form other stacks.
     stack : str or list of lists of int
         As in `track`.
 
@@ -266,8 +282,8 @@ def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> lis
     days = pairs["date_dt"].to_numpy(np.float64)
     middle = pairs["t1"].to_numpy("datetime64[ns]") + (days * 43200e9).astype("timedelta64[ns]")
     slot = (middle - np.datetime64(0, "ns")) // window.to_timedelta64()
-    if "view" in pairs:
-        slot = slot * len(pairs) + pd.factorize(pairs["view"], sort=True)[0]
+    for kind in pairs.columns.intersection(["view", "pixel"]):
+        slot = slot * len(pairs) + pd.factorize(pairs[kind], sort=True)[0]
     groups: list[list[int]] = []
     for k in np.lexsort((days, slot)):
         group = groups[-1] if groups else []
@@ -359,7 +375,9 @@ def _build_dataset(
         # Both axes along y point the other way on the map.
         data |= {"exx": arrays["dxdx"] * per_year, "eyy": arrays["dydy"] * per_year}
         data["exy"] = (arrays["dxdy"] + arrays["dydx"]) * (per_year * np.float32(-0.5))
-    error = pair_error(geobox, days, lengths)
+    error = pair_error(geobox, days, lengths) * (
+        pairs["pixel"].to_numpy(np.float32) / np.float32(abs(geobox.resolution.x))
+    )
     velocity = xr.Dataset(
         {name: xr.Variable(dims, array, map_attributes(name)) for name, array in data.items()}
         | {name: ("mid_date", error, ATTRIBUTES[name]) for name in ("vx_error", "vy_error")},

@@ -9,6 +9,8 @@ If the cube is read window by window, the halo is just a larger read, and blocks
 Dask chunks, the same job gets its window from Dask's overlap exchange. Both paths, and every tiling, give the same bits
 (tests/track/test_blocks.py).
 
+Pairs of coarser scenes are matched on their own pixels (`_own_pixels.py`), within the same task.
+
 With `where=`, a block reads only the window around its wanted cells, and `write` leaves out blocks without any.
 """
 
@@ -16,7 +18,7 @@ import logging
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from uuid import uuid4
 
@@ -55,6 +57,7 @@ from ._ice import IceMask
 from ._matching import Measured, drop_measured_cells, match
 from ._matching import Prior as Prior
 from ._matching import compile_kernel as compile_kernel
+from ._own_pixels import OwnPixels
 from ._search_range.check import RangeCheck
 from ._search_range.limits import search_range
 from ._wanted import WantedCells
@@ -166,6 +169,7 @@ def map_overlapping(
     ranges: NDArray[np.int64] | None = None,
     wanted: WantedCells | None = None,
     ice: IceMask | None = None,
+    own_pixels: Mapping[int, OwnPixels] | None = None,
 ) -> dict[str, da.Array]:
     """Apply a matching kernel lazily to every tile of every pair, or stack of pairs.
 
@@ -190,6 +194,8 @@ def map_overlapping(
         The cells to match; by default all.
     ice : IceMask, optional
         With it, `Multipass` matches margins in strips.
+    own_pixels : mapping, optional
+        The pixels of the layers that are not matched on those of the cube, by their positions.
 
     Returns
     -------
@@ -221,6 +227,7 @@ def map_overlapping(
             ranges=ranges,
             wanted=wanted,
             ice=ice,
+            own_pixels=own_pixels,
         ),
         "byx",
         *inputs,
@@ -254,6 +261,7 @@ class MatchJob(BlockJob):
     ranges: NDArray[np.int64] | None = None
     wanted: WantedCells | None = None
     ice: IceMask | None = None
+    own_pixels: Mapping[int, OwnPixels] | None = None
 
     def __call__(self, *inputs: Any) -> dict[str, NDArray[Any]]:
         """Match a block, given its groups, its indices along the three axes, and without `source` image and mask."""
@@ -290,7 +298,41 @@ class MatchJob(BlockJob):
         blocks: Blocks,
         wanted: NDArray[np.bool_] | None = None,
     ) -> dict[str, NDArray[Any]]:
-        kernel, (batch, y, x) = self.kernel, index
+        """Match the layers of a block, each on the pixels of the cube or on its own."""
+        batch, y, x = index
+        layers = blocks.rows(batch).start + np.arange(len(groups))
+        if not self.own_pixels or self.source is None:
+            return self._match_layers(groups, layers, (y, x), pixels, blocks, wanted)
+        windows = blocks.window(0, y), blocks.window(1, x)
+        spans = tuple(
+            ((first + blocks.halo) // blocks.step, (last - blocks.halo) // blocks.step) for first, last in windows
+        )
+        shape = len(groups), *(last - first for first, last in spans)
+        out = {name: np.empty(shape, dtype) for name, dtype in outputs(self.kernel).items()}
+        sizes = [self.own_pixels.get(int(layer)) for layer in layers]
+        for own in dict.fromkeys(sizes):
+            rows = np.flatnonzero([size is own for size in sizes])
+            if own is None:
+                matched = self._match_layers(groups[rows], layers[rows], (y, x), pixels, blocks, wanted)
+            else:
+                positions = own.locate(spans, blocks.step)
+                job = replace(self, source=self.source.regrid(own.grid), kernel=own.kernel, ice=own.ice)
+                matched = job._match_layers(groups[rows], layers[rows], (0, 0), (), own.crop(positions, blocks.bands))
+                matched = own.sample(matched, positions)
+            for name, values in out.items():
+                values[rows] = matched[name]
+        return out
+
+    def _match_layers(
+        self,
+        groups: NDArray[np.object_],
+        layers: NDArray[np.int64],
+        tile: tuple[int, int],
+        pixels: Sequence[NDArray[Any]],
+        blocks: Blocks,
+        wanted: NDArray[np.bool_] | None = None,
+    ) -> dict[str, NDArray[Any]]:
+        kernel, (y, x) = self.kernel, tile
         last_use = _last_uses(groups)
         windows = blocks.window(0, y), blocks.window(1, x)
         top, left = ((first + blocks.halo) // blocks.step for first, _ in windows)
@@ -307,7 +349,7 @@ class MatchJob(BlockJob):
                 if scene not in prepared:
                     prepared[scene] = self._prepare(scene, blocks, y, x, pixels, outline)
             # 2. Match the pair, or the stack of pairs.
-            layer = blocks.rows(batch).start + k
+            layer = int(layers[k])
             guide: Any = None if self.ranges is None else int(self.ranges[layer])
             if self.prior is not None:
                 guide = self.prior.window(layer, top, left, cells)
@@ -347,9 +389,11 @@ class MatchJob(BlockJob):
         blocks, groups = self.blocks, self.groups(context)
         windows = sum(np.unique(np.concatenate(groups[blocks.rows(b)])).size for b in range(len(blocks.chunks[0])))
         pixels = pixels_read(blocks, 1) if self.wanted is None else sum(self.wanted.count_pixels(blocks).values())
+        coarser = set((self.own_pixels or {}).values())
+        layouts = [(blocks, self.kernel), *((own.scale_blocks(blocks), own.kernel) for own in coarser)]
         return BlockCost(
             blocks=None if self.wanted is None else len(self.wanted) * len(blocks.chunks[0]),
-            memory_bytes=memory(blocks, groups, self.kernel, strips=self.ice is not None),
+            memory_bytes=max(memory(size, groups, kernel, strips=self.ice is not None) for size, kernel in layouts),
             read_bytes=read_bytes(blocks.bands) * windows * pixels,
             pairs=sum(len(group) for group in groups),
             scenes=np.unique(np.concatenate(groups)).size,
@@ -372,7 +416,8 @@ class MatchJob(BlockJob):
             return None
         pairs = [[scenes[scene] for scene in group.flat] for group in self.groups(context)]
         masks = [mask.checksum for mask in (self.wanted, self.ice) if mask is not None]
-        return pairs, self.kernel, self.prior, self.unreadable, *masks
+        own = [[(layer, size.grid, size.kernel) for layer, size in self.own_pixels.items()]] if self.own_pixels else []
+        return pairs, self.kernel, self.prior, self.unreadable, *masks, *own
 
     def sources(self) -> Iterable[Any]:
         """Return the cube, unless it comes through Dask."""

@@ -9,6 +9,7 @@ import pandas as pd
 import xarray as xr
 
 from ..core import grid as grids
+from ..core import provenance
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer, read_crs
 from ..core._datasets import standard_input
@@ -119,8 +120,9 @@ def try_tile(
         ice = mask[outer[0], outer[1]]
     tile = track(clipped, selected, kernel, ice=ice).isel(y=inner[0], x=inner[1]).compute(scheduler="synchronous")
     # The error of a pair follows from the pixel size in the middle of the full cube, not of the tile.
+    scale = np.float32(provenance.list_pixel_ratios(tile)[0])
     for name in ("vx_error", "vy_error"):
-        tile[name] = tile[name].copy(data=pair_error(geobox, selected["date_dt"].to_numpy()))
+        tile[name] = tile[name].copy(data=pair_error(geobox, selected["date_dt"].to_numpy()) * scale)
     # 3. The image under them.
     rows, columns = (slice(part.start * step, part.stop * step) for part in inner)
     image = clipped["image"].isel(time=int(selected["i1"].iloc[0]), y=rows, x=columns)

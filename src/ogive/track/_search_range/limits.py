@@ -7,7 +7,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core import grid as grids
-from ...core import ground
+from ...core import ground, provenance
 from ...errors import GridError
 
 
@@ -38,14 +38,16 @@ def search_range(ds: xr.Dataset, kernel: Any) -> SearchRange | None:
     pixel_size = _pixel_size(ds, kernel.step)
     if pixel_size is None or not (days > 0).all():
         return None
+    # A pair of coarser scenes is searched on its own pixels, each of which spans several of the cube's.
+    scales = provenance.list_pixel_ratios(ds)
     if has_adaptive_range(kernel):
-        baselines, inverse = np.unique(days, return_inverse=True)
+        baselines, inverse = np.unique(days / scales, return_inverse=True)
         pixels = np.array([kernel.search_range(float(baseline), pixel_size) for baseline in baselines])[inverse]
     elif isinstance(getattr(kernel, "search", None), int | np.integer):
         pixels = np.full(days.shape, kernel.search)
     else:
         return None
-    return SearchRange(pixels.astype(np.float64), days, pixel_size)
+    return SearchRange(pixels * scales, days, pixel_size)
 
 
 def _pixel_size(ds: xr.Dataset, step: int) -> float | None:
