@@ -47,6 +47,54 @@ class _Candidate(NamedTuple):
     objection: str
 
 
+class GroundDrift(NamedTuple):
+    """What the dates show of the motion of some ground."""
+
+    steady: float
+    """Its speed [px/day] if that is beyond doubt and a pair resolves it, else 0."""
+    largest_px: float
+    """The most that it may move in a usual pair."""
+
+
+class Sample(NamedTuple):
+    """Displacements (M, y, x) [px] of some pairs, at every `stride`-th row and column of a grid of this `shape`."""
+
+    displacements: Complex
+    first: NDArray[np.datetime64]
+    second: NDArray[np.datetime64]
+    days: NDArray[np.float64]
+    cell_px: float
+    stride: int
+    shape: tuple[int, int]
+
+    @classmethod
+    def read(cls, velocity: xr.Dataset) -> "Sample":
+        """Read at most `MAX_PAIRS` pairs and `MAX_CELLS` cells."""
+        pixel, shape = masks.image_pixel(velocity), (velocity.sizes["y"], velocity.sizes["x"])
+        stride = int(np.ceil(np.sqrt(shape[0] * shape[1] / MAX_CELLS)))
+        part = velocity.isel(mid_date=_choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))
+        days, (first, second) = grid.pair_days(part).values, (part[f"acquisition_date_img{k}"].values for k in (1, 2))
+        cell_px = stride * ground.pixel_size(grid.geobox_of(velocity)) / pixel
+        return cls(
+            _read_displacements(part, days / grid.YEAR_DAYS / pixel), first, second, days, cell_px, stride, shape
+        )
+
+    def expand(self, mask: Mask) -> Mask:
+        """Return a mask of the sampled cells on the full grid."""
+        stride = self.stride
+        return mask[
+            np.ix_(*(np.minimum((np.arange(n) + stride // 2) // stride, (n - 1) // stride) for n in self.shape))
+        ]
+
+    def measure_drift(self, offsets: Complex) -> GroundDrift:
+        """Test whether the offsets (M,) of some ground grow with the baseline; at least one must be finite."""
+        known = np.isfinite(offsets)
+        drift = fit_drift(offsets[known], self.first[known], self.second[known], self.days[known])
+        baseline = float(np.sqrt(np.mean(self.days[known] ** 2)))
+        is_steady = drift.speed > drift.margin and drift.speed * baseline > NEGLIGIBLE_PX
+        return GroundDrift(drift.speed * is_steady, (drift.speed + drift.margin) * baseline)
+
+
 @standard_input(directions="unused")
 def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     """Find the ground that stands still from the matches alone, where that is safe.
@@ -90,21 +138,10 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     if not velocity.sizes.get("mid_date") or "acquisition_date_img1" not in velocity.variables:
         rule, fix = "needs pairs along mid_date, with their dates", "pass what track or open_velocity gives"
         raise ParameterError("velocity", rule=rule, value=dict(velocity.sizes), fix=fix)
-    geobox, pixel = grid.geobox_of(velocity), masks.image_pixel(velocity)
-    height, width = velocity.sizes["y"], velocity.sizes["x"]
-    # 1. Sample pairs and cells, as displacements.
-    stride = int(np.ceil(np.sqrt(height * width / MAX_CELLS)))
-    sample = velocity.isel(mid_date=_choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))
-    days = grid.pair_days(sample).values
-    displacements = _read_displacements(sample, days / grid.YEAR_DAYS / pixel)
-    # 2. Find the ground in the sample.
-    cell_px = stride * ground.pixel_size(geobox) / pixel
-    dates = [sample[f"acquisition_date_img{k}"].values for k in (1, 2)]
-    stable, reason = _find_ground(displacements, dates[0], dates[1], days, cell_px)
-    # 3. Expand it to the full grid.
-    rows, columns = (np.minimum((np.arange(n) + stride // 2) // stride, (n - 1) // stride) for n in (height, width))
+    sample = Sample.read(velocity)
+    stable, reason = find_in_sample(sample)
     attrs = {"long_name": "stable ground", "grid_mapping": "mapping", "reason": reason}
-    return xr.DataArray(stable[np.ix_(rows, columns)], grid.georeference(geobox), ("y", "x"), "stable", attrs)
+    return xr.DataArray(sample.expand(stable), grid.georeference(grid.geobox_of(velocity)), ("y", "x"), "stable", attrs)
 
 
 def _choose_pairs(velocity: xr.Dataset) -> NDArray[np.intp]:
@@ -122,14 +159,9 @@ def _read_displacements(velocity: xr.Dataset, to_pixels: NDArray[np.float64]) ->
     return np.asarray(values * to_pixels.astype(np.float32)[:, None, None])
 
 
-def _find_ground(
-    displacements: Complex,
-    first: NDArray[np.datetime64],
-    second: NDArray[np.datetime64],
-    days: NDArray[np.float64],
-    cell_px: float,
-) -> tuple[Mask, str]:
-    """Find stable ground in displacements (M, y, x) on cells of `cell_px` pixels; return the mask and the reason."""
+def find_in_sample(sample: Sample) -> tuple[Mask, str]:
+    """Find stable ground in a sample; return the mask and the reason."""
+    displacements, days, cell_px = sample.displacements, sample.days, sample.cell_px
     valid = np.isfinite(displacements)
 
     def refuse(reason: str) -> tuple[Mask, str]:
@@ -149,24 +181,22 @@ def _find_ground(
     matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
     stable = votes > 0.6 * valid[list(candidates)].sum(0)
-    offsets = _measure_offsets(displacements, stable)
+    offsets = measure_offsets(displacements, stable)
     stable &= ~_find_creep(displacements, offsets, days, stable)
-    stable = _shrink(stable, matched, cell_px)
-    offsets = _measure_offsets(displacements, stable)
+    stable = shrink(stable, matched, cell_px)
+    offsets = measure_offsets(displacements, stable)
     measured = np.isfinite(offsets)
     fraction = stable.sum() / matched.sum()
     if fraction < MIN_FRACTION or not measured.any():
         return refuse("what may stand still is too small, or too near to moving ice")
     # 3. The test in time, else the evidence of single pairs.
-    drift = fit_drift(offsets[measured], first[measured], second[measured], days[measured])
-    baseline = float(np.sqrt(np.mean(days[measured] ** 2)))
-    offset = float(np.median(np.abs(offsets[measured])))
-    if drift.speed > drift.margin and drift.speed * baseline > NEGLIGIBLE_PX:
+    drift, offset = sample.measure_drift(offsets), float(np.median(np.abs(offsets[measured])))
+    if drift.steady:
         return refuse("the stillest part of the area moves further in longer pairs, as ice does")
     if offset > MAX_OFFSET_PX:
         return refuse(f"the stillest part of the area moves by {offset:.1f} px in most pairs")
     objections = [c.objection for c in candidates.values() if c.objection]
-    if (drift.speed + drift.margin) * baseline < max(offset / 2, NEGLIGIBLE_PX):
+    if drift.largest_px < max(offset / 2, NEGLIGIBLE_PX):
         evidence = "no further in longer pairs"
     elif 2 * len(objections) <= len(candidates):
         evidence = "ice flows past it"
@@ -185,7 +215,7 @@ def _find_candidate(displacements: Complex, cell_px: float) -> _Candidate | None
     vectors = displacements[valid]
     populations = find_populations(vectors, max(0.02, MIN_CELLS / 2 / vectors.size))
     for population in populations:
-        stable = _shrink(population.members(displacements), valid, cell_px)
+        stable = shrink(population.members(displacements), valid, cell_px)
         large = stable.sum() >= max(MIN_CELLS, MIN_FRACTION * vectors.size)
         if large and abs(population.centre) <= MAX_OFFSET_PX and not _has_strain(displacements, stable, cell_px):
             others = [other for other in populations if other is not population]
@@ -193,14 +223,19 @@ def _find_candidate(displacements: Complex, cell_px: float) -> _Candidate | None
     return None
 
 
-def _has_strain(displacements: Complex, stable: Mask, cell_px: float) -> bool:
-    """Return True if the cells vary more over the area than the noise between chips that do not overlap."""
+def measure_scatter(field: Complex, cell_px: float) -> tuple[float, float]:
+    """Return a map's median noise between chips that do not overlap, and the bend that real scenes of its size have."""
     lag = max(1, round(3 * HALF_CHIP_PX / cell_px))
-    bend = np.clip(BEND_PER_PX * cell_px * max(stable.shape), NEGLIGIBLE_PX, MAX_BEND_PX)
-    field = np.where(stable, displacements, np.nan)
     steps = np.concatenate([(field[lag:] - field[:-lag]).ravel(), (field[:, lag:] - field[:, :-lag]).ravel()])
     steps = steps[np.isfinite(steps)]
     noise = np.median(np.abs(steps)) / np.sqrt(2) if steps.size else 0.0
+    return float(noise), float(np.clip(BEND_PER_PX * cell_px * max(field.shape), NEGLIGIBLE_PX, MAX_BEND_PX))
+
+
+def _has_strain(displacements: Complex, stable: Mask, cell_px: float) -> bool:
+    """Return True if the cells vary more over the area than the noise between chips that do not overlap."""
+    field = np.where(stable, displacements, np.nan)
+    noise, bend = measure_scatter(field, cell_px)
     scatter = np.median(np.abs(field[stable] - median(field[stable])))
     return bool(scatter**2 - noise**2 > max(MAX_STRAIN * noise, bend) ** 2)
 
@@ -236,7 +271,7 @@ def _cells_between(mask: Mask) -> Mask:
     return between
 
 
-def _shrink(stable: Mask, valid: Mask, cell_px: float) -> Mask:
+def shrink(stable: Mask, valid: Mask, cell_px: float) -> Mask:
     """Remove specks and cells near motion from a mask. Gaps and single noisy cells do not count as motion."""
     square = np.ones((3, 3), bool)
     moving = valid & ndimage.binary_opening(~stable, square)
@@ -245,7 +280,7 @@ def _shrink(stable: Mask, valid: Mask, cell_px: float) -> Mask:
     return np.asarray(stable & surrounded & ~near)
 
 
-def _measure_offsets(displacements: Complex, stable: Mask) -> Complex:
+def measure_offsets(displacements: Complex, stable: Mask) -> Complex:
     """Return the median displacement of each pair on the stable cells; NaN with too few vectors."""
     vectors = (pair[stable & np.isfinite(pair)] for pair in displacements)
     return np.array([median(pair) if pair.size >= MIN_CELLS else np.nan for pair in vectors], complex)

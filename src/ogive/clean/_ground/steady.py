@@ -56,7 +56,7 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
         return SteadyFit(flow, np.full(len(days), np.nan), np.full(len(days), complex(np.nan, np.nan)))
     factors, offsets, misfits = np.ones(len(days)), np.zeros(len(days), complex), np.zeros(len(days))
     for _ in range(ROUNDS):
-        flow = _median_flow(displacements - offsets[:, None], factors * days)
+        flow = estimate_flow(displacements - offsets[:, None], factors * days)
         for p, (vectors, dt) in enumerate(zip(displacements, days, strict=True)):
             factors[p], offsets[p], misfits[p] = _fit_pair(vectors, flow * dt)
         if np.isnan(misfits).all():
@@ -72,7 +72,7 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
     return SteadyFit(flow, factors, offsets)
 
 
-def _median_flow(displacements: Complex, spans: Float) -> Complex:
+def estimate_flow(displacements: Complex, spans: Float) -> Complex:
     """Return each cell's median velocity over the longer half of its pairs, which are the more precise."""
     spans = np.where(np.isfinite(displacements) & (spans[:, None] > 0), spans[:, None], np.nan)
     with np.errstate(invalid="ignore"):  # the shorter pairs, and those without a vector

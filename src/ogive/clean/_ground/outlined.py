@@ -1,0 +1,111 @@
+"""The test of the ground that outlines leave: they may lack a glacier, and ground that moves is not stable.
+
+Each pair alone is too noisy to show slow ice. So the test takes every cell's median motion over many pairs, relative to
+the commonest one. Where a large part moves, the dates or the size of the offsets decide which part stands still.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+import xarray as xr
+from scipy import ndimage
+
+from ...core import grid
+from ...cube import masks
+from .find import MIN_FRACTION, Mask, Sample, find_in_sample, measure_offsets, measure_scatter, shrink
+from .rigid import count_neighbours
+from .stationarity import LARGE_FRACTION
+from .steady import estimate_flow
+
+MIN_MOVING_FRACTION = 0.1
+"""So much of the ground may move unnoticed: it hardly shifts a clipped median, and shadows wander on real rock."""
+_MOST = 2 / 3
+"""A part that holds so much of the ground beside the ice counts, however small it is."""
+_NOISE_FACTOR = 3.0
+"""A cell moves if it differs by so many times the median noise: 3.5 sigma."""
+
+
+class CheckedGround(NamedTuple):
+    """The stable ground that passed the test, the cells that were seen to move, and a doubt in words ("" if none)."""
+
+    stable: Mask
+    moving: Mask
+    doubt: str
+
+
+class _Part(NamedTuple):
+    """Cells that move as one: their usual offset [px], and their drift [px/day] if the dates show one, else 0."""
+
+    cells: Mask
+    offset: float
+    drift: float
+
+
+def check_outlined_ground(velocity: xr.Dataset, outlined: Mask, beside: Mask) -> CheckedGround:
+    """Test whether the ground off the outlines stands still.
+
+    Outlines that pass are taken as they are, so that the ground is not chosen by the matches that it calibrates.
+
+    Parameters
+    ----------
+    velocity : xr.Dataset
+        Filtered pairs, not yet corrected.
+    outlined, beside : (y, x) bool
+        The ground that the outlines leave, and that between it and the ice: the valley's walls, if all else is ice.
+    """
+    sample = Sample.read(velocity)
+    is_matched = np.isfinite(sample.displacements).any(0)
+    far, walls = (mask[:: sample.stride, :: sample.stride] & is_matched for mask in (outlined, beside))
+    ground, passed = far | walls, CheckedGround(outlined, np.zeros_like(outlined), "")
+    if not np.isfinite(measure_offsets(sample.displacements, far)).any():
+        return passed
+
+    def is_large(cells: Mask, fraction: float) -> bool:
+        return bool((cells & far).sum() >= fraction * far.sum() or (cells & walls).sum() > _MOST * walls.sum())
+
+    # 1. The commonest motion, and a second one that may as well be that of the rock.
+    others = ndimage.binary_opening(ground & ~_find_commonest(sample, ground), np.ones((3, 3), bool))
+    parts = _describe(sample, ground & ~others)
+    if is_large(rival := _find_commonest(sample, others), MIN_FRACTION):
+        parts += _describe(sample, rival)
+    drift = parts[0].drift * masks.image_pixel(velocity) * grid.YEAR_DAYS if parts else 0.0
+    if (others & far).sum() < MIN_MOVING_FRACTION * far.sum() and not is_large(rival, 1) and not drift:
+        return passed
+    # 2. Rock does not drift, and is offset least. Where that decides nothing, the outlines are no better than none.
+    still = sorted((part for part in parts if not part.drift), key=lambda part: part.offset)
+    if len(still) == 2 and still[1].offset < 2 * still[0].offset:
+        still = [part for part in still if is_large(part.cells, LARGE_FRACTION)]
+    elif len(still) == 2:
+        del still[1]
+    stable = shrink(still[0].cells, ground, sample.cell_px) if len(still) == 1 else find_in_sample(sample)[0] & ground
+    if stable.any():
+        moving = ground & ~(still[0].cells if len(still) == 1 else stable)
+        doubt = f"{100 * moving.sum() / ground.sum():.0f} % of the ground off the outlines moves, and is not stable."
+    elif len(still) == 2:
+        moving, doubt = ground, "Two parts of the ground off the outlines move against each other; either may be rock."
+    else:
+        moving, doubt = ground, f"The ground off the outlines moves{f' steadily at {drift:.0f} m/yr' * (drift > 0)}."
+    return CheckedGround(sample.expand(stable) & (outlined | beside), sample.expand(moving), doubt)
+
+
+def _find_commonest(sample: Sample, cells: Mask) -> Mask:
+    """Return those of some cells that share the commonest motion; none if no pair has enough vectors there."""
+    offsets = measure_offsets(sample.displacements, cells)
+    if not (is_measured := np.isfinite(offsets)).any():
+        return np.zeros_like(cells)
+    days, flow = sample.days[is_measured], np.full(cells.shape, np.nan, complex)
+    residuals = sample.displacements[is_measured][:, cells] - offsets[is_measured, None]
+    flow[cells] = estimate_flow(residuals, days) * np.quantile(days, 0.75)
+    is_known = np.isfinite(flow)
+    noise, bend = measure_scatter(flow, sample.cell_px)
+    radius = max(_NOISE_FACTOR * noise, bend)
+    probes, fractions = count_neighbours(flow[is_known], np.array([radius / 2]))
+    return np.asarray(cells & ~(np.abs(flow - probes[fractions.argmax()]) > radius))
+
+
+def _describe(sample: Sample, cells: Mask) -> list[_Part]:
+    """Measure how some cells move; empty if no pair has enough vectors there."""
+    offsets = measure_offsets(sample.displacements, cells)
+    if not (is_measured := np.isfinite(offsets)).any():
+        return []
+    return [_Part(cells, float(np.median(np.abs(offsets[is_measured]))), sample.measure_drift(offsets).steady)]
