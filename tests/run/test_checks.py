@@ -18,7 +18,7 @@ def test_many_images_are_checked_across_the_flow():
     scores = og.validate.across_flow(velocity, ice).scores
     assert not failed
     assert text.startswith(f"Motion across the flow: {int(100 * scores['coverage_95'])} % of")
-    assert "The errors pass this check." in text
+    assert "cover the scatter across the flow; a wrong speed would not show here." in text
     assert "multiply" not in text
     assert table["within ±1.96σ"].item() == 100 * scores["coverage_95"]
     assert "| RMSE (m/yr) |" in to_markdown(table)

@@ -12,7 +12,7 @@ from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import registration_error
 from ..errors import ParameterError
-from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
+from ._error_check import ACROSS_FLOW, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     COMPONENTS,
     Network,
@@ -98,8 +98,7 @@ def across_flow(velocity: xr.Dataset, mask: Any = None, *, cells: int = 2000, pa
     # Image errors that grow steadily with time pass for flow: one sample fewer.
     freedom = count_independent_pairs(network.image1, network.image2, counts) - 1
     images = network.select(np.flatnonzero(differences.valid.any((1, 2)))).count_images()
-    name = "Motion across the flow"
-    return summarize(name, differences, labels=network.label(), cells=drawn, images=images, freedom=freedom)
+    return summarize(ACROSS_FLOW, differences, labels=network.label(), cells=drawn, images=images, freedom=freedom)
 
 
 def measure_across(values: Float, sigma: Float, registration: Float, network: Network) -> Differences:

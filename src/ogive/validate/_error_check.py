@@ -21,6 +21,12 @@ from ._scores import WIDTH_95, Float, coverage, mean, rms
 
 Verdict = Literal["too small", "undecided", "consistent", "too large"]
 
+ACROSS_FLOW, ON_GROUND = "Motion across the flow", "Withheld stable ground"
+_PASSED = {
+    ACROSS_FLOW: "The errors cover the scatter across the flow; a wrong speed would not show here.",
+    ON_GROUND: "The errors cover the scatter on stable ground; a wrong speed of the ice would not show here.",
+}
+"""What a check shows if the errors pass it, by its name."""
 LEAST_COVERAGE = 0.9
 """Smallest acceptable fraction inside the 95 % interval; real errors have heavier tails than normal ones."""
 FALSE_ALARMS = 0.01
@@ -84,7 +90,9 @@ class ErrorCheck:
         conclusion = {
             "too small": f"The errors are too small, by a factor of about {factor}.",
             "undecided": f"The errors look too small by a factor of {factor}, but with {images} that may be chance.",
-            "consistent": "The errors pass this check.",
+            "consistent": _PASSED.get(
+                self.name, "The errors cover the scatter between images, not a bias that all share."
+            ),
             "too large": "The errors are more than twice as large as needed here.",
         }[self.verdict]
         if self.verdict == "undecided" and scores["coverage_95"] >= LEAST_COVERAGE:

@@ -17,7 +17,7 @@ from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._velocity.vector_errors import is_corrected
 from ..errors import MaskError, ParameterError
-from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
+from ._error_check import ON_GROUND, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,
     Network,
@@ -121,7 +121,7 @@ def ground_hold_out(
         value = f"{int(valid[:, 0].sum())} in {format_count(len(counts), 'pair')}"
         raise ParameterError("mask", rule=rule, value=value, fix="enlarge the area, so that it has more stable ground")
     return summarize(
-        "Withheld stable ground",
+        ON_GROUND,
         differences,
         labels=network.label(),
         cells=drawn,

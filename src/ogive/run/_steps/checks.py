@@ -11,7 +11,7 @@ from ... import validate
 from ...clean._registration import Source
 from ...core._velocity.vector_errors import is_corrected
 from ...errors import MaskError, ParameterError
-from ...validate._error_check import UNITS
+from ...validate._error_check import ACROSS_FLOW, UNITS
 from ...validate._sample import read_network
 
 _MIN_IMAGES_FOR_FLOW = 4
@@ -97,8 +97,9 @@ def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: boo
         if has_ground
         else "Name outlines in stable.ice or stable.rock, so that the offsets between the images are corrected"
     )
+    turning = " Ice that changes its direction also counts as error here." * (check.name == ACROSS_FLOW)
     advice = {
-        "too small": f"{remedy}; or else {multiply}.",
+        "too small": f"{remedy}; or else {multiply}.{turning}",
         "undecided": f"More scenes would decide it; to be safe, {multiply}.",
     }.get(check.verdict, "")
     row = {
@@ -124,23 +125,19 @@ def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: boo
 
 
 def _qualify_flow(velocity: xr.Dataset) -> str:
-    """Describe the limits of the check across the flow in this run."""
-    caveat = "Errors along the flow are not checked, and ice that changes its direction counts as error."
+    """Say if the check across the flow is not independent in this run."""
     sources = velocity["registration_source"].values if "registration_source" in velocity else np.zeros(0)
-    from_ice = int((sources != Source.STABLE_GROUND).sum())
-    if not from_ice:
-        return caveat
+    if not (from_ice := int((sources != Source.STABLE_GROUND).sum())):
+        return ""
     pairs = "all pairs" if from_ice == sources.size else f"{from_ice} of {sources.size} pairs"
-    return f"The check is not independent: the same motion helped to size the errors of {pairs}. {caveat}"
+    return f"The check is not independent: the same motion helped to size the errors of {pairs}."
 
 
 def _qualify_ground(stable: xr.DataArray) -> str:
-    """Describe the limits of the check on withheld ground in this run."""
-    caveat = "Errors that only ice has, from deformation or melt, are not checked."
-    # Only ground that was found in the matches comes with a reason.
-    if "reason" not in stable.attrs:
-        return caveat
-    return f"The check is not independent: this ground was chosen because it stands still in these pairs. {caveat}"
+    """Say if the ground was chosen by the matches, which gives it a reason or a doubt."""
+    if not (stable.attrs.get("reason") or stable.attrs.get("doubt")):
+        return ""
+    return "The check is not independent: this ground was chosen because it stands still in these pairs."
 
 
 def _explain_absence(images: int, *, has_ground: bool) -> str:
