@@ -17,7 +17,7 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import flags, run, store
 from ogive.cli import app
-from ogive.errors import GridError, OgiveError, ParameterError, StoreError
+from ogive.errors import OgiveError, ParameterError, StoreError
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
 from support import programs
@@ -241,10 +241,8 @@ def test_what_is_no_update_is_refused(job: Path, sections: dict[str, Any], error
 
 
 @pytest.mark.slow
-def test_scenes_of_another_zone_are_refused_and_run_is_not_the_way(extended: Extended, tmp_path: Path) -> None:
+def test_an_extended_run_points_to_update(extended: Extended, tmp_path: Path) -> None:
     job = copied(extended.result, tmp_path / "job")
-    with pytest.raises(GridError, match=r"coordinate system .*EPSG:32632"):
-        update(run_file(job, [*FIRST, "2021-08-10 zone"]))
     with pytest.raises(StoreError, match=r"was extended since.*ogive update"):
         run.run(run.load(run_file(job, FIRST)), progress=False)
 

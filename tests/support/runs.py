@@ -104,7 +104,7 @@ def run_file(folder: Path, scenes: Sequence[str], **sections: Any) -> Path:
 
 
 def _item(scene: str) -> pystac.Item:
-    """A Sentinel-2 item without files; "zone" in its name puts it into another one."""
+    """A Sentinel-2 item without files."""
     date, _, more = scene.partition(" ")
     box = GRID.geographic_extent
     item = pystac.Item(
@@ -121,7 +121,7 @@ def _item(scene: str) -> pystac.Item:
             "view:sun_azimuth": 150.0,
             "view:sun_elevation": 50.0,
             "s2:processing_baseline": "03.01",
-            "proj:code": f"EPSG:{32633 if 'zone' in more else 32632}",
+            "proj:code": "EPSG:32632",
         },
     )
     fields = {"proj:shape": list(GRID.shape), "proj:transform": list(GRID.affine)[:6]}

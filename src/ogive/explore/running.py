@@ -17,7 +17,7 @@ from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import status
 from ..errors import CancelledError, ParameterError
-from ..run.result import CHANGED_OUTLINES, CHECK, FAILED_CHECK
+from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration, explain
 from ..view.jobs import block_map
@@ -200,7 +200,7 @@ class Running:
             }
             self.session.results, self._ran = config.output, settings
             self._mark()
-            warnings = ("Warning", CHANGED_OUTLINES, FAILED_CHECK)
+            warnings = ("Warning", *DOUBTS, FAILED_CHECK)
             remarks = ["Warning: " + result.notes[key] for key in warnings if key in result.notes]
             remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []
             remarks += [f"Sunlight: {result.notes['Sunlight']}"] if "Sunlight" in result.notes else []

@@ -17,8 +17,10 @@ from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
 from ._run import align_scenes, find, open_run_cube, without_empty
 from ._steps.fronts import has_current_flags
+from ._steps.outlines import restore_outlines
 from ._steps.scenes import select_items
 from ._steps.series_update import is_finished_store
+from ._steps.zones import drop_scenes, list_copies
 from .config import SERIES, VELOCITY, RunConfig
 
 log = logging.getLogger("ogive")
@@ -92,7 +94,7 @@ def analyse(config: RunConfig, *, client: Any = None, progress: bool = True) -> 
     OgiveError
         The velocity is missing or unfinished, or an input is wrong.
     """
-    output = Path(config.output)
+    config, output = restore_outlines(config), Path(config.output)
     velocity = store.open_velocity(output / VELOCITY)
     analyses = prepare_analyses(config, velocity, lambda: _find_items(config))
     write_masks(config, analyses)
@@ -108,4 +110,5 @@ def _find_items(config: RunConfig) -> list[pystac.Item]:
     """Search for the scenes of a run, align them, and drop those without a usable pixel."""
     items = align_scenes(config, find(config))
     cube = open_run_cube(config, items)
+    cube = drop_scenes(cube, list_copies(items, cube))
     return select_items(items, without_empty(cube, usable_share(items, cube, config.cube.band, sign=config.cube.sign)))

@@ -1,7 +1,7 @@
 """The steps of a run and its report; `_chain.py` has their order."""
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -16,6 +16,7 @@ import xarray as xr
 
 from .. import store
 from ..clean import correct
+from ..clean._pixel_sizes import clean_by_pixel, split_by_pixel
 from ..clean._sequence import apply_named_filters
 from ..cluster import assert_room, connect
 from ..core import provenance
@@ -38,13 +39,14 @@ from ..scenes.search import NOTHING_FOUND, search
 from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import read_lengths
+from ..track.ladder import candidate_pairs
 from . import summary
 from ._advice import OUTPUT, RUN_FILE
 from ._analyses.base import Analysis
 from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_store
-from ._defaults.choices import Choices, choose, load_choices, save_choices
+from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
-from ._defaults.survey import Survey, survey_speed
+from ._defaults.survey import Survey, map_motion, survey_speed
 from ._html import reasons
 from ._schema.region import is_region
 from ._selection import NOTES, Selection
@@ -55,15 +57,26 @@ from ._steps.checks import check_errors
 from ._steps.fronts import flag_velocity
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
 from ._steps.mean import describe_map, renew_map, write_map
+from ._steps.outlines import assume_ice, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
 from ._steps.overwrite import clear_results
 from ._steps.parallax import correct_parallax
+from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
-from ._steps.stable import check_masks, find_ground, ice_mask, mask_outlined_ice, save_ground, stable_mask
-from ._steps.stored_pairs import label_stored_pairs, restore_stored_cube
+from ._steps.stable import (
+    check_masks,
+    examine_ground,
+    examines_ground,
+    ice_mask,
+    mask_outlined_ice,
+    save_ground,
+    stable_mask,
+)
+from ._steps.stored_pairs import find_enforced_pixel, label_stored_pairs, restore_stored_cube
 from ._steps.sunlight import correct_sunlight
-from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults
-from .result import CHANGED_OUTLINES, CHECK, CHECK_TABLE, FAILED_CHECK, MEAN_MAP, RunResult
+from ._steps.zones import drop_scenes, list_copies
+from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, pair_rules
+from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, MEAN_MAP, RunResult
 
 log = logging.getLogger("ogive")
 
@@ -98,11 +111,16 @@ def prepare(
     """
     cube_section = config.cube
     config, items = resolve_config(config, items, kernel)
+    given, (config, polygon) = config, _resolve_outlines(config, items, read_pixels=check)
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
+    copies = list_copies(items, cube, keep=list_matched_scenes(config.output))
+    cube = drop_scenes(cube, copies)
     if check:
-        begin_step(f"reading previews of {format_count(len(items), 'scene')}")
-        usable_fraction = usable_share(items, cube, cube_section.band, sign=cube_section.sign)
+        begin_step(f"reading previews of {format_count(len(items) - len(copies), 'scene')}")
+        usable_fraction = usable_share(
+            [item for item in items if item.id not in copies], cube, cube_section.band, sign=cube_section.sign
+        )
         if (usable_fraction > 0).sum() < 2:
             raise PairError(
                 "scenes",
@@ -116,7 +134,7 @@ def prepare(
         return survey_speed(items, cube, candidates, usable_fraction, cube_section) if check else Survey()
 
     ice, step = (_resume_ice if read_history(config.output) else choose_ice)(config, cube, kernel)
-    choices = load_choices(config.output) or replace(choose(config, cube, kernel, survey), step=step)
+    choices = load_choices(config.output) or replace(choose(config, cube, kernel, survey), step=step, polygon=polygon)
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel
@@ -125,15 +143,34 @@ def prepare(
         cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths, ice=ice
     )
     # Try the later steps on the lazy velocity, so that a wrong filter or mask fails now and not hours later.
-    check_masks(config, velocity)
+    check_masks(given, velocity)
     has_own_filters = config.filters != RunConfig.model_fields["filters"].default
     series, _ = plan_series(config, apply_filters(config, velocity) if has_own_filters else velocity)
     check_areas(config, velocity)
     check_periods(config, velocity if series is None else series)
     analyses = prepare_analyses(config, velocity, partial(select_items, items, cube), read_pixels=check)
-    left_out = list_left_out(config, items, cube, {*pairs["id1"], *pairs["id2"]})
+    left_out = list_left_out(config, items, cube, {*pairs["id1"], *pairs["id2"]}, copies)
     cube.encoding |= {"choices": choices, "alignment": alignment, "analyses": analyses, "left_out": left_out}
+    cube.encoding["ice"] = config.stable.ice
     return cube, velocity
+
+
+def _resolve_outlines(
+    config: RunConfig, items: pystac.ItemCollection, *, read_pixels: bool
+) -> tuple[RunConfig, AreaChoice]:
+    """Return the config with its outlines in `stable.ice`, and what a new run has decided about its area."""
+    if read_history(config.output) or not may_assume_ice(config):
+        return restore_outlines(config), AreaChoice()
+    with suppress_log():  # the run opens its cube again, once the images are aligned
+        cube = open_run_cube(config, items)
+        cube = drop_scenes(cube, list_copies(items, cube))
+
+        def survey() -> xr.DataArray | None:
+            is_optical = not radar.is_radar(cube["sensor"].values)
+            candidates = candidate_pairs(cube, pair_rules(config.pairs))
+            return map_motion(items, cube, candidates, config.cube) if read_pixels and is_optical else None
+
+        return assume_ice(config, cube, survey)
 
 
 def _resume_ice(config: RunConfig, cube: xr.Dataset, kernel: Any) -> tuple[Ice, int | None]:
@@ -151,9 +188,13 @@ def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset
     query, cube_section = config.search, config.cube
     area = None if query.aoi is None else resolve_aoi(query.aoi, query.outlines)
     # An AOI needs a buffer for stable ground; without an AOI, the common area of the scenes already includes some.
-    return open_cube(
-        items, aoi=area, **{**dict(cube_section), "buffer": cube_section.buffer if area is not None else 0.0}
-    )
+    options = {**dict(cube_section), "buffer": cube_section.buffer if area is not None else 0.0}
+    items = items if isinstance(items, Collection) else list(items)
+    cube = open_cube(items, aoi=area, **options)
+    if pixel := find_enforced_pixel(config, cube):
+        with suppress_log():
+            return open_cube(items, aoi=area, **options | {"resolution": pixel})
+    return cube
 
 
 def resolve_config(
@@ -231,16 +272,16 @@ def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:
     if len(empty):
         text = "left out %d of %s, with no usable pixel here: %s"
         log.warning(text, len(empty), format_count(len(share), "scene"), join_names(empty))
-    return cube.isel(time=[i for i, s in enumerate(cube["scene_id"].values) if s not in set(empty)])
+    return drop_scenes(cube, set(empty))
 
 
 def prepare_run(
     config: RunConfig, *, items: pystac.ItemCollection | None = None, kernel: Any = None, overwrite: bool = False
 ) -> tuple[RunConfig, xr.Dataset, xr.Dataset, dict[str, Analysis]]:
-    """Return the config with its sensor's defaults, the two results of `prepare`, and the analyses; see `run`."""
+    """Return the config with its sensor's defaults and its outlines, the two results of `prepare`, and the analyses."""
     check_output(config)
     config, cube, matching = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
-    return config, cube, matching, cube.encoding["analyses"]
+    return name_ice(config, cube.encoding["ice"]), cube, matching, cube.encoding["analyses"]
 
 
 def write_matches(
@@ -340,10 +381,11 @@ def _prepare_anew(
 
 
 def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:
-    """Find stable ground in the filtered matches, if the run names none, and save it in the run's folder."""
+    """Test the ground that the outlines of the ice leave, or find some in the filtered matches, and save it."""
     begin_step("correcting and filtering")
-    if config.stable.finds:
-        save_ground(find_ground(apply_filters(config, raw), **config.stable.limits()), Path(config.output))
+    if examines_ground(config):
+        parts = sorted(split_by_pixel(raw), key=lambda part: -part.sizes["mid_date"])
+        save_ground(examine_ground(config, raw, (apply_filters(config, part) for part in parts)), Path(config.output))
 
 
 def open_corrected(config: RunConfig) -> xr.Dataset:
@@ -368,7 +410,7 @@ def save_config(config: RunConfig, output: Path) -> None:
 
     Passwords and tokens are stripped from the URL of the source; no later step needs them.
     """
-    path, text = output / "run.json", strip_secrets(config.model_dump_json(indent=2))
+    path, text = output / "run.json", strip_secrets(withdraw_outlines(config).model_dump_json(indent=2))
     if not path.exists() or path.read_bytes() != text.encode():
         write_file(path, text)
 
@@ -417,10 +459,10 @@ def _report_stores(
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     listed_reasons = reasons.list_reasons(config, raw, velocity, series) | {MEAN_MAP: describe_map(config, mean)}
     notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
-    if CHANGED_OUTLINES in notes:
-        log.warning("%s", notes[CHANGED_OUTLINES])
+    for doubt in filter(None, map(notes.get, DOUBTS)):
+        log.warning("%s", doubt)
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
-    notes[FAILED_CHECK if check.failed else CHECK] = check.text
+    notes[FAILED_CHECK if check.failed else CHECK] = reasons.summarize_doubts(notes, velocity) + check.text
     if check.table is not None:
         tables[CHECK_TABLE] = check.table
     if check.failed:
@@ -452,13 +494,14 @@ def _read_config(output: Path) -> RunConfig:
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
     if (config := read_saved_config(output)) is None:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    return apply_stored_defaults(config.model_copy(update={"output": str(output)}))
+    return restore_outlines(apply_stored_defaults(config.model_copy(update={"output": str(output)})))
 
 
 def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     """Lazily apply the stable-ground correction, the filters in order, sunlight if enabled, and parallax.
 
     Without stable ground the pairs stay uncorrected, and their registration error is estimated after the filters.
+    Pairs of each pixel size are cleaned by themselves.
     Last, vectors beyond the calving fronts that the run has saved are flagged.
 
     Raises
@@ -468,14 +511,18 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     ParameterError
         See `apply_filters`.
     """
-    mask = stable_mask(config, velocity)
+    cleaned = clean_by_pixel(partial(_clean_pairs, config, stable_mask(config, velocity)), velocity)
+    return flag_velocity(config, cleaned)
+
+
+def _clean_pairs(config: RunConfig, mask: xr.DataArray | None, velocity: xr.Dataset) -> xr.Dataset:
+    """Correct and filter pairs that were matched on one size of pixels."""
     if mask is not None:
         velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
     velocity = apply_filters(config, velocity)
     if config.correct.sunlight:
         velocity = correct_sunlight(velocity, mask_outlined_ice(config, velocity))
-    velocity = correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
-    return flag_velocity(config, velocity)
+    return correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
 
 
 def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
@@ -486,4 +533,4 @@ def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     ParameterError
         A filter or parameter is unknown, or a value is out of range.
     """
-    return apply_named_filters(velocity, config.filters)
+    return clean_by_pixel(lambda pairs: apply_named_filters(pairs, config.filters), velocity)

@@ -41,7 +41,7 @@ log = logging.getLogger("ogive")
 MATCHES, VELOCITY, MAP, SERIES = "matches.zarr", "velocity.zarr", "map.zarr", "series.zarr"
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
-"""Files in a run's folder: the settings chosen before matching, and the stable ground that the run found."""
+"""Files in a run's folder: the settings chosen before matching, and the stable ground that the run found or tested."""
 ICE = "ice.npz"
 """The file with the mask of the ice with which the matches were begun."""
 AREAS = "areas"
@@ -66,7 +66,9 @@ class SearchSection(Section):
     sensor: str | None = Field(None, description="sentinel-2, landsat, sentinel-1 or nisar; empty: all optical ones")
     max_cloud: float | None = Field(None, description="most cloud of a scene [percent]")
     limit: int | None = Field(None, description="most scenes")
-    outlines: str | None = Field(None, description="vector file of RGI outlines, to look up an RGI id")
+    outlines: str | None = Field(
+        None, description="vector file of RGI outlines: the ice, and where an RGI id is looked up"
+    )
     files: str | None = Field(None, description="folder of the images that an items.json names; empty: its own")
     leave_out: list[str] = Field(default_factory=list, description="ids of scenes that are not to be used")
 
@@ -107,7 +109,9 @@ class CubeSection(Section):
     band: str | list[str] | dict[str, str] | None = Field(
         None, description="nir, pan, several as [red, nir], or one per sensor; empty: each sensor's own"
     )
-    resolution: float | None = Field(None, description="pixel size [m]; empty: the finest native one")
+    resolution: float | None = Field(
+        None, description="pixel size of all scenes [m]; empty: each is matched on its own pixels"
+    )
     buffer: float = Field(1000.0, description="margin around the AOI [m], for stable ground")
     loader: str = Field("odc", description="odc or stackstac")
     resampling: str = Field("cubic", description="for scenes that do not lie on the grid")
@@ -123,7 +127,9 @@ class CubeSection(Section):
 class StableSection(Section):
     """Ground that does not move; without ice and rock the run looks for it in the matches."""
 
-    ice: str | None = Field(None, description="vector file of ice outlines")
+    ice: str | None = Field(
+        None, description="vector file of ice outlines; empty: search.outlines, or a glacier in search.aoi"
+    )
     rock: str | None = Field(None, description="vector file of stable ground, instead of everything off the ice")
     water: str | None = Field(None, description="vector file of lakes and sea")
     crs: str | None = Field(None, description="coordinate system of files that name none")
@@ -134,7 +140,8 @@ class StableSection(Section):
         None, gt=0, description="largest offset between two images that is corrected [m]; empty: by the sensor"
     )
     find: bool | None = Field(
-        None, description="without ice and rock, look for ground that stands still; empty: true; false: no correction"
+        None,
+        description="look at the matches for ground that stands still; empty: true; false: trust ice, or no correction",
     )
 
     @property

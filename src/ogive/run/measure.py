@@ -17,17 +17,21 @@ from shapely.geometry import mapping
 from ..areas import read_places
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import show_steps
-from ..errors import ParameterError
+from ..errors import ParameterError, join_names
 from ..kernels import KERNELS
+from ..scenes._places.features import read_features
 from ..scenes._places.files import LINES
+from ..scenes._places.inventory import is_rgi_id
 from ..scenes._places.tables import read_table
 from ..scenes.aoi import resolve_aoi
 from ..track import describe_kernel, matcher
 from ..track.pairs import PairRules
 from ._advice import MEASURE
 from ._chain import run_area
-from ._run import find
+from ._run import check_output, find
 from ._schema.parsing import PATHS, convert_paths
+from ._steps.inputs import Inputs
+from ._steps.outlines import find_glacier_column
 from .config import ANALYSES, RunConfig, SearchSection, validate_config
 from .result import RunResult
 
@@ -40,6 +44,7 @@ def measure(
     dates: Any = None,
     *,
     source: Any = None,
+    ice: Any = None,
     output: str | Path = "velocity",
     client: Any = None,
     progress: bool = True,
@@ -54,11 +59,15 @@ def measure(
     Parameters
     ----------
     area : box, GeoJSON, path, geometry, GeoDataFrame, RGI id, or None
-        As in `search`; None: the area that all scenes cover.
+        As in `search`; None: the area that all scenes cover. Without other outlines, a polygon is taken for the
+        glacier if its attributes, shape or motion say so; the note "Ice" tells what was assumed.
     dates : str, datetime or pair of them, optional
         As in `search`: "2022-06/2022-10".
     source : str, path or items, optional
         As in `search`: an archive, a catalogue, a folder of images. Default: "earth-search".
+    ice : path, GeoDataFrame, geometry, mask or a list of them, optional
+        Outlines of all glaciers in and around the area; short for `stable={"ice": ...}`. Default: `outlines`, or the
+        inventory of an RGI id. Outlines that are no single file are saved in the output, under `inputs`.
     output : path
         Folder for the stores, the map and the report. Each area and period needs its own.
     client : distributed.Client, optional
@@ -68,7 +77,7 @@ def measure(
         Replace an earlier run in the output, as if the output were empty. Matches that are still right are kept, and
         so are files that no run wrote. Nothing is deleted before the settings are checked and the scenes are found.
     **settings
-        Any section or field of a run file, such as `stable={"ice": "rgi.gpkg"}`, `correct={"sunlight": True}` or
+        Any section or field of a run file, such as `stable={"water": "sea.gpkg"}`, `correct={"sunlight": True}` or
         `invert=None`, and any field of its section `search`, such as `sensor` or `max_cloud`. `kernel` also takes a
         kernel or a function, and `pairs` takes `PairRules`.
 
@@ -91,22 +100,46 @@ def measure(
     scenes = None
     if not isinstance(query.get("source", ""), str | PathLike):
         scenes, query["source"] = query["source"], IN_MEMORY_SOURCE
-    outlines = query.get("outlines")
-    outlines_in_memory = not isinstance(outlines, str | PathLike | None)
-    if query.get("aoi") is not None and (
-        outlines_in_memory or not isinstance(query["aoi"], str | PathLike | list | tuple)
-    ):
-        query["aoi"] = mapping(resolve_aoi(query["aoi"], outlines))
-    if outlines_in_memory:
-        del query["outlines"]
+    if query.get("aoi") is not None:
+        query["aoi"] = _serialise_area(query["aoi"], query.get("outlines"))
 
     # 2. Convert objects to the plain data of a run file; only a user-supplied kernel stays an object.
-    kernel = convert_settings(settings)
-    config = make_config({**settings, "search": query, "output": Path(output).expanduser().resolve()}, "measure")
+    folder = Path(output).expanduser().resolve()
+    inputs, kernel = Inputs(folder), convert_settings(settings)
+    with advise_in(MEASURE):
+        settings["stable"] = _name_outlines(settings.get("stable"), ice, inputs)
+        query |= {"outlines": inputs.name("outlines", query["outlines"])} if "outlines" in query else {}
+    config = make_config({**settings, "search": query, "output": folder}, "measure")
 
     with show_steps("measuring the ice velocity", progress), advise_in(MEASURE):
+        check_output(config)
         items = None if scenes is None else find(config, source=scenes)
-        return run_area(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
+        with inputs.save():
+            return run_area(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
+
+
+def _serialise_area(area: Any, outlines: Any) -> Any:
+    """Convert an object, or an id in a table of outlines, to GeoJSON; a table of glaciers keeps that attribute."""
+    if isinstance(area, str | PathLike | list | tuple) and (
+        isinstance(outlines, str | PathLike | None) or not is_rgi_id(area)
+    ):
+        return area
+    geometry = mapping(resolve_aoi(area, outlines))
+    table = read_features(area, "aoi") if isinstance(area, Mapping) else area
+    if isinstance(table, gpd.GeoDataFrame) and (column := find_glacier_column(table)):
+        return {"type": "Feature", "properties": {column: join_names(table[column].astype(str))}, "geometry": geometry}
+    return geometry
+
+
+def _name_outlines(stable: Any, ice: Any, inputs: Inputs) -> Any:
+    """Return the section `stable` with the argument `ice`, and with a path for each of its outlines."""
+    if not isinstance(stable, Mapping | None):
+        return stable
+    section = dict(stable or {})
+    if ice is not None and section.setdefault("ice", ice) is not ice:
+        raise ParameterError("ice", rule="is also given in the section stable", fix="leave one out")
+    names = section.keys() & {"ice", "rock", "water"}
+    return section | {name: inputs.name(name, section[name], section.get("crs")) for name in names} or None
 
 
 def split_search(settings: dict[str, Any]) -> dict[str, Any]:

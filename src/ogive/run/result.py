@@ -23,6 +23,10 @@ CHECK, FAILED_CHECK = "Errors", "Errors too small"
 """Keys of `RunResult.notes` for the check of a run's errors; a run has exactly one of them."""
 NARROW, CHANGED_OUTLINES = "Narrow ice", "Outlines"
 """Keys of `RunResult.notes` for ice narrower than a chip, and for outlines that changed after matching began."""
+ICE, MOVING_GROUND = "Ice", "Moving ground"
+"""Keys of `RunResult.notes` for the outlines that the run assumed, and for ground off the outlines that moves."""
+DOUBTS = (MOVING_GROUND, CHANGED_OUTLINES)
+"""The notes that put all velocities in doubt. They come first, as warnings."""
 MEAN_MAP = "Mean map"
 """Key of `RunResult.notes` for the cover of the mean map, and the values that need care."""
 CHECK_TABLE = "Check of the errors"
@@ -49,6 +53,8 @@ class RunResult:
         The check of the errors is under "Errors", or under "Errors too small" if they failed it. "Areas" summarises
         the means and the change, "Elevation" and "Structure" the results of those sections. "Narrow ice" says how ice
         narrower than a chip was matched, and "Outlines" is present if they have changed since the matches were begun.
+        "Ice" says which outlines were assumed, "Moving ground" that they seem to lack ice, and "Grid" how scenes of
+        other zones or pixel sizes were matched.
     files : tuple of Path
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
     """

@@ -12,7 +12,7 @@ import xarray as xr
 
 from .. import flags, validate
 from ..clean._sequence import FILTERS as FILTERS
-from ..core import grid, ground
+from ..core import grid, ground, provenance
 from ..core import grid as grids
 from ..core._chunks import slice_along_time
 from ..core._files import write_file
@@ -27,7 +27,7 @@ from ._steps.alignment import load_alignment
 from ._steps.mean import estimate_run_map
 from ._steps.stable import ice_outlines
 from .report import Chapter, Exhibit, write_report
-from .result import CHANGED_OUTLINES, CHECK, FAILED_CHECK, MEAN_MAP, NARROW
+from .result import CHECK, DOUBTS, FAILED_CHECK, ICE, MEAN_MAP, NARROW
 
 if TYPE_CHECKING:
     from .config import RunConfig
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
-_ELSEWHERE = ("Warning", "Sunlight", MEAN_MAP, NARROW, CHANGED_OUTLINES, *_ACCURACY)
+_ELSEWHERE = ("Warning", "Sunlight", MEAN_MAP, NARROW, ICE, *DOUBTS, *_ACCURACY)
 """Notes that have a place of their own in the report."""
 
 
@@ -57,8 +57,8 @@ def tables(
     """
     out: dict[str, pd.DataFrame] = {}
     days = raw["date_dt"].values
-    step = json.loads(raw.attrs["provenance"])["kernel"].get("step", 1)
-    metre = ground.pixel_size(grids.geobox_of(raw)) / float(step)
+    geobox, step = grids.geobox_of(raw), json.loads(raw.attrs["provenance"])["kernel"].get("step", 1)
+    metre = ground.pixel_size(geobox) / float(step) * provenance.list_pixel_ratios(raw)
     pairs = pd.DataFrame(
         {
             "pair": raw["pair_id"].values,
@@ -229,9 +229,11 @@ def write(
     findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
     if series is None and config.invert is not None and "Time series" in notes:
         findings.append(notes["Time series"])
-    findings += [f"{topic}. {notes[topic]}" for topic in (MEAN_MAP, NARROW, "Sunlight", "Parallax") if topic in notes]
+    findings += [
+        f"{topic}. {notes[topic]}" for topic in (ICE, MEAN_MAP, NARROW, "Sunlight", "Parallax") if topic in notes
+    ]
     findings += [f"{chapter.topic}. {chapter.summary}" for chapter in chapters if chapter.summary]
-    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", CHANGED_OUTLINES, FAILED_CHECK) if topic in notes]
+    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", *DOUBTS, FAILED_CHECK) if topic in notes]
     warnings += [f"Warning: {text}" for chapter in chapters for text in chapter.warnings]
     return write_report(
         output / "report.html",

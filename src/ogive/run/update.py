@@ -23,6 +23,7 @@ import pystac
 import xarray as xr
 
 from .. import store
+from ..clean._pixel_sizes import list_rows_by_pixel
 from ..core import provenance
 from ..core._advice import advise, advise_in
 from ..core._attrs import GEOMETRIES
@@ -33,9 +34,9 @@ from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
 from ..cube import open_cube, usable_share
+from ..cube._pixel_sizes import mark_own_pixels
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
-from ..scenes import sensors
 from ..scenes._acquisitions import find_replacements
 from ..scenes._remote.kept import keep_searches
 from ..store._append import append, pair_names, pending_pairs, roll_back_append
@@ -58,6 +59,7 @@ from ._run import (
     client_of,
     correct_and_filter,
     find,
+    find_and_save_ground,
     open_corrected,
     open_run_cube,
     pairs_of,
@@ -71,22 +73,25 @@ from ._steps.alignment import Alignment, align_update, load_alignment, recover_a
 from ._steps.areas import check_areas
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice
 from ._steps.mean import renew_map
+from ._steps.outlines import restore_outlines
 from ._steps.quiet import suppress_log
 from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.series import plan_series
 from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
+from ._steps.stable import has_examined_ground
 from ._steps.stored_pairs import (
     exclude_matched_cells,
+    find_enforced_pixel,
     label_stored_pairs,
     merge_stored_pairs,
     read_scene_dates,
     restore_stored_cube,
 )
+from ._steps.zones import drop_scenes, list_copies
 from .config import (
     MATCHES,
     SERIES,
-    STABLE,
     VELOCITY,
     RunConfig,
     apply_stored_defaults,
@@ -130,8 +135,6 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         new pairs would change.
     StoreError
         See `append`.
-    GridError
-        A new scene has another coordinate system.
 
     Notes
     -----
@@ -150,7 +153,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
-    config = apply_stored_defaults(config)
+    config = restore_outlines(apply_stored_defaults(config))
     output = Path(config.output)
     if not storage_of(output / MATCHES).exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
@@ -159,9 +162,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)
     with client_of(config, client) as client, keep_searches(config.output, renew=True):
-        variables = execute(
-            _plan_update(output), config=config, client=client, progress=progress, workers=config.workers
-        )
+        variables = execute(_plan_update(), config=config, client=client, progress=progress, workers=config.workers)
         if is_report_outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
@@ -169,17 +170,18 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
     return RunResult(output / MATCHES, output / VELOCITY, series, output / "report.html", {})
 
 
-def _plan_update(output: Path) -> list[Step]:
+def _plan_update() -> list[Step]:
     """List the steps of a run, with those that append in place of those that write."""
     writing = ("client", "progress", "workers")
     appending = [
         Step("match", _update_matches, (), ("matches", "analyses"), writing),
+        Step("ground", _update_ground, ("matches",)),
         Step("velocity", _update_velocity, ("matches",), ("velocity",), writing),
         Step("map", renew_map, ("velocity",), ("mean",), writing),
         Step("series", _update_series, ("velocity", "mean"), ("series",), writing),
     ]
     # These prepare and clean for themselves, because the stores decide on which grid, and whether at all.
-    skipped = {"prepare", "clean"} | ({"ground"} if (output / STABLE).exists() else set())
+    skipped = {"prepare", "clean"}
     steps = {step.name: step for step in (*plan_steps(), *appending)}
     return [step for step in steps.values() if step.name not in skipped]
 
@@ -259,7 +261,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     new_pairs = _select_new_pairs(row_of, stored, cube)
     log.info("%s: %s", path.name, format_count(len(new_pairs), "new pair"))
     paired = {scene for pair in (*stored_pairs, *new_pairs) for scene in pair}
-    save_left_out(list_left_out(config, items, cube, paired), path.parent)
+    save_left_out(list_left_out(config, items, cube, paired, cube.encoding["copies"]), path.parent)
 
     if new_pairs:
         save_alignment(alignment, path.parent)
@@ -335,16 +337,6 @@ def _open_updated_cube(
     with suppress(ParameterError):  # a damaged run.json is rewritten
         saved = changed_settings.read_saved_config(Path(config.output))
     image_grid = make_image_grid(stored, kernel.step, load_mask(config.output))
-    accepted_epsg = (None, image_grid.crs and image_grid.crs.epsg)
-    in_zones = [item for item in items if (sensor := sensors.sensor_of(item)).well_placed and not sensor.radar]
-    in_other_crs = [item.id for item in in_zones if sensors.epsg_of(item) not in accepted_epsg]
-    if in_other_crs:
-        raise GridError(
-            "scenes",
-            rule=f"must share the coordinate system of the run, {image_grid.crs}",
-            value=in_other_crs[:3],
-            fix="search one tile or path-row",
-        )
     cube_section = config.cube
     on_grid: Callable[..., xr.Dataset] = partial(
         open_cube, grid=image_grid, **cube_section.model_dump(exclude={"resolution", "buffer"})
@@ -372,7 +364,11 @@ def _open_updated_cube(
                 requested = open_run_cube(config, [item for item in items if item.id in stored_scenes] or items)
             changed_settings.warn_if_area_grew(requested, stored)
     cube = on_grid(items)
-    new_items = pystac.ItemCollection([item for item in items if item.id not in stored_scenes], clone_items=False)
+    if cube_section.resolution is None and not find_enforced_pixel(config, cube):
+        cube = mark_own_pixels(cube)
+    copies = cube.encoding["copies"] = list_copies(items, cube, keep=stored_scenes)
+    cube = drop_scenes(cube, copies)
+    new_items = pystac.ItemCollection([i for i in items if i.id not in stored_scenes | copies], clone_items=False)
     cube = (
         without_empty(cube, usable_share(new_items, cube, cube_section.band, sign=cube_section.sign))
         if len(new_items)
@@ -405,6 +401,12 @@ def _measure_misfit(
 # --- velocity and series ----------------------------------------------------------------------------------------------
 
 
+def _update_ground(config: RunConfig, raw: xr.Dataset) -> None:
+    """Keep the stable ground of the old pairs, unless the outlines have changed."""
+    if not has_examined_ground(config, raw):
+        find_and_save_ground(config, raw)
+
+
 def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -> xr.Dataset:
     """Correct and filter the pairs that the velocity lacks, or all pairs if it was made with other steps."""
     output = Path(config.output)
@@ -413,9 +415,11 @@ def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -
         pending_pairs(path)
         stored = store.open_velocity(path)
         stored_pairs = pair_names(stored)
-        # The provenance of the steps depends on masks and parameters, not on pairs, so one pair is enough to get it.
+        # The provenance of the steps depends on masks and parameters, not on pairs, so one of each pixel size gives it.
         with suppress_log():
-            first_pair = correct_and_filter(config, raw.isel(mid_date=[0]))
+            first_pair = correct_and_filter(
+                config, raw.isel(mid_date=[rows[0] for rows in list_rows_by_pixel(raw).values()])
+            )
         same_steps = not step_changes(_without_fits(read_steps(first_pair)), _without_fits(read_steps(stored)))
         if same_steps and not (
             GEOMETRIES[0] in stored.variables

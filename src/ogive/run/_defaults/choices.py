@@ -50,6 +50,14 @@ _SPEED_SAFETY_FACTOR = 1.5
 
 
 @dataclass(frozen=True)
+class AreaChoice:
+    """Whether the polygon that is a run's area outlines its ice, and why; no reason if that was no question."""
+
+    is_ice: bool = False
+    reason: str = ""
+
+
+@dataclass(frozen=True)
 class Choices:
     """The choices of a run.
 
@@ -68,6 +76,8 @@ class Choices:
     area : (left, bottom, right, top), optional
         The bounds of the cube, in which pairs are chosen by their common ground. None in runs begun by an earlier
         version.
+    polygon : AreaChoice, optional
+        None in runs begun by an earlier version, which assume no outlines.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -76,6 +86,7 @@ class Choices:
     strips: bool = False
     step: int | None = None
     area: Bounds | None = None
+    polygon: AreaChoice | None = None
 
     def kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size."""

@@ -14,17 +14,19 @@ from ...track.pairs import explain_unpaired
 from ..config import RunConfig, pair_rules
 
 LEFT_OUT = "left_out.json"
+IN_OTHER_ZONE = "a tile in the UTM zone of the run shows the same"
 _REASONS = TypeAdapter(dict[str, str])
 
 
 def list_left_out(
-    config: RunConfig, items: Iterable[pystac.Item], cube: xr.Dataset, paired: Iterable[str]
+    config: RunConfig, items: Iterable[pystac.Item], cube: xr.Dataset, paired: Iterable[str], copies: Iterable[str] = ()
 ) -> dict[str, str]:
-    """Return the reason for each scene that is not among the `paired` ones, by its id."""
+    """Return the reason for each scene that is not among the `paired` ones, by its id; see `list_copies`."""
     used = set(paired)
     usable = used | set(cube["scene_id"].values)
     reasons = {scene: "named in search.leave_out" for scene in config.search.leave_out if scene not in usable}
     reasons |= {item.id: "no usable pixel of the band in the area" for item in items if item.id not in usable}
+    reasons |= dict.fromkeys(copies, IN_OTHER_ZONE)
     return reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
 
 

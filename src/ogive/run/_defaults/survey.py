@@ -3,12 +3,14 @@
 import math
 from bisect import bisect_left
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
 from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 from ... import flags
@@ -26,6 +28,8 @@ from ..config import CubeSection
 
 MAX_SHIFT_PX = 512
 """Largest displacement that a run searches for by itself [px]; the halo of its blocks grows with it."""
+MOVES, STILL = 1, 2
+"""The classes of `map_motion`."""
 _SHORT_BASELINES_DAYS = (20.0, 40.0, 10.0, 20.0, 40.0, 10.0)
 """Target baselines: fast ice keeps its surface, and slower ice moves a pixel. Two of each confirm each other."""
 _MAX_SHORT_DAYS = 60.0
@@ -82,6 +86,20 @@ class Survey:
         return np.asarray(np.interp(np.arange(12), months, rates[months] / rates[months].max(), period=12), np.float64)
 
 
+class _Sample(NamedTuple):
+    """A few pairs, matched on a cube that is reduced by `factor`."""
+
+    pairs: pd.DataFrame
+    shifts: NDArray[np.complex128]
+    """(pairs, y, x), east + i north, less the offset of the scenes [pixels of the full images]."""
+    speed_per_px: NDArray[np.float64]
+    is_shown: NDArray[np.bool_]
+    is_clear: NDArray[np.bool_]
+    """(pairs,) False under cloud or snow."""
+    factor: int
+    cells: GeoBox
+
+
 def survey_speed(
     items: pystac.ItemCollection,
     cube: xr.Dataset,
@@ -104,6 +122,54 @@ def survey_speed(
     where : (y, x) bool, optional
         The ground to look at, on any grid that spans the cube. Only that is read, in this thread, at any size of cube.
     """
+    if (sample := _match_sample(items, cube, candidates, usable_fraction, section, where)) is None:
+        return Survey()
+    pairs, shifts, speed_per_px, is_shown, is_clear, factor, _ = sample
+
+    # 1. Slow ice shows in annual pairs.
+    annual = ANNUAL.contains(pairs).to_numpy()
+    is_slow = (np.abs(shifts) >= _SLOW_SHIFT_RANGE_PX[0]) & (np.abs(shifts) <= _SLOW_SHIFT_RANGE_PX[1])
+    shows_slow_ice = (is_slow.sum((1, 2)) >= _MIN_SLOW_FRACTION * np.isfinite(shifts).sum((1, 2)))[is_clear & annual]
+    # At a stronger reduction a small glacier is smaller than a chip, so slow ice cannot be ruled out.
+    slow_ice = True if shows_slow_ice.any() else False if shows_slow_ice.size and factor <= _REDUCTION_FACTOR else None
+
+    # 2. Annual pairs lose fast ice or match its standing relief. So they can only raise the speed, and give it alone
+    # only if the survey has no other pairs.
+    leading = is_clear & (~annual | annual.all())
+    if not leading.any():
+        return Survey(len(pairs), None, slow_ice)
+    vectors, noise = shifts * speed_per_px[:, None, None], _NOISE_PX * factor * speed_per_px
+    groups = [rows for rows in (leading, is_clear & annual) if rows.any()]
+    fastest = max(find_fastest(vectors[rows], noise[rows], is_shown[rows]) for rows in groups)
+    bound = float(np.sort(noise[leading])[:2].max())  # it takes two pairs to show motion
+    if slow_ice is False and fastest <= _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(grids.geobox_of(cube)):
+        slow_ice = None  # even the fastest ice is slow
+    return Survey(len(pairs), max(fastest, bound), slow_ice, is_bound=fastest < bound)
+
+
+def map_motion(
+    items: pystac.ItemCollection, cube: xr.Dataset, candidates: pd.DataFrame, section: CubeSection
+) -> xr.DataArray | None:
+    """Map roughly where the ground `MOVES` or is `STILL`, 0 where unknown; None without a clear pair."""
+    sample = _match_sample(items, cube, candidates, pd.Series(1.0, cube["scene_id"].values), section)
+    if sample is None or not sample.is_clear.any():
+        return None
+    shifts = sample.shifts[sample.is_clear]
+    # Two pairs must agree where there are two: short ones miss slow ice, and long ones lose fast ice.
+    seen, moved = np.isfinite(shifts).sum(0), (np.abs(shifts) > _NOISE_PX * sample.factor).sum(0)
+    motion = np.select([seen == 0, moved >= np.minimum(seen, 2)], [0, MOVES], STILL)
+    return xr.DataArray(motion, grids.georeference(sample.cells), ("y", "x"))
+
+
+def _match_sample(
+    items: pystac.ItemCollection,
+    cube: xr.Dataset,
+    candidates: pd.DataFrame,
+    usable_fraction: pd.Series,
+    section: CubeSection,
+    where: NDArray[np.bool_] | None = None,
+) -> _Sample | None:
+    """Match the pairs of `survey_speed`; None if there are none, or the cube is too small."""
     # 1. The reduced cube.
     full_grid = grids.geobox_of(cube)
     least_factor = math.ceil(max(full_grid.shape) / _MAX_SIDE_PX) if where is None else 1
@@ -112,7 +178,7 @@ def survey_speed(
     overlap = CommonGround(cube, bounds_of(cube)).measure_overlap(candidates)
     pairs = _select_clearest_pairs(candidates.assign(overlap=overlap), usable_fraction)
     if min(rows, columns) < 4 * _CHIP_PX or pairs.empty:
-        return Survey()
+        return None
     begin_step(f"measuring the speed of the ice in {format_count(len(pairs), 'pair')}")
     scene_ids = set(pairs["id1"]) | set(pairs["id2"])
     grid = full_grid[: rows * factor, : columns * factor].zoom_to((rows, columns))
@@ -140,26 +206,7 @@ def survey_speed(
     is_hidden = velocity["flag"].values & np.uint16(flags.NO_DATA | flags.OUTSIDE) != 0
     is_shown, n_valid = np.isfinite(shifts) | (wanted & ~is_hidden), np.isfinite(shifts).sum((1, 2))
     is_clear = n_valid >= np.maximum(_MIN_VALID_FRACTION * is_shown.sum((1, 2)), _MIN_FASTEST_CELLS)
-
-    # 3. Slow ice shows in annual pairs.
-    annual = ANNUAL.contains(pairs).to_numpy()
-    is_slow = (np.abs(shifts) >= _SLOW_SHIFT_RANGE_PX[0]) & (np.abs(shifts) <= _SLOW_SHIFT_RANGE_PX[1])
-    shows_slow_ice = (is_slow.sum((1, 2)) >= _MIN_SLOW_FRACTION * n_valid)[is_clear & annual]
-    # At a stronger reduction a small glacier is smaller than a chip, so slow ice cannot be ruled out.
-    slow_ice = True if shows_slow_ice.any() else False if shows_slow_ice.size and factor <= _REDUCTION_FACTOR else None
-
-    # 4. Annual pairs lose fast ice or match its standing relief. So they can only raise the speed, and give it alone
-    # only if the survey has no other pairs.
-    leading = is_clear & (~annual | annual.all())
-    if not leading.any():
-        return Survey(len(pairs), None, slow_ice)
-    vectors, noise = shifts * speed_per_px[:, None, None], _NOISE_PX * factor * speed_per_px
-    groups = [rows for rows in (leading, is_clear & annual) if rows.any()]
-    fastest = max(find_fastest(vectors[rows], noise[rows], is_shown[rows]) for rows in groups)
-    bound = float(np.sort(noise[leading])[:2].max())  # it takes two pairs to show motion
-    if slow_ice is False and fastest <= _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(full_grid):
-        slow_ice = None  # even the fastest ice is slow
-    return Survey(len(pairs), max(fastest, bound), slow_ice, is_bound=fastest < bound)
+    return _Sample(pairs, shifts, speed_per_px, is_shown, is_clear, factor, grids.coarsen(grid, _STEP_PX))
 
 
 def bounds_of(cube: xr.Dataset) -> Bounds:

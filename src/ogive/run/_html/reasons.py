@@ -6,6 +6,7 @@ import xarray as xr
 
 from ... import flags, store
 from ...clean._geometry import GEOMETRY_ERROR, describe_geometries
+from ...clean._pixel_sizes import list_rows_by_pixel
 from ...clean._registration import Source
 from ...core import grid as grids
 from ...core import ground, provenance
@@ -19,8 +20,9 @@ from ...track._ice import AUTO, find_narrow
 from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
-from .._defaults.left_out import load_left_out
+from .._defaults.left_out import IN_OTHER_ZONE, load_left_out
 from .._steps.ice import find_outlines, hash_ice, load_mask, rasterize_ice
+from .._steps.outlines import describe_outlines
 from .._steps.parallax import describe_parallax
 from .._steps.scenes import make_image_grid
 from .._steps.series import plan_series
@@ -28,7 +30,7 @@ from .._steps.stable import load_ground
 from .._steps.sunlight import describe_sunlight
 from ..config import MATCHES, RunConfig
 from ..report import format_value
-from ..result import CHANGED_OUTLINES, NARROW
+from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW
 
 _SOURCES = {
     Source.STABLE_GROUND: "measured on stable ground",
@@ -43,10 +45,15 @@ def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, serie
     choices = load_choices(config.output) or Choices()
     warning = store.search_warning(f"{config.output}/{MATCHES}")
     sunlight, parallax = describe_sunlight(velocity), describe_parallax(velocity)
+    narrow, doubt = describe_narrow_ice(config, raw), describe_moving_ground(config, velocity)
     return {
         **({"Warning": warning} if warning else {}),
+        **({MOVING_GROUND: doubt} if doubt else {}),
+        **({CHANGED_OUTLINES: narrow.pop(CHANGED_OUTLINES)} if CHANGED_OUTLINES in narrow else {}),
+        **({ICE: assumed} if (assumed := describe_outlines(config)) else {}),
+        **({"Grid": text} if (text := _describe_grid(config, raw)) else {}),
         "Matching": _matching(config, raw, choices),
-        **describe_narrow_ice(config, raw),
+        **narrow,
         "Pairs": f"{_pairs(config, raw, choices)} {describe_unpaired(load_left_out(config.output))}".strip(),
         "Stable ground": stable_ground(config, velocity),
         "Registration": registration(velocity),
@@ -114,17 +121,61 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
 def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
     """Where the stable ground of a run comes from, or why it has none."""
     uncorrected = provenance.correction(velocity).sentence
-    if config.stable.named:
-        outlined = "ice" if config.stable.rock is None else "rock"
-        return f"It follows from the outlines of the {outlined}. {uncorrected}".strip()
     mask = load_ground(config, velocity)
+    if mask is not None and "reason" not in mask.attrs:
+        if not mask.any():
+            return "The pairs are uncorrected, because no stable ground passed the test: their offsets look like flow."
+        outlined = "ice" if config.stable.rock is None else "rock"
+        limit = ", less the ground that moves" if mask.attrs.get("doubt") else ""
+        return f"It follows from the outlines of the {outlined}{limit}. {uncorrected}".strip()
     if mask is not None and mask.any():
         return f"{mask.attrs['reason']} {uncorrected}".strip()
+    remedy = "take more rock into the area" if config.stable.named else "name outlines in stable.ice or stable.rock"
     why = "The run does not look for stable ground (stable.find)." if mask is None else mask.attrs["reason"]
+    return f"The pairs are uncorrected: the offset between two images looks like flow. {why} To correct them, {remedy}."
+
+
+def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
+    """Say how the ground off the outlines failed its test; "" if it did not."""
+    if (mask := load_ground(config, velocity)) is None or not mask.attrs.get("doubt"):
+        return ""
+    effect = "" if mask.any() else " So there is no stable ground, and the errors are wider."
     return (
-        f"The pairs are uncorrected: the offset between two images looks like flow. {why} "
-        "To correct them, name outlines in stable.ice or stable.rock."
+        f"{mask.attrs['doubt']}{effect} The outlines may lack a glacier or sea ice: name all ice in stable.ice and the "
+        "sea in stable.water, or the stable ground in stable.rock."
     )
+
+
+def summarize_doubts(notes: dict[str, str], velocity: xr.Dataset) -> str:
+    """Return the sentence that comes before the check of the errors; "" without a doubt about ground or outlines."""
+    doubts = {
+        "ground off the outlines moves": MOVING_GROUND in notes,
+        "the outlines are not those of the matches": CHANGED_OUTLINES in notes,
+        "no pair is corrected on stable ground": provenance.correction(velocity).state == "none",
+    }
+    found = [doubt for doubt, applies in doubts.items() if applies]
+    return f"Take care: {', and '.join(found)}. " if found else ""
+
+
+def _describe_grid(config: RunConfig, raw: xr.Dataset) -> str:
+    """Say how scenes of other zones and pixel sizes were matched; "" if there are none."""
+    geobox, sentences = grids.geobox_of(raw), []
+    if count := list(load_left_out(config.output).values()).count(IN_OTHER_ZONE):
+        copies = format_count(count, "scene of another zone repeats", "scenes of other zones repeat")
+        sentences.append(f"The map is in {geobox.crs}, which covers the area best; {copies} its ground.")
+    if len(rows := list_rows_by_pixel(raw)) > 1 or provenance.list_pixel_ratios(raw).max() > 1:
+        metres = ground.metres_per_unit(geobox)
+        counts = [f"{format_count(len(pairs), 'pair')} on {size * metres:.3g} m" for size, pairs in rows.items()]
+        sentences.append(f"Each pair was matched and corrected on its own pixels: {', '.join(counts)}.")
+    resampled = (
+        set(provenance.read(raw).get("resampled", ()))
+        - dict(provenance.read(raw).get(provenance.OWN_PIXELS, ())).keys()
+    )
+    if resampled:
+        sentences.append(
+            f"{format_count(len(resampled), 'scene was', 'scenes were')} resampled to the grid of the others."
+        )
+    return " ".join(sentences)
 
 
 def registration(velocity: xr.Dataset) -> str:
@@ -133,6 +184,7 @@ def registration(velocity: xr.Dataset) -> str:
         return "An earlier version made these errors, which may lack the offset between the images. Run it again."
     rates = np.sqrt(sum(registration_error(velocity, name).values ** 2 for name in ("vx", "vy")) / 2)
     pixels = rates * velocity["date_dt"].values / grids.YEAR_DAYS / masks.image_pixel(velocity)
+    pixels /= provenance.list_pixel_ratios(velocity)
     sources, parts = velocity["registration_source"].values, []
     for source, text in _SOURCES.items():
         if count := int((pairs := sources == source).sum()):

@@ -28,7 +28,7 @@ Ice = Mask | str | None
 def find_outlines(config: RunConfig) -> str | None:
     """Return the file of the ice outlines: `stable.ice`, or else the inventory in which the area is an RGI id.
 
-    The outline of that glacier alone would turn its neighbours into rock.
+    The second is for runs that assume no outlines: with `stable.find: false`, or begun by an earlier version.
     """
     return config.stable.ice or find_inventory(config.search.aoi, config.search.outlines)
 

@@ -19,6 +19,7 @@ from ..config import MAP, RunConfig
 from .ice import rasterize_ice
 from .records import hash_content
 from .series_update import is_finished_store
+from .stable import load_ground
 
 _INPUTS = "inputs_checksum"
 """The attribute of the store that tells whether velocity, outlines or ogive have changed since."""
@@ -28,7 +29,7 @@ _USUAL_MONTH_SHARE = 0.5
 
 def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     """Return the mean map of these pairs, with the outlines of the run."""
-    return mean_map(velocity, ice=_mask_ice(config, velocity))
+    return mean_map(velocity, ice=_mask_all_ice(config, velocity))
 
 
 def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **options: Any) -> xr.Dataset:
@@ -54,8 +55,16 @@ def _mask_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
     return masks.as_mask(ice, velocity, "ice") if isinstance(ice, np.ndarray) else None
 
 
+def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
+    """Return the outlined ice, and the ground that was seen to move: long pairs may stick there, too."""
+    ice, ground = _mask_ice(config, velocity), load_ground(config, velocity)
+    if ice is None or ground is None or "moving" not in ground.coords:
+        return ice
+    return ice.copy(data=ice.values | ground["moving"].values)
+
+
 def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
-    ice = _mask_ice(config, velocity)
+    ice = _mask_all_ice(config, velocity)
     cells = None if ice is None else np.packbits(ice.values).tobytes().hex()
     errors = velocity["vx_error"].values.tobytes().hex()
     return hash_content([velocity.attrs.get("provenance"), errors, cells, version("ogive")])

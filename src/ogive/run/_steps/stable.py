@@ -1,5 +1,6 @@
-"""The stable ground of a run: from its outlines, or found in its matches and saved in its folder."""
+"""The stable ground of a run: from its outlines and tested in its matches, or found in these; saved in its folder."""
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -10,23 +11,36 @@ from rasterio import features
 from shapely.geometry import shape
 
 from ...clean import correct
+from ...clean._ground.find import HALF_CHIP_PX
+from ...clean._ground.outlined import check_outlined_ground
 from ...core import grid as grids
 from ...core._files import replacing
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube import masks
 from ...cube.places import read_frame
 from ...errors import MaskError, ParameterError
+from ...track._ice import IceMask
 from ..config import STABLE, RunConfig
 
 _MASK_SUFFIXES = (".png", ".jpg", ".jpeg", ".tif", ".tiff")
+_SAVED_ATTRIBUTES = ("reason", "doubt", "outlines")
 
 
 def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     """Return the mask of stable ground on the velocity grid, from outlines or as the run found it; else None."""
-    if config.stable.named:
-        return masks.stable(grid, ice=config.stable.ice, rock=config.stable.rock, **config.stable.limits())
     mask = load_ground(config, grid)
-    return mask if mask is not None and mask.any() else None
+    return mask.drop_vars("moving", errors="ignore") if mask is not None and mask.any() else None
+
+
+def _mask_outlined_ground(config: RunConfig, grid: xr.Dataset, **changes: Any) -> xr.DataArray | None:
+    """Return the ground that the outlines leave; None without outlines, or if ice outlines leave none."""
+    section, limits = config.stable, config.stable.limits() | changes
+    try:
+        return masks.stable(grid, ice=section.ice, rock=section.rock, **limits) if section.named else None
+    except MaskError as error:
+        if error.rule != masks.NO_GROUND_LEFT or section.rock is not None:
+            raise
+        return None
 
 
 def ice_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
@@ -103,25 +117,69 @@ def check_masks(config: RunConfig, grid: xr.Dataset) -> None:
     """Read every file that the section `stable` names, so that a wrong one is refused before the matching."""
     section = config.stable
     if section.named:
-        stable_mask(config, grid)
+        masks.stable(grid, ice=section.ice, rock=section.rock, **section.limits())
     elif section.finds and (section.water is not None or section.dem is not None):
         _mask_water_and_slopes(grid, **section.limits())
 
 
+def examines_ground(config: RunConfig) -> bool:
+    """Return True if a run looks at its matches for stable ground; rock that the user names is taken as it is."""
+    return config.stable.rock is None and config.stable.find is not False
+
+
+def examine_ground(config: RunConfig, grid: xr.Dataset, filtered: Iterable[xr.Dataset]) -> xr.DataArray:
+    """Test the ground that the outlines leave, or else search for some, in the first of these pairs that allow it.
+
+    The attribute `reason` explains a search. After a failed test `doubt` says why, and the coordinate `moving` where.
+    """
+    outlined = _mask_outlined_ground(config, grid)
+    for velocity in filtered:
+        if outlined is not None:
+            wider = _mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * masks.image_pixel(velocity))
+            beside = (outlined if wider is None else wider).values & ~outlined.values
+            stable, moving, doubt = check_outlined_ground(velocity, outlined.values, beside)
+            attrs = {"doubt": doubt, "outlines": _hash_mask(outlined)}
+            return outlined.copy(data=stable).assign_coords(moving=(("y", "x"), moving)).assign_attrs(attrs)
+        if (mask := find_ground(velocity, **config.stable.limits())).any():
+            break
+    return mask
+
+
 def save_ground(mask: xr.DataArray, output: Path) -> None:
-    """Save the stable ground that a run found in its folder."""
+    """Save the result of `examine_ground` in a run's folder."""
+    content = {name: mask.attrs[name] for name in _SAVED_ATTRIBUTES if name in mask.attrs}
+    content |= {"moving": mask["moving"].values} if "moving" in mask.coords else {}
     with replacing(output / STABLE, overwrite=True) as temporary:
-        np.savez_compressed(temporary, mask=mask.values, reason=mask.attrs["reason"])
+        np.savez_compressed(temporary, mask=mask.values, **content)
 
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
-    """Read the mask that `save_ground` wrote; None if the run does not search for ground, or has not yet."""
+    """Return the ground that the run has saved for its present outlines, or else what these leave; None without any."""
+    outlined = _mask_outlined_ground(config, grid)
+    saved = _read_ground(config, grid, outlined)
+    return outlined if saved is None else saved
+
+
+def has_examined_ground(config: RunConfig, grid: xr.Dataset) -> bool:
+    """Return True if the run has saved its ground, and the outlines have not changed since."""
+    return _read_ground(config, grid, _mask_outlined_ground(config, grid)) is not None
+
+
+def _read_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray | None) -> xr.DataArray | None:
+    """Read what `save_ground` wrote, if it still holds."""
     path = Path(config.output) / STABLE
-    if not (config.stable.finds and path.is_file()):
+    if not (examines_ground(config) and path.is_file()):
         return None
     with wrap_parse_errors(f"file {path}", ParameterError), np.load(path) as saved:
-        values, reason = saved["mask"], str(saved["reason"])
+        values, attrs = saved["mask"], {name: str(saved[name]) for name in _SAVED_ATTRIBUTES if name in saved}
+        moving = {"moving": (("y", "x"), saved["moving"])} if attrs.get("doubt") else {}
+    if attrs.get("outlines") != (None if outlined is None else _hash_mask(outlined)):
+        return None
     geobox = grids.geobox_of(grid)
     if values.shape != tuple(geobox.shape):
         raise MaskError(str(path), rule=f"must have {tuple(geobox.shape)} cells", value=values.shape, fix="delete it")
-    return xr.DataArray(values, grids.georeference(geobox), ("y", "x"), "stable", {"reason": reason})
+    return xr.DataArray(values, {**grids.georeference(geobox), **moving}, ("y", "x"), "stable", attrs)
+
+
+def _hash_mask(mask: xr.DataArray) -> str:
+    return IceMask(mask.values).checksum

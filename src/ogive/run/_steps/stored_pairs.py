@@ -11,10 +11,13 @@ import xarray as xr
 
 from ... import store
 from ...clean._geometry import label_geometries
+from ...core import grid as grids
+from ...core import ground, provenance
 from ...core._attrs import GEOMETRIES, ORBITS
 from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
 from ...track._geometries import ANY_GEOMETRY
 from ...track._orbits import is_assumed
@@ -24,6 +27,7 @@ from ...track.ladder import candidate_pairs
 from ...track.pairs import EVERY_TILE, select_pairs
 from .._defaults.choices import chooses_pairs
 from ..config import MATCHES, RunConfig, pair_rules
+from .ice import read_history
 
 log = logging.getLogger("ogive")
 
@@ -57,6 +61,21 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     if np.array_equal(times, cube["time"].values):
         return cube
     return cube.assign_coords(time=times.astype("datetime64[ns]")).isel(time=np.lexsort([names.astype(str), times]))
+
+
+def find_enforced_pixel(config: RunConfig, cube: xr.Dataset) -> float | None:
+    """Return the pixel size [m] to which an earlier version began to resample scenes of several sizes, and warn."""
+    history, geobox = read_history(config.output), grids.geobox_of(cube)
+    if config.cube.resolution is not None or not history.get("resampled") or provenance.OWN_PIXELS in history:
+        return None
+    stored, begun = history["cube"]["pixel_size"], np.isin(cube["scene_id"].values, history["items"])
+    sizes = list_native_pixels(cube)[begun]
+    if len(group_sizes(sizes)) < 2:
+        return None
+    if sizes.max() > SAME_SIZE_RATIO * stored:
+        text = "%s: was begun with pixels of %g m enlarged to %g m, which may read too slow. %s"
+        log.warning(text, Path(config.output) / MATCHES, sizes.max(), stored, _NEW_RUN_FIX)
+    return float(stored * ground.metres_per_unit(geobox))
 
 
 def label_stored_pairs(stored: xr.Dataset, cube: xr.Dataset) -> xr.Dataset:

@@ -80,7 +80,7 @@ def read_features(
         elif isinstance(source, pd.DataFrame):
             frame = from_table(source, what, error_class)
         elif not is_name(source):
-            frame = _parse_geometries(source, what, geobox, error_class)
+            frame = parse_geometries(source, what, geobox, error_class)
         elif is_rgi_id(source):
             glacier = find_rgi_outline(str(source).strip(), None)[0]
             outline = glacier.make_valid().union_all()
@@ -153,7 +153,7 @@ def _find_file(source: str | PathLike[str], what: str, error_class: type[OgiveEr
     return Path(file)
 
 
-def _parse_geometries(source: Any, what: str, geobox: GeoBox | None, error_class: type[OgiveError]) -> gpd.GeoDataFrame:
+def parse_geometries(source: Any, what: str, geobox: GeoBox | None, error_class: type[OgiveError]) -> gpd.GeoDataFrame:
     """Convert geometries, GeoJSON or numbers."""
     parts = list(source) if isinstance(source, list | tuple) else [source]
     if parts and all(isinstance(part, BaseGeometry) for part in parts):

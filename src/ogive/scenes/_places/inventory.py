@@ -29,6 +29,11 @@ def find_inventory(aoi: Any, outlines: str | None = None) -> str | None:
     return file if len(layers_of(Path(file))) == 1 else None
 
 
+def list_vector_files(path: Path) -> list[Path]:
+    """Return a file, or the vector files in a folder and below it."""
+    return [path] if names_file(path) else sorted(f for f in path.rglob("*") if f.suffix.lower() in _VECTOR_SUFFIXES)
+
+
 def is_rgi_id(source: Any) -> bool:
     """Test whether a source is meant as an RGI id, and not as a file."""
     text = split_layers(source)[0] if isinstance(source, str | PathLike) else ""
@@ -87,7 +92,7 @@ def _read_outline(rgi_id: str, column: str, path: Path, title: str) -> tuple[gpd
             fix="download your region from NSIDC (https://nsidc.org/data/nsidc-0770) and unzip it; "
             + advise("pass {outlines=}", "give a file with the one outline instead of its id"),
         )
-    files = [path] if names_file(path) else sorted(f for f in path.rglob("*") if f.suffix.lower() in _VECTOR_SUFFIXES)
+    files = list_vector_files(path)
     ids: list[str] = []
     for source, layer in ((path, layer) for path in files for layer in layers_of(path)):
         file = split_layers(source)[0]
