@@ -43,6 +43,7 @@ def test_steady_ice_shows_no_jump_where_a_sensor_begins(valley):
     assert np.abs(np.nanmean(errors, (1, 2))).max() < 5  # enlarged, Landsat's months read 17 m/yr too slow
     assert np.mean(np.abs(errors) < 1.96 * sigmas) > 0.85
     assert "3 pairs on 10 m, 6 pairs on 30 m" in result.notes["Grid"]
+    assert "each pair on its own pixels of 10 and 30 m" in og.methods(result).text
 
 
 def test_an_update_adds_a_coarser_sensor_on_its_own_pixels(valley):

@@ -13,6 +13,7 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
 from ..errors import GridError, ParameterError
+from ._coarse_pairs import COARSE_STUCK, find_coarse_long
 from ._mean_fit.blocks import MIN_LOCAL_FRACTION
 from ._mean_fit.offsets import Offsets
 from ._mean_fit.pairs import SHORT_YEARS
@@ -86,19 +87,34 @@ def remove_offsets(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[xr.Dataset, 
 def drop_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     """Remove the long pairs that lie nearer to zero than to the mean, in cells where `mean_map` has found stuck ones.
 
-    They get the flag AMBIGUOUS. A lazy velocity stays lazy, and one without such cells is returned as it is.
+    So are those of coarser pixels that it has left out. They get the flag AMBIGUOUS.
+    A lazy velocity stays lazy, and one without such cells is returned as it is.
 
     Raises
     ------
     ParameterError, GridError
         `mean` is no mean map of this grid.
     """
-    if (flow := _read_flow(velocity, mean)) is None:
+    flow = _read_flow(velocity, mean)
+    if (cells := _read_coarse_stuck(velocity, mean)) is not None:
+        velocity = drop_coarse_long(velocity, cells)
+    if flow is None:
         return velocity
     is_long = grid.pair_days(velocity).variable >= SHORT_YEARS * grid.YEAR_DAYS
     inputs = [velocity.variables["vx"], velocity.variables["vy"], xr.Variable(("y", "x"), flow), is_long]
     inputs += [total_error(velocity, name).variable for name in ("vx", "vy")]
     is_stuck = xr.apply_ufunc(_find_stuck, *inputs, dask="parallelized", output_dtypes=[np.bool_])
+    return _drop_vectors(velocity, is_stuck)
+
+
+def drop_coarse_long(velocity: xr.Dataset, cells: NDArray[np.bool_]) -> xr.Dataset:
+    """Remove the long pairs of coarser pixels in some cells (y, x), as `drop_stuck` does."""
+    return _drop_vectors(
+        velocity, velocity.variables["vx"].notnull() & find_coarse_long(velocity) & xr.Variable(("y", "x"), cells)
+    )
+
+
+def _drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
     old = velocity.variables
     new = {name: old[name].where(~is_stuck) for name in ("vx", "vy", "v") if name in old}  # type: ignore[no-untyped-call]
     if "flag" in old and old["flag"].dtype.kind == "u":
@@ -112,6 +128,7 @@ def hash_mean(velocity: xr.Dataset, mean: xr.Dataset) -> int | None:
     """Return a checksum of all that a series takes from a map; None if that is nothing."""
     flow = _read_flow(velocity, mean)
     taken = (b"" if flow is None else flow.tobytes()) + str(mean.attrs.get(OFFSETS, "")).encode()
+    taken += b"" if (cells := _read_coarse_stuck(velocity, mean)) is None else cells.tobytes()
     return zlib.crc32(taken) if taken else None
 
 
@@ -125,6 +142,14 @@ def _read_flow(velocity: xr.Dataset, mean: xr.Dataset) -> NDArray[np.complex64] 
     maps = mean[["vx", "vy", "stuck_count"]].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x")
     flow = np.where(maps["stuck_count"].values > 0, maps["vx"].values + 1j * maps["vy"].values, 0)
     return np.ascontiguousarray(flow, np.complex64) if flow.any() else None
+
+
+def _read_coarse_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> NDArray[np.bool_] | None:
+    """Return the cells (y, x) where the map has left out long pairs of coarser pixels; None if there are none."""
+    if COARSE_STUCK not in mean:
+        return None
+    cells = mean[COARSE_STUCK].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x").values == 1
+    return cells if cells.any() else None
 
 
 def _find_stuck(vx: Any, vy: Any, flow: Any, is_long: Any, vx_error: Any, vy_error: Any) -> Any:

@@ -14,6 +14,7 @@ from .. import flags
 from ..clean._correlation import assume_correlation, read_correlation
 from ..clean._geometry import add_geometry_error, list_jumps, read_geometries
 from ..clean._masks import read_mask
+from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
 from ..clean._smoothing import add_smoothing_error
 from ..clean._sunlight import is_sunlit
@@ -27,7 +28,8 @@ from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
 from ..errors import enough_memory
-from ._from_mean import describe_offsets, find_uncorrected, read_common_error
+from ._coarse_pairs import COARSE_STUCK, STUCK_ATTRIBUTES, find_coarse_long, find_stuck_cells
+from ._from_mean import describe_offsets, drop_coarse_long, find_uncorrected, read_common_error
 from ._mean_fit.blocks import CellFitter
 from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.offsets import Offsets, estimate_offsets
@@ -92,7 +94,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         dims (y, x), in memory: `vx`, `vy`, `v` and their errors [meter/year]; the parts `vx_common_error`,
         `vx_smoothing_error` and those of `vy`; `count` of good pairs, their `months`, and `stuck_count`. `flag` is
         INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none. `quality` marks means of
-        one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`).
+        one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`). With several sizes of
+        pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest, and were left out.
 
     Raises
     ------
@@ -113,6 +116,15 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     >>> mean["v"].dims, mean.attrs["time_coverage_start"][:4]
     (('y', 'x'), '2017')
     """
+    read_pair_fields(velocity)  # refuses pairs without dates
+    if not find_coarse_long(velocity).any():
+        return _estimate_mean(velocity, ice)
+    is_stuck = find_stuck_cells(velocity, _estimate_mean(split_by_pixel(velocity)[0], ice))
+    stuck = ("y", "x"), is_stuck.astype(np.uint8), {**STUCK_ATTRIBUTES, "grid_mapping": "mapping"}
+    return _estimate_mean(drop_coarse_long(velocity, is_stuck), ice).assign({COARSE_STUCK: stuck})
+
+
+def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     _, t1, t2 = read_pair_fields(velocity)
     is_ice = np.ones((velocity.sizes["y"], velocity.sizes["x"]), np.bool_) if ice is None else _read_ice(ice, velocity)
     # In the order of the dates, so that no sum depends on the order of the store.

@@ -19,6 +19,7 @@ from ...core import grid, provenance
 from ...core._advice import advise
 from ...core._files import expand_home
 from ...core._runtime.words import format_count
+from ...core.provenance import OWN_PIXELS
 from ...cube._bands import PREFIX
 from ...errors import ParameterError
 from ...track._ice import AUTO
@@ -322,8 +323,9 @@ def describe_images(histories: Sequence[History]) -> str:
     """Name the images that one or more calls of `track` matched."""
     ids = [str(scene) for history in histories for scene in history.get("items", [])]
     parts = []
-    for cube in (history.get("cube", {}) for history in histories):
-        size = f"with {cube['pixel_size']:.3g} m pixels" if cube.get("pixel_size") else ""
+    for history in histories:
+        cube, coarser = history.get("cube", {}), sorted({size for _, size in history.get(OWN_PIXELS, ())})
+        size = f"with {cube['pixel_size']:.3g} m pixels" if cube.get("pixel_size") and not coarser else ""
         bands = {key.removeprefix(PREFIX): band for key, band in cube.items() if key.startswith(PREFIX)}
         for sensor, band in (bands or {"image": ""}).items():
             name, key, levels = _SENSORS.get(sensor, (quote(sensor), "", {}))
@@ -335,6 +337,10 @@ def describe_images(histories: Sequence[History]) -> str:
             band = band and re.sub(r"\w+", lambda word: _BANDS.get(word[0], word[0]), quote(band)) + " band"
             words = (band and f"the {band} of", name.strip(), level, "images", key and f"[@{key}]", size)
             parts.append(" ".join(filter(None, words)))
+        if coarser:
+            parts[-1] += (
+                f", each pair on its own pixels of {join(f'{m:.3g}' for m in (cube['pixel_size'], *coarser))} m"
+            )
     return join(parts)
 
 

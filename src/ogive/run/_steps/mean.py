@@ -13,6 +13,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
 from ...cube import masks
 from ...invert import mean_map
+from ...invert._coarse_pairs import COARSE_STUCK
 from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
 from ..config import MAP, RunConfig
@@ -94,6 +95,10 @@ def describe_map(config: RunConfig, mean: xr.Dataset) -> str:
         text += f" On {percent(is_seasonal)}, only pairs of one season{season} saw the surface move: no annual mean."
     if stuck.any():
         text += f" On {percent(stuck)}, long pairs matched relief that stays in place, and were left out."
+    if COARSE_STUCK in mean and (is_coarse := mean[COARSE_STUCK].values[has_value] == 1).any():
+        text += (
+            f" On {percent(is_coarse)}, long pairs of coarser pixels read slower than the finest, and were left out."
+        )
     if (is_doubtful := quality & Remark.MAYBE_STUCK != 0).any():
         text += f" On {percent(is_doubtful)}, a speed near zero may be such relief."
     if (is_borrowed := flag == flags.INTERPOLATED).any():

@@ -1,0 +1,35 @@
+"""Long pairs of a coarser sensor, judged by the map of the finest one.
+
+Where ice moves only a few coarse pixels in a long pair, its peak merges with that of the relief that stays in place.
+Such pairs read a fraction of the speed, agree with each other, and would outweigh the finer sensor.
+"""
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from ..core import grid, provenance
+from ._mean_fit.pairs import SHORT_YEARS
+
+COARSE_STUCK = "coarse_stuck"
+"""Variable of a mean map of several pixel sizes: 1 where the long pairs of the coarser ones were left out."""
+STUCK_ATTRIBUTES = {"long_name": "1 where long pairs of coarser pixels read slower than finer ones, and were left out"}
+_MIN_MOTION_SIGMAS = 2.0
+_MIN_SPEED_FRACTION = 0.75
+"""Most long pairs must reach this share of the finer speed: ordinary ice changes less from year to year. Ice that has
+truly sped up loses only precision, since its short pairs stay."""
+
+
+def find_coarse_long(velocity: xr.Dataset) -> xr.Variable:
+    """Test which pairs are long, and were matched on coarser pixels than others."""
+    sizes = provenance.list_pair_pixels(velocity)
+    is_long = grid.pair_days(velocity).values >= SHORT_YEARS * grid.YEAR_DAYS
+    return xr.Variable("mid_date", is_long & (sizes > sizes.min()))
+
+
+def find_stuck_cells(velocity: xr.Dataset, finer: xr.Dataset) -> NDArray[np.bool_]:
+    """Find the cells in which the finer map shows motion, and most long pairs of coarser pixels fall short of it."""
+    pairs, flow = velocity.isel(mid_date=find_coarse_long(velocity).values).variables, finer.variables
+    along = pairs["vx"] * flow["vx"] + pairs["vy"] * flow["vy"]
+    is_slow = 2 * (along < _MIN_SPEED_FRACTION * flow["v"] ** 2).sum("mid_date") > along.count("mid_date")
+    return np.asarray((is_slow & (flow["v"] > _MIN_MOTION_SIGMAS * flow["v_error"])).transpose("y", "x").values)
