@@ -151,6 +151,14 @@ def test_an_unlisted_neighbour_is_not_subtracted_and_the_doubt_comes_first(tmp_p
     assert "Moving ground" not in complete.notes
 
 
+def test_an_update_finds_the_neighbour_that_one_short_pair_could_not_show(tmp_path):
+    valley = Valley(tmp_path, [(20, 40, 40.0), (130, 170, 15.0)], (144, 380), power=20)
+    valley.images(0, 5)
+    assert "Moving ground" not in measure(valley, ice=valley.outlines(0), pairs={"days": [5, 100]}).notes
+    valley.images(45, 90)
+    assert "Moving ground" in update(tmp_path / "out", progress=False).notes
+
+
 @pytest.mark.real
 @pytest.mark.long
 def test_the_real_pair_gives_one_map_for_each_way_to_pass_its_outline(data, tmp_path, request):

@@ -15,6 +15,7 @@ from ..errors import OgiveError, PairError, ParameterError
 from ..kernels import KERNELS, Custom, Kernel
 from ..run._schema.sections import AreasSection, ChangeSection, CorrectSection
 from ..run._steps.ice import choose_ice
+from ..run._steps.outlines import assume_ice, may_assume_ice
 from ..run.config import CubeSection, InvertSection, RunConfig, StableSection, apply_stored_defaults
 from ..run.summary import FILTERS
 from ..store import open_velocity
@@ -314,7 +315,9 @@ class Trial:
             raise PairError("pairs", rule="there are none yet", fix="make them in step 3")
         self.notice.news("Matching one tile … The first time on a machine, compiling takes a minute or two.")
         cube, _ = prepare_scenes(self.session)
-        ice, step = choose_ice(self.session.config, cube, self.session.kernel)
+        config = self.session.config
+        config = assume_ice(config, cube, lambda: None)[0] if may_assume_ice(config) else config
+        ice, step = choose_ice(config, cube, self.session.kernel)
         kernel = self.kernel() if step is None else replace(self.kernel(), step=step)
         pair, cells = self.pair.value, self.size.value
         tile = try_tile(cube, self.session.pairs, kernel, x=lon, y=lat, pair=pair, cells=cells, crs=4326, ice=ice)

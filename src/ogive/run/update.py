@@ -79,7 +79,7 @@ from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.series import plan_series
 from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
-from ._steps.stable import has_examined_ground
+from ._steps.stable import has_settled_ground
 from ._steps.stored_pairs import (
     exclude_matched_cells,
     find_enforced_pixel,
@@ -402,8 +402,8 @@ def _measure_misfit(
 
 
 def _update_ground(config: RunConfig, raw: xr.Dataset) -> None:
-    """Keep the stable ground of the old pairs, unless the outlines have changed."""
-    if not has_examined_ground(config, raw):
+    """Keep the stable ground that the old pairs have shown, or test the outlines again with all pairs."""
+    if not has_settled_ground(config, raw):
         find_and_save_ground(config, raw)
 
 

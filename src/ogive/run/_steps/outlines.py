@@ -84,12 +84,12 @@ def describe_outlines(config: RunConfig) -> str:
     polygon, ice = (load_choices(config.output) or Choices()).polygon, config.stable.ice
     if polygon is None or withdraw_outlines(config).stable.ice is not None:
         return ""
-    if ice is not None and ice != _name_area(config.search.aoi):
+    if ice is not None and not (polygon.is_ice and ice == _name_area(config.search.aoi)):
         return f"The outlines are those of the inventory {Path(ice).name}."
-    if ice is None and (polygon.is_ice or not polygon.reason):
+    if not polygon.reason or (ice is None and polygon.is_ice):
         return ""
     kind, fix = ("a study area", "If it is a glacier") if ice is None else ("the outline of the ice", "If it is not")
-    return f"The area was taken as {kind}, because {polygon.reason or 'it is the inventory'}. {fix}, set stable.ice."
+    return f"The area was taken as {kind}, because {polygon.reason}. {fix}, set stable.ice."
 
 
 def find_glacier_column(table: gpd.GeoDataFrame) -> str | None:

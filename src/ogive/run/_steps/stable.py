@@ -1,6 +1,7 @@
 """The stable ground of a run: from its outlines and tested in its matches, or found in these; saved in its folder."""
 
 from collections.abc import Iterable
+from io import BytesIO
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from ...clean import correct
 from ...clean._ground.find import HALF_CHIP_PX
 from ...clean._ground.outlined import check_outlined_ground
 from ...core import grid as grids
-from ...core._files import replacing
+from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...cube import masks
 from ...cube.places import read_frame
@@ -146,11 +147,12 @@ def examine_ground(config: RunConfig, grid: xr.Dataset, filtered: Iterable[xr.Da
 
 
 def save_ground(mask: xr.DataArray, output: Path) -> None:
-    """Save the result of `examine_ground` in a run's folder."""
+    """Save the result of `examine_ground` in a run's folder, unless the file holds it already."""
     content = {name: mask.attrs[name] for name in _SAVED_ATTRIBUTES if name in mask.attrs}
     content |= {"moving": mask["moving"].values} if "moving" in mask.coords else {}
-    with replacing(output / STABLE, overwrite=True) as temporary:
-        np.savez_compressed(temporary, mask=mask.values, **content)
+    np.savez_compressed(buffer := BytesIO(), mask=mask.values, **content)
+    if not ((path := output / STABLE).is_file() and path.read_bytes() == buffer.getvalue()):
+        write_file(path, buffer.getvalue())
 
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
@@ -160,9 +162,10 @@ def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     return outlined if saved is None else saved
 
 
-def has_examined_ground(config: RunConfig, grid: xr.Dataset) -> bool:
-    """Return True if the run has saved its ground, and the outlines have not changed since."""
-    return _read_ground(config, grid, _mask_outlined_ground(config, grid)) is not None
+def has_settled_ground(config: RunConfig, grid: xr.Dataset) -> bool:
+    """Return True if the run has chosen its ground by the matches. Outlines that passed may fail with more pairs."""
+    saved = _read_ground(config, grid, _mask_outlined_ground(config, grid))
+    return saved is not None and bool(saved.attrs.get("reason") or saved.attrs.get("doubt"))
 
 
 def _read_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray | None) -> xr.DataArray | None:
