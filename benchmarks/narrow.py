@@ -11,6 +11,11 @@ are those that no constant was chosen on, unless --tuning is given. All figures 
     valid    ice cells with a value
     inside   values whose 95 % interval holds the truth; "margin": those within 120 m of the rock
     RMSE, sigma   error of the velocity along the flow and the median stated one, of the centre speed
+
+Icefalls and the ends of tongues are scored within 320 m of their middle, on all outlined ground:
+
+    bias     mean error along the valley, of the centre speed: on the top of the icefall, or in the last 100 m of ice
+    bare     mean absolute speed of the first 150 m of bare ground, of the centre speed
 """
 
 import argparse
@@ -24,7 +29,7 @@ import numpy as np
 import pandas as pd
 import rasterio
 import xarray as xr
-from narrow_valleys import CONDITIONS, PIXEL_M, SCORING, SIZE, TUNING, WIDTHS_M, Valley, make_valley
+from narrow_valleys import CHANGES, CONDITIONS, PIXEL_M, SCORING, SIZE, TUNING, WIDTHS_M, Valley, make_valley
 from scipy.interpolate import griddata
 
 import ogive as og
@@ -32,7 +37,7 @@ from ogive.track._ice import choose_step
 
 PLACE = {"crs": 32632, "transform": rasterio.Affine(PIXEL_M, 0, 500_000, 0, -PIXEL_M, 5_100_000)}
 METHODS = ("square chips", "with an outline", "without an outline")
-_EDGE_PX = 24
+_EDGE_PX, _CHANGE_PX = 24, 32
 
 
 def write_images(valley: Valley, folder: Path) -> None:
@@ -97,6 +102,30 @@ def score(valley: Valley, series: xr.Dataset) -> dict[str, float]:
     return {name: 100 * float(value) for name, value in figures.items()}
 
 
+def score_change(valley: Valley, series: xr.Dataset) -> dict[str, float]:
+    """Return the figures of a series around an icefall or the end of a tongue."""
+    y, x = locate_cells(series)
+    series = series.isel(time=series["vx"].notnull().mean(("y", "x")) > 0.1)
+    (u, v), angle = valley.to_valley(y, x), np.radians(valley.angle)
+    down_valley = np.reshape([np.cos(angle), np.sin(angle)], (2, 1, 1, 1))
+    misses = np.array([-series["vy"], series["vx"]]) - valley.velocity(y, x)[:, None]
+    errors = np.array([series["vy_error"], series["vx_error"]])
+    inside, miss = ((np.abs(misses) <= 1.96 * errors) * down_valley**2).sum(0), (misses * down_valley).sum(0)
+    near = valley.is_ice(u, v) & (np.abs(u) < _CHANGE_PX)
+    valid = near & np.isfinite(miss)
+    top = np.abs(u) < 6 if valley.change == "icefall" else (u > -10) & (u <= 0)
+    with warnings.catch_warnings(action="ignore", category=RuntimeWarning):  # means of no cells
+        figures = {
+            "bias": miss[valid & top].mean() / valley.speed,
+            "bare": np.abs(miss[valid & valley.is_bare(u) & (u < 15)]).mean() / valley.speed,
+            "valid": valid[:, near].mean(),
+            "inside": inside[valid].mean(),
+            "RMSE": np.sqrt((miss[valid] ** 2).mean()) / valley.speed,
+            "sigma": np.median(np.hypot(*(errors * down_valley))[valid]) / valley.speed,
+        }
+    return {name: 100 * float(value) for name, value in figures.items()}
+
+
 def _measure_flux(valley: Valley, u: np.ndarray, v: np.ndarray, velocity: np.ndarray) -> float:
     """Return the flux through five gates that end 80 m into the rock, as a share of the truth; the depth is uniform."""
     down_valley = np.cos(np.radians(valley.angle)) * velocity[0] + np.sin(np.radians(valley.angle)) * velocity[1]
@@ -110,12 +139,12 @@ def tabulate(cases, methods=METHODS) -> pd.DataFrame:
     rows = []
     for condition, width, texture in cases:
         valley = make_valley(condition, width, texture)
-        cube = make_cube(valley)
+        cube, scorer = make_cube(valley), score_change if condition in CHANGES else score
         for method in methods:
             if method == "with an outline" or not (valley.outline_off_m or valley.shrunk_m):
                 labels = {"method": method, "condition": condition, "width": width}
                 results = measure(valley, cube, method).items()
-                rows += [{"result": name} | labels | score(valley, result) for name, result in results]
+                rows += [{"result": name} | labels | scorer(valley, result) for name, result in results]
     return pd.DataFrame(rows)
 
 
@@ -135,6 +164,12 @@ def list_cases(textures: list[str], conditions: int = len(CONDITIONS)) -> list[t
     """Return plain parabolic flow on both textures, and the other conditions on each in turn."""
     cases = product(enumerate(list(CONDITIONS)[:conditions]), enumerate(WIDTHS_M), enumerate(textures))
     return [(c, w, t) for (i, c), (j, w), (k, t) in cases if i == 0 or (i + j + k) % 2 == 0]
+
+
+def list_changes(textures: list[str]) -> list[tuple[str, int, str]]:
+    """Return the icefalls and tongues from 150 m wide, on each texture in turn."""
+    cases = product(enumerate(CHANGES), enumerate(WIDTHS_M[1:]))
+    return [(condition, width, textures[(i + j) % 2]) for (i, condition), (j, width) in cases]
 
 
 def print_tables(table: pd.DataFrame) -> None:
@@ -160,5 +195,7 @@ if __name__ == "__main__":
     logging.getLogger("ogive").setLevel(logging.ERROR)
     chosen = TUNING if arguments.tuning else SCORING
     print_tables(tabulate(list_cases(chosen, arguments.conditions)))
+    changes = tabulate(list_changes(chosen)).drop(columns="width").groupby(["result", "method", "condition"])
+    print("Icefalls and the ends of tongues", changes.mean().round(1).to_string(), sep="\n", end="\n\n")
     stacks = pd.concat({texture: compare_stacks(texture, 1.0) for texture in chosen})
     print("Noise as strong as the texture", stacks.round(1).to_string(), sep="\n")

@@ -47,6 +47,11 @@ class Valley:
     light: bool = False
     outline_off_m: float = 0.0
     shrunk_m: float = 0.0
+    change: str = "none"
+    """Along the flow, in the middle of the image: an "icefall" of five times the speed around it, or the end of a
+    "tongue", whose outdated outline goes on over bare ground."""
+    change_m: float = 180.0
+    """The distance in which the icefall's excess falls to 1/e, or in which the tongue comes to rest."""
 
     def to_valley(self, y, x):
         """Return the distances along and across the valley of image coordinates."""
@@ -65,8 +70,12 @@ class Valley:
         return np.array(places)
 
     def is_ice(self, u, v, wider=0.0):
-        """Test whether points lie on the ice."""
+        """Test whether points lie on the ice, or on the ground that a tongue has left."""
         return (np.abs(self.locate(u, v, wider)) < 1).any(0) & ((self.shape != "short") | (np.abs(u) < 50 + wider))
+
+    def is_bare(self, u):
+        """Test whether points lie below the end of the tongue."""
+        return (self.change == "tongue") & (u > 0)
 
     def flow(self, u, v):
         """Return the velocity along and across the valley [m/yr], from a stream function for each branch."""
@@ -74,11 +83,16 @@ class Valley:
         speed = self.speed * (1 - np.abs(q).clip(0, 1) ** self.power) * self.width_m / PIXEL_M / 2 / step
         if self.shape == "short":  # 1 km from its head to its snout
             speed = speed * (1 - (u / 50) ** 2).clip(0)
+        if self.change == "icefall":
+            speed = speed * (0.2 + 0.8 * np.exp(-((u * PIXEL_M / self.change_m) ** 2)))
+        if self.change == "tongue" and self.change_m:  # otherwise the ice melts at a cliff, at its full speed
+            speed = speed * (-u * PIXEL_M / self.change_m).clip(0, 1)
         return np.array([speed * (self.locate(u, v + step) - q), speed * (q - self.locate(u + step, v))]).mean(1)
 
     def velocity(self, y, x):
         """Return the velocity down and to the right at image coordinates [m/yr]."""
-        along, across = self.flow(*self.to_valley(y, x))
+        u, v = self.to_valley(y, x)
+        along, across = self.flow(u, v) * ~self.is_bare(u)
         c, s = np.cos(np.radians(self.angle)), np.sin(np.radians(self.angle))
         return np.array([c * along - s * across, s * along + c * across])
 
@@ -96,7 +110,7 @@ class Valley:
             u, v = self.to_valley(y, x)
             image = self.rock_contrast * _sample(rock_source, y - SIZE / 2, x - SIZE / 2)
             # Follow the ice to where it is on the middle date.
-            ice, dt = self.is_ice(u, v), (np.median(self.days) - day) / 365 / PIXEL_M / 2
+            ice, dt = self.is_ice(u, v) & ~self.is_bare(u), (np.median(self.days) - day) / 365 / PIXEL_M / 2
             place = np.array([u[ice], v[ice]])
             for _ in range(2):
                 place = place + dt * self.flow(*(place + dt / 2 * self.flow(*place)))
@@ -132,13 +146,21 @@ CONDITIONS = {
     "outline 50 m off": {"outline_off_m": 50.0},
     "shrunk by 80 m on each side": {"shrunk_m": 80.0},
 }
+CHANGES = {
+    "icefall": {"change": "icefall", "speed": 300.0, "power": 4.0},
+    "icefall in a bend": {"change": "icefall", "change_m": 250.0, "speed": 400.0, "shape": "bend"},
+    "tongue that slows to its end": {"change": "tongue", "change_m": 250.0, "speed": 100.0},
+    "tongue that ends in a cliff": {"change": "tongue", "change_m": 0.0, "speed": 100.0, "power": 4.0},
+}
+"""Conditions in which the speed changes along the flow. They are scored around that place alone."""
 WIDTHS_M = (100, 150, 250, 400, 800)
 
 
 def make_valley(condition: str, width_m: int, texture: str) -> Valley:
     """Return a valley of the benchmark; each flows in another direction."""
-    angle = (67 * list(CONDITIONS).index(condition) + 0.83 * width_m + 29 * list(TEXTURES).index(texture)) % 360
-    return replace(Valley(width_m, texture, angle), **CONDITIONS[condition])
+    settings = CONDITIONS | CHANGES
+    angle = (67 * list(settings).index(condition) + 0.83 * width_m + 29 * list(TEXTURES).index(texture)) % 360
+    return replace(Valley(width_m, texture, angle), **settings[condition])
 
 
 @cache

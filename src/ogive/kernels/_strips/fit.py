@@ -20,16 +20,17 @@ from ...core._jit.simd import FOUR, LEAN, WIDTH, floor, load, multiply_add, sing
 TERMS = 5
 """Terms of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
 UNKNOWNS = 2 * TERMS
-WEIGHT, CORE, OWN, OWN_ALONG, OWN_ACROSS, DOWN, RIGHT, MOVED, RESIDUAL, TEMPLATE, TEMPLATE_N, BASIS = range(12)
+WEIGHT, CORE, MIDDLE, OWN, OWN_ALONG, OWN_ACROSS, DOWN, RIGHT, MOVED, RESIDUAL, TEMPLATE, TEMPLATE_N, BASIS = range(13)
 JACOBIAN = BASIS + TERMS
 """Rows of the table that has a column for each pixel of a strip."""
 DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, FINENESS, LAST_STEP = range(
     11
 )
-RESULTS = LAST_STEP + 1
+MISFIT, MISFIT_VARIANCE, RESULTS = range(LAST_STEP + 1, LAST_STEP + 4)
 """Columns of the result. Variances are per variance of the noise; `CORR_ALONG` and `CORR_CORE` correlate the
 derivatives along the strip, which medial moraines and the margin itself do not have. `FINENESS` is the
-squared gradient per squared value, as the geometric mean of its principal directions."""
+squared gradient per squared value, as the geometric mean of its principal directions. `MISFIT` is how much farther along the
+strip its middle third has moved than the parabola says [px]."""
 RANGE = 8
 """The widest search covers -8 ... 7 px around its centre."""
 REACH = 24
@@ -213,6 +214,8 @@ def _select_gradients(table: Any, at: Any, count: Any) -> Any:
         store(table[BASIS + 4], p, a2)
         store(table[WEIGHT], p, (1 - n2) * (1 - a2 * a2))
         store(table[CORE], p, near * near * near * near)
+        bell = (1 - a2) * (1 - a2) * (1 - a2) * (1 - a2)
+        store(table[MIDDLE], p, (1 - n2) * bell * bell * bell * bell)
     return kept
 
 
@@ -269,7 +272,7 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
     """Fit the terms from the displacement in `out`; a fit that runs away leaves the correlations NaN."""
     table, at, values, value_taps, slope_taps = work.table, work.at[0], work.values, work.taps[0], work.taps[1]
     weight, own, moved, residual = table[WEIGHT], table[OWN], table[MOVED], table[RESIDUAL]
-    energy, change = _dot(weight, own, own, count), 0.0
+    energy, change, gain = _dot(weight, own, own, count), 0.0, 1.0
     for _ in range(MAX_STEPS):
         for p in range(0, count, WIDTH):
             along = across = single(0)
@@ -306,6 +309,9 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
     out[CORR], out[LAST_STEP] = _correlate(weight, own, moved, count), change
     out[PIXELS] = _dot(weight, table[BASIS], table[BASIS], count)
     a, b = table[OWN_ALONG], table[OWN_ACROSS]
+    # One more step, for the middle alone.
+    out[MISFIT_VARIANCE] = 1 / (_dot(table[MIDDLE], a, a, count) + damping[0])
+    out[MISFIT] = out[MISFIT_VARIANCE] * _dot(table[MIDDLE], a, residual, count) / max(gain, 0.4)
     determinant = _dot(weight, a, a, count) * _dot(weight, b, b, count) - _dot(weight, a, b, count) ** 2
     out[FINENESS] = math.sqrt(determinant) / energy
     # The derivative of image 2 along the strip. Stripes along the flow match at any speed, but vanish in it.

@@ -26,6 +26,11 @@ DAMPING = np.array([1e-3, 0.05, 0.15, 0.5, 1.5, 1e-3, 0.5, 2.0, 1.0, 5.0])
 nearly free; the others are held where the margin leaves few pixels."""
 SHORTEST = 0.5
 """Share of its length that a strip keeps at a ragged margin, where no direction holds for long."""
+LENGTHS = (1.0, 0.5, 0.25)
+"""Shares of that length that are matched in turn, while the speed along the strip is no parabola."""
+MAX_MISFIT_PX = 0.05
+"""A strip is too long if its misfit exceeds its error by this much. The parabola takes up most of the noise, so in
+steady flow misfits scatter by only 0.4 of that error."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
 SHEAR, FARTHER_PX = 0.5, 12
@@ -38,6 +43,8 @@ MAX_PEAK_RATIO, MAX_LAST_STEP_PX = 0.85, 0.2
 FINE = 1.75
 """The fineness from which pixels are independent. On blurred noise, errors grow as its inverse."""
 OUTPUTS = ("dy", "dx", "dy_error", "dx_error", "corr", "peak_ratio", "chip")
+_NEAR_TRIALS = 4
+"""The first searches, which share one centre."""
 
 
 def border_of(chip: int) -> int:
@@ -70,20 +77,31 @@ class Strips:
         self._images = side, first, *scene.gradients(first), second, scene.spline(second), math.prod(shape)
 
     def match(self, cells: Cells, size: tuple[float, float]) -> None:
-        """Match strips of one size at these cells, and keep those that pass."""
+        """Match strips of one size at these cells, halve those that are too long, and keep the shortest that pass."""
         if not cells.any():
             return
         at: Index = np.nonzero(cells)
-        scaled = self._scale * size[0], self._scale * size[1]
-        strips, work = self._lay(at), fit.allocate_work(*scaled, self._pairs)
+        strips, guide = self._lay(at), self._guide[:, *at]
+        half_width, half_length = self._scale * size[0], self._scale * size[1]
         trials = self._propose_trials(at, strips[:, 2:4].T)[:, : 1 if size == WIDE else None].copy()
-        out = np.full((len(strips), fit.RESULTS), np.nan)
-        fit.match_strips(self._images, strips, trials, scaled, DAMPING, work, out)
-        errors = _estimate_errors(out.T, strips[:, 2:4].T)
+        work, results = fit.allocate_work(half_width, half_length, self._pairs), self.results[:, *at]
         # A strip that cannot follow its margin resolves as little as a wider one.
         width = np.rint(self._scale * np.minimum(size[0] / strips[:, 7], WIDE[0]))
-        results = [out[:, fit.DY], out[:, fit.DX], *errors, *out.T[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width]
-        self.results[:, *at] = np.where(_accept(out.T, self._guide[:, *at]), results, np.nan)
+        todo = np.arange(len(strips))
+        for share in LENGTHS:
+            rows = np.full((len(todo), fit.RESULTS), np.nan)
+            fit.match_strips(self._images, strips[todo], trials, (half_width, share * half_length), DAMPING, work, rows)
+            out, is_match = rows.T, _accept(rows.T, guide[:, todo])
+            errors, is_too_long = _estimate_errors(out, strips[todo, 2:4].T)
+            found = [out[fit.DY], out[fit.DX], *errors, *out[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width[todo]]
+            results[:, todo] = np.where(is_match, found, results[:, todo])
+            # A shorter strip has more rivals, so it searches only around the match of the longer one.
+            guide[:, todo[is_match]] = out[[fit.DY, fit.DX]][:, is_match]
+            trials[is_match, :, :2] = np.rint(rows[is_match][:, None, [fit.DY, fit.DX]])
+            todo, trials = todo[is_too_long], trials[is_too_long, :_NEAR_TRIALS].copy()
+            if not todo.size:
+                break
+        self.results[:, *at] = results
 
     def _lay(self, at: Index) -> Float:
         """Return strips as `fit.match_strips` takes them; they bend towards the direction half a chip further on."""
@@ -120,11 +138,16 @@ def _accept(out: Float, guide: Field) -> Any:
     return good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO))
 
 
-def _estimate_errors(out: Float, tangent: Float) -> Float:
-    """Return the errors of dy and dx [px]: those of least squares, with noise in the gradients as in the images."""
+def _estimate_errors(out: Float, tangent: Float) -> tuple[Float, Cells]:
+    """Return the errors of dy and dx [px], and which strips are too long for the flow: their errors hold the misfit.
+
+    The errors are those of least squares, with noise in the gradients as in the images.
+    """
     shared, noise = out[[fit.CORR_ALONG, fit.CORR]].clip(0.01), (1 - out[fit.CORR]).clip(0.01)
-    variances = out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] * noise * (1 + shared) / shared**2
     # Smooth noise averages out more slowly. It is finer than the texture by as much as it spoils the derivatives more.
     fineness = out[fit.FINENESS] * np.maximum((1 - shared[0]) / noise, 1)
-    along, across = variances / (fineness / FINE).clip(0.1, 1) ** 2 + out[fit.LAST_STEP] ** 2
-    return np.asarray(np.sqrt(tangent**2 * along + tangent[::-1] ** 2 * across))
+    factors = noise * (1 + shared) / shared**2 / (fineness / FINE).clip(0.1, 1) ** 2
+    is_too_long = np.abs(out[fit.MISFIT]) > MAX_MISFIT_PX + np.sqrt(factors[0] * out[fit.MISFIT_VARIANCE])
+    along, across = factors * out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] + out[fit.LAST_STEP] ** 2
+    along += is_too_long * out[fit.MISFIT] ** 2
+    return np.sqrt(tangent**2 * along + tangent[::-1] ** 2 * across), is_too_long
