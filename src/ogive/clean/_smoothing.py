@@ -3,7 +3,8 @@
 A chip of width c is biased by c^2 / 24 times the Laplacian, which is estimated from a vector's neighbours. The bias is
 the same in all pairs of a cell, so it is stored separately for the time series. Each pair is processed independently.
 
-A map that chips have flattened shows too little curvature. Strips resolve such ice, and have an error of their own.
+A map that chips have flattened shows too little curvature. Strips resolve such ice, and have an error of their own: from
+how the flow changes across their width, and along their length.
 """
 
 from itertools import pairwise
@@ -25,9 +26,12 @@ OFF_CENTRE_FRACTION = 0.15
 the bias times the difference across the chip. Without it, NCC's coverage in shear margins is 59-74 %, not 79-88 %."""
 HALF_CHIP_WIDTH_FACTOR = 0.7
 """Effective relative width of a half chip of `Multipass`: with its extrapolation it leaves half of the bias."""
-STRIP_OFFSET_FRACTION = 0.08
+STRIP_OFFSET_FRACTION = 0.07
 """A strip fits the profile, but not a kink in it, so its value may belong to a place this fraction of its effective
-width away: 0.3 to 0.6 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
+width away: 0.3 to 0.5 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
+STRIP_CHANGE_FRACTION = 0.45
+"""The error of a strip also holds this fraction of the change of the flow within half a chip up- and downstream. The
+shortest strip still rounds the end of a tongue, and a vector belongs to the middle of its path, not to its cell."""
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0
@@ -39,6 +43,8 @@ DENSE_KERNELS = ("hs_robust", "hs_reference", "flow_net", "raft")
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 _WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
+_STATIONS = np.array([-2, -1, 1, 2], np.float32)[:, None, None]
+_CORNERS = np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.float32)[..., None]
 _OUTPUT_NAMES = tuple(f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in ("vx", "vy"))
 _OUTPUT_DTYPE = np.dtype([(name, np.float32) for name in _OUTPUT_NAMES])
 _INPUT_DTYPE = np.dtype([(name, np.float32) for name in ("vx", "vy", "variance_x", "variance_y", "chip", "pixel")])
@@ -162,6 +168,26 @@ def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: ND
     return np.asarray(np.maximum(near, far) * np.divide(near, far, out=np.ones_like(far), where=far > 0).clip(1, 2))
 
 
+def _measure_change_along_flow(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
+    """Return the RMS difference (2, n) from some cells to four places up- and downstream, less its noise."""
+    # 1. The neighbours give a direction also to ground that stands still. Rows run south.
+    east, north = _local_mean(field, spacing)[:, cells]
+    direction = np.array([-north, east]) / np.maximum(np.hypot(east, north), np.float32(1e-12))
+    steps, border = spacing / 2 * _STATIONS * direction, spacing + 1
+    # 2. Bilinear between the valid cells. The weights depend on the step alone, so they are the same in any block.
+    padded, at = _pad(field, border), np.array(np.nonzero(cells)) + border
+    total, weights = np.zeros_like(steps), np.zeros_like(steps[:, :1])
+    for corner in _CORNERS:
+        whole = np.floor(steps) + corner
+        values = padded[:, *(at + whole.astype(int)).swapaxes(0, 1)].swapaxes(0, 1)
+        weight = (1 - np.abs(steps - whole)).prod(1, keepdims=True) * np.isfinite(values[:, :1])
+        total, weights = total + weight * np.nan_to_num(values), weights + weight
+    is_known = weights > 0.5
+    squares = is_known * (total / np.maximum(weights, 0.5) - field[:, cells]) ** 2
+    mean = squares.sum(0) / np.maximum(is_known.sum(0, np.float32), 1)
+    return np.asarray(np.sqrt(np.fmax(mean - NOISE_VARIANCE_FACTOR * variance[:, cells], 0)))
+
+
 def _detect_jumps(line: list[Real], min_step: float) -> NDArray[np.bool_]:
     """Detect where five vectors in a line differ by a single step, or across a gap."""
     steps = np.nan_to_num([np.abs(after - before).max(0) for before, after in pairwise(line)])
@@ -191,7 +217,9 @@ def _estimate_block(inputs: NDArray[Any], *, spacing: int, strip_limit: float = 
             smoothing = estimate_smoothing(field, variance.clip(0), pair["chip"], spacing=spacing, pixel=pixel)
             if (is_strip := (pair["chip"] < strip_limit) & np.isfinite(field[0])).any():
                 slope = _measure_steepest_slope(field, variance.clip(0), spacing, is_strip)
-                smoothing.error[:, is_strip] = STRIP_OFFSET_FRACTION * pair["chip"][is_strip] * slope
+                change = _measure_change_along_flow(field, variance.clip(0), spacing, is_strip)
+                across = STRIP_OFFSET_FRACTION * pair["chip"][is_strip] * slope
+                smoothing.error[:, is_strip] = np.hypot(across, STRIP_CHANGE_FRACTION * change)
                 smoothing.estimate[:, is_strip] = 0
             for name, values in zip(_OUTPUT_NAMES, (*smoothing.error, *smoothing.estimate), strict=True):
                 fields[name] = _round_mantissa(values)
