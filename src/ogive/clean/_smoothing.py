@@ -29,9 +29,9 @@ HALF_CHIP_WIDTH_FACTOR = 0.7
 STRIP_OFFSET_FRACTION = 0.07
 """A strip fits the profile, but not a kink in it, so its value may belong to a place this fraction of its effective
 width away: 0.3 to 0.5 px. The steepest slope around turns that into an error, which grows as the ice gets narrower."""
-STRIP_CHANGE_FRACTION = 0.45
-"""The error of a strip also holds this fraction of the change of the flow within half a chip up- and downstream. The
-shortest strip still rounds the end of a tongue, and a vector belongs to the middle of its path, not to its cell."""
+STRIP_CHANGE_FRACTION = 0.5
+"""The error of a strip also holds this fraction of the change of the flow over a quarter of a chip, up- and downstream:
+the shortest strip still rounds the end of a tongue, and a vector belongs to the middle of its path, not to its cell."""
 NOISE_VARIANCE_FACTOR = 1.5
 """Multiple of the noise variance that is subtracted from the squared curvature: errors on rock grow by up to 6 %."""
 MAX_SECOND_DIFFERENCE_PX = 6.0
@@ -43,7 +43,6 @@ DENSE_KERNELS = ("hs_robust", "hs_reference", "flow_net", "raft")
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 _WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
-_STATIONS = np.array([-2, -1, 1, 2], np.float32)[:, None, None]
 _CORNERS = np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.float32)[..., None]
 _OUTPUT_NAMES = tuple(f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in ("vx", "vy"))
 _OUTPUT_DTYPE = np.dtype([(name, np.float32) for name in _OUTPUT_NAMES])
@@ -169,11 +168,11 @@ def _measure_steepest_slope(field: Real, variance: Real, spacing: int, cells: ND
 
 
 def _measure_change_along_flow(field: Real, variance: Real, spacing: int, cells: NDArray[np.bool_]) -> Real:
-    """Return the RMS difference (2, n) from some cells to four places up- and downstream, less its noise."""
+    """Return the RMS difference (2, n) from some cells to the map just up- and downstream, less its noise."""
     # 1. The neighbours give a direction also to ground that stands still. Rows run south.
     east, north = _local_mean(field, spacing)[:, cells]
     direction = np.array([-north, east]) / np.maximum(np.hypot(east, north), np.float32(1e-12))
-    steps, border = spacing / 2 * _STATIONS * direction, spacing + 1
+    steps, border = spacing / 2 * np.array([direction, -direction]), spacing + 1
     # 2. Bilinear between the valid cells. The weights depend on the step alone, so they are the same in any block.
     padded, at = _pad(field, border), np.array(np.nonzero(cells)) + border
     total, weights = np.zeros_like(steps), np.zeros_like(steps[:, :1])

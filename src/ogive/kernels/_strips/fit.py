@@ -29,8 +29,8 @@ DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO
 MISFIT, MISFIT_VARIANCE, RESULTS = range(LAST_STEP + 1, LAST_STEP + 4)
 """Columns of the result. Variances are per variance of the noise; `CORR_ALONG` and `CORR_CORE` correlate the
 derivatives along the strip, which medial moraines and the margin itself do not have. `FINENESS` is the
-squared gradient per squared value, as the geometric mean of its principal directions. `MISFIT` is how much farther along the
-strip its middle third has moved than the parabola says [px]."""
+squared gradient per squared value, as the geometric mean of its principal directions. `MISFIT` is the RMS difference
+between the parabola and the motion of the middle third, along the strip [px]."""
 RANGE = 8
 """The widest search covers -8 ... 7 px around its centre."""
 REACH = 24
@@ -309,9 +309,13 @@ def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, 
     out[CORR], out[LAST_STEP] = _correlate(weight, own, moved, count), change
     out[PIXELS] = _dot(weight, table[BASIS], table[BASIS], count)
     a, b = table[OWN_ALONG], table[OWN_ACROSS]
-    # One more step, for the middle alone.
+    # One more step along the strip, for its middle alone: the term 1 finds a peak of the speed, and the term a a jump.
+    explained = 0.0
+    for term in (JACOBIAN, JACOBIAN + 3):
+        squares = _dot(table[MIDDLE], table[term], table[term], count) + damping[0]
+        explained += _dot(table[MIDDLE], table[term], residual, count) ** 2 / squares
     out[MISFIT_VARIANCE] = 1 / (_dot(table[MIDDLE], a, a, count) + damping[0])
-    out[MISFIT] = out[MISFIT_VARIANCE] * _dot(table[MIDDLE], a, residual, count) / max(gain, 0.4)
+    out[MISFIT] = math.sqrt(explained * out[MISFIT_VARIANCE]) / max(gain, 0.4)
     determinant = _dot(weight, a, a, count) * _dot(weight, b, b, count) - _dot(weight, a, b, count) ** 2
     out[FINENESS] = math.sqrt(determinant) / energy
     # The derivative of image 2 along the strip. Stripes along the flow match at any speed, but vanish in it.

@@ -28,9 +28,9 @@ SHORTEST = 0.5
 """Share of its length that a strip keeps at a ragged margin, where no direction holds for long."""
 LENGTHS = (1.0, 0.5, 0.25)
 """Shares of that length that are matched in turn, while the speed along the strip is no parabola."""
-MAX_MISFIT_PX = 0.05
-"""A strip is too long if its misfit exceeds its error by this much. The parabola takes up most of the noise, so in
-steady flow misfits scatter by only 0.4 of that error."""
+MAX_MISFIT_SIGMAS = 2.1
+"""A strip is too long if its misfit exceeds so many errors of its middle. The parabola takes up much of the noise, so
+in steady flow one strip in a thousand does."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
 SHEAR, FARTHER_PX = 0.5, 12
@@ -147,7 +147,7 @@ def _estimate_errors(out: Float, tangent: Float) -> tuple[Float, Cells]:
     # Smooth noise averages out more slowly. It is finer than the texture by as much as it spoils the derivatives more.
     fineness = out[fit.FINENESS] * np.maximum((1 - shared[0]) / noise, 1)
     factors = noise * (1 + shared) / shared**2 / (fineness / FINE).clip(0.1, 1) ** 2
-    is_too_long = np.abs(out[fit.MISFIT]) > MAX_MISFIT_PX + np.sqrt(factors[0] * out[fit.MISFIT_VARIANCE])
+    is_too_long = out[fit.MISFIT] > MAX_MISFIT_SIGMAS * np.sqrt(factors[0] * out[fit.MISFIT_VARIANCE])
     along, across = factors * out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] + out[fit.LAST_STEP] ** 2
     along += is_too_long * out[fit.MISFIT] ** 2
     return np.sqrt(tangent**2 * along + tangent[::-1] ** 2 * across), is_too_long
