@@ -186,7 +186,7 @@ bench-errors: $(VENV)/.installed  ## whether the 95 % intervals hold: vectors an
 bench-pairs: $(VENV)/.installed  ## the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_pairs.py $(if $(PICTURE),--picture $(PICTURE)) $(if $(SPEED),--speed)
 
-bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m on real textures: speed, flux and errors by width
+bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m, icefalls and tongues on real textures: speed, flux and errors
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/narrow.py
 
 bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, and autoRIFT as in bench-pairs

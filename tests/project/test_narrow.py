@@ -32,6 +32,19 @@ def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
         assert row.sigma < 15
 
 
+@pytest.mark.parametrize(
+    ("condition", "bias", "inside"),
+    [("icefall", 6, 90), *long(("tongue that slows to its end", 6, 90), ("tongue that ends in a cliff", 25, 80))],
+)
+def test_errors_hold_where_the_speed_changes_along_the_flow(bench, condition, bias, inside):
+    table = bench.tabulate([(condition, 250, bench.SCORING[0])], ["with an outline"])
+    for row in table.itertuples():
+        assert abs(row.bias) < bias
+        assert row.valid > 85
+        assert row.inside > inside
+        assert row.sigma < 12
+
+
 @pytest.mark.long
 def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):
     table = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"])

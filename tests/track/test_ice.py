@@ -15,15 +15,19 @@ KERNEL = og.Multipass(max_shift=32)
 SHIFT = 2.0
 
 
-def paint(width, shape=(192, 192), angle=25.0, blur=0.6, renewed=False):
-    """Two images of a bright glacier between rock of thrice its contrast; its mask, and its displacement."""
+def paint(width, shape=(192, 192), angle=25.0, blur=0.6, renewed=False, profile=np.ones_like):
+    """Two images of a bright glacier between rock of thrice its contrast; its mask, and its displacement.
+
+    `profile` gives the share of the full speed at a distance down the valley.
+    """
     rng, (y, x) = np.random.default_rng(0), np.indices(shape) - np.reshape(shape, (2, 1, 1)) / 2
     along = np.cos(np.radians(angle)), np.sin(np.radians(angle))
     shift = SHIFT * (1 - (2 * (along[0] * x - along[1] * y) / width) ** 2).clip(0)
+    is_ice, shift = shift > 0, shift * profile(along[0] * y + along[1] * x)
     rock, ice, other = ndimage.gaussian_filter(rng.normal(size=(3, *shape)), (0, blur, blur))
     moved = other if renewed else ndimage.map_coordinates(ice, np.indices(shape) - np.multiply.outer(along, shift))
-    images = [np.where(shift > 0, 24 + surface, 20 + 3 * rock) for surface in (ice, moved)]
-    return np.float32(images), shift > 0, shift
+    images = [np.where(is_ice, 24 + surface, 20 + 3 * rock) for surface in (ice, moved)]
+    return np.float32(images), is_ice, shift
 
 
 def match(images, ice):
@@ -46,6 +50,22 @@ def test_a_glacier_of_half_a_chip_has_its_speed_and_the_rock_beside_it_none(angl
     assert np.nanquantile(speed[at_cells(ndimage.maximum_filter(shift, 5)) == 0], 0.95) < 0.1
 
 
+@pytest.mark.parametrize("angle", [0, 55])
+def test_an_icefall_keeps_its_speed(angle):
+    images, ice, shift = paint(24, angle=angle, profile=lambda down: 0.2 + 0.8 * np.exp(-((down / 18) ** 2)))
+    result, truth = match(images, ice), at_cells(shift)
+    speed, top = np.hypot(result["dy"], result["dx"]), truth > 0.75 * SHIFT
+    assert np.mean(speed[top] / truth[top]) == pytest.approx(1, abs=0.05)
+
+
+@pytest.mark.parametrize("angle", [0, 55])
+def test_bare_ground_inside_an_old_outline_stands_still(angle):
+    images, ice, shift = paint(24, angle=angle, profile=lambda down: down < 0)
+    result, distance = match(images, ice), at_cells(ndimage.distance_transform_edt(shift == 0))
+    bare = (at_cells(ndimage.binary_erosion(ice, iterations=3) * 1) == 1) & (distance > 6) & (distance < 30)
+    assert np.hypot(result["dy"], result["dx"])[bare].max() < 0.1 * SHIFT
+
+
 @pytest.mark.parametrize(("outlined", "blur"), [(True, 0.6), (True, 1.5), (False, 0.6)])
 def test_ice_that_has_lost_its_surface_is_a_gap_and_not_stagnant(outlined, blur):
     images, ice, shift = paint(20, blur=blur, renewed=True)
@@ -65,7 +85,7 @@ def test_ice_of_a_few_pixels_is_flagged():
 @pytest.fixture(scope="module")
 def valley(moving):
     cube = moving(holes=True)[0].load().isel(time=slice(3))
-    images, ice, _ = paint(20, cube["image"].shape[1:])
+    images, ice, _ = paint(20, cube["image"].shape[1:], profile=lambda down: np.where(down < 20, 1, 0.3))
     noisy = images[[0, 1, 1]] + np.random.default_rng(1).normal(0, 0.2, cube["image"].shape).astype("f4")
     return cube.assign(image=cube["image"].copy(data=noisy)), ice
 

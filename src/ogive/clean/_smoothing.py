@@ -3,8 +3,8 @@
 A chip of width c is biased by c^2 / 24 times the Laplacian, which is estimated from a vector's neighbours. The bias is
 the same in all pairs of a cell, so it is stored separately for the time series. Each pair is processed independently.
 
-A map that chips have flattened shows too little curvature. Strips resolve such ice, and have an error of their own: from
-how the flow changes across their width, and along their length.
+A map that chips have flattened shows too little curvature. Strips resolve such ice, and have an error of their own:
+from how the flow changes across their width, and along their length.
 """
 
 from itertools import pairwise

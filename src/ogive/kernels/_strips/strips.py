@@ -95,7 +95,8 @@ class Strips:
             errors, is_too_long = _estimate_errors(out, strips[todo, 2:4].T)
             found = [out[fit.DY], out[fit.DX], *errors, *out[[fit.CORR, fit.PEAK_RATIO]].clip(0, 1), width[todo]]
             results[:, todo] = np.where(is_match, found, results[:, todo])
-            # A shorter strip has more rivals, so it searches only around the match of the longer one.
+            # A shorter strip has more rivals, so it searches only around the match of the longer one. That lies less
+            # far from the first centre than the strip has shrunk, so `border_of` still holds.
             guide[:, todo[is_match]] = out[[fit.DY, fit.DX]][:, is_match]
             trials[is_match, :, :2] = np.rint(rows[is_match][:, None, [fit.DY, fit.DX]])
             todo, trials = todo[is_too_long], trials[is_too_long, :_NEAR_TRIALS].copy()
