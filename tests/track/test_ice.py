@@ -60,10 +60,10 @@ def test_an_icefall_keeps_its_speed(angle):
 
 @pytest.mark.parametrize("angle", [0, 55])
 def test_bare_ground_inside_an_old_outline_stands_still(angle):
-    images, ice, shift = paint(24, angle=angle, profile=lambda down: down < 0)
+    images, ice, shift = paint(24, angle=angle, profile=lambda down: 0.5 * (down < 0))
     result, distance = match(images, ice), at_cells(ndimage.distance_transform_edt(shift == 0))
-    bare = (at_cells(ndimage.binary_erosion(ice, iterations=3) * 1) == 1) & (distance > 6) & (distance < 30)
-    assert np.hypot(result["dy"], result["dx"])[bare].max() < 0.1 * SHIFT
+    bare = (at_cells(ndimage.binary_erosion(ice, iterations=3) * 1) == 1) & (distance > 3) & (distance < 30)
+    assert np.hypot(result["dy"], result["dx"])[bare].max() < 0.15
 
 
 @pytest.mark.parametrize(("outlined", "blur"), [(True, 0.6), (True, 1.5), (False, 0.6)])
