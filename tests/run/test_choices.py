@@ -249,7 +249,13 @@ def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.L
     titles = []
     with mock.patch.object(summary, "write", DRAW), caplog.at_level(logging.WARNING, "ogive"):
         speed_map = og.view.speed_map
-        with mock.patch.object(og.view, "speed_map", lambda *a, **k: titles.append(k["title"]) or speed_map(*a, **k)):
+
+        def draw(*arguments, **options):
+            figure = speed_map(*arguments, **options)
+            titles.append(figure.axes[0].get_title())
+            return figure
+
+        with mock.patch.object(og.view, "speed_map", draw):
             result = measure(tmp_path, stable={"find": False})
     page = result.report.read_text()
     for text in (caplog.text, titles[0], page, repr(result)):

@@ -142,7 +142,9 @@ def test_a_second_call_matches_nothing_again(
         return real(key, *rest, **how)
 
     monkeypatch.setattr(store._runner, "run_block", counted)
-    monkeypatch.setattr(summary, "write", lambda output, *told, **more: output / "report.html")  # seen to above, and slow
+    monkeypatch.setattr(
+        summary, "write", lambda output, *told, **more: output / "report.html"
+    )  # seen to above, and slow
     folder = result.report.parents[1]
     again = demo(folder, spec=SPEC, progress=False)
     assert computed == []

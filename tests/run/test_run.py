@@ -368,7 +368,7 @@ def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finis
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunConfig]) -> None:
-    result = run.run(make(stable={}, filters={}, invert=None, pairs={"days": [5, 60]}), progress=False)
+    result = run.run(make(stable={"find": False}, filters={}, invert=None, pairs={"days": [5, 60]}), progress=False)
     raw, velocity = (store.open_velocity(p) for p in (result.matches, result.velocity))
     assert np.isfinite(raw["vx"]).any()
     np.testing.assert_array_equal(raw["vx"].values, velocity["vx"].values)
