@@ -205,6 +205,8 @@ def stable_ground(
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())
     settings |= {"floor_scale": floor_scale, "max_offset": max_offset}
     settings |= {"stable_cells": int(mask.sum()), "mask_crc": checksum}
+    if mask.attrs.get("reason") or mask.attrs.get("doubt"):
+        settings["found"] = True
     if ignore is not None:
         settings["ignore_crc"] = zlib.crc32(np.ascontiguousarray(ignore.values).tobytes())
     return add_geometry_error(add_smoothing_error(record(out, "correct.stable_ground", **settings)))

@@ -241,7 +241,9 @@ def _describe_step(step: History, state: provenance.Correction) -> str:
         return "Pairs across orbits were left out."
     if name == "mosaic" and step.get("method") == "weighted":
         parameters["method"] = "error-weighted mean"
-    variant = next((f".{key}" for key in ("planes", "assumed") if step.get(key)), ".mad" * (step.get("form") == "mad"))
+    variant = next(
+        (f".{key}" for key in ("planes", "assumed", "found") if step.get(key)), ".mad" * (step.get("form") == "mad")
+    )
     text = fill_phrase(phrases.STEPS, name + variant, parameters)
     if text and step.get("left_out"):
         text += f" For lack of an estimate, {format_count(step['left_out'], 'pair was', 'pairs were')} left out."

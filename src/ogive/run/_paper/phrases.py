@@ -73,6 +73,9 @@ STEPS = {
     "filters.median": "Each component was smoothed by a median filter of {window} × {window} cells.",
     "correct.stable_ground": "To co-register the images, the median velocity of stable ground was subtracted from "
     "{corrected}, and errors were scaled to the scatter there.",
+    "correct.stable_ground.found": "Stable ground was selected from the matches themselves, as the area that moved as "
+    "one by no more than the offset between images. To co-register the images, its median velocity was subtracted from "
+    "{corrected}, and errors were scaled to the scatter there.",
     "correct.stable_ground.planes": "To co-register the images, a plane fitted to stable ground was subtracted from "
     "each pair, and errors were scaled to the scatter there. Pairs without stable ground took the plane of a "
     "neighbouring tile or the offset of the slowest ice, where possible.",
