@@ -30,7 +30,6 @@ from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..cube import open_cube, usable_share
 from ..errors import PairError, ParameterError, SearchError, StoreError, command, join_names
-from ..invert._end_windows import log_end_windows
 from ..kernels import Multipass
 from ..scenes import sensors
 from ..scenes._remote.kept import keep_searches
@@ -340,7 +339,6 @@ def write_series(
     if (series := plan_series(config, velocity, mean)[0]) is None:
         return None
     begin_step("computing the time series")
-    log_end_windows(series)
     write_store(config, series, SERIES, overwrite=True, resume=True, **options)
     return store.open_velocity(Path(config.output) / SERIES)
 

@@ -18,7 +18,7 @@ def plan_series(
 ) -> tuple[xr.Dataset | None, str]:
     """Return the lazy series and "", or None and a sentence that explains why there is no series.
 
-    A run plans its series several times, so this logs nothing: the step that writes it calls `log_end_windows`.
+    A run plans its series several times, so this logs nothing: its note "Time series" names the cut windows.
 
     Raises
     ------

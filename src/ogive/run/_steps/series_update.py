@@ -16,7 +16,6 @@ from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
-from ...invert._end_windows import log_end_windows
 from ...store._append_state import APPENDED
 from ..config import MAP, SERIES
 
@@ -41,7 +40,6 @@ def update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_
     )
     if old is not None and touched is not None and touched.any():
         touched |= _find_outgrown_tiles(old, series)
-        log_end_windows(series)
         log.info("%s: new vectors in %d of %s", path.name, touched.sum(), format_count(touched.size, "tile"))
         store.write(
             _merge_series(series, old, touched), output / SERIES_NEXT, **write_options, overwrite=True, resume=True
@@ -50,7 +48,6 @@ def update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_
         return
     store.remove(storage_of(output / SERIES_NEXT))
     if n_new_pairs is None:
-        log_end_windows(series)
         store.write(series, path, **write_options, overwrite=True, resume=True)
 
 
