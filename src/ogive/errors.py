@@ -22,7 +22,7 @@ _MAX_RULE_CHARS = 600
 """A rule may list all choices, so it gets more room than a value."""
 _MAX_NESTED_CHARS = 2000
 """Maximum length of an ogive message that is quoted inside another one."""
-_FIX_SEPARATOR = ". Fix: "
+_FOUND, _FIX_SEPARATOR = " (found ", ". Fix: "
 _SEE_CAUSE = " See previous exception for details."
 """Suffix of rasterio messages whose reason is only in the chained exception."""
 _FOLDERS = re.compile(r"""(?<!/)(?:[/\\][^/\\'":\n]*[^/\\'":\s]){2,}(?=[/\\])""")
@@ -184,8 +184,11 @@ class OgiveError(Exception):
     def problem(self) -> str:
         """The message without its fix."""
         rule = f": {self.rule}" if self.rule else ""
-        value = "" if self.value is None else " (found " + get_message(self.value) + ")"
-        return f"{self.what}{rule}" + value
+        if self.value is None:
+            return f"{self.what}{rule}"
+        value = get_message(self.value)
+        # A value that quotes another error has its own "found".
+        return f"{self.what}{rule}" + (": " + value if _FOUND in value else _FOUND + value + ")")
 
     def reword(self, *, what: str | None = None, fix: str | None = None) -> None:
         """Replace parts of the message, for a caller whose user knows the thing or the fix by another name."""

@@ -26,7 +26,7 @@ from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes._remote.endpoints import endpoints
 from ..scenes.aoi import read_aoi
-from ..scenes.sensors import radars
+from ..scenes.sensors import radars, spell_sensor
 from ..track import radar
 from ..track.pairs import PairRules
 from ._schema.elevation import ElevationSection
@@ -87,6 +87,11 @@ class SearchSection(Section):
         dates = dates if isinstance(dates, list | tuple) else [dates]
         texts = [date.isoformat() if isinstance(date, dt.date) else date for date in dates]
         return "/".join(map(str, texts)) if len(texts) == 2 else texts[0] if len(texts) == 1 else value
+
+    @field_validator("sensor")
+    @classmethod
+    def _spell_sensor(cls, value: str | None) -> str | None:
+        return value and spell_sensor(value)
 
     @field_validator("leave_out", mode="before")
     @classmethod

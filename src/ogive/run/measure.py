@@ -62,7 +62,7 @@ def measure(
         As in `search`; None: the area that all scenes cover. Without other outlines, a polygon is taken for the
         glacier if its attributes, shape or motion say so; the note "Ice" tells what was assumed.
     dates : str, datetime or pair of them, optional
-        As in `search`: "2022-06/2022-10".
+        As in `search`: "2022-06/2022-10". The keywords `start` and `end` do the same.
     source : str, path or items, optional
         As in `search`: an archive, a catalogue, a folder of images. Default: "earth-search".
     ice : path, GeoDataFrame, geometry, mask or a list of them, optional
@@ -93,6 +93,10 @@ def measure(
     """
     # 1. Build the section `search` from three arguments and from keywords.
     query = split_search(settings)
+    if settings.keys() & {"start", "end"}:
+        if dates is not None:
+            raise ParameterError("start and end", rule="stand for the dates, which are also given", fix="give one form")
+        dates = settings.pop("start", None), settings.pop("end", None)
     if isinstance(dates, list | tuple):
         dates = [".." if end is None else end for end in dates]
     arguments = {"aoi": area, "datetime": dates, "source": source}

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -115,6 +116,7 @@ def search(
         raise ParameterError("max_cloud", rule="must be within 0..100 percent", value=max_cloud, fix="use 60")
     if limit is not None and limit < 1:
         raise ParameterError("limit", rule="must be at least 1", value=limit, fix="leave it out for all scenes")
+    sensor = sensors.spell_sensor(sensor) if isinstance(sensor, str) else sensor
     is_dem_search = _dem_products.is_dem_search(sensor)
     if is_dem_search and max_cloud is not None:
         raise ParameterError("max_cloud", rule="is for images, not for elevation models", fix="leave it out")
@@ -210,8 +212,9 @@ def _resolve_levels(sensor: str | None) -> tuple[str, ...]:
     elif sensor is not None:
         products = [product for product in products if sensor in (product.name, *product.collections)]
     if not products:
-        names = [*by_name, *(product.name for product in sensors.products())]
-        raise ParameterError("sensor", rule=f"must be one of {names}", value=sensor, fix="choose one of them")
+        names = list(dict.fromkeys([*by_name, *(product.name for product in sensors.products())]))
+        fix = next((f'write "{name}"' for name in get_close_matches(str(sensor).lower(), names, 1)), "choose one")
+        raise ParameterError("sensor", rule=f"must be one of {', '.join(names)}", value=sensor, fix=fix)
     return tuple(product.name for product in products)
 
 

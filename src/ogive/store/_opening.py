@@ -6,6 +6,7 @@ extended, each coordinate is read by itself.
 """
 
 import contextlib
+import os
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -134,7 +135,7 @@ def open_velocity(
     vy_down: bool = False,
     dem: Any = None,
 ) -> xr.Dataset:
-    """Open velocities lazily: a store written by `write`, or the product of another program.
+    """Open velocities lazily: a store written by `write`, the pairs in a run's folder, or another program's product.
 
     These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
     pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic
@@ -209,6 +210,9 @@ def open_velocity(
     ISCE3 on a CPU leaves the range variance at 0. A layer without variances is left out with a warning; a file with no
     other is refused.
     """
+    if isinstance(path, str | Path) and isinstance(folder := storage_of(path), Folder):
+        is_run = all(os.path.exists(folder.path / name) for name in ("run.json", "velocity.zarr"))  # noqa: PTH110
+        path = folder.path / "velocity.zarr" if is_run else path
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
     # A store keeps the unit that it was written in.
     return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds

@@ -105,13 +105,17 @@ def as_timestamps(instants: list[int], what: str, error_class: type[OgiveError] 
 
 
 def split_period(text: str) -> list[str]:
-    """Split "first/last" into its dates, which may contain slashes themselves; a single date is not split.
+    """Split "first/last", "first to last" or two years into dates, which may hold slashes; one date is not split.
 
     Examples
     --------
     >>> split_period("2020-06/2022"), split_period("2021/07/05"), split_period("2021/07/05/2021/08/05")
     (['2020-06', '2022'], ['2021/07/05'], ['2021/07/05', '2021/08/05'])
+    >>> split_period("2021-2022"), split_period("2021-07 to 2021-09")
+    (['2021', '2022'], ['2021-07', '2021-09'])
     """
+    if ends := re.fullmatch(r"\s*(\d{4})\s*[-–]\s*(\d{4})\s*", text) or re.fullmatch(r"(.+) (?:to|until) (.+)", text):
+        return [end.strip() for end in ends.groups()]
     parts = [part.strip() for part in text.split("/")]
     if len(parts) == 6:
         return ["/".join(parts[:3]), "/".join(parts[3:])]

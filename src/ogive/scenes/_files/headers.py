@@ -3,7 +3,7 @@
 import re
 import warnings
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -156,6 +156,10 @@ def open_image(path: Path, member: str = "") -> Iterator[Any]:
             ) as file:
                 yield file
     except (RasterioError, OSError) as error:
+        with suppress(OSError), path.open("rb") as start:
+            if start.read(200).lstrip(b"\xef\xbb\xbf \t\r\n").lower().startswith((b"<!doctype html", b"<html")):
+                fix = "download the file itself, and not the page that shows it or asks you to log in"
+                raise ItemError(f"file {path}", rule="is a web page, not an image", fix=fix) from None
         raise ItemError(
             f"file {path}", rule="must be an image and not truncated", value=error, fix="copy the file again"
         ) from error

@@ -1,5 +1,6 @@
 """The sensor files, `catalogs/sensors/*.yaml`, as frozen dataclasses."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -140,6 +141,18 @@ def freeze(node: Any) -> Any:
 def products() -> list[Product]:
     """List the levels of all sensors, the preferred level of each first."""
     return [product for sensor in sensors().values() for product in sensor.products]
+
+
+def spell_sensor(name: str) -> str:
+    """Return the name of a sensor or a product as ogive spells it; any other text as it is.
+
+    Examples
+    --------
+    >>> spell_sensor("Sentinel2"), spell_sensor("sentinel_2 L2A"), spell_sensor("Spot 9")
+    ('sentinel-2', 'sentinel-2-l2a', 'Spot 9')
+    """
+    known = {re.sub(r"[\W_]", "", own): own for own in (*(product.name for product in products()), *sensors())}
+    return known.get(re.sub(r"[\W_]", "", name.lower()), name)
 
 
 @cache

@@ -1,0 +1,51 @@
+"""What newcomers type by mistake works, or gets advice that fits."""
+
+import pytest
+
+import ogive as og
+from ogive import run
+from ogive.errors import OgiveError
+from ogive.run import summary
+from ogive.scenes._query import parse_interval
+from support.runs import plain_report
+from support.valley import Valley
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("2021-2022", "2021/2022"), ("2021 – 2022", "2021/2022"), ("2021-07-01 to 2021-09", "2021-07-01/2021-09")],
+)
+def test_a_period_as_people_write_it(typed, meant):
+    assert parse_interval(typed) == parse_interval(meant)
+
+
+def test_a_sensor_in_another_spelling(tmp_path):
+    valley = Valley(tmp_path, [], (30, 30))
+    items = valley.sentinel(0) + valley.landsat(1)
+    assert [item.id for item in og.search(None, source=items, sensor="Sentinel2")] == [items[0].id]
+    assert run.RunConfig(search={"sensor": "Sentinel 1"}).search.sensor == "sentinel-1"
+    with pytest.raises(OgiveError) as caught:
+        og.search(None, source=items, sensor="Landsat 8")
+    assert caught.value.fix == 'write "landsat"'
+    assert caught.value.rule.count("aster") == 1
+
+
+def test_a_web_page_saved_as_an_image_is_named_without_nesting(tmp_path):
+    for day in ("20220601", "20220701"):
+        (tmp_path / f"{day}.tif").write_text("\n<!DOCTYPE html><html></html>", encoding="utf-8")
+    with pytest.raises(OgiveError, match=r"is a web page, not an image.*download the file itself") as caught:
+        og.search(None, source=tmp_path)
+    assert str(caught.value).count("found") <= 1
+
+
+@pytest.mark.slow
+def test_start_and_end_and_the_folder_of_a_run_and_its_methods(tmp_path, monkeypatch):
+    monkeypatch.setattr(summary, "write", plain_report)
+    images = Valley(tmp_path, [(90, 60, 400.0)], (160, 240), power=200).images(0, 30, 60)
+    result = og.measure(source=images, start="2022-06-15", end="2022-08", output=tmp_path / "out", progress=False)
+    velocity = og.open_velocity(tmp_path / "out")
+    assert [str(date)[:10] for date in velocity["acquisition_date_img1"].values] == ["2022-07-01"]
+    assert velocity.encoding["source"] == str(result.velocity)
+    assert "Stable ground was selected from the matches themselves" in og.methods(result).text
+    with pytest.raises(OgiveError, match="start and end: stand for the dates"):
+        og.measure(None, "2022", source=images, start="2022-06")
