@@ -8,9 +8,7 @@ from ._analyses.steps import write_analyses, write_masks
 from ._dispatch import analyse, run
 from ._run import (
     align_scenes,
-    apply_filters,
     client_of,
-    correct_and_filter,
     find,
     find_and_save_ground,
     open_results,
@@ -25,6 +23,7 @@ from ._run import (
     write_series,
     write_velocity,
 )
+from ._steps.cleaning import apply_filters, correct_and_filter
 from ._steps.ice import keep_ice
 from ._steps.mean import write_map
 from ._steps.parallax import correct_parallax

@@ -13,6 +13,7 @@ from ..scenes._remote.kept import keep_searches
 from . import _run
 from ._advice import RUN_FILE
 from ._analyses.steps import write_analyses, write_masks
+from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
 from ._steps.warmup import compile_in_background
 from .config import RunConfig
@@ -41,7 +42,7 @@ def plan_steps() -> list[Step]:
         # The rest is cheap compared with matching, and is redone whenever a mask, a filter or the inversion changes.
         Step("fronts", write_masks, ("analyses",)),
         Step("ground", _run.find_and_save_ground, ("matches",)),
-        Step("clean", _run.correct_and_filter, ("matches",), ("velocity",)),
+        Step("clean", correct_and_filter, ("matches",), ("velocity",)),
         Step("velocity", _run.write_velocity, ("velocity",), ("velocity",), writing),
         Step("map", write_map, ("velocity",), ("mean",), writing),
         Step("series", _run.write_series, ("velocity", "mean"), ("series",), writing),

@@ -15,9 +15,7 @@ import pystac
 import xarray as xr
 
 from .. import store
-from ..clean import correct
-from ..clean._pixel_sizes import clean_by_pixel, split_by_pixel
-from ..clean._sequence import apply_named_filters
+from ..clean._pixel_sizes import split_by_pixel
 from ..cluster import assert_room, connect
 from ..core import provenance
 from ..core._advice import advise, advise_in
@@ -53,12 +51,11 @@ from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods, choose_dataset
 from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
 from ._steps.checks import check_errors
-from ._steps.fronts import flag_velocity
+from ._steps.cleaning import apply_filters
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
 from ._steps.mean import describe_map, renew_map, write_map
 from ._steps.outlines import assume_ice, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
 from ._steps.overwrite import clear_results
-from ._steps.parallax import correct_parallax
 from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
@@ -67,12 +64,10 @@ from ._steps.stable import (
     examine_ground,
     examines_ground,
     ice_mask,
-    mask_outlined_ice,
     save_ground,
     stable_mask,
 )
 from ._steps.stored_pairs import find_enforced_pixel, label_stored_pairs, restore_stored_cube
-from ._steps.sunlight import correct_sunlight
 from ._steps.zones import drop_scenes, list_copies
 from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, pair_rules
 from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, MEAN_MAP, RunResult
@@ -493,42 +488,3 @@ def _read_config(output: Path) -> RunConfig:
     if (config := read_saved_config(output)) is None:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
     return restore_outlines(apply_stored_defaults(config.model_copy(update={"output": str(output)})))
-
-
-def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
-    """Lazily apply the stable-ground correction, the filters in order, sunlight if enabled, and parallax.
-
-    Without stable ground the pairs stay uncorrected, and their registration error is estimated after the filters.
-    Pairs of each pixel size are cleaned by themselves.
-    Last, vectors beyond the calving fronts that the run has saved are flagged.
-
-    Raises
-    ------
-    MaskError
-        See `masks.stable`.
-    ParameterError
-        See `apply_filters`.
-    """
-    cleaned = clean_by_pixel(partial(_clean_pairs, config, stable_mask(config, velocity)), velocity)
-    return flag_velocity(config, cleaned)
-
-
-def _clean_pairs(config: RunConfig, mask: xr.DataArray | None, velocity: xr.Dataset) -> xr.Dataset:
-    """Correct and filter pairs that were matched on one size of pixels."""
-    if mask is not None:
-        velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
-    velocity = apply_filters(config, velocity)
-    if config.correct.sunlight:
-        velocity = correct_sunlight(velocity, mask_outlined_ice(config, velocity))
-    return correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
-
-
-def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
-    """Lazily apply the filters of a run, in order.
-
-    Raises
-    ------
-    ParameterError
-        A filter or parameter is unknown, or a value is out of range.
-    """
-    return clean_by_pixel(lambda pairs: apply_named_filters(pairs, config.filters), velocity)

@@ -57,7 +57,6 @@ from ._defaults.left_out import list_left_out, save_left_out
 from ._dispatch import run
 from ._run import (
     client_of,
-    correct_and_filter,
     find,
     find_and_save_ground,
     open_corrected,
@@ -71,6 +70,7 @@ from ._schema.region import is_region, read_saved_run
 from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
+from ._steps.cleaning import correct_and_filter
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice
 from ._steps.mean import renew_map
 from ._steps.outlines import restore_outlines

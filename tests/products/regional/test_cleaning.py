@@ -18,8 +18,7 @@ from ogive.products.regional._registration.rock import _list_pairs
 from ogive.products.regional._registration.table import REGISTRATION, write_table
 from ogive.products.regional._vectors import UnitState
 from ogive.products.regional.ownership import UnitArea
-from ogive.run import RunConfig
-from ogive.run._run import apply_filters
+from ogive.run import RunConfig, apply_filters
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube
 

@@ -1,0 +1,53 @@
+"""The corrections and filters of a run, in their order."""
+
+from functools import partial
+
+import xarray as xr
+
+from ...clean import correct
+from ...clean._pixel_sizes import clean_by_pixel
+from ...clean._sequence import apply_named_filters
+from ..config import RunConfig
+from .fronts import flag_velocity
+from .parallax import correct_parallax
+from .stable import mask_outlined_ice, stable_mask
+from .sunlight import correct_sunlight
+
+
+def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
+    """Lazily apply the stable-ground correction, the filters in order, sunlight if enabled, and parallax.
+
+    Without stable ground the pairs stay uncorrected, and their registration error is estimated after the filters.
+    Pairs of each pixel size are cleaned by themselves.
+    Last, vectors beyond the calving fronts that the run has saved are flagged.
+
+    Raises
+    ------
+    MaskError
+        See `masks.stable`.
+    ParameterError
+        See `apply_filters`.
+    """
+    cleaned = clean_by_pixel(partial(_clean_pairs, config, stable_mask(config, velocity)), velocity)
+    return flag_velocity(config, cleaned)
+
+
+def _clean_pairs(config: RunConfig, mask: xr.DataArray | None, velocity: xr.Dataset) -> xr.Dataset:
+    """Correct and filter pairs that were matched on one size of pixels."""
+    if mask is not None:
+        velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
+    velocity = apply_filters(config, velocity)
+    if config.correct.sunlight:
+        velocity = correct_sunlight(velocity, mask_outlined_ice(config, velocity))
+    return correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
+
+
+def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
+    """Lazily apply the filters of a run, in order.
+
+    Raises
+    ------
+    ParameterError
+        A filter or parameter is unknown, or a value is out of range.
+    """
+    return clean_by_pixel(lambda pairs: apply_named_filters(pairs, config.filters), velocity)
