@@ -32,6 +32,7 @@ from ..scenes._places.inventory import is_rgi_id
 from ..scenes.aoi import resolve_aoi
 from ._clip import resample_elevations
 from ._mask_images import is_raster, trace_mask
+from ._narrow import describe_square_chips
 from .places import read_polygons
 
 log = logging.getLogger("ogive")
@@ -207,6 +208,8 @@ def stable(
 ) -> xr.DataArray:
     """Mask the stable ground: rock, or everything off the ice, without water and steep slopes.
 
+    It warns if the ice is narrower than the square chips of these matches, because such ice reads too slow.
+
     Parameters
     ----------
     grid : xr.Dataset, xr.DataArray or GeoBox
@@ -262,6 +265,9 @@ def stable(
         is_stable &= _mask_inside(rock, grid, crs=crs, inventory=outlines).values
     if ice is not None:
         is_stable &= ~_mask_inside(ice, grid, crs=crs, buffer=buffer, inventory=outlines).values
+        shapes = as_shapes(ice, grid, inventory=outlines)
+        if warning := describe_square_chips(grid, lambda pixels: rasterize(shapes, pixels, crs=crs)):
+            log.warning("%s Fix: use og.measure, or match with og.Multipass() and ice=", warning)
     if water is not None:
         # Files of lakes cover a region: none may lie on the grid.
         name = str(water) if isinstance(water, str | PathLike) else "water"

@@ -7,15 +7,14 @@ from typing import Any
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
-from scipy import ndimage
 
 from ..core import grid as grids
 from ..core._advice import advise
 from ..cube import masks
+from ..cube._narrow import find_narrow
 from ..cube._window_reader import Span
 from ..errors import ParameterError
 from ..kernels import Kernel, Multipass
-from ..kernels._multipass.lattice import cut
 
 Mask = NDArray[np.bool_]
 
@@ -24,7 +23,7 @@ AUTO = "auto"
 _MIN_CELLS_ACROSS = 4
 """Cells across the ice with which a sum over them gives the flux of a parabola within 3 %."""
 _TILE_PX = 512
-"""Masks are compressed and measured in pieces of this size."""
+"""Masks are compressed in pieces of this size."""
 
 
 class IceMask:
@@ -60,27 +59,6 @@ def read_ice(ice: Any, cube: xr.Dataset, kernel: Kernel) -> Mask | None:
     mask = masks.as_mask(ice, cube, "ice")
     grids.assert_mask(mask, cube, "ice", true_on="the ice", made_by=advise("{ogive.masks.ice(outlines, cube)}"))
     return np.asarray(mask.values)
-
-
-def find_narrow(ice: Mask, width: float) -> Mask:
-    """Return the ice that no disc of this width [px] covers without leaving the ice.
-
-    Examples
-    --------
-    >>> ice = np.tile(np.repeat([False, True, False, True, False], [2, 3, 2, 9, 2]), (30, 1))
-    >>> find_narrow(ice, 6)[15].nonzero()[0].tolist()
-    [2, 3, 4]
-    """
-    narrow, halo = np.zeros_like(ice), int(width) + 2
-    for top, left in np.array(list(np.ndindex(*(-(-n // _TILE_PX) for n in ice.shape)))) * _TILE_PX:
-        tile = np.s_[top : top + _TILE_PX, left : left + _TILE_PX]
-        y, x = max(0, top - halo), max(0, left - halo)
-        window = ice[y : top + _TILE_PX + halo, x : left + _TILE_PX + halo]
-        if ice[tile].any() and not window.all():
-            centres = ndimage.distance_transform_edt(window) >= width / 2
-            uncovered = ndimage.distance_transform_edt(~centres) > width / 2 if centres.any() else window
-            narrow[tile] = ice[tile] & cut(uncovered, (top - y, left - x), ice[tile].shape)
-    return narrow
 
 
 def choose_step(ice: Mask) -> int:

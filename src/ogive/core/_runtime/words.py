@@ -1,4 +1,6 @@
-"""Counts and sizes in words, for every message, report and title."""
+"""Counts, shares and sizes in words, for every message, report and title."""
+
+import math
 
 
 def format_count(number: object, singular: str, plural: str = "") -> str:
@@ -25,3 +27,15 @@ def format_size(gigabytes: float) -> str:
         if size >= factor:
             return f"{size / factor:,g} {unit}"
     return f"{size * 1e6:g} kB"
+
+
+def format_percent(share: float) -> str:
+    """Return a share in percent; only none and all read 0 and 100.
+
+    Examples
+    --------
+    >>> [format_percent(share) for share in (0, 0.001, 0.5, 0.999, 1)]
+    ['0 %', 'under 1 %', '50 %', 'over 99 %', '100 %']
+    """
+    percent = 0 if math.isnan(share) else round(100 * float(share), 3)
+    return f"{'under 1' if 0 < percent < 1 else 'over 99' if 99 < percent < 100 else round(percent)} %"
