@@ -51,7 +51,7 @@ def clean_by_pixel(clean: Callable[[xr.Dataset], xr.Dataset], velocity: xr.Datas
     joined = joined.isel(mid_date=order).assign_attrs(attrs)
     chunks = velocity["vx"].chunksizes
     lazy = {name: v.chunk({dim: chunks[dim] for dim in v.dims}) for name, v in joined.items() if v.chunks and chunks}
-    return _set_provenance(joined.assign(lazy), history | {"steps": steps})
+    return _set_provenance(joined.assign(lazy), json.loads(provenance.carry_over(velocity)) | {"steps": steps})
 
 
 def _set_provenance(velocity: xr.Dataset, history: dict[str, Any]) -> xr.Dataset:

@@ -6,6 +6,8 @@
 import json
 import re
 from collections.abc import Mapping
+from functools import cache
+from importlib.metadata import version
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -18,6 +20,8 @@ UNCORRECTED_PAIRS = "uncorrected_pairs"
 """Global attribute of series, mosaics and exports, such as "3 of 20": pairs that keep the offset of their scenes."""
 OWN_PIXELS = "own_pixels"
 """Entry of the provenance: id and pixel size of each scene that was matched on coarser pixels than the cube's."""
+LATER_VERSION = "ogive_later_steps"
+"""Entry of `versions`: the version of ogive that took the last step, if another one matched the images."""
 _STABLE_GROUND = "correct.stable_ground"
 
 
@@ -69,8 +73,28 @@ def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
     >>> read(record(xr.Dataset(), "correct.stable_ground", floor=0.1))["steps"]
     [{'floor': 0.1, 'step': 'correct.stable_ground'}]
     """
-    steps = [*read(ds).get("steps", []), {"step": step, **parameters}]
-    return ds.assign_attrs(provenance=json.dumps({**read(ds), "steps": steps}, sort_keys=True, default=str))
+    history = _add_version(read(ds))
+    steps = [*history.get("steps", []), {"step": step, **parameters}]
+    return ds.assign_attrs(provenance=json.dumps({**history, "steps": steps}, sort_keys=True, default=str))
+
+
+def carry_over(ds: xr.Dataset) -> str:
+    """Return the attribute `provenance` for a result that is computed from this dataset, but records no step."""
+    text: str = ds.attrs.get("provenance", "{}")
+    history = read(ds) if "kernel" in _read_leniently(ds) else {}  # that of other software may be free text
+    return text if (later := _add_version(history)) == history else json.dumps(later, sort_keys=True)
+
+
+def _add_version(history: dict[str, Any]) -> dict[str, Any]:
+    versions = history.get("versions")
+    if not isinstance(versions, dict) or versions.get("ogive") in (None, _read_version()):
+        return history
+    return history | {"versions": versions | {LATER_VERSION: _read_version()}}
+
+
+@cache
+def _read_version() -> str:
+    return version("ogive")
 
 
 def pixel_size(ds: xr.Dataset) -> float | None:

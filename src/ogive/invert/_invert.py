@@ -21,7 +21,7 @@ from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.ground import LENGTHS
-from ..core.provenance import correction_attributes, without_versions
+from ..core.provenance import carry_over, correction_attributes, without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
@@ -199,7 +199,7 @@ def invert(
         **{name: velocity.attrs[name] for name in (LENGTHS, "projection") if name in velocity.attrs},
         **correction_attributes(velocity),
         **correlation_attributes(velocity.attrs),
-        "provenance": velocity.attrs.get("provenance", "{}"),
+        "provenance": carry_over(velocity),
     }
     if partial:
         log_end_windows(series)

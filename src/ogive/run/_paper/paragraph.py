@@ -19,7 +19,7 @@ from ...core import grid, provenance
 from ...core._advice import advise
 from ...core._files import expand_home
 from ...core._runtime.words import format_count
-from ...core.provenance import OWN_PIXELS
+from ...core.provenance import LATER_VERSION, OWN_PIXELS
 from ...cube._bands import PREFIX
 from ...errors import ParameterError
 from ...track._ice import AUTO
@@ -308,6 +308,8 @@ def _finish(sentences: Sequence[str], histories: Sequence[History]) -> Methods:
     ogive = versions["ogive"] or version("ogive")
     libraries = [text.format(versions[name] and f"{versions[name]} ") for name, text in _LIBRARIES.items()]
     software = f"Processing used ogive {ogive} [@ogive] with {join([*libraries, 'Dask [@rocklin2015]'])}."
+    if later := join(quote(entry[LATER_VERSION]) for entry in recorded if LATER_VERSION in entry):
+        software += f" The steps after the matching used ogive {later}."
     year = f"A year has {grid.YEAR_DAYS:g} days." if any("kernel" in history for history in histories) else ""
     return Methods(" ".join(filter(None, (*sentences, year, software))), ogive)
 
@@ -319,6 +321,11 @@ def _list_runs(history: History) -> list[History]:
 
 # --- data -------------------------------------------------------------------------------------------------------------
 # The sentences on the data: sensors, levels, bands, dates and numbers of pairs, or the product of others.
+
+
+def name_sensor(sensor: str) -> str:
+    """Return the name of a sensor as a paper writes it; "" for images of no known sensor."""
+    return _SENSORS.get(sensor, (sensor,))[0].removeprefix("terrain-corrected ")
 
 
 def describe_images(histories: Sequence[History]) -> str:
