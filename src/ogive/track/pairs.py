@@ -218,7 +218,7 @@ def select_pairs(
     report = (
         f"{len(table)} scenes, {len(table) - eligible.size} dropped by cloud, platform or season"
         f"{_describe_years(table, eligible, rules)}; "
-        f"of {format_count(eligible.size * (eligible.size - 1) // 2, 'pair')} {removed} removed"
+        f"of {format_count(eligible.size * (eligible.size - 1) // 2, 'pair')} {removed}"
     )
     if not i.size:
         if radar.is_radar(table["sensor"]):
@@ -434,7 +434,9 @@ def _apply_rules(
             taken = take_shortest(i, j, partners.times, id_ranks, [0] * id_ranks.size, rules.max_per_scene)
             i, j = np.array(taken, np.int64).reshape(-1, 2).T
     order = np.lexsort([j, i, id_ranks[j], id_ranks[i], partners.times[j], partners.times[i]])
-    return i[order], j[order], ", ".join(f"{n} by {name}" for name, n in removed.items() if n) or "none"
+    counts = [f"{n} by {name}" for name, n in removed.items() if n]
+    overlap = " (a pair can fail several rules)" * (len(counts) > 1)
+    return i[order], j[order], f"{', '.join(counts) or 'none'} removed{overlap}"
 
 
 def _group_scenes(scenes: pd.DataFrame, rules: PairRules) -> tuple[Partners, dict[str, int]]:

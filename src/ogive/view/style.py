@@ -324,7 +324,11 @@ def date_axis(ax: Axes, which: Literal["x", "y"] = "x") -> None:
     axis = ax.xaxis if which == "x" else ax.yaxis
     locator = AutoDateLocator()  # type: ignore[no-untyped-call]
     axis.set_major_locator(locator)
-    axis.set_major_formatter(ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
+    formatter = ConciseDateFormatter(locator)  # type: ignore[no-untyped-call]
+    # Ticks of days name their month. By default the axis would name only the last month, as "2022-Sep".
+    formatter.formats[2] = formatter.zero_formats[2] = "%d %b"
+    formatter.offset_formats[2] = "%Y"
+    axis.set_major_formatter(formatter)
     ax.tick_params(labelsize=8)
     axis.get_offset_text().set_fontsize(8)
 
