@@ -117,7 +117,7 @@ def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
     assert "modelled" not in page
     assert "measured on stable ground" in result.notes["Registration"]
     assert "within their 95 % interval" in result.notes["Errors"]
-    assert "<li>Sunlight. In the images, the ice seems to move by" in page
+    assert "<p>Sunlight. In the images, the ice seems to move by" in page
 
 
 @pytest.mark.long
@@ -132,9 +132,9 @@ def test_errors_that_fail_their_check_lead_the_report(result: run.RunResult, tmp
     og.write(flattering, output / run.VELOCITY, overwrite=True, progress=False)
     with caplog.at_level(logging.WARNING, "ogive"):
         printed = " ".join(invoke("report", output).stdout.split())
-    assert "Errors too small: Motion across the flow" in printed
+    assert "Take care: the errors are too small" in printed
     assert "errors are too small" in caplog.text
-    assert "<li>Warning: Motion across the flow" in (output / "report.html").read_text()
+    assert "<strong>Warning.</strong> Motion across the flow" in (output / "report.html").read_text()
 
 
 @pytest.mark.long

@@ -35,7 +35,7 @@ def folder(tmp_path):
     acquire(tmp_path, 0, 1)
     with (
         mock.patch.object(summary, "write", plain_report),
-        mock.patch.object(run._run, "check_errors", return_value=RunCheck("", None, False)),
+        mock.patch.object(run._reporting, "check_errors", return_value=RunCheck("", None, False)),
         mock.patch("ogive.view.layer_map"),
     ):
         yield tmp_path

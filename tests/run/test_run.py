@@ -234,6 +234,8 @@ def test_a_finished_run(finished: Path, world: World) -> None:
         "report.html",
         "map.png",
         "series.png",
+        "speed.tif",
+        "glaciers.csv",
         "pairs.csv",
         "methods.txt",
         "methods.tex",

@@ -34,11 +34,17 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     run_file.write_text(run_file.read_text().replace("ogive sample:", "Mine:"))
     result = CliRunner().invoke(cli.app, ["sample", str(folder)], catch_exceptions=False)
     assert result.exit_code == 0, result.output
-    assert re.search("loading.*searching.*matching 13 pairs.*filtering.*series.*report", result.stderr, re.S)
+    assert re.search("loading.*searching.*matching 23 pairs.*filtering.*series.*report", result.stderr, re.S)
     assert "rendering" not in result.stderr
     assert len(re.findall(r"finished in \d+\.\d s", result.stderr)) == 1
-    for name in ("map.png", "series.png", "report.html"):
-        assert str(folder / "result" / name) in result.stdout
+    assert re.search("map.png, series.png, speed.tif, glaciers.csv", result.stdout)
+    assert str(folder / "result" / "report.html") in result.stdout
+    assert len([line for line in result.output.splitlines() if " still " not in line]) <= 24
+    (speed, error), truth = (
+        re.search(r"Speed: +(\S+) ± (\S+)", result.stdout).groups(),
+        result.stdout.split("Truth:")[1],
+    )
+    assert abs(float(speed) - float(truth.split()[0])) < 1.96 * float(error)
     assert json.loads((folder / "result" / "run.json").read_text())["title"].startswith("Mine:")
     sample = og.sample(folder)
     series = og.open_velocity(folder / "result" / "series.zarr")

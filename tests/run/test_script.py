@@ -104,7 +104,7 @@ def test_a_program_that_is_printed_before_the_run_writes_its_stores(tmp_path: Pa
     (images := tmp_path / "images").mkdir()
     settings = write(images) | {"search": {"source": str(images)}, "stable": {"ice": str(images / "ice.gpkg")}}
     by_run, by_script = tmp_path / "run", tmp_path / "script"
-    with mock.patch.object(run._run, "_report_stores"), mock.patch("ogive.view.layer_map"):
+    with mock.patch.object(run._reporting, "_report_stores"), mock.patch("ogive.view.layer_map"):
         exec(script(RunConfig(output=str(by_script), **settings)), {"__name__": "__main__"})
         run.run(RunConfig(output=str(by_run), **settings), progress=False)
     velocity = og.open_velocity(by_script / run.VELOCITY)

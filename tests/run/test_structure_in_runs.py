@@ -110,7 +110,7 @@ def plain() -> Iterator[None]:
         mock.patch.object(analysis, "view", mock.MagicMock(spec=view.__all__)),
         mock.patch.object(Results, "add_figure"),
         mock.patch.object(summary, "tables", return_value={}),
-        mock.patch("ogive.run._run.check_errors", return_value=RunCheck("", None, failed=False)),
+        mock.patch("ogive.run._reporting.check_errors", return_value=RunCheck("", None, failed=False)),
     ):
         yield
 

@@ -96,7 +96,7 @@ def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, cap
 @pytest.mark.long
 @pytest.mark.slow
 def test_a_run_from_the_old_collection_resumes_and_gains_only_the_missing_scene(archive, sample, monkeypatch):
-    monkeypatch.setattr(run._run, "_report_stores", lambda *_, **__: None)
+    monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
     config = run.RunConfig(
         output="out",
         search={"aoi": [8.0, 46.46, 8.02, 46.47], "datetime": "2022"},

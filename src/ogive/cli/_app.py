@@ -4,7 +4,6 @@ import atexit
 import gc
 import io
 import json
-import logging
 import os
 import sys
 from contextlib import ExitStack, suppress
@@ -13,8 +12,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
-from rich.logging import RichHandler
 from typer.core import TyperGroup
 
 from ..core._advice import advise_in, translate
@@ -25,7 +22,9 @@ from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quot
 from ._advice import make_vocabulary
 from ._areas import areas, change
 from ._export import export
-from ._region import explain_region, finish_region
+from ._log import Verbose, show_log
+from ._region import explain_region
+from ._result import show_coverage, show_result
 from ._shell import Json, RunFile, StorePath, aside, console, show_table
 from ._stores import status, verify
 from ._training import finetune, train
@@ -89,6 +88,7 @@ def ogive(
     version: Annotated[
         bool, typer.Option("--version", callback=_say_version, is_eager=True, help="Print the version.")
     ] = False,
+    verbose: Verbose = False,
 ) -> None:
     """Glacier velocity cubes and time series from satellite scene archives."""
 
@@ -97,15 +97,14 @@ def ogive(
 def sample(
     folder: Annotated[Path, typer.Argument(help="Where to put scenes, stores and report.")] = Path("ogive-sample"),
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Start here: a map, a time series and a report of a small synthetic glacier, in a minute; needs no network."""
     with show_steps("loading ogive", not as_json):
         from ..run.sample import sample as make_sample
 
         result = make_sample(folder, progress=not as_json).run(progress=not as_json)
-    _finish(result, as_json, ("Pairs against truth",))
-    if not as_json:
-        typer.echo("Next: open the report in a browser. For your own glacier: ogive init")
+    show_result(result, as_json, verbose, advice="Open the report in a browser. For your own glacier: ogive init")
 
 
 @app.command()
@@ -113,13 +112,14 @@ def demo(
     folder: Annotated[Path, typer.Argument(help="Where to put scenes, stores and report.")] = Path("ogive-demo"),
     seed: Annotated[int, typer.Option(help="Seed of the synthetic glacier.")] = 0,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Run everything on a synthetic glacier with known motion; needs no network."""
     with show_steps("loading ogive", not as_json):
         from ..run.demo import demo as run_demo
 
         result = run_demo(folder, seed=seed, progress=not as_json)
-    _finish(result, as_json, ("Pairs against truth", "Series against truth", "Stable ground"))
+    show_result(result, as_json, verbose)
 
 
 @app.command()
@@ -288,31 +288,38 @@ def run(
     overwrite: Annotated[
         bool, typer.Option("--overwrite", help="Replace an earlier run in the output; matches that still fit are kept.")
     ] = False,
+    verbose: Verbose = False,
 ) -> None:
     """Do a run; run it again after an interruption and it goes on where it was."""
     with show_steps("loading ogive", not as_json):
         from .. import run as runs
 
         result = runs.run(runs.load(path), progress=not as_json, overwrite=overwrite)
-    _finish(result, as_json)
+    show_result(result, as_json, verbose)
 
 
 @app.command()
 def update(
-    path: Annotated[str, typer.Argument(help="The run file, or the output of its run.")], as_json: Json = False
+    path: Annotated[str, typer.Argument(help="The run file, or the output of its run.")],
+    as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Extend a finished run by the scenes that have come since; only new pairs are matched."""
     from ..run.update import update as extend
 
-    _finish(extend(path, progress=not as_json), as_json)
+    show_result(extend(path, progress=not as_json), as_json, verbose)
 
 
 @app.command()
-def report(folder: Annotated[Path, typer.Argument(help="Output folder of a run.")], as_json: Json = False) -> None:
+def report(
+    folder: Annotated[Path, typer.Argument(help="Output folder of a run.")],
+    as_json: Json = False,
+    verbose: Verbose = False,
+) -> None:
     """Write the report of a finished run anew."""
     from .. import run as runs
 
-    _finish(runs.report(folder), as_json)
+    show_result(runs.report(folder), as_json, verbose)
 
 
 app.command()(status)
@@ -333,52 +340,11 @@ def invert(
 
     store.write(solve(store.open_velocity(path), method=method, every=every), output, overwrite=overwrite, resume=True)
     console.print(f"{output}: written", markup=False, soft_wrap=True)
-    _tell_coverage(output)
+    show_coverage(output)
 
 
 for _command in (export, areas, change, train, finetune):
     app.command()(_command)
-
-
-def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground", "Flags")) -> None:
-    """Say where the results of a run are, and print these of its tables."""
-    from ..run import MAP
-
-    if hasattr(result, "units"):
-        finish_region(result, as_json)
-        return
-    if as_json:
-        typer.echo(result.to_json())
-        return
-    for name in names:
-        if name in result.tables:
-            show_table(console, name, result.tables[name], False)
-    for topic, text in result.notes.items():
-        console.print(f"{topic}: {text}", markup=False, highlight=False)
-    pictures = [result.report.parent / name for name in ("map.png", "series.png", "profile.png")]
-    files = [
-        ("matches", result.matches),
-        ("velocity", result.velocity),
-        ("map", result.velocity.parent / MAP),
-        ("series", result.series),
-        *(("figure", path) for path in pictures if path.exists()),
-        *(("areas" if path.parent != result.report.parent else "result", path) for path in result.files),
-        ("report", result.report),
-    ]
-    for kind, path in files:
-        if path is not None:
-            console.print(f"{kind:8}  {path}", markup=False, soft_wrap=True)
-    if result.series is not None:
-        _tell_coverage(result.series)
-
-
-def _tell_coverage(series: str | Path) -> None:
-    """Where a series has values, and what keeps the other cells from it: a store may be whole and yet hold none."""
-    from .. import store
-    from ..validate._why import coverage
-
-    for line in coverage(store.open_velocity(series)):
-        console.print(line, markup=False, highlight=False)
 
 
 def _print_any_letter() -> None:
@@ -405,10 +371,5 @@ def main() -> None:
     """Entry point: errors become one line and an exit code."""
     _collect_less()
     _print_any_letter()
-    logging.basicConfig(
-        level=logging.WARNING,
-        format="%(message)s",
-        handlers=[RichHandler(console=Console(stderr=True), show_path=False)],
-    )
-    logging.getLogger("ogive").setLevel(logging.INFO)
+    show_log()
     app()

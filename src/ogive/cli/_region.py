@@ -1,4 +1,4 @@
-"""What `explain`, `run`, `update` and `status` print for a region."""
+"""What `explain` and `status` print for a region."""
 
 import os
 from functools import partial
@@ -14,7 +14,6 @@ from ._shell import console, show_table
 
 if TYPE_CHECKING:
     from ..run import RunConfig
-    from ..run.region import RegionResult
 
 _say = partial(console.print, markup=False, highlight=False)
 _PLAN_COLUMNS = ["unit", "sensor", "ice_km2", "scenes", "pairs", "blocks", "read_gb", "core_hours", "price_eur"]
@@ -33,19 +32,6 @@ def explain_region(config: "RunConfig", calibrate: bool, as_json: bool) -> None:
     show_table(console, "Units", plan.units[_PLAN_COLUMNS], False)
     for line in (*plan.summarise(), *(f"Warning: {text}" for text in plan.warnings)):
         _say(line)
-
-
-def finish_region(result: "RegionResult", as_json: bool) -> None:
-    """Say where the products are; exit with 1 if a unit is missing from them."""
-    if as_json:
-        typer.echo(result.to_json())
-    else:
-        for topic, text in result.notes.items():
-            _say(f"{topic}: {text}")
-        for kind, path in result.files.items():
-            _say(f"{kind:8}  {path}", soft_wrap=True)
-    if result.failed:
-        raise typer.Exit(1)
 
 
 def find_region(path: str) -> str | None:

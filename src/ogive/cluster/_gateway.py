@@ -20,6 +20,7 @@ from distributed import Client
 
 from ..core._advice import advise
 from ..core._runtime.extras import assert_installed
+from ..core._runtime.progress import IS_PROGRESS
 from ..errors import ClusterError
 
 log = logging.getLogger("ogive")
@@ -75,7 +76,7 @@ def connect(min_workers: int | None, max_workers: int | None, timeout: float, op
         client.stop_cluster = weakref.finalize(client, keeper.stop_cluster)
     # On a hub the link is often only a path, which serves the hub's pages; JupyterLab's Dask panel needs the full URL.
     client.public_dashboard = urljoin(os.environ.get("JUPYTERHUB_PUBLIC_URL", ""), report.dashboard_link or "") or None
-    log.info("gateway cluster %s, dashboard: %s", report.name, client.public_dashboard)
+    log.info("gateway cluster %s, dashboard: %s", report.name, client.public_dashboard, extra=IS_PROGRESS)
     return client
 
 

@@ -6,16 +6,15 @@ A run is a list of calls of the functions below. For another workflow, print the
 from ..track._ice import choose_step
 from ._analyses.steps import write_analyses, write_masks
 from ._dispatch import analyse, run
+from ._reporting import open_results, report
 from ._run import (
     align_scenes,
     client_of,
     find,
     find_and_save_ground,
-    open_results,
     pairs_of,
     prepare,
     prepare_run,
-    report,
     resolve_config,
     save_config,
     without_empty,

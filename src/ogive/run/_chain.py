@@ -13,6 +13,7 @@ from ..scenes._remote.kept import keep_searches
 from . import _run
 from ._advice import RUN_FILE
 from ._analyses.steps import write_analyses, write_masks
+from ._reporting import report_run
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
 from ._steps.warmup import compile_in_background
@@ -69,4 +70,4 @@ def run_area(config: RunConfig, *, client: Any, overwrite: bool, **options: Any)
         variables = execute([preparation], config=config, overwrite=overwrite, **options)
         with _run.client_of(config, client) as client:
             stores = execute(steps, **variables, client=client)
-            return _run.report_run(Path(config.output), stores["matches"], stores["velocity"], stores["series"])
+            return report_run(Path(config.output), stores["matches"], stores["velocity"], stores["series"])

@@ -63,9 +63,10 @@ def run(
         See `prepare`, `ogive.write` and `ogive.measure_region`.
     """
     if not config.region.wanted:
-        return run_area(
-            config, client=client, progress=progress, kernel=kernel, watch=watch, items=items, overwrite=overwrite
-        )
+        with show_steps("", progress):
+            return run_area(
+                config, client=client, progress=progress, kernel=kernel, watch=watch, items=items, overwrite=overwrite
+            )
     if kernel is not None:
         raise ParameterError(
             "kernel", rule="must be one of ogive's kernels for a region", fix="name it in the run file"

@@ -1,4 +1,4 @@
-"""The steps of a run and its report; `_chain.py` has their order."""
+"""The steps of a run; `_chain.py` has their order."""
 
 import logging
 from collections.abc import Collection, Iterable, Iterator
@@ -37,10 +37,9 @@ from ..store.explain import explain
 from ..track import radar, track
 from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
-from . import summary
 from ._advice import OUTPUT, RUN_FILE
 from ._analyses.base import Analysis
-from ._analyses.steps import check_result_names, prepare_analyses, report_analyses, write_store
+from ._analyses.steps import check_result_names, prepare_analyses, write_store
 from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, map_motion, survey_speed
@@ -48,12 +47,11 @@ from ._html import reasons
 from ._schema.region import is_region
 from ._selection import NOTES, Selection
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
-from ._steps.areas import check_areas, check_periods, choose_dataset
+from ._steps.areas import check_areas, check_periods
 from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
-from ._steps.checks import check_errors
 from ._steps.cleaning import apply_filters
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
-from ._steps.mean import describe_map, renew_map, write_map
+from ._steps.mean import write_map
 from ._steps.outlines import assume_ice, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
 from ._steps.overwrite import clear_results
 from ._steps.quiet import suppress_log
@@ -63,14 +61,11 @@ from ._steps.stable import (
     check_masks,
     examine_ground,
     examines_ground,
-    ice_mask,
     save_ground,
-    stable_mask,
 )
 from ._steps.stored_pairs import find_enforced_pixel, label_stored_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
 from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, pair_rules
-from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, MEAN_MAP, RunResult
 
 log = logging.getLogger("ogive")
 
@@ -406,85 +401,3 @@ def save_config(config: RunConfig, output: Path) -> None:
     path, text = output / "run.json", strip_secrets(withdraw_outlines(config).model_dump_json(indent=2))
     if not path.exists() or path.read_bytes() != text.encode():
         write_file(path, text)
-
-
-@accepts_text
-@advise_in(RUN_FILE)
-def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) -> RunResult:
-    """Write or rewrite the report of a finished run.
-
-    Parameters
-    ----------
-    output : path
-        Folder of the run.
-    extra : dict of DataFrame, optional
-        Tables to put first, a comparison with a known truth for instance.
-
-    Raises
-    ------
-    StoreError
-        The run is not finished.
-    ParameterError
-        The folder holds no run.
-    """
-    config, velocity, series = open_results(output)
-    return _report_stores(config, store.open_velocity(Path(output) / MATCHES), velocity, series, extra=extra)
-
-
-def report_run(output: Path, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
-    """Write the report of open stores, with the settings that their run has saved."""
-    return _report_stores(_read_config(output), raw, velocity, series)
-
-
-def _report_stores(
-    config: RunConfig,
-    raw: xr.Dataset,
-    velocity: xr.Dataset,
-    series: xr.Dataset | None,
-    *,
-    extra: dict[str, pd.DataFrame] | None = None,
-) -> RunResult:
-    """Write the report of a run whose stores are open."""
-    output = Path(config.output)
-    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
-    begin_step("drawing figures and report")
-    stable, ice = stable_mask(config, raw), ice_mask(config, raw)
-    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
-    listed_reasons = reasons.list_reasons(config, raw, velocity, series) | {MEAN_MAP: describe_map(config, mean)}
-    notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
-    for doubt in filter(None, map(notes.get, DOUBTS)):
-        log.warning("%s", doubt)
-    check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
-    notes[FAILED_CHECK if check.failed else CHECK] = reasons.summarize_doubts(notes, velocity) + check.text
-    if check.table is not None:
-        tables[CHECK_TABLE] = check.table
-    if check.failed:
-        log.warning("%s", check.text)
-    chapters = report_analyses(config)
-    if config.areas.sources() or config.change.wanted:
-        from ._html.areas import report_areas  # loads matplotlib
-
-        chapters.insert(0, report_areas(config, choose_dataset(velocity, series)))
-    path = summary.write(output, config, raw, velocity, series, tables, notes, chapters, mean=mean)
-    stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
-    return RunResult(*stores, path, tables, notes).add_chapters(chapters)
-
-
-@accepts_text
-def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset | None]:
-    """Open a run's folder: return its settings, corrected pairs, and series or None. See `report` for the errors."""
-    output = Path(output)
-    config, velocity = _read_config(output), store.open_velocity(output / VELOCITY)
-    # Ignore a series left by an earlier run if the current settings produce none.
-    has_series = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
-    return config, velocity, store.open_velocity(output / SERIES) if has_series else None
-
-
-def _read_config(output: Path) -> RunConfig:
-    """Read the settings that a run has saved, which hold no secrets."""
-    if is_region(output):
-        fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
-        raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
-    if (config := read_saved_config(output)) is None:
-        raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    return restore_outlines(apply_stored_defaults(config.model_copy(update={"output": str(output)})))

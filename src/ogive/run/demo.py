@@ -1,9 +1,10 @@
 """The demo: the whole line on a synthetic glacier whose motion is known exactly.
 
-Renders an archive of scenes, searches its STAC catalogue, and runs a `run.yaml` like any user's. Then, because the
-truth is known, scores every pair and the series against it.
+Renders an archive of scenes, and measures the glacier with the defaults of `og.measure`; `run.yaml` names only the area
+and the archive. Then, because the truth is known, it scores the map, every pair and the series against it.
 """
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -21,9 +22,11 @@ from ..invert import invert
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
+from ._answer import FASTEST_SHARE
 
 SPEC = WorldSpec(n_sentinel2=26, n_landsat=10, start="2021-09-01", end="2022-12-01")
-"""Fifteen months with the change of the Sentinel-2 offset in the middle; about 50 pairs of 10 to 60 days."""
+"""Fifteen months with the change of the Sentinel-2 offset in the middle."""
+_SAMPLES_PER_CELL = 8
 
 
 class Known(Protocol):
@@ -59,18 +62,33 @@ def demo(
     folder.mkdir(parents=True, exist_ok=True)
     with show_steps(f"rendering {spec.n_sentinel2 + spec.n_landsat} scenes of a synthetic glacier", progress):
         world = make_world(folder / "world", spec, seed=seed, clip=True)
-        write_file(folder / "run.yaml", run_file(world))
-        config = runs.load(folder / "run.yaml")
-        result = runs.run(config, client=client, progress=progress)
-        return _add_scores(world, config, result)
+        path, text = folder / "run.yaml", run_file(world)
+        is_outdated = path.is_file() and path.read_text(encoding="utf-8") != text  # the demo of another version
+        config = runs.load(write_file(path, text))
+        result = runs.run(config, client=client, progress=progress, overwrite=is_outdated)
+        return add_truth(world, _add_scores(world, config, result))
+
+
+def add_truth(world: Known, result: runs.RunResult) -> runs.RunResult:
+    """Return a result with the true mean speed of the ice on its map below the measured one."""
+    mean = result.open_map()
+    pixels = grids.geobox_of(mean).zoom_out(1 / _SAMPLES_PER_CELL)
+    y, x = (grids.coordinates(pixels)[axis].values for axis in "yx")
+    period = (mean.attrs[f"time_coverage_{end}"].removesuffix("Z") for end in ("start", "end"))
+    speed = np.hypot(*world.glacier.window_velocity(*period, y[:, None], x))[world.glacier.ice(pixels)]
+    fastest = np.quantile(speed, 1 - FASTEST_SHARE / 2)
+    truth = f"{speed.mean():.1f} m/yr on average, {fastest:.1f} m/yr on the fastest ice"
+    rows = list(result.summary.items())
+    rows.insert(list(result.summary).index("Speed") + 1, ("Truth", truth))
+    return replace(result, summary=dict(rows))
 
 
 def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
     """The result with the truth in its report and in the figure of its series."""
     begin_step("comparing with the true motion")
-    corrected = store.open_velocity(result.velocity)
+    corrected = _add_true_velocity(world, store.open_velocity(result.velocity))
     assert result.series is not None
-    series = store.open_velocity(result.series)
+    series = store.open_velocity(result.series).compute()
     scores = {
         "Pairs against truth": pair_scores(world, corrected),
         "Series against truth": series_scores(world, series, corrected),
@@ -84,7 +102,6 @@ def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) ->
 
 def run_file(world: World) -> str:
     """The run file of the demo, as a user would write it."""
-    folder = world.catalog.parent
     x, y = _centre(world)
     content = {
         "title": "ogive demo: a synthetic glacier with known motion",
@@ -95,13 +112,6 @@ def run_file(world: World) -> str:
             "outlines": str(world.outlines),
             "max_cloud": 60,
         },
-        "cube": {"buffer": 1000},
-        "pairs": {"days": [10, 60]},
-        # 500 m/yr over 60 days are 82 m, that is 8 px of 10 m.
-        "kernel": {"name": "ncc", "chip": 24, "search": 12, "step": 8},
-        "stable": {"ice": str(world.outlines), "rock": str(folder / "rock.geojson")},
-        "filters": {"local_median": {}, "correlation": {"minimum": 0.6}},
-        "invert": {"every": "30D"},
         "points": {"centre line": [round(x, 1), round(y, 1)]},
     }
     return yaml.safe_dump(content, sort_keys=False)
@@ -112,14 +122,14 @@ def pair_scores(world: Known, velocity: xr.Dataset) -> pd.DataFrame:
 
     The truth of a pair is the displacement of the particle that is at the cell's centre at date 1.
     """
+    velocity = _add_true_velocity(world, velocity)
     ice, metre = world.glacier.ice(grids.geobox_of(velocity)), 10.0
     parts: dict[str, list[Any]] = {"ice": [], "rock": []}
     for k in range(velocity.sizes["mid_date"]):
-        pair = velocity.isel(mid_date=k).compute()
-        true_vy, true_vx = _true_velocity(world, pair)
+        pair = velocity.isel(mid_date=k)
         scale = float(pair["date_dt"]) / grids.YEAR_DAYS / metre
         for name, where in (("ice", ice), ("rock", ~ice)):
-            columns = [pair["vx"].values - true_vx, pair["vy"].values - true_vy]
+            columns = [pair[v].values - pair[f"true_{v}"].values for v in ("vx", "vy")]
             for v in ("vx", "vy"):
                 error = pair[f"{v}_error_px"].values
                 # A vector that could not be refined has the error of its pair.
@@ -136,9 +146,9 @@ def series_scores(world: World, series: xr.Dataset, velocity: xr.Dataset) -> pd.
     """The series against the exact mean velocity of its windows, in meter/year; and against the best single pair.
 
     The best pair is chosen knowing the truth, among those that see at least half of the ice (or rock). A mean over its
-    60 days is easier than one over 30, so the inversion is also asked for exactly its days, on exactly its cells.
+    many days is easier than one over 30, so the inversion is also asked for exactly its days, on exactly its cells.
     """
-    ice = world.glacier.ice(grids.geobox_of(series))
+    ice, velocity = world.glacier.ice(grids.geobox_of(series)), _add_true_velocity(world, velocity)
     rows = []
     for name, where in (("ice", ice), ("rock", ~ice)):
         rows.append({"ground": name, "result": "series, 30 days", **_score(_against_windows(world, series, where))})
@@ -163,8 +173,8 @@ def _best_pair(world: World, velocity: xr.Dataset, where: Any) -> tuple[int, dic
     """Position and score of the pair with the least RMSE against its own mean velocity."""
     scores = []
     for k in range(velocity.sizes["mid_date"]):
-        pair = velocity.isel(mid_date=k).compute()
-        vy, vx = _true_velocity(world, pair)
+        pair = velocity.isel(mid_date=k)
+        vy, vx = pair["true_vy"].values, pair["true_vx"].values
         errors: dict[str, Any] = {f"error_v{a}": np.full(where.shape, float(pair[f"v{a}_error"])) for a in "xy"}
         scores.append(validate.against_truth(pair["vx"].values, pair["vy"].values, vx, vy, where=where, **errors))
     widest = max(s["valid"] for s in scores)
@@ -173,10 +183,14 @@ def _best_pair(world: World, velocity: xr.Dataset, where: Any) -> tuple[int, dic
     return best, scores[best]
 
 
-def _true_velocity(world: Known, pair: xr.Dataset) -> Any:
-    """vy, vx: the displacement of the particles that are at the centres of the cells at date 1."""
-    t1, t2 = (pair[f"acquisition_date_img{n}"].values for n in (1, 2))
-    return world.glacier.mean_velocity(t1, t2, pair["y"].values[:, None], pair["x"].values[None, :])
+def _add_true_velocity(world: Known, velocity: xr.Dataset) -> xr.Dataset:
+    """Load pairs, and add `true_vx` and `true_vy` of the particles that are at the centres of the cells at date 1."""
+    if "true_vx" in velocity:
+        return velocity
+    y, x = velocity["y"].values[:, None], velocity["x"].values[None, :]
+    dates = zip(*(velocity[f"acquisition_date_img{n}"].values for n in (1, 2)), strict=True)
+    vy, vx = np.moveaxis([world.glacier.mean_velocity(t1, t2, y, x) for t1, t2 in dates], 1, 0)
+    return velocity.compute().assign(true_vx=(("mid_date", "y", "x"), vx), true_vy=(("mid_date", "y", "x"), vy))
 
 
 def _table(rows: list[dict[str, Any]], unit: str) -> pd.DataFrame:

@@ -84,7 +84,8 @@ def measure(
     Returns
     -------
     RunResult
-        `open_velocity()` and `open_series()` return the data. Print it to see the chosen settings and their reasons.
+        Print it to see how fast the ice flows. `open_map()`, `open_series()` and `open_velocity()` return the data,
+        and `notes` has the chosen settings with their reasons.
 
     Raises
     ------
@@ -115,7 +116,7 @@ def measure(
         query |= {"outlines": inputs.name("outlines", query["outlines"])} if "outlines" in query else {}
     config = make_config({**settings, "search": query, "output": folder}, "measure")
 
-    with show_steps("measuring the ice velocity", progress), advise_in(MEASURE):
+    with show_steps("", progress), advise_in(MEASURE):
         check_output(config)
         items = None if scenes is None else find(config, source=scenes)
         with inputs.save():

@@ -2,7 +2,7 @@
 
 import base64
 import io
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -246,10 +246,18 @@ def _render_page(
     provenance: Mapping[str, Any],
     alerts: Iterable[tuple[str, str]] = (),
     files: Iterable[tuple[str, str]] = (),
+    answer: Mapping[str, str] | None = None,
+    folded: Collection[str] = (),
 ) -> str:
-    """Return the page. `alerts` (heading, text) come first; `files` (relative path, text) become links."""
+    """Return the page.
+
+    The rows of `answer` come first, then `alerts` (heading, text). Sections whose heading is in `folded` open on a
+    click, as the provenance does. `files` (relative path, text) become links.
+    """
     return _template().render(
         title=title,
+        answer=answer or {},
+        folded=folded,
         alerts=list(alerts),
         summary=list(summary),
         sections=[(heading, [_block(part) for part in parts]) for heading, parts in sections if parts],
@@ -259,8 +267,10 @@ def _render_page(
 
 
 def _flat(tree: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
-    """Nested mappings as dotted keys; long lists by their length and first entries."""
+    """Nested mappings as dotted keys; long lists by their length and first entries; no empty values."""
     for key, value in tree.items():
+        if value is None or (isinstance(value, str | list | tuple) and not value):
+            continue
         if isinstance(value, Mapping):
             yield from _flat(value, f"{prefix}{key}.")
         elif isinstance(value, list | tuple):
@@ -269,4 +279,4 @@ def _flat(tree: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]
             entries = ", ".join(text if len(text) <= _LONGEST_ENTRY else f"{text[:_LONGEST_ENTRY]}…" for text in texts)
             yield f"{prefix}{key}", f"{len(value)} entries: {entries}, …" if long else entries
         else:
-            yield f"{prefix}{key}", MISSING if value is None else str(value)
+            yield f"{prefix}{key}", str(value)

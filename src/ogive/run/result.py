@@ -1,7 +1,5 @@
-"""The result of a run: the paths of its outputs, its chosen settings, and its map."""
+"""The result of a run: its answer, the paths of its outputs, and its chosen settings."""
 
-import base64
-import html
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -14,7 +12,9 @@ import xarray as xr
 from .. import store
 from ..core._advice import advise
 from ..errors import ParameterError
+from ._display import format_html, format_rows, shorten_path
 from ._schema import elevation, structure
+from ._steps.exports import GLACIERS, is_export, list_exports
 from ._steps.records import list_results, read_result_table
 from .config import MAP
 from .report import Chapter
@@ -25,17 +25,21 @@ NARROW, CHANGED_OUTLINES = "Narrow ice", "Outlines"
 """Keys of `RunResult.notes` for ice narrower than a chip, and for outlines that changed after matching began."""
 ICE, MOVING_GROUND = "Ice", "Moving ground"
 """Keys of `RunResult.notes` for the outlines that the run assumed, and for ground off the outlines that moves."""
-DOUBTS = (MOVING_GROUND, CHANGED_OUTLINES)
+SQUARE_CHIPS = "Square chips"
+"""Key of `RunResult.notes` for outlined ice that is narrower than the square chips that matched it."""
+DOUBTS = (MOVING_GROUND, CHANGED_OUTLINES, SQUARE_CHIPS)
 """The notes that put all velocities in doubt. They come first, as warnings."""
 MEAN_MAP = "Mean map"
 """Key of `RunResult.notes` for the cover of the mean map, and the values that need care."""
 CHECK_TABLE = "Check of the errors"
 """Key of `RunResult.tables` for the statistics of that check."""
+SPEED_TABLE = "Speed"
+"""Key of `RunResult.tables` for the numbers of the summary."""
 
 
 @dataclass(frozen=True, repr=False)
 class RunResult:
-    """The paths of a run's outputs, and the tables of its report. A notebook displays it with its map.
+    """The result of a run. Printed, it says how fast the ice flows; a notebook also shows the map.
 
     Parameters
     ----------
@@ -47,6 +51,8 @@ class RunResult:
         The regular time series.
     report : Path
     tables : dict of DataFrame
+        The tables of the report. "Speed" has the numbers of the summary [meter/year]: the mean `v` of the outlined ice
+        in the area, the median `v_fastest` of its fastest twentieth, their errors, and the measured share `cover`.
     notes : dict of str to str
         The chosen settings and their reasons, under the keys "Matching", "Pairs", "Stable ground", "Registration",
         "Sunlight" (if enabled), "Time series" and "Mean map". "Warning" is present if the ice left the search range.
@@ -54,9 +60,12 @@ class RunResult:
         the means and the change, "Elevation" and "Structure" the results of those sections. "Narrow ice" says how ice
         narrower than a chip was matched, and "Outlines" is present if they have changed since the matches were begun.
         "Ice" says which outlines were assumed, "Moving ground" that they seem to lack ice, and "Grid" how scenes of
-        other zones or pixel sizes were matched.
+        other zones or pixel sizes were matched. "Square chips" warns that they were wider than the outlined ice.
     files : tuple of Path
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
+    summary : dict of str to str
+        The rows that are printed: "Place", "Images", "Period", "Speed", "Measured", any doubts under "Take care", and
+        the findings of further sections.
     """
 
     matches: Path
@@ -66,11 +75,24 @@ class RunResult:
     tables: dict[str, pd.DataFrame]
     notes: dict[str, str] = field(default_factory=dict)
     files: tuple[Path, ...] = ()
+    summary: dict[str, str] = field(default_factory=dict)
 
     @property
     def map(self) -> Path:
         """The path of the speed map, a PNG image."""
         return self.report.parent / "map.png"
+
+    def read_glaciers(self) -> pd.DataFrame:
+        """Read the mean velocity of each glacier in the area, the largest first; the columns of `areas.table`.
+
+        Raises
+        ------
+        ParameterError
+            The run has no outlines.
+        """
+        if not is_export(path := self.report.parent / GLACIERS):
+            raise ParameterError(GLACIERS, rule="is no result of this run", fix=advise("name outlines in {ice=}"))
+        return read_result_table(path)
 
     def open_velocity(self) -> xr.Dataset:
         """Lazily open the corrected and filtered velocities of all pairs."""
@@ -151,12 +173,12 @@ class RunResult:
 
     def add_chapters(self, chapters: Iterable[Chapter]) -> "RunResult":
         """Return the result with the tables, notes and files of further sections."""
-        tables, notes, files = dict(self.tables), dict(self.notes), list(self.files)
+        tables, notes, files, summary = dict(self.tables), dict(self.notes), list(self.files), dict(self.summary)
         for chapter in chapters:
             tables |= chapter.tables
-            notes[chapter.topic] = chapter.note
+            notes[chapter.topic] = summary[chapter.topic] = chapter.note
             files += chapter.files
-        return replace(self, tables=tables, notes=notes, files=tuple(files))
+        return replace(self, tables=tables, notes=notes, files=tuple(files), summary=summary)
 
     def _find(self, name: str, setting: str) -> Path:
         """Return the path of the result of an analysis; raise a ParameterError if the run has none."""
@@ -166,26 +188,23 @@ class RunResult:
         return path
 
     def to_json(self) -> str:
-        """Serialise the paths, tables and notes as JSON."""
+        """Serialise the summary, paths, tables and notes as JSON."""
         tables = {
             name: json.loads(table.to_json(orient="records", date_format="iso")) for name, table in self.tables.items()
         }
         return json.dumps({**vars(self), "tables": tables}, default=str)
 
     def __repr__(self) -> str:
-        return "\n".join(f"{name + ':':15}{text}" for name, text in self._rows())
+        return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
-        align_left = 'style="text-align:left"'
-        rows = "".join(
-            f"<tr><th {align_left}>{name}</th><td {align_left}>{html.escape(text)}</td></tr>"
-            for name, text in self._rows()
-        )
-        if not self.map.is_file():
-            return f"<table>{rows}</table>"
-        png = base64.b64encode(self.map.read_bytes()).decode("ascii")
-        image = f'<img alt="Map of surface speed" style="max-width:min(100%,760px)" src="data:image/png;base64,{png}">'
-        return f"{image}<table>{rows}</table>"
+        return format_html(self.list_rows(), self.map.read_bytes() if self.map.is_file() else None, self.notes)
 
-    def _rows(self) -> list[tuple[str, str]]:
-        return [*self.notes.items(), ("Map", str(self.map)), ("Report", str(self.report))]
+    def list_rows(self) -> dict[str, str]:
+        """Return what is printed: the summary, the path of the report, and the names of the main files beside it."""
+        folder = self.report.parent
+        names = [self.map.name, "series.png", "profile.png", *list_exports(folder), MAP]
+        names += [self.series.name] if self.series else []
+        names += [self.velocity.name, *(path.relative_to(folder).parts[0] for path in self.files)]
+        files = ", ".join(name for name in dict.fromkeys(names) if (folder / name).exists())
+        return self.summary | {"Report": shorten_path(self.report), "Beside it": files}

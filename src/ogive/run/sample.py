@@ -14,7 +14,7 @@ from ..store import open_velocity
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import make_surface, make_world
-from .demo import pair_scores
+from .demo import add_truth, pair_scores
 
 SPEC = WorldSpec(
     size_km=(3.0, 4.2),
@@ -30,7 +30,7 @@ SPEC = WorldSpec(
 """Clear scenes around the speed-up of June. Clouds, snow and a second sensor are the demo's."""
 
 _MARK = "# ogive's sample."
-_RUN_FILE = """{mark} For your own glacier, copy this file and change search, stable and points.
+_RUN_FILE = """{mark} For your own glacier, copy this file and change search and points.
 title: "ogive sample: a synthetic glacier with known motion"
 output: result
 search:
@@ -40,10 +40,6 @@ search:
   datetime: 2022-04/2022-09
   sensor: sentinel-2
   max_cloud: 40
-pairs:
-  days: [10, 60]  # without this, the run chooses them by the speed of the ice
-stable:
-  ice: world/outlines.geojson
 invert:
   every: 15D
 points:
@@ -80,10 +76,10 @@ class Sample:
 
     def run(self, *, progress: bool = True) -> runs.RunResult:
         """Do what `run.yaml` says: stores, `map.png`, `series.png` and `report.html` in `result/`."""
-        with show_steps("reading run.yaml", progress):
-            result: runs.RunResult = runs.run(runs.load(self.folder / "run.yaml"), progress=False)
+        with show_steps("", progress):
+            result: runs.RunResult = runs.run(runs.load(self.folder / "run.yaml"), progress=progress)
             errors = self.errors(open_velocity(result.velocity))
-        return replace(result, tables={"Pairs against truth": errors, **result.tables})
+        return add_truth(self, replace(result, tables={"Pairs against truth": errors, **result.tables}))
 
     def errors(self, velocity: xr.Dataset) -> pd.DataFrame:
         """Pairs against the true motion, on ice and on rock: valid share, bias and RMSE [px], coverage of the errors.

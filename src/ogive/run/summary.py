@@ -20,14 +20,17 @@ from ..core._velocity.median_map import map_at
 from ..cube.places import name_points
 from ..errors import enough_memory
 from ..validate._why import coverage
+from ._analyses.exhibits import show_table
 from ._html import text as _wording
 from ._html.background import background as background
 from ._paper import FILES, describe_run, phrases
 from ._steps.alignment import load_alignment
+from ._steps.exports import GEOTIFF, GLACIERS, list_exports
 from ._steps.mean import estimate_run_map
 from ._steps.stable import ice_outlines
-from .report import Chapter, Exhibit, write_report
-from .result import CHECK, DOUBTS, FAILED_CHECK, ICE, MEAN_MAP, NARROW
+from .config import MAP, MATCHES, SERIES, VELOCITY
+from .report import Chapter, Exhibit, _render_page
+from .result import CHECK, DOUBTS, FAILED_CHECK, MEAN_MAP
 
 if TYPE_CHECKING:
     from .config import RunConfig
@@ -35,8 +38,28 @@ if TYPE_CHECKING:
 MOST_PAIRS = 300
 """The report has a row for each pair up to so many, and for each year beyond."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
-_ELSEWHERE = ("Warning", "Sunlight", MEAN_MAP, NARROW, ICE, *DOUBTS, *_ACCURACY)
+_ELSEWHERE = ("Warning", MEAN_MAP, *DOUBTS, *_ACCURACY)
 """Notes that have a place of their own in the report."""
+_FOLDED = ("What was chosen, and why", "Coverage", "Accuracy", "Image pairs")
+_GLACIER_HEADINGS = {
+    "id": "Id",
+    "name": "Name",
+    "area": "Area (km²)",
+    "v": "Speed (m/yr)",
+    "v_error": "1σ (m/yr)",
+    "cover": "Measured (%)",
+    "note": "Note",
+}
+_FILES = {
+    GEOTIFF: "The mean map for a GIS: speed, both components and their 1σ errors, in m/yr.",
+    GLACIERS: "The mean velocity of each glacier in m/yr, its measured share (cover), and its area in m².",
+    MAP: "The mean map with all its variables. Zarr stores are folders; open them with xarray or ogive.open_velocity.",
+    SERIES: "The time series.",
+    VELOCITY: "The corrected and filtered velocities of all pairs.",
+    MATCHES: "The same before correction and filters.",
+    "pairs.csv": "The dates, valid shares and offsets of all pairs.",
+    "run.json": "All settings of the run.",
+}
 
 
 def tables(
@@ -165,11 +188,14 @@ def write(
     chapters: Sequence[Chapter] = (),
     *,
     mean: xr.Dataset | None = None,
+    answer: dict[str, str] | None = None,
+    glaciers: pd.DataFrame | None = None,
 ) -> Path:
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
     `found` are the tables of `tables`, `notes` those of `RunResult`, `chapters` those of areas and analyses. `mean`
-    is the run's mean map; by default it is estimated here.
+    is the run's mean map; by default it is estimated here. The page begins with the rows of `answer`, and lists the
+    table of `glaciers`.
 
     Returns
     -------
@@ -202,17 +228,19 @@ def write(
     if windows is not None:
         shares["series"] = windows.valid
     shares["map"] = float(mean["v"].notnull().mean())
-    glaciers = _figures.list_glacier_ids(config, outlines)
+    glacier_ids = _figures.list_glacier_ids(config, outlines)
     last = corrected if series is None else series
     analyses = [phrases.STEPS["mean_map"], *(chapter.methods for chapter in chapters)]
-    methods = describe_run(last, corrected, glaciers, alignment=load_alignment(output), analyses=analyses)
+    methods = describe_run(last, corrected, glacier_ids, alignment=load_alignment(output), analyses=analyses)
     methods.write(output, overwrite=True)
     sections: dict[str, list[str | Exhibit]] = {
-        "Surface speed": [*results, *profile],
+        "Surface speed": [results[0], *filter(None, [notes.get(MEAN_MAP)]), *results[1:], *profile],
+        "Glaciers": [] if glaciers is None else [_show_glaciers(glaciers)],
         **{chapter.heading: list(chapter.parts) for chapter in chapters},
-        "What was chosen, and why": [f"{topic}. {text}" for topic, text in notes.items() if topic not in _ELSEWHERE],
         "Methods": [methods.text],
+        "What was chosen, and why": [f"{topic}. {text}" for topic, text in notes.items() if topic not in _ELSEWHERE],
         "Coverage": [
+            *_wording.findings(raw, shares, found.get("Stable ground"), windows),
             _wording.VALID,
             _wording.shares_table(shares),
             *([] if series is None else [_wording.without_advice(coverage(series))]),
@@ -220,31 +248,45 @@ def write(
             *reasons,
         ],
         "Accuracy": [
-            _wording.ERRORS if "Stable ground" in found else _wording.UNCORRECTED,
+            *([_wording.ERRORS] if "Stable ground" in found else []),
             *(notes[topic] for topic in _ACCURACY if topic in notes),
             *exhibits.values(),
         ],
         "Image pairs": [*([_figures.pair_network(raw)] if len(pairs) > 1 else []), *listing],
     }
-    findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
-    if series is None and config.invert is not None and "Time series" in notes:
-        findings.append(notes["Time series"])
-    findings += [
-        f"{topic}. {notes[topic]}" for topic in (ICE, MEAN_MAP, NARROW, "Sunlight", "Parallax") if topic in notes
-    ]
-    findings += [f"{chapter.topic}. {chapter.summary}" for chapter in chapters if chapter.summary]
-    warnings = [f"Warning: {notes[topic]}" for topic in ("Warning", *DOUBTS, FAILED_CHECK) if topic in notes]
-    warnings += [f"Warning: {text}" for chapter in chapters for text in chapter.warnings]
-    return write_report(
-        output / "report.html",
-        title=config.title,
-        tables={},
-        figures={},
-        sections=sections,
-        files={path.name: text for chapter in chapters for path, text in chapter.files.items() if text} | FILES,
-        summary=[*warnings, *findings],
-        provenance={**json.loads(raw.attrs["provenance"]), "run": config.model_dump()},
+    warnings = [notes[topic] for topic in ("Warning", *DOUBTS, FAILED_CHECK) if topic in notes]
+    warnings += [_wording.UNCORRECTED] * (provenance.correction(corrected).state == "none")
+    warnings += [text for chapter in chapters for text in chapter.warnings]
+    rows = dict(answer or {})
+    rows.pop("Take care", None)  # the warnings follow in full
+    missing = {GEOTIFF, GLACIERS} - set(list_exports(output)) | ({SERIES} if series is None else set())
+    files = {name: text for name, text in _FILES.items() if name not in missing}
+    files |= {path.name: text for chapter in chapters for path, text in chapter.files.items() if text} | FILES
+    settings = config.model_dump(exclude=_list_unused_sections(config))
+    page = _render_page(
+        config.title,
+        [],
+        sections.items(),
+        answer=rows | {chapter.topic: chapter.summary for chapter in chapters if chapter.summary},
+        alerts=[("Warning", text) for text in warnings],
+        folded=_FOLDED,
+        files=files.items(),
+        provenance={**json.loads(raw.attrs["provenance"]), "run": settings},
     )
+    return write_file(output / "report.html", page)
+
+
+def _show_glaciers(glaciers: pd.DataFrame) -> Exhibit:
+    """Return the largest glaciers of `glaciers.csv` under headings in words."""
+    shown = pd.DataFrame(glaciers).assign(area=glaciers["area"] / 1e6)
+    headings = {name: text for name, text in _GLACIER_HEADINGS.items() if name != "name" or shown["name"].any()}
+    note = "Means of the whole outline, margins included. A glacier has none if less than half of it was measured."
+    return show_table(GLACIERS, "Mean speed of each glacier", shown, headings, note)
+
+
+def _list_unused_sections(config: "RunConfig") -> set[str]:
+    optional = ("region", "areas", "change", "elevation", "structure")
+    return {name for name in optional if getattr(config, name) == type(config).model_fields[name].default}
 
 
 def sentences(

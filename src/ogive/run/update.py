@@ -30,6 +30,7 @@ from ..core._attrs import GEOMETRIES
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url
+from ..core._runtime.progress import begin_step, show_steps
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
@@ -55,6 +56,7 @@ from ._chain import Step, execute, plan_steps
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._dispatch import run
+from ._reporting import report
 from ._run import (
     client_of,
     find,
@@ -62,7 +64,6 @@ from ._run import (
     open_corrected,
     open_run_cube,
     pairs_of,
-    report,
     save_config,
     without_empty,
 )
@@ -103,7 +104,7 @@ from .result import RunResult
 
 log = logging.getLogger("ogive")
 
-
+_NOTHING_NEW = {"Update": "Nothing is new, so the results stay as they are."}
 _SAMPLE_RADIUS_CELLS = 16
 """Half the side of the window that is matched again to recover an alignment [cells]."""
 
@@ -161,13 +162,13 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
     if stacked or stack_of(config.make_kernel(), config.stack) is not None:
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)
-    with client_of(config, client) as client, keep_searches(config.output, renew=True):
+    with show_steps("", progress), client_of(config, client) as client, keep_searches(config.output, renew=True):
         variables = execute(_plan_update(), config=config, client=client, progress=progress, workers=config.workers)
         if is_report_outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
     series = output / SERIES if variables["series"] is not None else None
-    return RunResult(output / MATCHES, output / VELOCITY, series, output / "report.html", {})
+    return RunResult(output / MATCHES, output / VELOCITY, series, output / "report.html", {}, summary=_NOTHING_NEW)
 
 
 def _plan_update() -> list[Step]:
@@ -260,6 +261,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     # 3. Find the new pairs.
     new_pairs = _select_new_pairs(row_of, stored, cube)
     log.info("%s: %s", path.name, format_count(len(new_pairs), "new pair"))
+    begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}" * bool(new_pairs))
     paired = {scene for pair in (*stored_pairs, *new_pairs) for scene in pair}
     save_left_out(list_left_out(config, items, cube, paired, cube.encoding["copies"]), path.parent)
 

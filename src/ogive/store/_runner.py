@@ -15,7 +15,7 @@ from ..cluster._affinity import Rows, Task
 from ..cluster._execute import execute
 from ..core import options
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
-from ..core._runtime.progress import on_compiling
+from ..core._runtime.progress import count_blocks, on_compiling
 from ..core._runtime.unreadable import log_unreadable
 from ..core._runtime.words import format_count
 from ..core._storage._ledger import Ledger, Plan, key_of, list_checksums
@@ -219,8 +219,9 @@ def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, A
 
 @contextmanager
 def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
-    if not show:
-        yield lambda: None
+    advance = count_blocks(total, done) if show else lambda: None
+    if advance is not None:  # a run shows its steps as lines, so a bar would be a second style
+        yield advance
         return
     from rich import progress as rich
 

@@ -4,11 +4,10 @@ Significant cells set the colours and get arrows. Any other cell is either known
 has an error that spans much of the colour bar, and fades.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import xarray as xr
-from matplotlib.colors import Normalize
 from numpy.typing import NDArray
 from scipy import ndimage
 
@@ -18,6 +17,9 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
 from ..products._layers import bounds_of
+
+if TYPE_CHECKING:
+    from matplotlib.colors import Normalize
 
 FADED = "too uncertain"
 """What a legend says of faded speeds."""
@@ -52,7 +54,7 @@ def find_significant(speed: NDArray[Any], errors: NDArray[Any] | None) -> NDArra
     return np.asarray((exceeds & (votes >= _MAJORITY)) | (speed > _SIGMAS_ALONE * errors))
 
 
-def find_faded(speed: NDArray[Any], errors: NDArray[Any] | None, norm: Normalize) -> NDArray[np.bool_] | None:
+def find_faded(speed: NDArray[Any], errors: NDArray[Any] | None, norm: "Normalize") -> NDArray[np.bool_] | None:
     """Find the cells that are not significant, and not known to be slow beside the colours; None without errors."""
     if errors is None:
         return None

@@ -5,6 +5,7 @@ it begins, and again while it lasts. The last line gives the time that all have 
 """
 
 import logging
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -17,10 +18,14 @@ T = TypeVar("T")
 
 log = logging.getLogger("ogive")
 
+IS_PROGRESS = {"is_progress": True}
+"""The `extra` of a line of the log that a command shows without `--verbose`, because the user is waiting."""
 INTERVAL_S = 5.0
 """Shortest time between two lines about the same work."""
 _MIN_FRACTION_OF_STEP = 0.2
 """The interval grows to this fraction of the step's duration, so that a run of hours does not fill the screen."""
+_MIN_BLOCKS_FOR_ESTIMATE = 10
+"""The first blocks end together, so they tell no rate."""
 
 
 class Progress:
@@ -51,7 +56,7 @@ class Progress:
         return INTERVAL_S
 
     def _write(self, template: str, *values: object) -> None:
-        log.info(template, *values)
+        log.info(template, *values, extra=IS_PROGRESS)
 
 
 class _StepProgress(Progress):
@@ -60,8 +65,9 @@ class _StepProgress(Progress):
     def __init__(self) -> None:
         super().__init__("  still %s%s%s")
         self._start_time = self._step_start_time = self._last_line_time
-        self._step = self.count = ""
+        self._step, self.count = "working", ""
         self.compiling = False
+        self._open_length = 0
         self.finished = Event()
 
     def begin(self, description: str) -> None:
@@ -82,7 +88,16 @@ class _StepProgress(Progress):
 
     def _write(self, template: str, *values: object) -> None:
         self.compiling = False
-        sys.stderr.write(f"{self._last_line_time - self._start_time:4.0f} s  {template % values}\n")
+        line, end = f"{self._last_line_time - self._start_time:4.0f} s  {template % values}", "\n"
+        if template is self._template and _can_rewrite_lines():
+            line, end = line[: shutil.get_terminal_size((120, 0)).columns - 1], "\r"
+        sys.stderr.write(f"{line:{self._open_length}}{end}")
+        self._open_length = len(line) if end == "\r" else 0
+
+
+def _can_rewrite_lines() -> bool:
+    """Test for a terminal or a notebook, where the next line can replace one that says "still"."""
+    return type(sys.stderr).__module__.startswith("ipykernel") or bool(getattr(sys.stderr, "isatty", bool)())
 
 
 _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progress", default=None)
@@ -111,9 +126,27 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
 
 
 def begin_step(description: str) -> None:
-    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `show_steps`."""
-    if (progress := _step_progress.get()) is not None:
+    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `show_steps`, or without a description."""
+    if description and (progress := _step_progress.get()) is not None:
         progress.begin(description)
+
+
+def count_blocks(total: int, done: int) -> Callable[[], None] | None:
+    """Return a function to call after each block, which adds their count and the time left to the current step's lines.
+
+    Returns None outside `show_steps`.
+    """
+    if (progress := _step_progress.get()) is None:
+        return None
+    start_time, numbers = time.monotonic(), iter(range(done + 1, total + 1))
+
+    def advance() -> None:
+        number = next(numbers, total)
+        minutes = (time.monotonic() - start_time) / max(number - done, 1) * (total - number) / 60
+        is_telling = minutes >= 1 and number - done >= _MIN_BLOCKS_FOR_ESTIMATE
+        progress.count = f", {number} of {total} blocks" + f", about {minutes:.0f} min left" * is_telling
+
+    return advance
 
 
 def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:

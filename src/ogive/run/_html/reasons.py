@@ -13,10 +13,11 @@ from ...core import ground, provenance
 from ...core._runtime.words import format_count
 from ...core._velocity.vector_errors import registration_error
 from ...cube import masks
+from ...cube._narrow import describe_square_chips, find_narrow
 from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
 from ...track import radar
-from ...track._ice import AUTO, find_narrow
+from ...track._ice import AUTO
 from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
@@ -30,7 +31,7 @@ from .._steps.stable import load_ground
 from .._steps.sunlight import describe_sunlight
 from ..config import MATCHES, RunConfig
 from ..report import format_value
-from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW
+from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW, SQUARE_CHIPS
 
 _SOURCES = {
     Source.STABLE_GROUND: "measured on stable ground",
@@ -146,15 +147,15 @@ def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
     )
 
 
-def summarize_doubts(notes: dict[str, str], velocity: xr.Dataset) -> str:
-    """Return the sentence that comes before the check of the errors; "" without a doubt about ground or outlines."""
+def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
+    """Name in a few words each doubt about the ground, the outlines or the chips of a run."""
     doubts = {
+        "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
         "the outlines are not those of the matches": CHANGED_OUTLINES in notes,
         "no pair is corrected on stable ground": provenance.correction(velocity).state == "none",
     }
-    found = [doubt for doubt, applies in doubts.items() if applies]
-    return f"Take care: {', and '.join(found)}. " if found else ""
+    return [doubt for doubt, applies in doubts.items() if applies]
 
 
 def _describe_grid(config: RunConfig, raw: xr.Dataset) -> str:
@@ -221,7 +222,12 @@ def describe_narrow_ice(config: RunConfig, raw: xr.Dataset) -> dict[str, str]:
     if begun is None:
         text = f"Only square chips were matched, so ice {narrower} may read too slow."
         advice = " A new run with the kernel multipass and outlines in stable.ice matches it in strips along the flow."
-        return {NARROW: text + advice * (raw.attrs.get("source") != radar.SOURCE)}
+        advice *= raw.attrs.get("source") != radar.SOURCE
+        if (outlines := config.stable.ice) is not None:
+            shapes, crs = masks.as_shapes(outlines, raw), config.stable.crs
+            if warning := describe_square_chips(raw, lambda pixels: masks.rasterize(shapes, pixels, crs=crs)):
+                return {SQUARE_CHIPS: warning + advice, NARROW: text + advice}
+        return {NARROW: text + advice}
 
     # Without a saved mask, the cells suffice to tell whether there are outlines now.
     saved = load_mask(config.output)

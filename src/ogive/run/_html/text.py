@@ -184,7 +184,7 @@ def without_advice(coverage: list[str]) -> str:
 def findings(
     raw: xr.Dataset, shares: Mapping[str, float], stable: pd.DataFrame | None, windows: Windows | None
 ) -> list[str]:
-    """The summary at the top: data, coverage, stable ground, series."""
+    """The findings in sentences: data, coverage, stable ground, series."""
     first, last = (pd.Timestamp(f(raw[f"acquisition_date_img{k}"].values)) for f, k in ((np.min, 1), (np.max, 2)))
     scenes = set(raw["image_id1"].values) | set(raw["image_id2"].values)
     on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""

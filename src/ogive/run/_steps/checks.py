@@ -31,6 +31,19 @@ class RunCheck(NamedTuple):
     table: pd.DataFrame | None
     failed: bool
 
+    @property
+    def verdict(self) -> str:
+        """The outcome in a few words."""
+        if self.table is None:
+            return "it could not be checked"
+        row = self.table.iloc[0]
+        outcome = {
+            "too small": f"finds {row['factor needed']:.1f} times as much scatter",
+            "undecided": "is undecided",
+            "too large": "finds less scatter",
+        }.get(row["errors"], "agrees")
+        return f"a check by {row['check'][0].lower()}{row['check'][1:]} {outcome}"
+
 
 def check_errors(
     raw: xr.Dataset,

@@ -10,6 +10,7 @@ from ...core._storage.lock import only_writer
 from ...errors import ParameterError
 from ..config import ANALYSES, AREAS, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
+from .exports import list_exports
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
 from .series_update import SERIES_NEXT
@@ -57,4 +58,4 @@ def _list_results(output: Path) -> list[Path]:
                 tables = [kind, f"{kind}-change"] if saved.change.wanted else [kind]
                 names += [f"{AREAS}/{table}.{suffix}" for table in tables for suffix in saved.areas.formats]
                 names.append(f"{AREAS}/{kind}.png")
-    return [output / name for name in (*names, *_RESULTS)]
+    return [output / name for name in (*names, *list_exports(output), *_RESULTS)]

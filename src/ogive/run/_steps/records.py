@@ -31,7 +31,7 @@ from .._schema.parsing import PATHS, convert_paths
 from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig
 from .series_update import is_finished_store
 
-_TEXT_COLUMNS = ("name", "scene_id", "note")
+_TEXT_COLUMNS = ("id", "name", "scene_id", "note")
 _DATE_COLUMNS = ("time", "date", "mid_date", "start", "end")
 _REVISIONS = {"elevation": "+1"}
 """Raised when an analysis corrects its results within one version of ogive, so that an update renews stored ones."""

@@ -22,6 +22,7 @@ from ...cube.places import read_frame
 from ...errors import MaskError, ParameterError
 from ...track._ice import IceMask
 from ..config import STABLE, RunConfig
+from .quiet import suppress_log
 
 _MASK_SUFFIXES = (".png", ".jpg", ".jpeg", ".tif", ".tiff")
 _SAVED_ATTRIBUTES = ("reason", "doubt", "outlines")
@@ -37,7 +38,8 @@ def _mask_outlined_ground(config: RunConfig, grid: xr.Dataset, **changes: Any) -
     """Return the ground that the outlines leave; None without outlines, or if ice outlines leave none."""
     section, limits = config.stable, config.stable.limits() | changes
     try:
-        return masks.stable(grid, ice=section.ice, rock=section.rock, **limits) if section.named else None
+        with suppress_log():  # many steps ask for this mask; the notes of the run give its warning once
+            return masks.stable(grid, ice=section.ice, rock=section.rock, **limits) if section.named else None
     except MaskError as error:
         if error.rule != masks.NO_GROUND_LEFT or section.rock is not None:
             raise
@@ -118,7 +120,8 @@ def check_masks(config: RunConfig, grid: xr.Dataset) -> None:
     """Read every file that the section `stable` names, so that a wrong one is refused before the matching."""
     section = config.stable
     if section.named:
-        masks.stable(grid, ice=section.ice, rock=section.rock, **section.limits())
+        with suppress_log():
+            masks.stable(grid, ice=section.ice, rock=section.rock, **section.limits())
     elif section.finds and (section.water is not None or section.dem is not None):
         _mask_water_and_slopes(grid, **section.limits())
 

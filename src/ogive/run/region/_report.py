@@ -7,13 +7,14 @@ import numpy as np
 import pandas as pd
 
 from ...core import ground
-from ...core._runtime.words import format_count
+from ...core._runtime.words import format_count, format_percent
 from ...core._storage.objects import Storage
 from ...errors import join_names
 from ...products.regional._store import MosaicStore
 from ...products.regional._tasks import put_if_changed
 from ...products.regional.layout import MARGIN_M, MOSAIC
 from ...view import style
+from .._answer import format_speed, locate, name_sensors
 from .._paper import FILES, Methods
 from ..report import Exhibit, _render_page, format_value
 from ._maps import describe_crs, draw_speed, draw_states, read_map
@@ -63,8 +64,8 @@ def write_report(
     facts, rows = by_year.to_dict("index")[year], table[table["year"] == year]
     shown = read_map(store, year, glaciers.geometry[~glaciers["id"].duplicated()])
 
-    remarks = [f"{_format_percent(facts['covered'])} of the ice has a value"]
-    remarks += [f"{_format_percent(facts['seasonal'])} of these are means of a season"] * bool(facts["seasonal"] > 0)
+    remarks = [f"{format_percent(facts['covered'])} of the ice has a value"]
+    remarks += [f"{format_percent(facts['seasonal'])} of these are means of a season"] * bool(facts["seasonal"] > 0)
     remarks += ["incomplete"] * bool(facts["incomplete"] or (units["status"] == "failed").any())
     picture = style.picture(draw_speed(shown, title, f"Surface speed in {year}: {'; '.join(remarks)}"))
     states = style.picture(draw_states(shown, units, f"Coverage in {year}, and the units"))
@@ -74,7 +75,7 @@ def write_report(
     speed_note = f"Logarithmic scale; cells of {shown_cell}."
     states_note = "The mean of a season may differ from that of the year; the variable months names the season."
     if len(years) > 1 and facts["covered"] > 0:
-        speed_note += f" This is the latest year with at least {_format_percent(_GOOD_COVER)} of the best year's cover."
+        speed_note += f" This is the latest year with at least {format_percent(_GOOD_COVER)} of the best year's cover."
     if shown.level:
         speed_note += (
             f" Each is the mean velocity of the ice within it, from the mosaic's cells of {cell}: glaciers look larger"
@@ -104,9 +105,43 @@ def write_report(
     files = _FILES | ({} if methods is None else FILES)
     for name, content in ({} if methods is None else methods.files).items():
         put_if_changed(output, name, content.encode(errors="replace"))
-    page = _render_page(title, summary, sections.items(), provenance={}, alerts=alerts, files=files.items())
+    page = _render_page(
+        title,
+        summary,
+        sections.items(),
+        answer=summarize_region(glaciers, units),
+        folded=("Units",),
+        provenance={},
+        alerts=alerts,
+        files=files.items(),
+    )
     put_if_changed(output, "map.png", picture)
     put_if_changed(output, "report.html", page.encode(errors="replace"))
+
+
+def summarize_region(glaciers: gpd.GeoDataFrame, units: pd.DataFrame) -> dict[str, str]:
+    """Return the answer of a region in the rows of a run's; speeds are those of the year that its map shows."""
+    years = tuple(sorted(set(glaciers["year"])))
+    by_year = summarise_years(pd.DataFrame(glaciers), years)
+    rows = glaciers[glaciers["year"] == (year := choose_year(by_year))]
+    done, measured = units[units["status"] == "done"], rows.dropna(subset="v_median")
+    speed = f"no glacier has a value in {year}"
+    if len(measured):
+        fastest = measured.nlargest(1, "v_median").iloc[0]
+        speed = (
+            f"in {year}, {format_value(measured['v_median'].median(), digits=2)} m/yr on the median glacier, "
+            f"{format_speed(fastest['v_median'], fastest['v_error'])} on the fastest ({fastest['id']})"
+        )
+    counts = [format_count(format_value(int(done[f"{name}s"].sum())), name) for name in ("pair", "scene")]
+    centres = gpd.GeoSeries.from_xy(rows["lon"], rows["lat"], crs=4326)
+    area = format_value(float(rows["area_km2"].sum()))
+    return {
+        "Place": f"{format_count(format_value(len(rows)), 'glacier')}, {locate(centres)}",
+        "Images": f"{name_sensors(set(done['sensor']))}: {' of '.join(counts)}",
+        "Period": " to ".join(dict.fromkeys(map(str, (years[0], years[-1])))),
+        "Speed": speed,
+        "Measured": f"{format_percent(by_year['covered'].to_dict()[year])} of the ice ({area} km²) in {year}",
+    }
 
 
 def summarise_years(table: pd.DataFrame, years: tuple[int, ...]) -> pd.DataFrame:
@@ -163,11 +198,11 @@ def _summarise(rows: pd.DataFrame, facts: Any, year: int, units: pd.DataFrame) -
     sentences = [
         f"In {year}, {format_value(int(facts['glaciers']))} of "
         f"{format_count(count, 'glacier has', 'glaciers have')} a speed, and "
-        f"{_format_percent(facts['covered'])} of the {area} km² of ice has a value."
+        f"{format_percent(facts['covered'])} of the {area} km² of ice has a value."
     ]
     if facts["seasonal"] > 0:
         sentences.append(
-            f"Of these values, {_format_percent(facts['seasonal'])} are means of a season, not of the year."
+            f"Of these values, {format_percent(facts['seasonal'])} are means of a season, not of the year."
         )
     scenes, pairs, across = (format_value(int(done[name].sum())) for name in ("scenes", "pairs", "cross_orbit_pairs"))
     sentences.append(
@@ -223,7 +258,7 @@ def _tabulate_glaciers(rows: pd.DataFrame, year: int) -> list[str | Exhibit]:
 
 
 def _describe_season(row: dict[Any, Any]) -> str:
-    return f"{_format_percent(row['seasonal'])} seasonal ({row['months']})" if row["seasonal"] > 0 else ""
+    return f"{format_percent(row['seasonal'])} seasonal ({row['months']})" if row["seasonal"] > 0 else ""
 
 
 def _tabulate_reasons(table: pd.DataFrame) -> list[str | Exhibit]:
@@ -270,15 +305,3 @@ def _to_table(columns: dict[str, Any]) -> pd.DataFrame:
 
 def _capitalise(text: str) -> str:
     return text[:1].upper() + text[1:]
-
-
-def _format_percent(share: float) -> str:
-    """Format a share; only none and all read 0 and 100.
-
-    Examples
-    --------
-    >>> [_format_percent(share).replace("\\xa0", " ") for share in (0, 0.001, 0.5, 0.999, 1)]
-    ['0 %', 'under 1 %', '50 %', 'over 99 %', '100 %']
-    """
-    percent = round(100 * float(np.nan_to_num(share)), 6)
-    return f"{'under 1' if 0 < percent < 1 else 'over 99' if 99 < percent < 100 else round(percent)}\xa0%"

@@ -1,7 +1,5 @@
 """The result of a region's run, and the state of its units."""
 
-import base64
-import html
 import json
 from contextlib import suppress
 from dataclasses import dataclass
@@ -24,6 +22,8 @@ from ...products.regional._table import CSV
 from ...products.regional._tasks import read_state
 from ...products.regional.layout import MOSAIC
 from ...products.regional.ownership import find_owners
+from .._display import format_html, format_rows, shorten_path
+from ._report import summarize_region
 from ._units import load_unit
 from .plan import UNIT_NAMES
 
@@ -69,6 +69,11 @@ class RegionResult:
         return {kind: f"{self.output}/{name}" for kind, name in names.items()}
 
     @property
+    def summary(self) -> dict[str, str]:
+        """The rows that are printed first: place, images, years, speeds, and the measured share of the ice."""
+        return summarize_region(self.glaciers, self.units)
+
+    @property
     def failed(self) -> dict[str, str]:
         """The error of each unit that failed; the same call tries these again."""
         rows = self.units[self.units["status"] == "failed"]
@@ -104,27 +109,23 @@ class RegionResult:
         return find_owners(areas, x, y, str(crs))
 
     def to_json(self) -> str:
-        """Serialise the paths, the notes and the units as JSON."""
+        """Serialise the paths, the summary, the notes and the units as JSON."""
         units = pd.DataFrame(self.units.drop(columns="geometry")).to_json(orient="records", date_format="iso")
-        return json.dumps({"output": self.output, **self.files, "notes": self.notes, "units": json.loads(units)})
+        texts = {"summary": self.summary, "notes": self.notes}
+        return json.dumps({"output": self.output, **self.files, **texts, "units": json.loads(units)})
 
     def __repr__(self) -> str:
-        return "\n".join(f"{name + ':':15}{text}" for name, text in self._rows())
+        return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
-        left, image = 'style="text-align:left"', ""
-        rows = "".join(
-            f"<tr><th {left}>{name}</th><td {left}>{html.escape(text)}</td></tr>" for name, text in self._rows()
-        )
+        picture = None
         with suppress(FileNotFoundError):
-            png = base64.b64encode(storage_of(self.output).get("map.png")).decode("ascii")
-            image = (
-                f'<img alt="Map of surface speed" style="max-width:min(100%,760px)" src="data:image/png;base64,{png}">'
-            )
-        return f"{image}<table>{rows}</table>"
+            picture = storage_of(self.output).get("map.png")
+        return format_html(self.list_rows(), picture, {})
 
-    def _rows(self) -> list[tuple[str, str]]:
-        return [*self.notes.items(), *((kind.title(), path) for kind, path in self.files.items())]
+    def list_rows(self) -> dict[str, str]:
+        """Return what is printed: the summary, the notes, and the paths of the products."""
+        return self.summary | self.notes | {kind.title(): shorten_path(path) for kind, path in self.files.items()}
 
 
 def read_status(output: Any) -> pd.DataFrame:

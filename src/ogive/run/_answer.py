@@ -1,0 +1,200 @@
+"""The answer of a run in a few rows: where, from which images, when, how fast, and how much of the ice.
+
+The terminal, a notebook and the report all begin with these rows.
+"""
+
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+import geopandas as gpd
+import numpy as np
+import pandas as pd
+import shapely
+import xarray as xr
+from numpy.typing import NDArray
+from shapely.geometry.base import BaseGeometry
+
+from .. import areas, flags
+from ..core import grid, ground, provenance
+from ..core._runtime.words import format_count, format_percent
+from ..cube import masks
+from ..cube._bands import PREFIX
+from ..invert._mean_fit.passes import Remark
+from ..scenes.gazetteer import whereabouts
+from ..track.ladder import describe_baselines
+from ..view._significance import find_significant
+from ._paper.paragraph import name_sensor
+from ._paper.phrases import join
+from ._steps.quiet import suppress_log
+from .report import format_value
+
+FASTEST_SHARE = 0.05
+"""The fastest ice is this share of the ice: enough cells for a median that a patch of false matches does not move."""
+_MIN_MOVING_CELLS = 25
+"""Without outlines, fewer significant cells than this may be one false match, which neighbouring chips share."""
+_SEASON_DAYS = 270
+"""The mean of a longer period passes for an annual one."""
+
+
+class Speed(NamedTuple):
+    """The speed of the ice in the area of a run [meter/year]; NaN where it is not known.
+
+    Attributes
+    ----------
+    v, v_error : float
+        The mean of the outlined ice and its error (1 sigma); none without outlines, or below a cover of one half.
+    v_fastest, v_fastest_error : float
+        The median speed and error of the fastest twentieth of the ice, if its motion is significant.
+    cover : float
+        The measured share of the ice; without outlines, of the area.
+    area : float
+        The size of that ice or area [m2].
+    """
+
+    v: float
+    v_error: float
+    v_fastest: float
+    v_fastest_error: float
+    cover: float
+    area: float
+
+
+def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Speed:
+    """Sum up a mean map within a polygon on that map, which outlines the ice or else the whole area."""
+    geobox = grid.geobox_of(mean)
+    polygon = gpd.GeoSeries([place], crs=str(geobox.crs))
+    inside = masks.rasterize(polygon, geobox)
+    speed, error = mean["v"].values, mean["v_error"].values
+    is_measured = inside & np.isfinite(speed) & ~flags.has(mean["flag"].values, flags.INTERPOLATED)
+    is_moving = is_measured & find_significant(speed, error)
+    if is_ice:
+        with suppress_log():  # the notes of the run say what these warnings would
+            row = areas.table(mean, polygon).iloc[0]
+        fastest = _find_fastest(speed, error, is_measured, is_moving)
+        return Speed(float(row["v"]), float(row["v_error"]), *fastest, float(row["cover"]), float(row["area"]))
+    fastest = _find_fastest(speed, error, is_moving & (is_moving.sum() >= _MIN_MOVING_CELLS), is_moving)
+    cells = max(int(inside.sum()), 1)
+    return Speed(np.nan, np.nan, *fastest, is_measured.sum() / cells, cells * ground.pixel_size(geobox) ** 2)
+
+
+def _find_fastest(
+    speed: NDArray[Any], error: NDArray[Any], ice: NDArray[np.bool_], is_moving: NDArray[np.bool_]
+) -> tuple[float, float]:
+    """Rank cells by the speed that they surely have, so that noisy ones do not pass for fast."""
+    order = np.argsort(2 * error[ice] - speed[ice], kind="stable")
+    top = order[: int(np.ceil(FASTEST_SHARE * len(order)))]
+    if not len(top) or is_moving[ice][top].mean() < 0.5:
+        return np.nan, np.nan
+    return float(np.median(speed[ice][top])), float(np.median(error[ice][top]))
+
+
+def tabulate_speed(speed: Speed) -> pd.DataFrame:
+    """Return the speed as a table of one row, for `RunResult.tables`."""
+    table = pd.DataFrame([speed._asdict()])
+    table.attrs["units"] = dict.fromkeys(Speed._fields[:4], "m/yr") | {"area": "m2"}
+    return table
+
+
+def summarize(
+    raw: xr.Dataset, mean: xr.Dataset, series: xr.Dataset | None, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None
+) -> tuple[dict[str, str], Speed]:
+    """Return the rows of the answer, and the speed behind them; `area` and `glaciers` are on the map."""
+    geobox, has_outlines = grid.geobox_of(mean), glaciers is not None
+    place = area if glaciers is None else _keep_polygons(shapely.intersection(glaciers.union_all(), area))
+    speed = measure_speed(mean, place, is_ice=has_outlines)
+    inside = masks.rasterize(gpd.GeoSeries([place], crs=str(geobox.crs)), geobox)
+    location = "" if ground.is_picture_grid(geobox) else locate(gpd.GeoSeries([place], crs=str(geobox.crs)))
+    scenes = format_count(len({*raw["image_id1"].values, *raw["image_id2"].values}), "scene")
+    sensors = [key.removeprefix(PREFIX) for key in provenance.read(raw).get("cube", {}) if key.startswith(PREFIX)]
+    what = "ice" if has_outlines else "area"
+    rows = {
+        "Place": ", ".join(filter(None, (_name_glaciers(glaciers), location))) or "Pictures without a georeference",
+        "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
+        "Period": _describe_period(mean, inside),
+        "Speed": describe_speed(speed, has_outlines=has_outlines),
+        "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
+    }
+    if not has_outlines:
+        rows["Measured"] += ". Outlines would give the mean of the ice, and better speeds where it is narrow"
+    if series is not None:
+        days = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D")
+        share = series["vx"].notnull().mean("time").values[inside].sum() / max(inside.sum(), 1)
+        windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
+        rows["Series"] = f"{windows}, with values on {format_percent(share)} of the {what} on average"
+    return rows, speed
+
+
+def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
+    """State the mean and the fastest speed, or why there is none.
+
+    Examples
+    --------
+    >>> describe_speed(Speed(87.34, 2.11, 131.2, 3.4, 1.0, 4e6), has_outlines=True)
+    '87.3 ± 2.1 m/yr on average, 131 ± 3 m/yr on the fastest ice'
+    >>> describe_speed(Speed(np.nan, np.nan, 131.2, 3.4, 0.3, 4e6), has_outlines=True)
+    '131 ± 3 m/yr on the fastest ice that was measured; too little was measured for a mean'
+    """
+    if not speed.cover:
+        return "none was measured; the report shows why under Coverage"
+    has_mean, is_moving = np.isfinite(speed.v), np.isfinite(speed.v_fastest)
+    fastest = f"{format_speed(speed.v_fastest, speed.v_fastest_error)} on the fastest ice"
+    if has_mean:
+        average = f"{format_speed(speed.v, speed.v_error)} on average"
+        return f"{average}, {fastest}" if is_moving else f"{average}; single cells move by no more than their errors"
+    text = f"{fastest} that was measured" if is_moving else "no motion beyond the errors of single cells"
+    return f"{text}; too little was measured for a mean" if has_outlines else text
+
+
+def format_speed(speed: float, error: float) -> str:
+    """Write a speed with its error, to the first digit of the error; to the second if the first is 1 or 2.
+
+    Examples
+    --------
+    >>> format_speed(140.48, 0.704), format_speed(86.14, 1.13), format_speed(5912.3, 45.2)
+    ('140.5 ± 0.7 m/yr', '86.1 ± 1.1 m/yr', '5912 ± 45 m/yr')
+    """
+    decimals = max(0, -int(np.floor(np.log10(error / 3)))) if 0 < error < np.inf else 0
+    return f"{speed:.{decimals}f} ± {error:.{decimals}f} m/yr"
+
+
+def name_sensors(sensors: Iterable[str]) -> str:
+    """List sensors by the names that papers use."""
+    return join(name_sensor(sensor) or "Your own images" for sensor in sorted(sensors) or ["image"])
+
+
+def locate(shapes: gpd.GeoSeries) -> str:
+    """State the latitude and longitude of a point amid some shapes, and its mountain range and country.
+
+    Examples
+    --------
+    >>> locate(gpd.GeoSeries([shapely.box(8.0, 46.4, 8.1, 46.6)], crs=4326))
+    '46.50° N 8.05° E, in the Alps (Switzerland)'
+    """
+    point = gpd.GeoSeries([shapes.union_all().representative_point()], crs=shapes.crs).to_crs(4326).iloc[0]
+    degrees = f"{abs(point.y):.2f}° {'NS'[point.y < 0]} {abs(point.x):.2f}° {'EW'[point.x < 0]}"
+    return f"{degrees}, {whereabouts(point)}"
+
+
+def _keep_polygons(shape: BaseGeometry) -> BaseGeometry:
+    """Drop the lines and points in which two polygons merely touch."""
+    return shapely.MultiPolygon([part for part in shapely.get_parts(shapely.get_parts(shape)) if part.area > 0])
+
+
+def _name_glaciers(glaciers: gpd.GeoDataFrame | None) -> str:
+    """Name the largest glacier, and count the others. An outline without an id has only the number of its row."""
+    if glaciers is None:
+        return ""
+    name, label = glaciers.iloc[0][["name", "id"]]
+    label = "" if label.isdigit() or label == name else label
+    largest = f"{name} ({label})" if name and label else name or label
+    if len(glaciers) == 1 or not largest:
+        return largest or format_count(len(glaciers), "glacier")
+    return f"{largest} and {format_count(len(glaciers) - 1, 'smaller glacier')}"
+
+
+def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_]) -> str:
+    first, last = (mean.attrs[f"time_coverage_{end}"][:10] for end in ("start", "end"))
+    is_seasonal = mean["quality"].values[inside & np.isfinite(mean["v"].values)] & Remark.SEASONAL != 0
+    if is_seasonal.any() and (pd.Timestamp(last) - pd.Timestamp(first)).days > _SEASON_DAYS:
+        return f"{first} to {last}; {format_percent(is_seasonal.mean())} of the values are of one season only"
+    return f"{first} to {last}"

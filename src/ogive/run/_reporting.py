@@ -1,0 +1,144 @@
+"""The last step of a run: from its stores to its answer, its notes, its exports and its report."""
+
+import logging
+from pathlib import Path
+
+import pandas as pd
+import xarray as xr
+
+from .. import store
+from ..core._advice import advise_in
+from ..core._inputs.arguments import accepts_text
+from ..core._runtime.progress import begin_step
+from ..errors import ParameterError, command
+from . import summary
+from ._advice import RUN_FILE
+from ._analyses.steps import report_analyses
+from ._answer import summarize, tabulate_speed
+from ._html import reasons
+from ._schema.region import is_region
+from ._steps.areas import choose_dataset
+from ._steps.changed_settings import read_saved_config
+from ._steps.checks import RunCheck, check_errors
+from ._steps.exports import write_exports
+from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
+from ._steps.mean import describe_map, renew_map
+from ._steps.outlines import restore_outlines
+from ._steps.series import plan_series
+from ._steps.stable import ice_mask, stable_mask
+from .config import MATCHES, SERIES, VELOCITY, RunConfig, apply_stored_defaults
+from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, ICE, MEAN_MAP, SPEED_TABLE, RunResult
+
+log = logging.getLogger("ogive")
+
+
+@accepts_text
+@advise_in(RUN_FILE)
+def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) -> RunResult:
+    """Write or rewrite the report of a finished run.
+
+    Parameters
+    ----------
+    output : path
+        Folder of the run.
+    extra : dict of DataFrame, optional
+        Tables to put first, a comparison with a known truth for instance.
+
+    Raises
+    ------
+    StoreError
+        The run is not finished.
+    ParameterError
+        The folder holds no run.
+    """
+    config, velocity, series = open_results(output)
+    return _report_stores(config, store.open_velocity(Path(output) / MATCHES), velocity, series, extra=extra)
+
+
+def report_run(output: Path, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
+    """Write the report of open stores, with the settings that their run has saved."""
+    return _report_stores(_read_config(output), raw, velocity, series)
+
+
+def _report_stores(
+    config: RunConfig,
+    raw: xr.Dataset,
+    velocity: xr.Dataset,
+    series: xr.Dataset | None,
+    *,
+    extra: dict[str, pd.DataFrame] | None = None,
+) -> RunResult:
+    """Write the report of a run whose stores are open."""
+    output = Path(config.output)
+    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
+    begin_step("drawing figures and report")
+
+    # 1. The notes, and the check of the errors.
+    stable, ice = stable_mask(config, raw), ice_mask(config, raw)
+    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
+    listed_reasons = reasons.list_reasons(config, raw, velocity, series) | {MEAN_MAP: describe_map(config, mean)}
+    notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
+    for doubt in filter(None, map(notes.get, DOUBTS)):
+        log.warning("%s", doubt)
+    check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
+    doubts = reasons.list_doubts(notes, velocity)
+    notes[FAILED_CHECK if check.failed else CHECK] = f"Take care: {', and '.join(doubts)}. " * bool(doubts) + check.text
+    if check.table is not None:
+        tables[CHECK_TABLE] = check.table
+    if check.failed:
+        log.warning("%s", check.text)
+
+    # 2. The answer, and the files for other programs.
+    glaciers = list_glaciers(config, mean, area := find_area(config, mean))
+    rows, speed = summarize(raw, mean, series, area, glaciers)
+    rows |= _qualify_answer(notes, doubts, check, lacks_series=series is None and config.invert is not None)
+    table = None if glaciers is None else tabulate_glaciers(mean, glaciers)
+    write_exports(output, mean, table)
+
+    # 3. Further sections, and the page.
+    chapters = report_analyses(config)
+    if config.areas.sources() or config.change.wanted:
+        from ._html.areas import report_areas  # loads matplotlib
+
+        chapters.insert(0, report_areas(config, choose_dataset(velocity, series)))
+    path = summary.write(
+        output, config, raw, velocity, series, tables, notes, chapters, mean=mean, answer=rows, glaciers=table
+    )
+    stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
+    tables[SPEED_TABLE] = tabulate_speed(speed)
+    return RunResult(*stores, path, tables, notes, summary=rows).add_chapters(chapters)
+
+
+def _qualify_answer(notes: dict[str, str], doubts: list[str], check: RunCheck, *, lacks_series: bool) -> dict[str, str]:
+    """Return the rows that say how far the speed can be trusted. The notes of the same topics have the details."""
+    if "Warning" in notes:
+        doubts = [*doubts, "the ice may have moved further than the search"]
+    if check.failed:
+        doubts = [*doubts, "the errors are too small"]
+    rows = {
+        "Series": notes["Time series"] * lacks_series,
+        "Errors": f"± is one standard deviation; {check.verdict}",
+        ICE: notes.get(ICE, ""),
+        "Take care": f"{'; '.join(doubts)}. The report says more." * bool(doubts),
+    }
+    return {topic: text for topic, text in rows.items() if text}
+
+
+@accepts_text
+def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset | None]:
+    """Open a run's folder: return its settings, corrected pairs, and series or None. See `report` for the errors."""
+    output = Path(output)
+    config, velocity = _read_config(output), store.open_velocity(output / VELOCITY)
+    # Ignore a series left by an earlier run if the current settings produce none.
+    has_series = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
+    return config, velocity, store.open_velocity(output / SERIES) if has_series else None
+
+
+def _read_config(output: Path) -> RunConfig:
+    """Read the settings that a run has saved, which hold no secrets."""
+    if is_region(output):
+        fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
+        raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
+    if (config := read_saved_config(output)) is None:
+        raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
+    return restore_outlines(apply_stored_defaults(config.model_copy(update={"output": str(output)})))
