@@ -41,7 +41,7 @@ pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --m
 	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
 
 .PHONY: test-science test-io test-apps test-release torch wheel bench-first-run
-.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs fix clean bench bench-series bench-pairs bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
@@ -243,6 +243,9 @@ lock:  ## deploy/versions.txt anew, after a change of pyproject.toml. Versions t
 
 docs: $(VENV)/.installed  ## the documentation as a site, under site/
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
+
+reference: $(VENV)/.torch  ## docs/api.md anew, after a change of docs/api.txt, a signature or a summary
+	$(BIN)/python docs/api.py
 
 fix: $(VENV)/.installed  ## mend style
 	$(BIN)/ruff check --fix .

@@ -3,6 +3,7 @@ site_description: Glacier velocity cubes and time series from satellite scene ar
 docs_dir: docs
 exclude_docs: |
   *.py
+  api.txt
   __pycache__/
 theme:
   name: material

@@ -24,7 +24,9 @@ def on_files(files: Files, config: Any) -> Files:
 
 
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
-    """Links as the site needs them, where everything lies in one folder."""
+    """Links as the site needs them, where everything lies in one folder; the reference with whole docstrings."""
+    if page.file.src_uri == "api.md":
+        return (ROOT / "docs" / "api.txt").read_text(encoding="utf-8")
     if page.file.src_uri in BESIDE:
         return re.sub(r"\]\((\.\./)?docs/", r"](\1", markdown)
     return markdown.replace("](../", "](")

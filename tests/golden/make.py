@@ -136,13 +136,13 @@ def tasks(velocity: xr.Dataset) -> dict[str, xr.Dataset]:
 
 
 def names() -> str:
-    """List what is public, by module: the names in `__all__` of public modules, and the entries of `docs/api.md`."""
+    """List what is public, by module: the names in `__all__` of public modules, and the entries of `docs/api.txt`."""
     package, public = Path(og.__file__).parent, defaultdict(set)
     for file in package.rglob("*.py"):
         module = ".".join(file.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
         if "._" not in module and b"\n__all__" in file.read_bytes():
             public[module].update(pkgutil.resolve_name(f"{module}:__all__"))
-    reference = (package.parents[1] / "docs" / "api.md").read_text(encoding="utf-8")
+    reference = (package.parents[1] / "docs" / "api.txt").read_text(encoding="utf-8")
     for module, name in re.findall(r"^::: (\S+)\.(\w+)$", reference, re.MULTILINE):
         public[module].add(name)
     return "".join(f"{module}: {' '.join(sorted(public[module]))}\n" for module in sorted(public))

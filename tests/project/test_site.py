@@ -123,6 +123,14 @@ def test_links_within_the_site_lead_somewhere(site: Path, pages: dict[str, Page]
 
 @pytest.mark.long
 @pytest.mark.slow
+def test_the_reference_has_whole_docstrings(pages: dict[str, Page]) -> None:
+    words = "Velocity to search around"  # of an argument of `track`
+    assert words in pages["api/index.html"].text
+    assert words not in (DOCS / "api.md").read_text()
+
+
+@pytest.mark.long
+@pytest.mark.slow
 def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
     for name, page in pages.items():
         assert "```" not in page.text, name
