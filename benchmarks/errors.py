@@ -43,9 +43,8 @@ def perito_moreno(folder: Path, longest: int = 100) -> tuple[dict[str, xr.Datase
     areas = write_sites(DATA, folder / "images")
     cube = og.open_cube(og.local_items(folder / "images" / "perito_moreno"))
     pairs = og.make_pairs(cube, days=(2, longest), same_orbit=False)
-    raw = og.open_velocity(
-        og.write(og.track(cube, pairs, og.Multipass()), folder / "raw.zarr", progress=False)
-    ).compute()
+    job = og.track(cube, pairs, og.Multipass(), ice="auto")
+    raw = og.open_velocity(og.write(job, folder / "raw.zarr", progress=False)).compute()
     rock, filtered = on_grid(areas["valley sides"], raw), og.filters.local_median(raw)
     hidden = rock & xr.DataArray(np.arange(len(pairs)) % 3 == 0, dims="mid_date")
     clouded = raw.assign(vx=raw["vx"].where(~hidden))

@@ -29,7 +29,7 @@ from real_pairs_methods import AutoRift, Map, default_chain, plain_ncc
 from real_pairs_scenes import CLOUDY, ICE_STREAM, LONG, YAHTSE, Pair, write_sites
 from real_pairs_scores import Figures, Scorer, Tracker
 
-DEFAULT, PLAIN = "default chain", "`NCC()`, `local_median`"
+DEFAULT, PLAIN = "default run", "`NCC()`, `local_median`"
 TURNS = 3
 """Timings of each tracker, in turns; the best counts."""
 SPEED_SETTINGS: dict[str, tuple[Callable[[Pair, Path], Map], dict[str, Any]]] = {
