@@ -9,6 +9,7 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -172,7 +173,7 @@ def look(seen: Watched) -> None:
     page.locator(".ogive-map").click()
     says(seen, ".ogive-pointer", r"\d\.\d m/yr at")
     drawn(seen, ".ogive-look-picture", before)
-    inspect(seen, "look")
+    inspect(seen, "first-look")
     with page.context.expect_page() as report:
         press(seen, ".ogive-report")
     report.value.frame_locator("iframe").get_by_role("heading", name="Glacier velocity").wait_for()
@@ -291,6 +292,46 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
     with og.open_velocity(tmp_path / "velocity" / "series.zarr") as series:
         np.testing.assert_allclose(speed, og.export.map_at(series, ["v"])["v"], rtol=1e-6)
     assert np.nanpercentile(speed, 95) == pytest.approx(SPEC.speed, rel=0.3)
+
+
+def fills_its_pane(seen: Watched, picture: str) -> None:
+    """Wait until a chart is drawn as wide as its place, and hardly shrunk: its type then has 11 px or more."""
+    seen.page.wait_for_function(
+        "s => { const i = document.querySelector(s); if (!i?.naturalWidth) return false;"
+        " const scale = Math.min(i.clientWidth / i.naturalWidth, i.clientHeight / i.naturalHeight);"
+        " return scale > 0.9 && scale * i.naturalWidth > 0.97 * i.clientWidth }",
+        arg=picture,
+        polling=200,
+    )
+
+
+def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
+    """Where screenshots are saved, the run has two summers."""
+    if os.environ.get("OGIVE_PICTURES"):
+        longer = {"n_sentinel2": 30, "start": "2021-05-01", "end": "2022-10-30", "snow": False}
+        world = make_world(tmp_path / "archive", replace(SPEC, size_km=(3.6, 5.0), speed=160.0, **longer), seed=3)
+    options = {"source": world.items_file, "outlines": str(world.outlines), "progress": False}
+    og.measure("RGI60-00.00001", output=tmp_path / "result", **options)
+    with (
+        browser.explorer(tmp_path, "--no-browser", "result", timeout=WAIT) as (url, _),
+        browser.watched(url, size=(1366, 768), timeout=WAIT) as seen,
+    ):
+        page = seen.page
+        fills_its_pane(seen, ".ogive-look-picture")
+        says(seen, ".ogive-look-words", r"here \(8\.\d{4}° E, 46\.\d{4}° N\)")
+        assert seen.cut_off() == []
+        page.get_by_role("tab", name="4 Parameters").click()
+        drawn(seen, ".ogive-trial-map .leaflet-image-layer")
+        page.get_by_role("tab", name="2 Scenes").click()
+        says(seen, ".ogive-count", f"{len(world.items)} of {len(world.items)} ticked")
+        page.get_by_role("tab", name="7 Areas").click()
+        says(seen, ".ogive-areas .ogive-map-title", "median speed")
+        page.locator(".ogive-areas-map").click()
+        fills_its_pane(seen, ".ogive-areas-picture")
+        page.get_by_role("tab", name="6 Look").click()
+        inspect(seen, "look")
+        fills_its_pane(seen, ".ogive-look-picture")  # in the larger window, too
+        assert (seen.errors, seen.outside) == ([], [])
 
 
 def download_chart(seen: Watched, suffix: str) -> bytes:

@@ -36,6 +36,7 @@ _STEPS = {
     "takeaway": _Step("Take away", "Each button downloads a file.", ("look",)),
 }
 """By name: title, what to do first, and the steps that must follow the session while this one is used."""
+_NEED_SCENES = ("pairs", "parameters", "running")
 _SIGNS = {"open": "", "done": " ✓", "outdated": " (outdated)"}
 _LONGEST_AREA = 2000
 """Characters of an area that an address still holds."""
@@ -117,6 +118,8 @@ class Explorer:
         self.notice.clear()
         self._show_progress()
         try:
+            if self.session.results and self._current in _NEED_SCENES:
+                self.steps["scenes"]  # it lists the scenes of a finished run
             step = self.steps[self._current]
         except Exception as error:  # a click must never end in silence
             self.notice.error(complaint(error, self._current))

@@ -10,7 +10,7 @@ from ..view import style
 from ..view._quantities import QUANTITIES
 from ._session import Session
 from ._widgets.areas import Picture
-from ._widgets.charts import ChartDownloads
+from ._widgets.charts import COLUMNS, ChartDownloads, fit_to_map
 from ._widgets.forms import button
 from ._widgets.grid_map import GridMap
 from ._widgets.notice import Notice
@@ -23,6 +23,8 @@ VELOCITY = ("velocity", "velocity")
 _FURTHER_LAYERS = (("value", "value"), ("error", "error"), ("gaps", "flag"))
 _LAYERS = (("speed", "speed"), ("error", "error"), ("gaps", "flag"), ("pairs used", "count"))
 NO_DIFFERENCE = ("no subtraction", "nothing")
+_AROUND_MAP, _AROUND_CHART = 236, 310
+"""Height of the controls and words in each column [pixel]."""
 
 
 class Controls:
@@ -32,7 +34,7 @@ class Controls:
         self.session, self.notice, self._silences = session, Notice(), 0
         self.figure: Figure | None = None
         self.map = GridMap(lambda x, y: setattr(session, "point", (x, y)), moved)
-        self.map.leaflet.layout.height = height(236)
+        self.map.leaflet.layout.height = height(_AROUND_MAP)
         self._make_map_controls()
         self._make_chart_controls()
         self._lay_out()
@@ -82,7 +84,7 @@ class Controls:
         self.forget = ipywidgets.Button(description="Clear places", layout={"width": "auto"})
         self.upload = ipywidgets.FileUpload(accept=".csv,.txt,.xlsx", description="Stakes", layout={"width": "110px"})
         self.words = ipywidgets.HTML()
-        self.picture = Picture("look-picture", height(310), "Chart of the chosen places")
+        self.picture = Picture("look-picture", height(_AROUND_CHART), "Chart of the chosen places")
         self.report = button("Open the report", "report", icon="external-link")
         self.report.layout.display = "none"
         self.report_link = ipywidgets.HTML()
@@ -130,8 +132,11 @@ class Controls:
             self.words,
             row_of(self.downloads.widget, self.report, self.report_link),
         ]
-        self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, (500, 410))])
+        self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, COLUMNS)])
         self.widget.add_class("ogive-look")
+
+    def _fit_chart(self) -> None:
+        fit_to_map(self.picture, self.map.size, _AROUND_CHART - _AROUND_MAP)
 
     def _show_quantities(self, shown: bool) -> None:
         """Show the list of quantities. It takes the place of the arrows' tick box: a small window has no other."""

@@ -10,9 +10,11 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 from matplotlib.figure import Figure
+from odc.geo import geom
+from odc.geo.geobox import GeoBox
 
 from .. import flags, validate
-from ..core import grid
+from ..core import grid, ground
 from ..core._velocity.median_map import locate
 from ..cube.places import read_point
 from ..errors import OgiveError, ParameterError, get_message
@@ -39,6 +41,14 @@ HERE = "here"
 """The name of the place clicked last; kept ones are A, B, C."""
 _TABLES = {"discharge": (DISCHARGE, plot_discharge), "front": (POSITIONS, plot_fronts), "rift": (RIFTS, plot_rift)}
 """Charts that need no place: the file in the folder of a run, and what draws it."""
+
+
+def _format_degrees(x: float, y: float, geobox: GeoBox) -> str:
+    """Longitude and latitude in brackets, to about 10 m; pictures without a georeference have none."""
+    if ground.is_picture_grid(geobox):
+        return ""
+    lon, lat = geom.point(x, y, geobox.crs).to_crs("EPSG:4326").coords[0]
+    return f" ({abs(lon):.4f}° {'W' if lon < 0 else 'E'}, {abs(lat):.4f}° {'S' if lat < 0 else 'N'})"
 
 
 class Places(Controls):
@@ -212,7 +222,8 @@ class Places(Controls):
             return
         name, (x, y) = self.last
         words = self.further.describe(x, y) if self.further else self._why(self.source.full, x, y)
-        text = f"<b>{html.escape(name)}:</b> {html.escape(words)}"
+        degrees = _format_degrees(x, y, grid.geobox_of(self.source.full))
+        text = f"<b>{html.escape(name)}{degrees}:</b> {html.escape(words)}"
         self.words.value = f'<div style="line-height:1.4">{text}</div>'
 
     def _why(self, data: xr.Dataset, x: float, y: float) -> str:
@@ -263,8 +274,7 @@ class Places(Controls):
         if self.what.value == "discharge" and self._folder is not None and (self._folder / GATES).is_file():
             gates = read_vector(self._folder / GATES, GATES).to_crs(str(grid.geobox_of(self.source.full).crs))
             self.map.draw_shapes(list(gates.geometry))
-        self.figure.set_size_inches(5.6, 4.8)  # small, so that its letters are large on the page
-        self.picture.show(self.figure, tight=False)
+        self.picture.fill(self.figure)
         self._tell()
 
     def _open_dated(self, source: Source) -> Source:

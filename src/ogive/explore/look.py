@@ -269,6 +269,7 @@ class Look(Places):
     def _on_move(self) -> None:
         """Another part is in view. The first time, chart a place on fast ice: only now, so that the map comes first."""
         self.sharpen()
+        self._fit_chart()
         self._tell()
         shown = self.map.layer
         if not self._greeted and self.map.size is not None and shown is not None:

@@ -46,6 +46,10 @@ class Pairs:
         self.session, self.notice, self._filling = session, Notice(), False
         rules = PairRules(**({} if session.config is None else session.config.pairs))
         days = int(rules.ranges()[0][0]), int(min(rules.ranges()[-1][1], _CENTURY))
+        # The slider has one range of whole days; a run file may have several.
+        self._given_days = (
+            {days: session.config.pairs["days"]} if session.config and "days" in session.config.pairs else {}
+        )
         months = [(name, k) for k, name in enumerate(_MONTHS)]
         season: Any = ("summer", 0) if rules.season == "summer" else rules.season or (0, 0)
         self.controls: dict[str, Any] = {
@@ -78,7 +82,7 @@ class Pairs:
             lines.append(line(label(caption, "190px", explanation), set_aria_label(control, caption)))
         self.shortest, self.longest = (self._day_field(end) for end in range(2))
         lines.insert(1, line(label("", "190px"), self.shortest, ipywidgets.HTML("to"), self.longest))
-        given = session.config is not None and "days" in session.config.pairs
+        given = bool(self._given_days)
         self.automatic = ipywidgets.Checkbox(not given, description="choose the days automatically", indent=False)
         self.automatic.add_class("ogive-pairs-automatic").observe(self.on_change, "value")
         lines.insert(0, line(self.automatic))
@@ -115,7 +119,7 @@ class Pairs:
         c = self.controls
         first, last = (part.value for part in c["season"].children)
         rules = {
-            "days": [float(k) for k in c["days"].value],
+            "days": self._given_days.get(c["days"].value, [float(k) for k in c["days"].value]),
             "same_orbit": c["same_orbit"].value,
             "same_sensor": c["same_sensor"].value,
             **{name: float(c[name].value) if c[name].value < c[name].max else None for name in _LIMITS},

@@ -267,7 +267,13 @@ class Trial:
         session.observe(self._mark, "config")
         self.pair.observe(self._mark, "label")
         self.size.observe(self._mark, "value")
+        session.observe(self._show_area, "aoi")
+        self._show_area()
         self._mark()
+
+    def _show_area(self, _: Any = None) -> None:
+        if self.session.aoi is not None:
+            self.map.put_area(self.session.aoi, 300)
 
     def _settings(self) -> list[Any]:
         return [*self.session.settings("cube", "kernel", "stable"), self.pair.label, self.size.value]
@@ -286,7 +292,7 @@ class Trial:
             self._tried = []
             self.pair.options, self.pair.index = [("no pairs yet", None)], 0
             self.picture.clear()
-            self.map.drop("image 1", "tile", "area")
+            self.map.drop("image 1", "tile")
             return
         rows = pairs[["t1", "t2", "date_dt"]].itertuples(index=False, name=None)
         options = [

@@ -32,7 +32,7 @@ from ..view.spacetime import hovmoller
 from ._session import Session
 from ._source import Source
 from ._widgets import areas as _areas
-from ._widgets.charts import ChartDownloads
+from ._widgets.charts import COLUMNS, ChartDownloads, fit_to_map
 from ._widgets.forms import button, label
 from ._widgets.grid_map import GridMap
 from ._widgets.notice import Notice, show_errors
@@ -51,6 +51,8 @@ _GUIDE = {
     "Your own polygons and lines": f"Type the path of a vector file above. The chart holds up to {MOST_PLACES} places.",
     "Where the ice sped up or slowed down": "Enter two periods below the map, and press “Compare”.",
 }
+_AROUND_MAP, _AROUND_CHART = 200, 395
+"""Height of the controls and the table in each column [pixel]."""
 
 
 class Areas:
@@ -80,8 +82,8 @@ class Areas:
         self._periods: dict[str, Any] = {}
         self._glaciers: gpd.GeoDataFrame | None = None
         self._outlines: str | None = None
-        self.map = GridMap(self.on_click, lambda: None)
-        self.map.leaflet.layout.height = height(200)
+        self.map = GridMap(self.on_click, self._fit_chart)
+        self.map.leaflet.layout.height = height(_AROUND_MAP)
         self.map.leaflet.add_class("ogive-areas-map")
         # Leaflet would measure lengths as if the coordinates were degrees.
         drawing = {"shapeOptions": _areas.AREA, "showLength": False}
@@ -104,7 +106,7 @@ class Areas:
         self.cover = set_aria_label(ipywidgets.BoundedIntText(50, min=0, max=100, step=5), "Least cover in percent")
         self.cover.layout.width = "60px"
         self.layer = ipywidgets.ToggleButtons(options=("speed", "change"), style={"button_width": "auto"})
-        self.picture = _areas.Picture("areas-picture", height(395), "Chart of the mean speed of the areas")
+        self.picture = _areas.Picture("areas-picture", height(_AROUND_CHART), "Chart of the mean speed of the areas")
         self.table = ipywidgets.HTML(layout={"overflow": "auto", "max_height": "235px"}).add_class("ogive-areas-table")
         self._guide = ipywidgets.HTML(format_guide("What you can measure", _GUIDE))
         self.figure: Any = None
@@ -126,7 +128,7 @@ class Areas:
             self.table,
             self._guide,
         ]
-        self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, (500, 410))])
+        self.widget = ipywidgets.VBox([self.notice.widget, columns(left, right, COLUMNS)])
         self.widget.add_class("ogive-look").add_class("ogive-areas")
         self._show_guide()
 
@@ -326,8 +328,10 @@ class Areas:
         elif self.means is not None and time_dimension(self.means) is not None:
             self.figure = plot_series(self.means, together=len(self.places) > 1)
         if self.figure is not None:
-            self.figure.set_size_inches(5.6, 3.6)
-            self.picture.show(self.figure, tight=False)
+            self.picture.fill(self.figure)
+
+    def _fit_chart(self) -> None:
+        fit_to_map(self.picture, self.map.size, _AROUND_CHART - _AROUND_MAP)
 
     def _publish(self) -> None:
         """Note the choices as sections of a run file."""

@@ -2,7 +2,8 @@
 
 import html
 import math
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Collection
 from typing import Any
 
 import ipywidgets
@@ -17,6 +18,7 @@ from ..cube.cover import each_cover, ice_within
 from ..errors import OgiveError, SearchError
 from ..run import find, prepare
 from ..run._selection import NOTES, is_billed
+from ..run._steps.scenes import list_matched_scenes
 from ..run.config import SearchSection
 from ..scenes.search import scene_table
 from ._session import Session
@@ -53,6 +55,7 @@ _LEGEND = (
     "<b>area:</b> how much of your area the scene covers. <b>usable:</b> how much of the ice can be matched. "
     "“Check cloud and snow” fills the last three columns.</p>"
 )
+_MATCHED = "<h3>Scenes of this run</h3><p class='ogive-help'>Press Search to see them, or to choose others.</p>"
 
 
 class Scenes:
@@ -88,6 +91,7 @@ class Scenes:
         self.map = areas.AreaMap("scene-map", height(150), basemap)
         self.map.follow(session)
         self.shown = ipywidgets.HTML().add_class("ogive-shown")
+        self._legend = ipywidgets.HTML(_LEGEND)
         fields = [self._add_label(name) for name in ("source", "datetime", "sensor", "max_cloud")]
         self.widget = ipywidgets.VBox(
             [
@@ -96,19 +100,39 @@ class Scenes:
                     layout={"align_items": "flex-end", "flex_flow": "row wrap"},
                 ),
                 self.notice.widget,
-                columns([self.table.widget, ipywidgets.HTML(_LEGEND)], [self.map, self.shown], (640, 300)),
+                columns([], [self.map, self.shown], (640, 300)),
             ]
         )
         # Spare room goes to the map: the whole width until there are scenes.
-        self._table_layout = self.widget.children[-1].children[0].layout
-        self._table_layout.flex, self._table_layout.display = "50 1 640px", "none"
+        self._left = self.widget.children[-1].children[0]
+        self._left.layout.flex, self._left.layout.display = "50 1 640px", "none"
         self._searched: list[Any] = []
         self.form.on_change(self._mark)
         session.observe(self._on_move, "aoi")
         if session.aoi is not None:
             self.map.put_area(session.aoi, 340)
         session.observe(self._search_folder, "folder")
-        self._search_folder()
+        if session.results and session.items is None:
+            self._list_run()
+        else:
+            self._search_folder()
+
+    @show_errors
+    def _list_run(self) -> None:
+        """Show the scenes of a finished run. An archive on the network is not searched without a click."""
+        query = self.session.config.search
+        if os.access(query.source, os.F_OK):
+            self._search(left_out=query.leave_out)
+        elif names := sorted(list_matched_scenes(self.session.results)):
+            self.session.mark("scenes", "done", f"The run has matched {format_count(len(names), 'scene')}.")
+            text = f"{_MATCHED}<p>{'<br>'.join(map(html.escape, names))}</p>"
+            self._show_left(ipywidgets.HTML(text, layout={"max_height": height(110), "overflow": "auto"}))
+
+    def _show_left(self, *parts: Any) -> None:
+        """Fill the column beside the map, which has had the whole width until now."""
+        if self._left.layout.display and self.session.aoi is not None:
+            self.map.refit(self.session.aoi)
+        self._left.children, self._left.layout.display = parts, None
 
     def _search_folder(self, _: Any = None) -> None:
         """List the user's own images without waiting for a click."""
@@ -119,6 +143,9 @@ class Scenes:
     @show_errors
     def search(self) -> None:
         """Search the archive; every scene that is found is ticked."""
+        self._search()
+
+    def _search(self, left_out: Collection[str] = ()) -> None:
         self.notice.news("Searching …")
         values = {**self.form.values(), "leave_out": []}
         self.session.configure(search=values)
@@ -128,10 +155,8 @@ class Scenes:
         self.frame = scene_table(items, self.session.aoi).set_index("id")
         self.frame[["cloud", "snow", "usable"]] = math.nan
         self.session.items, self._searched = items, self._query()
-        self.table.put(self.frame, self.frame.index)
-        if self._table_layout.display and self.session.aoi is not None:
-            self.map.refit(self.session.aoi)
-        self._table_layout.display = None
+        self.table.put(self.frame, [name for name in self.frame.index if name not in left_out])
+        self._show_left(self.table.widget, self._legend)
         self.on_tick()
         notes = "".join(f" {note[0].upper()}{note[1:]}." for note in items.extra_fields.get(NOTES, ()))
         self.notice.news(f"{format_count(len(items), 'scene')} found.{notes}")
@@ -209,7 +234,7 @@ class Scenes:
             self.session.items = self.session.scene = None
             self.frame, self.shown.value = self.frame.iloc[:0], ""
             self.table.put(self.frame, ())
-            self._table_layout.display = "none"
+            self._left.layout.display = "none"
             self.on_tick()
             self.map.drop("scene", "footprint")
             self.notice.clear()

@@ -30,6 +30,8 @@ FOOTPRINT = {"color": "#555555", "weight": 1, "fillOpacity": 0.0, "dashArray": "
 BELOW = "below"
 """The pane of layers that change while the map moves: all others stay above them."""
 _LAND, _SCENE = "land", "scene"
+_DPI = 110
+"""Pixels of the page in an inch of a figure: its type of 8 pt is then as large as that of the page."""
 _COASTS_UP_TO = 8
 """Zoom beyond which the coarse coasts would mislead: they put glaciers into the sea."""
 
@@ -198,15 +200,34 @@ class Picture:
     def __init__(self, name: str, height: str, about: str) -> None:
         layout = {"width": "100%", "max_height": height, "object_fit": "contain", "margin": "0"}
         self.widget = set_aria_label(ipywidgets.Image(format="png", layout=layout), about).add_class(f"ogive-{name}")
+        self._room = 616.0, 528.0
+        self._filling: Figure | None = None
         self.clear()
 
     def show(self, figure: "Figure", *, tight: bool = True) -> None:
         """Show a figure; `tight` cuts its margins, for which it is drawn twice."""
         from ...view import style
 
-        self.widget.value = style.png(figure, dpi=110, **(style.TIGHT if tight else {}))
+        self.widget.value = style.png(figure, dpi=_DPI, **(style.TIGHT if tight else {}))
         self.widget.layout.display = ""
+
+    def fill(self, figure: "Figure") -> None:
+        """Show a figure in the shape of its room. Its type shrinks only where the panels would not fit otherwise."""
+        width, height = self._room
+        grid = figure.axes[0].get_gridspec()
+        least_inches = min(1.4 + 1.2 * (grid.nrows if grid else 1), 4.8)
+        pixels_per_inch = min(_DPI, height / least_inches)
+        figure.set_size_inches(width / pixels_per_inch, height / pixels_per_inch)
+        self.show(figure, tight=False)
+        self._filling = figure
+
+    def set_room(self, width: float, height: float) -> None:
+        """Set the size that `fill` has on the page [pixel]; a figure that no longer fits it is drawn again."""
+        if not np.allclose((width, height), self._room, rtol=0.03):
+            self._room = max(width, 300.0), max(height, 150.0)
+            if self._filling is not None:
+                self.fill(self._filling)
 
     def clear(self) -> None:
         """Show nothing."""
-        self.widget.layout.display, self.widget.value = "none", b""
+        self.widget.layout.display, self.widget.value, self._filling = "none", b"", None

@@ -1,4 +1,4 @@
-"""Buttons that download the chart on the page."""
+"""The chart beside a map: its size, and buttons that download it."""
 
 from collections.abc import Callable
 from functools import partial
@@ -15,8 +15,18 @@ from .page import content_link, line
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
+    from .areas import Picture
+
 _FORMATS = ("png", "pdf", "svg")
 _DPI = 300
+COLUMNS = (500, 410)
+"""Least widths of the map and of the chart beside it [pixel]; they grow in proportion."""
+
+
+def fit_to_map(chart: "Picture", size: tuple[float, float] | None, lower_by: int) -> None:
+    """Size a chart by the map beside it, because a browser reports the size of maps only [pixel]."""
+    if size is not None:
+        chart.set_room(size[0] * COLUMNS[1] / COLUMNS[0], size[1] - lower_by)
 
 
 class ChartDownloads:
