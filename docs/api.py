@@ -14,8 +14,8 @@ HEAD = """<!-- `make reference` writes this page from api.txt and the docstrings
 
 # Functions
 
-Each entry gives a call with its defaults, and says what it does. After `import ogive as og`, `help(og.measure)` shows the
-rest: arguments, units, thresholds and examples. Import a name that begins with `ogive.` from its module, as in
+Each entry gives a call with its defaults, and says what it does. After `import ogive as og`, `help(og.measure)` shows
+the rest: arguments, units, thresholds and examples. Import a name that begins with `ogive.` from its module, as in
 `from ogive.run.script import script`. `make docs` builds a website that shows every entry in full.
 """
 _LONGEST_DEFAULT = 32
