@@ -320,6 +320,9 @@ def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
         fills_its_pane(seen, ".ogive-look-picture")
         says(seen, ".ogive-look-words", r"here \(8\.\d{4}° E, 46\.\d{4}° N\)")
         assert seen.cut_off() == []
+        if folder := os.environ.get("OGIVE_PICTURES"):
+            page.wait_for_timeout(1000)
+            page.screenshot(path=Path(folder) / "explore-look.png")
         page.get_by_role("tab", name="4 Parameters").click()
         drawn(seen, ".ogive-trial-map .leaflet-image-layer")
         page.get_by_role("tab", name="2 Scenes").click()
@@ -329,7 +332,7 @@ def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
         page.locator(".ogive-areas-map").click()
         fills_its_pane(seen, ".ogive-areas-picture")
         page.get_by_role("tab", name="6 Look").click()
-        inspect(seen, "look")
+        inspect(seen, "finished")
         fills_its_pane(seen, ".ogive-look-picture")  # in the larger window, too
         assert (seen.errors, seen.outside) == ([], [])
 

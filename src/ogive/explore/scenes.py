@@ -100,7 +100,7 @@ class Scenes:
                     layout={"align_items": "flex-end", "flex_flow": "row wrap"},
                 ),
                 self.notice.widget,
-                columns([], [self.map, self.shown], (640, 300)),
+                columns([self.table.widget, self._legend], [self.map, self.shown], (640, 300)),
             ]
         )
         # Spare room goes to the map: the whole width until there are scenes.
