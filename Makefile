@@ -31,7 +31,7 @@ APPS := $(call folders,run view explore learn cli _compat *.py)
 RELEASE := $(call folders,project cluster support golden)
 # Files that `make quick` leaves out: they cannot be imported without PyTorch, Voila, moto or the packages of a hub.
 NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/learn/test_finetune.py \
-	tests/learn/test_front_training.py \
+	tests/learn/test_front_training.py tests/project/test_reference.py \
 	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/project/test_deploy.py tests/project/test_hub.py \
 	src/ogive/kernels/_networks/layers.py src/ogive/kernels/_networks/torch_net.py src/ogive/explore/_app/voila.py \
 	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune fronts judge losses progress raft raft_files train)

@@ -1,4 +1,4 @@
-"""docs/api.md says what the docstrings say, and its names can be typed as they stand."""
+"""docs/api.md says what the docstrings say, and its names can be typed as they stand. Needs PyTorch."""
 
 import functools
 import pkgutil
@@ -10,8 +10,6 @@ import pytest
 
 import ogive as og
 from support import ROOT
-
-pytest.importorskip("torch", reason="the entries on fine-tuning import PyTorch")
 
 
 @pytest.fixture(scope="module")
