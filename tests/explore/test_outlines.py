@@ -15,6 +15,7 @@ from ogive.explore._session import Session
 from ogive.explore._widgets.areas import AreaMap
 from ogive.explore._widgets.outlines import Outlines
 from ogive.explore.where import Where
+from support.mirror import empty_home, make_inventory
 
 
 @pytest.fixture(scope="module")
@@ -87,18 +88,34 @@ def test_glaciers_are_found_by_name(tmp_path: Path) -> None:
     gpd.GeoDataFrame({"glac_name": names}, geometry=shapes, crs=4326).to_file(tmp_path / "alps.gpkg")
     where = Where(Session(), outlines=tmp_path / "alps.gpkg")
     where.text.value = "Glacier d'Argentière"
-    assert where.text.value == names[0]
-    where.text.value = "aletsch"
+    assert where.text.value == "d'Argentiere"
+    where.text.value = "letsch"
     assert where.session.aoi.equals(shapes[0])
     assert [name for name, _ in where.matches.options] == [names[2], names[1]]
     where.matches.index = 0
     assert where.session.aoi.equals(shapes[2])
     assert "Nearest country: Switzerland" in where.told.value
+    where.text.value = "Oberaletschgletscher"
+    assert where.session.aoi.equals(shapes[1])
+    where.text.value = "Aletsch"
+    assert where.session.aoi.equals(shapes[2])
+    assert [name for name, _ in where.matches.options] == [names[2], names[1]]
+    assert len(where.drawn_outlines.find_by_name("Aletsch")) == 2
     where.text.value = "Baltoro"
     assert "neither a file nor a name" in where.notice.text
-    bare = Where(Session())
-    bare.text.value = "Baltoro"
-    assert "--outlines" in bare.notice.text
+
+
+def test_without_a_file_names_are_those_of_the_fetched_outlines(tmp_path: Path) -> None:
+    with empty_home(tmp_path) as cache:
+        session = Session()
+        session.configure()
+        where = Where(session)
+        where.text.value = "Baltoro"
+        assert "ogive fetch outlines" in where.notice.text
+        cache.mkdir(parents=True)
+        make_inventory({"RGI60-11.01450": None}).to_file(cache / "alps.gpkg")
+        where.text.value = "Aletsch"
+    assert where.session.config.search.aoi == "RGI60-11.01450"
 
 
 def test_coasts_are_drawn_from_afar_and_tiles_only_on_request() -> None:

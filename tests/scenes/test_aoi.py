@@ -313,7 +313,7 @@ def test_unknown_rgi_id_names_file_count_and_neighbour():
 def test_outlines_of_the_other_version_or_missing():
     with pytest.raises(SearchError, match=r"column 'RGIId' of RGI 6\.0"):
         resolve_aoi("RGI60-11.00001", OUTLINES / "rgi7_alps_montblanc")
-    with pytest.raises(SearchError, match="download your region from NSIDC"):
+    with pytest.raises(SearchError, match="ogive fetch outlines 11"):
         resolve_aoi("RGI60-11.00001", "/nowhere/rgi.gpkg")
 
 

@@ -25,6 +25,7 @@ from ..run.config import validate_config
 from ..run.report import headings, rows
 from ..run.script import Regions
 from ..scenes._places.features import parse_places
+from ..scenes._places.names import ID_COLUMNS, NAME_COLUMNS
 from ..view import style
 from ..view.layers import layer
 from ..view.series import plot_series, speed_profile
@@ -36,7 +37,6 @@ from ._widgets.charts import ChartDownloads
 from ._widgets.forms import button, label
 from ._widgets.grid_map import GridMap
 from ._widgets.notice import Notice, show_errors
-from ._widgets.outlines import IDS, NAMES
 from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 MOST_PLACES = 4
@@ -208,7 +208,7 @@ class Areas:
 
     def _add_glaciers(self, glaciers: gpd.GeoDataFrame) -> None:
         if len(glaciers):
-            called = next((name for name in NAMES if name in glaciers and glaciers[name].notna().all()), None)
+            called = next((name for name in NAME_COLUMNS if name in glaciers and glaciers[name].notna().all()), None)
             self._add(areas.read_places(glaciers, grid.geobox_of(self.dataset), names=called))
 
     def _add(self, places: gpd.GeoDataFrame) -> None:
@@ -348,7 +348,9 @@ class Areas:
 
 def _find_glaciers(glaciers: gpd.GeoDataFrame, text: str) -> gpd.GeoDataFrame:
     """The glaciers with this name or id in any case, or else those with it as a part of theirs."""
-    labels = [glaciers[name].astype("string").str.casefold() for name in (*IDS, *NAMES) if name in glaciers]
+    labels = [
+        glaciers[name].astype("string").str.casefold() for name in (*ID_COLUMNS, *NAME_COLUMNS) if name in glaciers
+    ]
     exact, partial = (pd.Series(False, glaciers.index) for _ in range(2))
     for column in labels:
         exact |= (column == text.casefold()).fillna(False)

@@ -1,7 +1,6 @@
 """Step 1, where: a glacier named or picked, or an area drawn or typed, and the scenes that can show it."""
 
 import html
-import os
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ from shapely.geometry import Point, mapping, shape
 
 from ..errors import SearchError
 from ..scenes._antimeridian import join_at_antimeridian
+from ..scenes._places.names import ID_COLUMNS, NAME_COLUMNS, find_clear_match, find_glaciers, is_glacier_name
 from ..scenes.aoi import read_aoi, resolve_aoi
 from ..scenes.gazetteer import check_location
 from ..scenes.pathrow import query_pathrow
@@ -22,7 +22,7 @@ from ._widgets import areas
 from ._widgets import basemap as _ground
 from ._widgets.forms import button, label
 from ._widgets.notice import Notice, show_errors
-from ._widgets.outlines import IDS, NAMES, Outlines
+from ._widgets.outlines import Outlines
 from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 _HOW = "For any area, draw on the map, or type it below."
@@ -31,7 +31,9 @@ _EXAMPLES = {
     "7.95, 46.40, 8.12, 46.56": "West, south, east, north: a box, in degrees.",
     "glacier.gpkg": "The polygons of a vector file.",
 }
-_WITHOUT_OUTLINES = {"The name of a glacier": "Only if you start with ogive explore --outlines FILE."}
+_WITHOUT_OUTLINES = {"The name of a glacier": "After ogive fetch outlines REGION, or with --outlines FILE."}
+_OFFERED = 50
+"""Glaciers listed for a name."""
 _REACH = 4
 """A click this close to an outline belongs to it [pixel]."""
 
@@ -177,26 +179,26 @@ class Where:
             return
         self.matches.layout.display = "none"
         aoi = read_aoi(self.text.value)
-        if isinstance(aoi, str) and aoi and not aoi.upper().startswith(("RGI", "{")) and not os.access(aoi, os.F_OK):
+        if is_glacier_name(aoi):
             self._find(aoi)
         else:
             self.choose(aoi, self.text.value)
 
+    def _get_inventory(self) -> Any:
+        return self.outlines or (self.session.config and self.session.config.search.outlines)
+
     def _find(self, name: str) -> None:
-        if self.drawn_outlines is None:
-            fix = "type coordinates or a file in “Glacier or area”, or restart with ogive explore --outlines FILE"
-            raise SearchError(repr(name), rule="is no file, and names are looked up in glacier outlines", fix=fix)
-        glaciers = self.drawn_outlines.find_by_name(name)
-        if not glaciers:
-            fix = "type a part of the name, or click on the glacier: many have no name in the RGI"
-            raise SearchError(repr(name), rule=f"is neither a file nor a name in {self.outlines}", fix=fix)
-        if len(glaciers) == 1:
-            self.on_pick(feature=glaciers[0])
-            return
-        self.matches.index = None
-        self.matches.options = [(_caption(glacier), glacier) for glacier in glaciers]
-        self.matches.layout.display = ""
-        self.notice.news("Several glaciers match, the largest first. Choose one.")
+        """Take the glacier that a name clearly means, and offer all that it may mean."""
+        glaciers = find_glaciers(name, self._get_inventory())
+        chosen = glaciers[0] if len(glaciers) == 1 else find_clear_match(glaciers)
+        if chosen is not None:
+            self.on_pick(feature=chosen.to_feature())
+        if len(glaciers) > 1:
+            features = [glacier.to_feature() for glacier in glaciers[:_OFFERED]]
+            self.matches.index = None
+            self.matches.options = [(_caption(feature), feature) for feature in features]
+            self.matches.layout.display = ""
+            self.notice.news("Other glaciers match, too." if chosen else "Several glaciers match. Choose one.")
 
     @show_errors
     def on_draw(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
@@ -209,7 +211,7 @@ class Where:
     def on_pick(self, *, feature: dict[str, Any], **_: Any) -> None:
         """Take the outline that was clicked: its id if it has one, else its shape."""
         properties = feature.get("properties", {})
-        glacier = next((properties[name] for name in IDS if properties.get(name)), None)
+        glacier = next((properties[name] for name in ID_COLUMNS if properties.get(name)), None)
         if glacier is None:
             glacier = feature["geometry"] if self.drawn_outlines is None else self.drawn_outlines.exact(feature)
         self.choose(glacier, _caption(feature), is_outline=True)
@@ -224,7 +226,7 @@ class Where:
         """
         if aoi in ("", None):
             raise SearchError("area", rule="is empty", fix="type a name, an RGI id, four numbers, or draw on the map")
-        area = resolve_aoi(aoi, self.outlines or (self.session.config and self.session.config.search.outlines))
+        area = resolve_aoi(aoi, self._get_inventory())
         kept = list(aoi) if isinstance(aoi, tuple) else mapping(shape(aoi)) if isinstance(aoi, dict) else aoi
         self.session.configure(search={"aoi": kept})
         self.session.aoi = area
@@ -267,7 +269,7 @@ class Where:
 
 def _caption(feature: dict[str, Any]) -> str:
     """The name and the id of a glacier, as far as it has them."""
-    parts = (str(feature.get("properties", {}).get(column) or "").strip() for column in (*NAMES, *IDS))
+    parts = (str(feature.get("properties", {}).get(column) or "").strip() for column in (*NAME_COLUMNS, *ID_COLUMNS))
     return ", ".join(filter(None, parts)) or "Glacier without a name"
 
 

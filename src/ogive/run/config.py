@@ -6,8 +6,10 @@ A run file is pure data and names no code. Every field has a line of help that `
 import datetime as dt
 import json
 import logging
+import os
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import asdict, fields
 from difflib import get_close_matches
 from functools import cache
@@ -24,6 +26,7 @@ from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of, is_store
 from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel, Multipass
+from ..scenes._places.names import choose_glacier, is_dataset, is_glacier_name
 from ..scenes._remote.endpoints import endpoints
 from ..scenes.aoi import read_aoi
 from ..scenes.sensors import radars, spell_sensor
@@ -60,14 +63,15 @@ class SearchSection(Section):
         description="name in catalogs/stac.yaml, STAC API URL, catalogue, items.json, or folder of images",
     )
     aoi: Any = Field(
-        None, description="RGI id, [west, south, east, north], GeoJSON or a vector file; empty: all of your own scenes"
+        None,
+        description="glacier's name or RGI id, [west, south, east, north], GeoJSON or a file; empty: all your scenes",
     )
     datetime: str | None = Field(None, description="2021-06/2022-10")
     sensor: str | None = Field(None, description="sentinel-2, landsat, sentinel-1 or nisar; empty: all optical ones")
     max_cloud: float | None = Field(None, description="most cloud of a scene [percent]")
     limit: int | None = Field(None, description="most scenes")
     outlines: str | None = Field(
-        None, description="vector file of RGI outlines: the ice, and where an RGI id is looked up"
+        None, description="vector file of RGI outlines: the ice, and where a name or an id is looked up"
     )
     files: str | None = Field(None, description="folder of the images that an items.json names; empty: its own")
     leave_out: list[str] = Field(default_factory=list, description="ids of scenes that are not to be used")
@@ -102,7 +106,7 @@ class SearchSection(Section):
         """Raise a ParameterError if a public archive would be searched without an area."""
         archives = {*endpoints(), *(endpoint.url.rstrip("/") for endpoint in endpoints().values())}
         if self.aoi in (None, "", [], {}) and self.source.rstrip("/") in archives:
-            fix = "give an RGI id, [west, south, east, north] or a vector file; " + advise(
+            fix = "give a glacier's name or RGI id, [west, south, east, north] or a vector file; " + advise(
                 "or name your own scenes in {search.source}"
             )
             raise ParameterError("search.aoi", rule=f"must name an area for the archive {self.source}", fix=fix)
@@ -242,6 +246,24 @@ class RunConfig(RunFile):
                 entry |= {name: expand_home(entry[name]) for name in names if name in entry}
         return expanded
 
+    @model_validator(mode="before")
+    @classmethod
+    def _pin_glacier(cls, content: Any) -> Any:
+        """Replace the name of a glacier by its RGI id, or by its outline if it has none: no later step sees a name."""
+        query = content.get("search") if isinstance(content, dict) else None
+        query = query.model_dump(exclude_unset=True) if isinstance(query, SearchSection) else query
+        if not isinstance(query, dict) or not isinstance(query.get("outlines"), str | None):
+            return content
+        name = _restore_name(query.get("aoi"), Path())
+        if not (is_glacier_name(name) and isinstance(SearchSection(aoi=name).aoi, str)):
+            return content
+        earlier_id = _read_saved_area(content.get("output", cls.model_fields["output"].default))
+        glacier = choose_glacier(name.strip(), query.get("outlines"), earlier_id=earlier_id)
+        pinned = content | {"search": query | {"aoi": glacier.rgi_id or glacier.to_feature()}}
+        if content.get("title") in (None, cls.model_fields["title"].default):
+            pinned["title"] = f"{glacier.name} ({glacier.rgi_id})" if glacier.rgi_id else glacier.name
+        return pinned
+
     @field_validator("correct", mode="before")
     @classmethod
     def _parse_corrections(cls, value: Any) -> Any:
@@ -312,6 +334,20 @@ class RunConfig(RunFile):
             return KERNELS[name](**parameters)
 
 
+def _restore_name(aoi: Any, folder: Path) -> Any:
+    """Undo the reading of a glacier's name as a path in `folder`, where an output or a folder of images has it."""
+    if isinstance(aoi, str) and is_glacier_name(name := Path(aoi).name) and aoi == str(folder.absolute() / name):
+        return name if os.path.isdir(aoi) and not is_dataset(aoi) else aoi  # noqa: PTH112
+    return aoi
+
+
+def _read_saved_area(output: Any) -> Any:
+    """Return `search.aoi` of the run in a folder; None if there is none that can be read."""
+    with suppress(OSError, ValueError, TypeError, KeyError):
+        return json.loads(Path(expand_home(output), "run.json").read_bytes())["search"]["aoi"]
+    return None
+
+
 def _parse_quoted_values(parameters: dict[str, Any]) -> dict[str, Any]:
     """Parse quoted numbers, booleans and lists among the parameters into the types that `run.json` will hold."""
     parsed = dict(parameters)
@@ -332,15 +368,20 @@ def load(path: str | Path) -> RunConfig:
     """Read and validate a run file; relative paths in it are resolved against its folder.
 
     A field or section without a value gets its default. String fields take the text as written, so `2022-05-01` and
-    `2022` stay strings. In paths, `~` and `$NAME` are expanded as in a shell.
+    `2022` stay strings. In paths, `~` and `$NAME` are expanded as in a shell. A glacier's name becomes its RGI id.
 
     Raises
     ------
     ParameterError
         The file is missing, empty or not YAML, or a field is unknown or wrong; the message names each such field.
+    SearchError
+        `search.aoi` is a name that no glacier has, or that several have.
     """
     path = Path(expand_home(path))
-    config = validate_config(read(path, RunConfig), str(path), fix="compare with ogive init --full")
+    content = read(path, RunConfig)
+    if isinstance(query := content.get("search"), dict) and "aoi" in query:
+        query["aoi"] = _restore_name(query["aoi"], path.resolve().parent)
+    config = validate_config(content, str(path), fix="compare with ogive init --full")
     if "source" not in config.search.model_fields_set:
         log.warning("%s names no search.source: scenes come from %s", path, config.search.source)
     return config

@@ -22,6 +22,7 @@ from ..kernels import KERNELS
 from ..scenes._places.features import read_features
 from ..scenes._places.files import LINES
 from ..scenes._places.inventory import is_rgi_id
+from ..scenes._places.names import is_glacier_name
 from ..scenes._places.tables import read_table
 from ..scenes.aoi import resolve_aoi
 from ..track import describe_kernel, matcher
@@ -58,9 +59,10 @@ def measure(
 
     Parameters
     ----------
-    area : box, GeoJSON, path, geometry, GeoDataFrame, RGI id, or None
-        As in `search`; None: the area that all scenes cover. Without other outlines, a polygon is taken for the
-        glacier if its attributes, shape or motion say so; the note "Ice" tells what was assumed.
+    area : name or RGI id of a glacier, box, GeoJSON, path, geometry, GeoDataFrame, or None
+        As in `search`; None: the area that all scenes cover. A name such as "Aletsch" stands for its RGI id in
+        `outlines`, or in those of `fetch_outlines`. Without other outlines, a polygon is taken for the glacier if its
+        attributes, shape or motion say so; the note "Ice" tells what was assumed.
     dates : str, datetime or pair of them, optional
         As in `search`: "2022-06/2022-10". The keywords `start` and `end` do the same.
     source : str, path or items, optional
@@ -123,9 +125,9 @@ def measure(
 
 
 def _serialise_area(area: Any, outlines: Any) -> Any:
-    """Convert an object, or an id in a table of outlines, to GeoJSON; a table of glaciers keeps that attribute."""
+    """Convert an object, or a glacier in a table of outlines, to GeoJSON; a table of glaciers keeps that attribute."""
     if isinstance(area, str | PathLike | list | tuple) and (
-        isinstance(outlines, str | PathLike | None) or not is_rgi_id(area)
+        isinstance(outlines, str | PathLike | None) or not (is_rgi_id(area) or is_glacier_name(area))
     ):
         return area
     geometry = mapping(resolve_aoi(area, outlines))

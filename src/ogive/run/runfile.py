@@ -20,8 +20,8 @@ output: {defaults.output}  # folder for the results and the report
 
 search:
   source: {defaults.search.source}  # an archive, items.json or a folder of images
-  aoi: null  # [west, south, east, north], a vector file or an RGI id
-  outlines: null  # vector file of the RGI, if aoi is an id
+  aoi: null  # a glacier's name or RGI id, [west, south, east, north] or a file
+  outlines: null  # where that glacier is; null: from ogive fetch outlines
   datetime: null  # such as 2021-06/2022-10
   sensor: null  # sentinel-2, landsat, sentinel-1 or nisar; null: all optical
   max_cloud: null  # scenes with more cloud are left out [percent]

@@ -1,7 +1,7 @@
 """The area of interest: any description of an area -> one shapely geometry in longitude and latitude.
 
-A glacier is named by its id in the Randolph Glacier Inventory and looked up in an outline file on disk; everything
-else is a box, GeoJSON, a vector file, or an object that already is a geometry.
+A glacier is given by its name or its id in the Randolph Glacier Inventory, and looked up in outlines on disk;
+everything else is a box, GeoJSON, a vector file, or an object that already is a geometry.
 """
 
 import logging
@@ -23,6 +23,7 @@ from ._places.features import is_name, parse_box, read_features
 from ._places.files import read_vector as read_vector
 from ._places.inventory import find_inventory as find_inventory
 from ._places.inventory import find_rgi_outline, is_rgi_id
+from ._places.names import choose_glacier, is_glacier_name
 from ._places.systems import check_degrees
 from .gazetteer import whereabouts
 
@@ -43,6 +44,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
     ----------
     aoi : sequence of 4 floats, str, Path, dict, geometry or GeoDataFrame
         - box (west, south, east, north) [degrees]; west > east crosses 180 degrees, and so does east > 180;
+        - name of a glacier, e.g. ``Aletsch`` or ``Mer de Glace``; case, accents and words for glacier do not matter;
         - RGI id, e.g. ``RGI60-11.03643`` or ``RGI2000-v7.0-G-11-01706``;
         - GeoJSON, as dict or text;
         - path of a vector file (GeoJSON, GeoPackage, Shapefile, KML), all its layers of polygons together, or one
@@ -50,8 +52,8 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
         - shapely geometry, or any object with `__geo_interface__` (longitude, latitude);
         - GeoDataFrame or GeoSeries in any coordinate system.
     outlines : path or GeoDataFrame, optional
-        Outlines in which RGI ids are looked up: a vector file, a folder of them, or a table. Default: the path in
-        `catalogs/products.yaml`.
+        Outlines in which names and RGI ids are looked up: a vector file, a folder of them, or a table. Default: those
+        of `ogive.fetch_outlines`, and those at the paths in `catalogs/products.yaml`. Nothing is downloaded.
 
     Returns
     -------
@@ -62,7 +64,7 @@ def resolve_aoi(aoi: Any, outlines: Any = None) -> BaseGeometry:
     ------
     SearchError
         The area is malformed, empty, too large to parse, or outside the range of longitude and latitude; or the
-        RGI id or its file does not exist.
+        RGI id or its file does not exist; or no glacier or several have the name, in which case they are listed.
 
     Examples
     --------
@@ -89,7 +91,7 @@ def project_area(area: BaseGeometry, crs: Any) -> BaseGeometry:
 
 
 def read_aoi(text: str) -> Any:
-    """Parse typed text for `resolve_aoi`: two numbers are a point, four a box, anything else an RGI id or a file.
+    """Parse typed text for `resolve_aoi`: two numbers are a point, four a box, anything else a name, id or file.
 
     A point (longitude, latitude) becomes the square of 10 km around it.
 
@@ -176,6 +178,8 @@ def _to_geometry(aoi: Any, outlines: Any) -> BaseGeometry:
     what = f"aoi {str(aoi)!r}" if is_name(aoi) else "aoi"
     if is_rgi_id(aoi):
         aoi, what = find_rgi_outline(str(aoi).strip(), outlines)
+    elif is_glacier_name(aoi):
+        return choose_glacier(aoi.strip(), outlines).outline
     shapes = read_features(aoi, what, error_class=SearchError).geometry
     shapes = shapes[~(shapes.isna() | shapes.is_empty)]
     if shapes.crs.is_geographic and len(shapes):

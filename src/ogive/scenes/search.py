@@ -65,7 +65,7 @@ def search(
 
     Parameters
     ----------
-    aoi : box, GeoJSON, path, geometry, RGI id, or None
+    aoi : box, GeoJSON, path, geometry, name or RGI id of a glacier, or None
         See `ogive.aoi.resolve_aoi`; None = everywhere. Scenes whose footprint touches it are found. The archives of
         `catalogs/stac.yaml` need an area or dates. An area far from all glaciers is searched too, with a warning.
     datetime : str, datetime or pair of them, optional
@@ -83,7 +83,7 @@ def search(
     limit : int, optional
         Return only the earliest scenes. If the API can sort, later pages are not requested.
     outlines : path or GeoDataFrame, optional
-        Glacier outlines in which RGI ids are looked up.
+        Glacier outlines in which names and RGI ids are looked up.
     files : str or Path, optional
         The folder that a file of items may name images in, its subfolders included. Default: the folder of that file.
 

@@ -1,8 +1,7 @@
 """Outlines of a region on the map: those in view, as finely as it shows them."""
 
 import math
-import re
-import unicodedata
+from contextlib import suppress
 from os import PathLike
 from typing import Any
 
@@ -14,14 +13,9 @@ import shapely
 from ...core import limits
 from ...errors import SearchError
 from ...scenes._places.features import read_features
+from ...scenes._places.names import ID_COLUMNS, NAME_COLUMNS, find_glaciers
 from .areas import BELOW, OUTLINE, AreaMap
 
-IDS = ("rgi_id", "RGIId")
-"""Columns that hold the ids of the Randolph Glacier Inventory, versions 7 and 6."""
-NAMES = ("glac_name", "Name", "name", "NAME")
-"""Columns that hold the names of glaciers."""
-_GENERIC = re.compile("(glacier|glaciar|ghiacciaio|gletscher|gletsjer|ferner|kees|breen|jokull)$")
-"""Words for glacier, which inventories often leave out or abbreviate."""
 _ROW = "row"
 """The property of a drawn outline that leads to the exact one."""
 _WIDTH, _HEIGHT = 1800, 1200
@@ -30,8 +24,6 @@ _SMALLEST = 1.5
 """Side of an outline that is still seen [pixel]."""
 _VERTICES = 60_000
 """Drawn at a time: about a megabyte for the browser."""
-_OFFERED = 50
-"""Glaciers listed for a name."""
 
 
 class Outlines:
@@ -53,7 +45,7 @@ class Outlines:
     def __init__(self, source: str | PathLike[str], leaflet: AreaMap) -> None:
         frame = read_features(source, f"outlines {str(source)!r}", error_class=SearchError)
         frame = frame[~(frame.geometry.isna() | frame.geometry.is_empty)].to_crs(4326)
-        self._names = [name for name in (*IDS, *NAMES) if name in frame]
+        self._names = [name for name in (*ID_COLUMNS, *NAME_COLUMNS) if name in frame]
         self._frame = frame.reset_index(drop=True)
         self._boxes = frame.bounds.to_numpy()
         west, south, east, north = (float(side) for side in frame.total_bounds)
@@ -70,18 +62,10 @@ class Outlines:
         return feature["geometry"] if row is None else self._frame.geometry[row].__geo_interface__
 
     def find_by_name(self, text: str) -> list[dict[str, Any]]:
-        """The glaciers with this name or else with all its words in theirs, as features, the largest first."""
-        column, words = next((name for name in NAMES if name in self._names), None), _words(text)
-        if column is None or not words:
-            return []
-        names = {row: " ".join(_words(str(name))) for row, name in self._frame[column].dropna().items()}
-        rows = [row for row, name in names.items() if name == " ".join(words)]
-        rows = rows or [row for row, name in names.items() if all(word in name for word in words)]
-        # The RGI has "FR4N01235A08 dArgentiere" for Glacier d'Argentière.
-        stems = [stem for word in words if len(stem := _GENERIC.sub("", word)) > 2]
-        rows = rows or [row for row, name in names.items() if stems and all(stem in name for stem in stems)]
-        rows.sort(key=lambda row: -self._frame.geometry[row].area)
-        return [{"properties": {**self._frame.loc[row, self._names].dropna(), _ROW: row}} for row in rows[:_OFFERED]]
+        """List the glaciers that a name may mean as features, the best matches first."""
+        with suppress(SearchError):
+            return [glacier.to_feature() for glacier in find_glaciers(text, self._frame)]
+        return []
 
     def touches(self, shape: Any) -> bool:
         """Whether a glacier lies under a shape in longitude and latitude."""
@@ -113,13 +97,3 @@ class Outlines:
 
     def _on_move(self, _: Any) -> None:
         self.layer.data = self.in_view()
-
-
-def _words(name: str) -> list[str]:
-    """The words of a name without case and accents.
-
-    >>> _words("Glacier d'Argentière")
-    ['glacier', 'd', 'argentiere']
-    """
-    letters = (c for c in unicodedata.normalize("NFKD", name.casefold()) if not unicodedata.combining(c))
-    return "".join(c if c.isalnum() else " " for c in letters).split()

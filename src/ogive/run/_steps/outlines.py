@@ -24,7 +24,8 @@ from ...cube.places import read_polygons
 from ...errors import OgiveError
 from ...scenes._places.features import is_name, read_features
 from ...scenes._places.files import layers_of, names_file
-from ...scenes._places.inventory import find_inventory, is_rgi_id, list_vector_files
+from ...scenes._places.inventory import find_inventory, find_rgi_outline, is_rgi_id, list_vector_files
+from ...scenes._places.names import Glacier, list_glaciers
 from .._defaults.choices import AreaChoice, Choices, load_choices
 from .._defaults.survey import MOVES, STILL
 from ..config import MATCHES, RunConfig
@@ -85,11 +86,22 @@ def describe_outlines(config: RunConfig) -> str:
     if polygon is None or withdraw_outlines(config).stable.ice is not None:
         return ""
     if ice is not None and not (polygon.is_ice and ice == _name_area(config.search.aoi)):
-        return f"The outlines are those of the inventory {Path(ice).name}."
+        glacier = find_glacier(config)
+        named = f"The glacier is {glacier}. " if glacier is not None and glacier.name else ""
+        return f"{named}The outlines are those of the inventory {Path(ice).name}."
     if not polygon.reason or (ice is None and polygon.is_ice):
         return ""
     kind, fix = ("a study area", "If it is a glacier") if ice is None else ("the outline of the ice", "If it is not")
     return f"The area was taken as {kind}, because {polygon.reason}. {fix}, set stable.ice."
+
+
+def find_glacier(config: RunConfig) -> Glacier | None:
+    """Return the glacier that a run was given by name or RGI id; None for another area, or without its inventory."""
+    with suppress(OgiveError):
+        if is_rgi_id(config.search.aoi):
+            outline, _ = find_rgi_outline(config.search.aoi.strip(), config.search.outlines)
+            return next(iter(list_glaciers(outline)), None)
+    return None
 
 
 def find_glacier_column(table: gpd.GeoDataFrame) -> str | None:

@@ -4,5 +4,6 @@
     tables of coordinates (`tables`)                  ├─► a GeoDataFrame ─► its coordinate system (`systems`)
     RGI ids (`inventory`); GeoJSON, boxes, geometries ─┘
 
+`names` finds a glacier of an inventory by its name, however that is spelt (`spelling`).
 `scenes.aoi` unites the features to an area in degrees; `cube.places` puts them on the map of a grid.
 """

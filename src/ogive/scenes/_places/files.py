@@ -33,7 +33,7 @@ LAYER_MARK = "|layername="
 JSON_SUFFIXES = (".geojson", ".json")
 _PARQUET_SUFFIXES = (".parquet", ".geoparquet")
 _SINGLE_LAYER_SUFFIXES = (".shp", ".fgb", ".csv", *JSON_SUFFIXES, *_PARQUET_SUFFIXES)
-_INDEXED_SUFFIXES = (".gpkg", ".shp", ".fgb")
+INDEXED_SUFFIXES = (".gpkg", ".shp", ".fgb")
 """Binary formats, which can be read by bounding box. A vertex takes 16 bytes in them, and twice that in a text."""
 _MAX_JSON_BYTES = 2**24
 """Larger files are left to GDAL, which needs less memory."""
@@ -82,7 +82,7 @@ def layers_of(
 
 def name_layers(source: Any, prefer: Dimensions) -> Any:
     """Add the preferred layers to a path, if a function that takes any geometry would choose others."""
-    with suppress(OgiveError), _wrap_gdal_errors("", SearchError):  # reported when the file is read
+    with suppress(OgiveError), wrap_gdal_errors("", SearchError):  # reported when the file is read
         if names_file(source) and (layers := layers_of(source, prefer)) != layers_of(source):
             return LAYER_MARK.join(map(str, [source, *layers]))
     return source
@@ -111,9 +111,9 @@ def read_vector(
         Coordinate system of layers that declare none.
     """
     file = Path(split_layers(path)[0])
-    is_indexed, size = file.suffix.lower() in _INDEXED_SUFFIXES, file.stat().st_size if file.is_file() else 0
+    is_indexed, size = file.suffix.lower() in INDEXED_SUFFIXES, file.stat().st_size if file.is_file() else 0
     check_size = partial(limits.AREA_VERTICES.check, size // (16 if is_indexed else 32), what)
-    with _wrap_gdal_errors(what, kind):
+    with wrap_gdal_errors(what, kind):
         if near is None or not is_indexed:
             check_size()
             frames = list(read_batches(path, what, kind, prefer=prefer))
@@ -148,7 +148,7 @@ def read_batches(
     if (frame := _read_without_gdal(Path(name), error_class)) is not None:
         yield cut_rock_islands(frame)
         return
-    with _wrap_gdal_errors(what, error_class):
+    with wrap_gdal_errors(what, error_class):
         for layer in _choose_layers(path, prefer, error_class):
             count = 1 if size is None else pyogrio.read_info(name, layer=layer, force_feature_count=True)["features"]
             for first in range(0, count, size or 1):
@@ -203,7 +203,8 @@ def _settle_geojson(frame: gpd.GeoDataFrame) -> gpd.GeoDataFrame:
 
 
 @contextmanager
-def _wrap_gdal_errors(what: str, error_class: type[OgiveError]) -> Iterator[None]:
+def wrap_gdal_errors(what: str, error_class: type[OgiveError]) -> Iterator[None]:
+    """Turn the errors of reading a vector file into `error_class`."""
     with wrap_parse_errors(what, error_class):
         try:
             yield
