@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from . import explore as explore
     from . import flags as flags
     from . import testing as testing
+    from .catalog._fetch import fetch_outlines, fetch_tutorial
     from .catalog.itslive import itslive_cubes
     from .clean import correct, filters
     from .clean.align import align
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
 _exports = LazyExports(
     __name__,
     {
+        ".catalog._fetch": "fetch_outlines fetch_tutorial",
         ".catalog.itslive": "itslive_cubes",
         ".clean.align": "align",
         ".core.kinds": "Kind register_kind",
@@ -158,6 +160,8 @@ __all__ = [
     "elevation",
     "explain",
     "export",
+    "fetch_outlines",
+    "fetch_tutorial",
     "filters",
     "flowline",
     "fuse",

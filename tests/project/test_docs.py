@@ -106,7 +106,11 @@ def test_command_lines_name_what_exists(page: str, line: str) -> None:
         assert words[1] in {"--help", *(name for option in app.params for name in option.opts)}
         return
     assert words[1] in app.commands, f"{page}: {line}"
-    known = {name for p in app.commands[words[1]].params for name in (*p.opts, *p.secondary_opts)} | {"--help"}
+    found = app.commands[words[1]]
+    if hasattr(found, "commands"):
+        assert words[2] in found.commands, f"{page}: {line}"
+        found = found.commands[words[2]]
+    known = {name for p in found.params for name in (*p.opts, *p.secondary_opts)} | {"--help"}
     given = {word.partition("=")[0] for word in words[2:] if word.startswith("-") and not re.match(r"-\d", word)}
     assert given <= known, f"{page}: {line}"
 

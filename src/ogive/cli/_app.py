@@ -25,6 +25,7 @@ from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quot
 from ._advice import make_vocabulary
 from ._areas import areas, change
 from ._export import export
+from ._fetch import fetch
 from ._region import explain_region, finish_region
 from ._shell import Json, RunFile, StorePath, aside, console, show_table
 from ._stores import status, verify
@@ -124,7 +125,7 @@ def demo(
 
 @app.command()
 def search(
-    aoi: Annotated[str, typer.Argument(help="RGI id, west,south,east,north, lon,lat, or a vector file.")],
+    aoi: Annotated[str, typer.Argument(help="Glacier name, RGI id, west,south,east,north, lon,lat, or a file.")],
     datetime: Annotated[str | None, typer.Option(help="2021-06/2022-10")] = None,
     sensor: Annotated[str | None, typer.Option(help="sentinel-2 or landsat")] = None,
     max_cloud: Annotated[float | None, typer.Option(help="Most cloud of a scene [percent].")] = None,
@@ -338,6 +339,7 @@ def invert(
 
 for _command in (export, areas, change, train, finetune):
     app.command()(_command)
+app.add_typer(fetch, name="fetch")
 
 
 def _finish(result: Any, as_json: bool, names: tuple[str, ...] = ("Stable ground", "Flags")) -> None:

@@ -1,0 +1,298 @@
+"""Downloads that the user asks for: the outlines of a region, and the files of the tutorial.
+
+Addresses and checksums are in `catalogs/downloads`. A file is downloaded to a temporary folder and checked there, so
+its target is either complete or absent.
+"""
+
+import logging
+import os
+import re
+import shutil
+import sys
+import zipfile
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path, PurePosixPath
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import pooch
+import pyogrio
+import requests
+from rich.console import Console
+from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn
+
+from ..core._advice import advise
+from ..core._files import expand_home, replacing
+from ..core._inputs.arguments import accepts_text
+from ..core._inputs.urls import is_http, strip_secrets
+from ..core._runtime.extras import assert_installed
+from ..core._runtime.retries import BusyError, Retries, raise_if_busy
+from ..errors import ParameterError, ReadError, WriteError, quote_value
+from ..scenes._places.inventory import locate_cache, read_downloads, read_versions
+
+MIRROR = "OGIVE_MIRROR"
+"""The environment variable with an address that serves every file under its name."""
+_TIMEOUT_S = 60.0
+_CHUNK_BYTES = 2**16
+_MAX_BYTES = 2 * 10**9
+"""Limit of a download and of each unpacked file: no part of a Shapefile can be larger."""
+_SHAPEFILE_SUFFIXES = (".shp", ".shx", ".dbf", ".prj", ".cpg")
+_RETRY_FIX = f"check your connection and try again, or set {MIRROR} to an address that has the file"
+
+
+@accepts_text
+def fetch_outlines(region: int | str, *, version: int = 6, progress: bool = True) -> Path:
+    """Download a region of the Randolph Glacier Inventory (RGI), so that its glaciers are known by name and id.
+
+    The outlines are kept as a GeoPackage in `~/.ogive/outlines`, or in the folder that the environment variable
+    `OGIVE_OUTLINES` names. A region that is there is not downloaded again.
+
+    Parameters
+    ----------
+    region : int or str
+        A number from 1 to 19, or a name such as "alps", "alaska" or "south asia east".
+    version : {6, 7}
+        RGI 6.0 needs no account. RGI 7.0 has better outlines, and needs the extra `earthdata` and a NASA Earthdata
+        login, which `earthaccess` takes from the environment or from `~/.netrc`, or asks for.
+    progress : bool
+        Show a progress bar and the credit on standard error.
+
+    Returns
+    -------
+    Path
+        The GeoPackage.
+
+    Raises
+    ------
+    ParameterError
+        There is no such region or version.
+    ReadError
+        The login or the download failed, or the file holds no outlines of that region.
+
+    Notes
+    -----
+    With the environment variable `OGIVE_MIRROR`, the zip file comes from `<that address>/<its name>`, without a login.
+    """
+    catalog = read_downloads("outlines")
+    if version not in list(catalog["versions"]):
+        raise ParameterError("version", rule="must be 6 or 7", value=repr(version), fix="use 6, which needs no login")
+    number, source, about = _find_region(region), catalog["versions"][version], read_versions()[version]
+    name = source["file"].format(number=number, region=catalog["regions"][number][version])
+    target = (locate_cache() / name).with_suffix(".gpkg")
+    if not target.exists():
+        url = _choose_url(name, f"{source['url']}/{name}")
+        needs_login = source["login"] and not os.environ.get(MIRROR)
+        _make_folder(target.parent)
+        with (
+            _log_in() if needs_login else requests.Session() as session,
+            _download(url, name, None, session, progress=progress) as archive,
+        ):
+            outlines = _read_archive(archive, about, number, needs_login=needs_login)
+        with replacing(target, overwrite=True) as draft:  # another process may have been faster
+            pyogrio.write_dataframe(outlines, draft, promote_to_multi=True)
+    if progress:
+        sys.stderr.write(f"Please cite: {source['credit']}, https://doi.org/{about['doi']} (CC BY 4.0)\n")
+    return target
+
+
+@accepts_text
+def fetch_tutorial(folder: str | Path = ".", *, progress: bool = True) -> Path:
+    """Download the files of the tutorial (8 MB): two Landsat images in `yahtse/`, and the table `columbia.csv`.
+
+    Every file is compared with its checksum. One that is already there is not downloaded again.
+
+    Parameters
+    ----------
+    folder : path
+        Is created if it does not exist.
+    progress : bool
+        Show progress bars and the credit on standard error.
+
+    Returns
+    -------
+    Path
+        The folder.
+
+    Raises
+    ------
+    WriteError
+        A file of one of these names has another content; nothing is changed.
+    ReadError
+        A download failed, or has the wrong checksum.
+
+    Notes
+    -----
+    With the environment variable `OGIVE_MIRROR`, each file comes from `<that address>/<its name>`.
+    """
+    root, catalog = Path(expand_home(folder)), read_downloads("tutorial")
+    files = {root / path: entry for path, entry in catalog["files"].items()}
+    for target, entry in files.items():
+        if os.path.lexists(target) and not (target.is_file() and pooch.file_hash(str(target)) == entry["sha256"]):
+            rule = "exists, and is not the file of the tutorial"
+            raise WriteError(str(target), rule=rule, fix="move it away, or choose another folder")
+    with requests.Session() as session:
+        for target, entry in files.items():
+            if not target.exists():
+                url = _choose_url(target.name, entry["url"])
+                _make_folder(target.parent)
+                with (
+                    _download(url, target.name, entry["sha256"], session, progress=progress) as file,
+                    replacing(target) as draft,
+                ):
+                    shutil.copyfile(file, draft)
+    if progress:
+        sys.stderr.write(f"{catalog['credit']}\n")
+    return root
+
+
+def _find_region(region: int | str) -> int:
+    """Return the number of an RGI region that is given by its number or by one of its names."""
+    regions = read_downloads("outlines")["regions"]
+
+    def simplify(name: object) -> str:
+        return re.sub(r"^(the |0)|[ _-]", "", str(name).strip().lower()) if str(name)[:1] != "-" else ""
+
+    numbers = [
+        number
+        for number, names in regions.items()
+        if simplify(region) in map(simplify, [number, names[6], names[7], *names["also"]])
+    ]
+    if len(numbers) == 1:
+        return int(numbers[0])
+    choices = ", ".join(f"{number} ({regions[number][7].replace('_', ' ')})" for number in numbers or regions)
+    rule = "lies in several regions of the RGI" if numbers else "must be the number or name of a region of the RGI"
+    raise ParameterError("region", rule=rule, value=repr(region), fix=f"give one of {choices}")
+
+
+def _choose_url(name: str, url: str) -> str:
+    """Return the address of a file at the user's mirror if there is one, else `url`."""
+    if not (mirror := os.environ.get(MIRROR)):
+        return url
+    if not is_http(mirror):
+        rule = "must be an address that begins with http:// or https://"
+        raise ParameterError(MIRROR, rule=rule, value=strip_secrets(mirror), fix="correct it, or unset it")
+    return f"{mirror.rstrip('/')}/{name}"
+
+
+def _make_folder(folder: Path) -> None:
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        fix = "check your permission, or choose another folder"
+        raise WriteError(str(folder), rule="must be a folder", value=error.strerror, fix=fix) from error
+
+
+def _log_in() -> requests.Session:
+    """Return a session that is logged in to NASA Earthdata. The password is not saved."""
+    assert_installed("RGI 7.0", "earthaccess", extra="earthdata")
+    import earthaccess
+
+    fix = (
+        "set EARTHDATA_USERNAME and EARTHDATA_PASSWORD to those of a free account of https://urs.earthdata.nasa.gov; "
+        + advise("without one, pass {version=6}")
+    )
+    refusal = partial(ReadError, "RGI 7.0", rule="needs a NASA Earthdata login", fix=fix)
+    try:
+        login = earthaccess.login()
+    except (earthaccess.exceptions.LoginAttemptFailure, EOFError, OSError) as error:  # EOFError: nobody to ask
+        raise refusal(value=strip_secrets(quote_value(error))) from None
+    if not login.authenticated:
+        raise refusal()
+    session: requests.Session = login.get_session()
+    return session
+
+
+@contextmanager
+def _download(url: str, name: str, sha256: str | None, session: requests.Session, *, progress: bool) -> Iterator[Path]:
+    """Yield a downloaded file in a temporary folder, after pooch has compared its checksum, if one is known."""
+    logger = pooch.get_logger()
+    level = logger.level
+    with TemporaryDirectory(prefix="ogive-") as folder:
+        logger.setLevel(logging.WARNING)  # it would print the address, which may hold a password
+        try:
+            downloader: Any = partial(_save_with_retries, name=name, session=session, progress=progress)
+            pooch.retrieve(url, sha256, fname=name, path=folder, downloader=downloader)
+        except ValueError:
+            rule, fix = f"must have the SHA-256 {sha256}", "try again, or from another network"
+            raise ReadError(name, rule=rule, value=f"another file at {strip_secrets(url)}", fix=fix) from None
+        finally:
+            logger.setLevel(level)
+        yield Path(folder, name)
+
+
+def _save_with_retries(url: str, path: str, _: Any, *, name: str, session: requests.Session, progress: bool) -> None:
+    """Save a response, as a downloader of pooch."""
+    retries = Retries(name)
+    while True:
+        try:
+            _save_response(url, Path(path), name, session, progress=progress)
+            return
+        except (requests.RequestException, BusyError) as error:
+            status = getattr(getattr(error, "response", None), "status_code", 0)
+            is_permanent = 400 <= status < 500 or isinstance(error, ValueError)  # ValueError: a malformed address
+            if is_permanent or not retries.wait_after(error):
+                address = strip_secrets(url)
+                reason = f"HTTP status {status}" if status else type(error).__name__
+                raise ReadError(
+                    name,
+                    rule=f"cannot be downloaded from {address}",
+                    value=str(error) if isinstance(error, BusyError) else reason,
+                    fix=_RETRY_FIX,
+                    url=address,
+                    permanent=is_permanent,
+                ) from None
+
+
+def _save_response(url: str, path: Path, name: str, session: requests.Session, *, progress: bool) -> None:
+    with session.get(url, stream=True, timeout=_TIMEOUT_S) as response:
+        raise_if_busy(url, response.status_code, response.headers, "")
+        response.raise_for_status()
+        length = response.headers.get("Content-Length", "")
+        total = int(length) if length.isdecimal() and "Content-Encoding" not in response.headers else None
+        columns = TextColumn(name), BarColumn(20), DownloadColumn(), TimeRemainingColumn(elapsed_when_finished=True)
+        console = Console(stderr=True, force_jupyter=False, quiet=not progress)
+        with Progress(*columns, console=console, disable=not progress) as bar, path.open("wb") as file:
+            task = bar.add_task(name, total=total)
+            for chunk in response.iter_content(_CHUNK_BYTES):
+                bar.advance(task, file.write(chunk))
+                if file.tell() > _MAX_BYTES:
+                    raise ReadError(name, rule=f"must have at most {_MAX_BYTES:,} bytes", fix=_RETRY_FIX)
+            bar.update(task, total=file.tell())
+
+
+def _read_archive(archive: Path, about: dict[str, str], number: int, *, needs_login: bool) -> Any:
+    """Read the outlines in a zip file, and check that they are those of this version and region."""
+    rule = f"must be a zip file with the Shapefile of region {number} of {about['title']}"
+    # NSIDC answers a login that it does not accept with its login page.
+    fix = "log in with EARTHDATA_USERNAME and EARTHDATA_PASSWORD, not with a token" if needs_login else _RETRY_FIX
+    try:
+        outlines = pyogrio.read_dataframe(_unpack_shapefile(archive), force_2d=True)
+    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError) as error:  # RuntimeError: also those of GDAL
+        raise ReadError(archive.name, rule=rule, value=error, fix=fix) from None
+    ids = list(map(str, outlines.get(about["id_column"], [])))
+    strays = [text for text in ids if not (re.fullmatch(about["id_pattern"], text) and text[-8:-6] == f"{number:02}")]
+    if not ids or strays or outlines.crs is None:
+        value = f"the id {strays[0]}" if strays else "no coordinate system" if ids else "no ids of that version"
+        raise ReadError(archive.name, rule=rule, value=value, fix=fix)
+    return outlines
+
+
+def _unpack_shapefile(archive: Path) -> Path:
+    """Unpack the Shapefile of an archive beside it. No name in the archive becomes a part of a path."""
+    with zipfile.ZipFile(archive) as content:
+        members = {PurePosixPath(member.filename): member for member in content.infolist()}
+        shapefiles = [path for path in members if path.suffix == ".shp" and not path.name.startswith(".")]
+        shapefiles = [path for path in shapefiles if path.stem == archive.stem] or shapefiles
+        if len(shapefiles) != 1:
+            raise zipfile.BadZipFile(f"{len(shapefiles)} Shapefiles")
+        for suffix in _SHAPEFILE_SUFFIXES:
+            if (member := members.get(shapefiles[0].with_suffix(suffix))) is None:
+                continue
+            if member.file_size > _MAX_BYTES:  # zipfile reads no more than a member declares
+                raise zipfile.BadZipFile(f"a file of {member.file_size:,} bytes")
+            with content.open(member) as packed, archive.with_suffix(suffix).open("wb") as file:
+                shutil.copyfileobj(packed, file)
+    return archive.with_suffix(".shp")
