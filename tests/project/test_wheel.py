@@ -29,7 +29,7 @@ affine 2.4.0, cloudpickle 3.1.2, dask 2026.1.1, distributed 2026.1.1, geopandas 
 matplotlib 3.10.8, numba 0.63.1, numpy 2.3.5, obstore 0.8.2, odc-geo 0.5.0, odc-stac 0.5.2, pandas 2.3.3,
 pyarrow 22.0.0, pydantic 2.12.5, pyogrio 0.12.1, pyproj 3.7.2, pystac 1.14.3, pystac-client 0.9.0, pyyaml 6.0.3,
 rasterio 1.5.0, requests 2.32.5, rich 14.3.1, rioxarray 0.21.0, scipy 1.17.0, shapely 2.1.2, typer 0.21.1,
-urllib3 2.6.3, xarray 2025.12.0, zarr 3.1.5
+pooch 1.8.2, urllib3 2.6.3, xarray 2025.12.0, zarr 3.1.5
 """
 """What the image pangeo-notebook of January 2026 has of the packages that ogive needs."""
 

@@ -85,6 +85,10 @@ def test_a_similar_name_is_offered_and_not_taken(name: str, offered: str) -> Non
     assert offered in str(refuse(name, ALPS.iloc[[1, 6]]).value)
 
 
+def test_a_typing_error_gets_the_name() -> None:
+    assert "GROSSER ALETSCH GLETSCHER" in str(refuse("Aletch", ALPS).value)
+
+
 @pytest.mark.parametrize("name", ["Glacier", "Kleiner Aletsch", "x' OR '1'='1", "a", "(["])
 def test_other_text_finds_nothing(tmp_path: Path, name: str) -> None:
     ALPS.to_file(tmp_path / "alps.gpkg")
@@ -94,6 +98,10 @@ def test_other_text_finds_nothing(tmp_path: Path, name: str) -> None:
 def test_a_small_glacier_does_not_win_by_its_plain_name() -> None:
     table = make_inventory({"RGI60-11.00001": "Unterer Theodul", "RGI60-11.00002": "Theodul"})
     assert "RGI60-11.00001" in str(refuse("Theodul", table).value)
+
+
+def test_a_name_of_one_word_is_not_translated() -> None:
+    assert "neither" in refuse("Great Glacier", make_inventory({"RGI60-17.00001": "Grosse"})).rule
 
 
 def test_namesakes_in_two_regions_are_listed_whatever_their_size(cache: Path) -> None:

@@ -81,7 +81,7 @@ def fetch_outlines(region: int | str, *, version: int = 6, progress: bool = True
         raise ParameterError("version", rule="must be 6 or 7", value=repr(version), fix="use 6, which needs no login")
     number, source, about = _find_region(region), catalog["versions"][version], read_versions()[version]
     name = source["file"].format(number=number, region=catalog["regions"][number][version])
-    target = (locate_cache() / name).with_suffix(".gpkg")
+    target = Path(locate_cache(), name).with_suffix(".gpkg")
     if not target.exists():
         url = _choose_url(name, f"{source['url']}/{name}")
         needs_login = source["login"] and not os.environ.get(MIRROR)

@@ -145,7 +145,7 @@ def _read_outline(rgi_id: str, column: str, path: Path | None, title: str) -> tu
     if path is None and not any(str(other)[:-5] == rgi_id[:-5] for other in ids):
         # Only the glaciers of RGI 7.0 can be fetched, not its glacier complexes.
         fetch = "download the glacier complexes from NSIDC" if "-C-" in rgi_id else advise_fetch(rgi_id)
-        fix = fetch + "; " + advise("or pass {outlines=}")
+        fix = advise(fetch, "pass {outlines=}", "give a file with the one outline instead of its id")
         raise SearchError(f"aoi {rgi_id!r}", rule=f"needs the outlines of its region of {title}", fix=fix)
     if not ids:
         raise SearchError(

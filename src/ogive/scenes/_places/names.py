@@ -31,7 +31,7 @@ from ..gazetteer import whereabouts
 from .features import read_features
 from .files import INDEXED_SUFFIXES, layers_of, split_layers, wrap_gdal_errors
 from .inventory import advise_fetch, find_inventory, is_rgi_id, list_inventories, list_vector_files, read_downloads
-from .spelling import Match, compare_name, split_words, tidy_name
+from .spelling import Match, compare_name, list_spellings, split_words, tidy_name
 
 log = logging.getLogger("ogive")
 
@@ -274,8 +274,9 @@ def _explain_absence(what: str, name: str, outlines: Any, names: set[str]) -> Se
         fix = "if the glacier is in another region, " + fix
     else:
         origin, fix = str(outlines) if isinstance(outlines, str | PathLike) else "the outlines", "check the spelling"
-    spellings = {" ".join(split_words(other).stems): other for other in sorted(names)}
-    similar = [spellings[key] for key in get_close_matches(" ".join(split_words(name).stems), spellings, cutoff=0.75)]
+    spellings = {key: other for other in sorted(names) for key in list_spellings(other)}
+    keys = get_close_matches("".join(split_words(name).stems), spellings, cutoff=0.8)
+    similar = dict.fromkeys(spellings[key] for key in keys)
     return SearchError(
         what,
         rule=f"is neither a file nor a name in {origin}",

@@ -70,11 +70,25 @@ def split_words(name: str) -> Words:
     words = re.findall(r"[^\W_]+", re.sub(r"(?<=[aou])e|(?<=a)a", "", text))  # ö is also written oe, and å aa
     words = [word for word in words if not _FILLERS.fullmatch(word)]
     endings = frozenset(match[1] for word in words if (match := _ENDING.search(word)))
-    return Words(tuple(_translate(_ENDING.sub("", word)) for word in words), endings)
+    stems = [_ENDING.sub("", word) for word in words]
+    # Alone, such a word is a name: Glaciar Grosse is not Great Glacier.
+    return Words(tuple(map(_translate, stems) if len(stems) > 1 else stems), endings)
+
+
+def list_spellings(name: str) -> set[str]:
+    """List the joined words of a name, and of each that it lists with slashes or brackets, with and without "Great".
+
+    Examples
+    --------
+    >>> sorted(list_spellings("Mer de Glace/Geant")), sorted(list_spellings("Grosser Aletschgletscher"))
+    (['geant', 'merglace', 'merglacegeant'], ['aletsch', 'greataletsch'])
+    """
+    alternatives = [split_words(part).stems for part in {name, *re.split(r"[/()]", name)}]
+    return {"".join(stem for stem in stems if stem != omitted) for stems in alternatives for omitted in ("", "great")}
 
 
 def compare_name(typed: Words, name: str) -> Match | None:
-    """Compare typed words with a name of an inventory, which may list several with slashes or brackets.
+    """Compare typed words with a name of an inventory.
 
     Examples
     --------
@@ -84,12 +98,11 @@ def compare_name(typed: Words, name: str) -> Match | None:
     """
     if not typed.stems:
         return None
-    whole, parts = split_words(name), re.split(r"[/()]", name)
+    whole = split_words(name)
     # Storbreen is not Storglaciären.
     if not (typed.endings and whole.endings) or typed.endings & whole.endings:
-        for stems, _ in [whole, *(map(split_words, parts) if len(parts) > 1 else ())]:
-            if "".join(typed.stems) in ("".join(stems), "".join(stem for stem in stems if stem != "great")):
-                return Match.NAME
+        if "".join(typed.stems) in list_spellings(name):
+            return Match.NAME
         if set(typed.stems) <= set(whole.stems):
             return Match.WORDS
     is_part = all(stem in " ".join(whole.stems) for stem in typed.stems)
