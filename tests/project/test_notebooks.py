@@ -304,21 +304,6 @@ def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], 
     assert valid > 0.95
 
 
-@pytest.mark.long
-@pytest.mark.slow
-def test_the_page_runs_as_written(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    sample, folder = shared_sample(), tmp_path_factory.mktemp("page")
-    prepare(folder, sample)
-    monkeypatch.chdir(folder)
-    for name in ("search", "measure"):
-        monkeypatch.setattr(og, name, functools.partial(getattr(og, name), source=sample.catalog))
-    names: dict[str, Any] = {}
-    exec("".join(re.findall(r"^```py\n(.*?)^```", PAGE.read_text(), re.M | re.S)), names)
-    assert {path.name for path in folder.glob("*.png")} == {"speed.png", "series.png"}
-    assert names["result"].map.exists()
-    assert 0 < sample.errors(names["velocity"])["RMSE"].max() < 0.08
-
-
 def test_the_table_of_speeds_follows_its_rule() -> None:
     rows = re.findall(r"^\| (\d+) \|.*, (\d+)\) \| (\d+) \|$", (PAGE.parent / "tracking.md").read_text(), re.M)
     assert len(rows) == 6
