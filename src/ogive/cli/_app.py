@@ -22,6 +22,7 @@ from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quot
 from ._advice import make_vocabulary
 from ._areas import areas, change
 from ._export import export
+from ._fetch import fetch
 from ._log import Verbose, show_log
 from ._region import explain_region
 from ._result import show_coverage, show_result
@@ -124,7 +125,7 @@ def demo(
 
 @app.command()
 def search(
-    aoi: Annotated[str, typer.Argument(help="RGI id, west,south,east,north, lon,lat, or a vector file.")],
+    aoi: Annotated[str, typer.Argument(help="Glacier name, RGI id, west,south,east,north, lon,lat, or a file.")],
     datetime: Annotated[str | None, typer.Option(help="2021-06/2022-10")] = None,
     sensor: Annotated[str | None, typer.Option(help="sentinel-2 or landsat")] = None,
     max_cloud: Annotated[float | None, typer.Option(help="Most cloud of a scene [percent].")] = None,
@@ -345,6 +346,7 @@ def invert(
 
 for _command in (export, areas, change, train, finetune):
     app.command()(_command)
+app.add_typer(fetch, name="fetch")
 
 
 def _print_any_letter() -> None:
