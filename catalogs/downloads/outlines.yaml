@@ -48,3 +48,4 @@ names:
   RGI60-11.01946: Vadret da Morteratsch
   RGI60-11.02766: Glacier de Corbassière
   RGI60-11.02822: Gornergletscher
+  RGI2000-v7.0-G-11-02596: Grosser Aletschgletscher  # for extracts of RGI 7.0 that kept only the ids

@@ -217,7 +217,7 @@ def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, large
     assert width < largest_width
     assert coverage >= 0.85
     readme = " ".join((Path(__file__).parents[2] / "README.md").read_text().split())
-    stated = re.findall(r"(\d+) m/yr", readme[readme.index("**Real ice.**") : readme.index("## Limitations")])
+    stated = re.findall(r"(\d+) m/yr", readme[readme.index("**GNSS.**") : readme.index("## Limitations")])
     assert rmse == pytest.approx(int(stated[sunlight]), abs=0.7)
 
 

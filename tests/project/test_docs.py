@@ -1,9 +1,9 @@
 """The documentation is true: its Python runs, its commands exist, its links lead somewhere, its lists are complete.
 
 In `README.md` and `docs/*.md` every block tagged `python` (or `python run`) is executed, in order, in one namespace for
-each page and in a folder that holds a small `ogive-demo`. The names `og`, `cube` and `pairs` are there, as in the
-README. Of blocks tagged `bash` every line that calls `ogive` must name an existing command with existing options. Other
-blocks are only read.
+each page and in a folder that holds a small `ogive-demo`. The names `og`, `glacier`, `cube` and `pairs` are there, as
+in the README. Of blocks tagged `bash` every line that calls `ogive` must name an existing command with existing
+options. Other blocks are only read.
 """
 
 import ast
@@ -13,6 +13,7 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 import typer
 
@@ -67,7 +68,8 @@ def names(demo_folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.chdir(tmp_path)
     (tmp_path / "ogive-demo").symlink_to(demo_folder)
     cube = og.open_cube(og.search(None, source=demo_folder / "world" / "items.json"))
-    return {"__name__": "page", "og": og, "cube": cube, "pairs": og.make_pairs(cube, days=(30, 60))}
+    glacier, pairs = demo_folder / "world" / "outlines.geojson", og.make_pairs(cube, days=(30, 60))
+    return {"__name__": "page", "og": og, "glacier": glacier, "cube": cube, "pairs": pairs}
 
 
 def test_there_is_python_to_run() -> None:
@@ -81,6 +83,13 @@ def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
     for line, text in blocks(page, "python", "python run"):
         # Empty lines in front, so that a traceback names the line of the page.
         exec(compile("\n" * (line - 1) + text, str(page), "exec"), names)
+    if page.name == "README.md":  # its single steps repeat its run
+        for own, stored in (
+            (names["mean"], names["result"].open_map()),
+            (names["series"], names["result"].open_series()),
+        ):
+            assert own["vx"].notnull().any()
+            np.testing.assert_array_equal(own["vx"], stored["vx"])
 
 
 def commands() -> list[tuple[str, str]]:
@@ -153,7 +162,7 @@ def test_every_page_can_be_reached_from_the_readme() -> None:
 
 
 def test_the_readme_lists_every_page() -> None:
-    table = (ROOT / "README.md").read_text(encoding="utf-8").partition("## The manual")[2]
+    table = (ROOT / "README.md").read_text(encoding="utf-8").partition("## The manual")[2].partition("\n## ")[0]
     assert sorted(re.findall(r"\]\(docs/([\w-]+\.md)\)", table)) == [page.name for page in PAGES[1:]]
 
 

@@ -122,7 +122,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
         page.get_by_role("heading", name="Scaling out on Dask Gateway").click()
         run_all(page)
         page.get_by_text(re.compile(r"gateway cluster: RMSE 0\.0\d\d px")).wait_for()
-        page.get_by_text("[8]:").first.wait_for()  # the last cell; the notebook came with a map already
+        page.get_by_text("[5]:").first.wait_for()  # the last cell; the notebook came with a map already
         page.locator(".jp-OutputArea-output img").last.wait_for()
         page.get_by_text("(ipykernel) | Idle").wait_for()
         with page.expect_response(lambda answer: answer.request.method == "PUT" and "scaling_out" in answer.url):
@@ -137,7 +137,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
         pass
     # Her kernel, scheduler and workers go with it.
     ends_with(hub, before)
-    store = max((hub.folder / "shared").glob("*/matches.zarr"), key=lambda path: path.stat().st_ctime)
+    store = max((hub.folder / "shared").glob("*/run/matches.zarr"), key=lambda path: path.stat().st_ctime)
     source = f"import xarray as xr; print(int(xr.open_zarr({str(store)!r})['vx'].notnull().sum()))"
     nbformat.write(new_notebook(cells=[new_code_cell(source)]), hub.folder / "home" / user.name / "look.ipynb")
     assert int(said(user.run_notebook("look.ipynb"), "xarray")) > 500
@@ -147,7 +147,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
 def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> None:
     """On a Gateway cluster, which ends with the cell that started it."""
     before = set(running_in(hub.folder))
-    check_whole_range(user.run_notebook("8_whole_range.ipynb"), "gateway")
+    check_whole_range(user.run_notebook("6_whole_range.ipynb"), "gateway")
     assert re.search(f"Created cluster .*{user.name}", hub.log.read_text())
     assert len(list((hub.folder / "shared").glob("*/range/glaciers.csv"))) == 1
     ends_with(hub, before)

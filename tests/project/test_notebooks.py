@@ -26,8 +26,8 @@ from matplotlib import image
 from nbclient import NotebookClient
 
 import ogive as og
-from ogive.run.sample import Sample
-from support import DATA, LONG, ROOT, long
+from support import LONG, ROOT, long
+from support.mirror import ALPS_6, make_inventory, mirror
 from support.notebooks import check_scaling_out, check_whole_range
 from support.sample import shared_sample
 
@@ -39,9 +39,9 @@ REAL = "your_glacier"
 """Needs a network: it is kept without outputs, and here the sample stands in for archive and inventory."""
 ON_CLUSTERS = ("scaling_out", "whole_range")
 """Dask may log on standard error there; each has a test of its own."""
-ON_REAL_DATA = "crevasses"
-"""Reads the folder OGIVE_DATA."""
-ON_THE_SAMPLE = ("quickstart", "mapping_ice_flow", REAL)
+ON_REAL_DATA = ("spring_speed", "crevasses")
+"""They fetch the files of the tutorial, here from a mirror of the folder OGIVE_DATA."""
+ON_THE_SAMPLE = ("quickstart", REAL)
 """`make test` runs these, `make long` all."""
 PAGE = ROOT / "docs" / "tutorial.md"
 
@@ -56,9 +56,18 @@ def test_kept_with_pictures_and_nothing_of_the_machine(name: str) -> None:
     nbformat.validate(notebook)
     kept = [output for cell in code(notebook) for output in cell.outputs]
     pictures = [output.data.pop("image/png") for output in kept if "image/png" in output.get("data", {})]
+    for shown in (output["data"] for output in kept if "text/html" in output.get("data", {})):
+        shown["text/html"], count = re.subn(r"data:image/png;base64,[^\"]+", "", shown["text/html"])
+        pictures += [shown] * count
     assert kept == [] if name == REAL else pictures
     assert not re.search(r"/(tmp|home|dev|Users)/|Traceback|Still at work|jupyter.widget", json.dumps(kept))
     assert PATHS[name].stat().st_size < 500_000
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda p: p.name)
+def test_each_starts_from_one_call(path: Path) -> None:
+    source = "\n".join(cell.source for cell in code(nbformat.read(path, as_version=4)))
+    assert re.search(r"og\.(measure|track|invert)", source)[1] == "measure"
 
 
 def test_they_are_numbered_as_the_pages_list_them() -> None:
@@ -115,7 +124,7 @@ CHECKS = {
     **dict.fromkeys(ON_THE_SAMPLE, AGAINST_SAMPLE),
     "annual_velocities": """
 vy, vx = world.glacier.mean_velocity("2021-08-20", "2022-08-20", mean["y"].values[:, None], mean["x"].values)
-for name, result in (("mean of pairs", mean), ("inversion", series.isel(time=0))):
+for name, result in (("mean of pairs", mean), ("inversion", year.isel(time=0))):
     error = np.stack([result["vx"].values - vx, result["vy"].values - vy])[:, on_ice.values]
     error = error[:, np.isfinite(error).all(0)]
     print(f"{name}: RMSE {np.sqrt((error**2).mean()):.2f} m/yr, {error.shape[1]} cells")
@@ -143,14 +152,6 @@ for source, chosen in (("ITS_LIVE", years < 2022), ("ogive", years == 2022)):
 """A cell that runs after a notebook's own and compares its results with the truth."""
 
 
-def prepare(folder: Path, sample: Sample) -> None:
-    """Put the sample there, and its outline under the names of RGI 7.0."""
-    shutil.copytree(sample.folder, folder / "ogive-sample")
-    (folder / "rgi").mkdir()
-    outline = gpd.read_file(sample.outlines)[["geometry"]].assign(rgi_id="RGI2000-v7.0-G-11-02596")
-    outline.to_file(folder / "rgi" / "RGI2000-v7.0-G-11_central_europe.shp")
-
-
 def save(name: str, executed: Any) -> None:
     """Keep the outputs, but for widgets, which a web view cannot show, and the log of this machine."""
     notebook = nbformat.read(PATHS[name], as_version=4)
@@ -164,7 +165,15 @@ def save(name: str, executed: Any) -> None:
 
 
 @pytest.fixture(scope="module")
-def executed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Any]]:
+def downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
+    """The environment in which downloads come from a local mirror; its Aletsch Glacier has the sample's outline."""
+    alps = make_inventory({"RGI60-11.01450": None}, gpd.read_file(shared_sample().outlines).to_crs(4326).geometry)
+    with mirror(tmp_path_factory.mktemp("mirror"), {ALPS_6: alps}):
+        yield dict(os.environ)
+
+
+@pytest.fixture(scope="module")
+def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]) -> Iterator[Callable[[str], Any]]:
     """Name -> the notebook with its outputs; each is run once.
 
     One kernel runs them all, because the packages take longer to load than most cells to run. Before each notebook it
@@ -172,7 +181,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str
     """
     manager = AsyncKernelManager(kernel_name="python3")
     hub = ("DASK_GATEWAY__ADDRESS", "OGIVE_SHARED")  # with these a notebook takes this machine for one
-    alone = {name: value for name, value in os.environ.items() if name not in hub} | {"OGIVE_DATA": str(DATA)}
+    alone = {name: value for name, value in downloads.items() if name not in hub}
     run_sync(manager.start_kernel)(extra_arguments=["--HistoryManager.hist_file=:memory:"], env=alone)
     kernel = manager.blocking_client()
     kernel.start_channels()
@@ -182,7 +191,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str
     def run(name: str) -> Any:
         notebook = nbformat.read(PATHS[name], as_version=4)
         folder = tmp_path_factory.mktemp("notebook")
-        prepare(folder, shared_sample())
+        shutil.copytree(shared_sample().folder, folder / "ogive-sample")
         for cell in code(notebook):
             cell.source = cell.source.replace("%load_ext ogive.view.patience", "")  # a kernel loads it only once
             cell.source = cell.source.replace('"earth-search"', "og.sample().catalog")
@@ -227,7 +236,7 @@ def numbers(notebook: Any, start: str, pattern: str) -> list[float]:
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=[pytest.mark.real] * (name == ON_REAL_DATA))
+        pytest.param(name, marks=[pytest.mark.real] * (name in ON_REAL_DATA))
         for name in (PATHS if LONG else ON_THE_SAMPLE)
         if name not in ON_CLUSTERS
     ],
@@ -245,18 +254,13 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
 @pytest.mark.parametrize(
     ("name", "start"),
     [
-        ("quickstart", "og.view.speed_map"),
+        ("quickstart", "og.view.tile_map"),
         ("quickstart", "og.view.plot_series"),
-        (REAL, "og.view.speed_map"),
         (REAL, "og.view.plot_series"),
-        ("mapping_ice_flow", "og.view.pair_network"),
-        ("mapping_ice_flow", "og.view.tile_map"),
-        ("mapping_ice_flow", "og.view.speed_map"),
         *long(
-            ("spring_speed", "axis.errorbar"),
+            ("spring_speed", "Mean speed in April"),
             ("annual_velocities", "og.view.speed_map"),
             ("annual_velocities", "og.view.stakes_scatter"),
-            ("reading_stores", "axis.legend"),
             ("ice_discharge", "og.view.dhdt_map"),
             ("ice_discharge", "og.view.ice_profile"),
             ("ice_discharge", "og.view.plot_discharge"),
@@ -289,9 +293,11 @@ def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> Non
 @pytest.mark.slow
 def test_quickstart_tells_what_it_found(executed: Callable[[str], Any]) -> None:
     notebook = executed("quickstart")
-    assert text(notebook, "og.scene_table").count("S2") >= 7
+    assert text(notebook, "og.measure").startswith("Place:      Ogive Glacier")
+    assert "data:image/png" in outputs(notebook, "og.measure")[-1]["data"]["text/html"]
+    assert "complete · meter/year" in text(notebook, "xr.open_zarr")
+    assert text(notebook, "og.mean_map") == "The same map as above: True\n"
     assert "pairs of" in text(notebook, "og.explain")
-    assert "'failed': 0" in text(notebook, "og.status")
     assert "pairs" in text(notebook, "og.why")
 
 
@@ -312,6 +318,7 @@ def test_the_table_of_speeds_follows_its_rule() -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
+@pytest.mark.real
 def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     """Every April against the exact mean of that April, in published years and in the own one."""
     line = r"{}: RMSE ([\d.]+) m/yr, bias ([+-][\d.]+)%.* (\d+)% inside"
@@ -326,6 +333,7 @@ def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
+@pytest.mark.real
 def test_a_mean_of_pairs_is_worse_than_the_inversion(executed: Callable[[str], Any]) -> None:
     rows = re.findall(r"^\d+ +(20\d\d) +([\d.]+) +([\d.]+) +([\d.]+)$", text(executed("spring_speed"), "naive"), re.M)
     naive, inverted, truth = np.array(rows, float).T[1:]
@@ -367,31 +375,6 @@ def test_annual_velocities_are_right(executed: Callable[[str], Any]) -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_stores_read_without_ogive_say_the_same(executed: Callable[[str], Any]) -> None:
-    notebook = executed("reading_stores")
-    assert "complete · meter/year · 32645" in text(notebook, "xr.open_zarr")
-    assert "500 bands, EPSG:32645 no data: -32767.0" in text(notebook, "rasterio.open")
-    assert "True" in text(notebook, "rasterio.open")
-    assert numbers(notebook, "copy = ", r"500 pairs, .*difference ([\d.]+) m/yr")[0] <= 0.5
-
-
-@pytest.mark.long
-@pytest.mark.slow
-def test_inversions_side_by_side(executed: Callable[[str], Any]) -> None:
-    rows = re.findall(r"^(\S.*?)  +([\d.]+) +(-?[\d.]+) +(\S+)$", text(executed("reading_stores"), "RMSE (m/yr)"), re.M)
-    score = {name: (float(rmse), float(inside)) for name, rmse, _, inside in rows}
-    assert score["adaptive"][0] < 5
-    assert score["adaptive"][1] > 0.93
-    assert score["adaptive"][0] < score["ticoi, outliers out"][0] < score["ticoi"][0]
-    assert score["adaptive"][0] < score["median of pairs"][0] / 3
-    last = text(executed("reading_stores"), "AnnualOptions").split("\n")[-1]
-    year, robust, itslive, truth = (float(word) for word in last.split())
-    assert abs(robust - truth) < 2 < abs(itslive - truth)
-    assert year == 2018
-
-
-@pytest.mark.long
-@pytest.mark.slow
 def test_ice_discharge_is_within_its_error_of_under_five_percent(executed: Callable[[str], Any]) -> None:
     notebook = executed("ice_discharge")
     value, error, truth = numbers(notebook, "annual = ", r"discharge (\S+) ± (\S+) Gt/yr .*\ntruth +(\S+) Gt/yr")
@@ -420,7 +403,7 @@ def test_ice_discharge_finds_the_thinning_and_the_balance(executed: Callable[[st
 @pytest.mark.slow
 @pytest.mark.real
 def test_crevasses_lie_across_fast_stretching_and_not_across_slow(executed: Callable[[str], Any]) -> None:
-    notebook = executed(ON_REAL_DATA)
+    notebook = executed("crevasses")
     rate, error = numbers(notebook, "structure.strain_rates", r"median (\S+), median error (\S+)")
     assert 0.1 < rate < 0.3
     assert 0 < error < rate / 3

@@ -58,7 +58,9 @@ def test_the_page_runs_against_local_servers(
             assert CliRunner().invoke(cli.app, shlex.split(line)[1:]).exit_code == 0
         result = run_blocks(ONLINE, caplog)["result"]
     assert json.loads(Path("aletsch/run.json").read_bytes())["search"]["aoi"] == "RGI60-11.01450"
-    assert "Grosser Aletschgletscher, RGI60-11.01450" in result.notes["Ice"]
+    assert result.summary["Place"].startswith("Grosser Aletschgletscher (RGI60-11.01450)")
+    assert result.read_glaciers()["name"].tolist() == ["Grosser Aletschgletscher"]
+    assert Path("aletsch/speed.tif").is_file()
     assert "11_rgi60_CentralEurope.gpkg" in result.notes["Ice"]
 
 

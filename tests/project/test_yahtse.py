@@ -17,6 +17,7 @@ from ogive import flags, masks, run, store, validate, view
 from ogive.run.report import to_markdown
 from ogive.scenes.local import local_items, write_items
 from support import ROOT
+from support.mirror import mirror
 
 pytestmark = pytest.mark.real
 DOCS = ROOT / "docs"
@@ -187,11 +188,16 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
 
 @pytest.mark.slow
 def test_the_tutorial_shows_what_its_code_gives(data: Path, tmp_path: Path) -> None:
-    names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](data, tmp_path)
+    with mirror(tmp_path / "mirror"):
+        names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path))
     text = (DOCS / "first-map.md").read_text(encoding="utf-8")
-    (shown,) = re.findall(r"```text\n(.*?)```", text, re.DOTALL)
-    for line in shown.splitlines():
-        assert " ".join(line.split()) in " ".join(str(names["result"]).split())
+    answer, note = re.findall(r"```text\n(.*?)```", text, re.DOTALL)
+    # Another processor may round a match otherwise.
+    speeds = [np.array(re.search(r"(\d+) ± (\d+)", t).groups(), float) for t in (answer, str(names["result"]))]
+    np.testing.assert_allclose(*speeds, rtol=0.01, atol=3)
+    assert re.sub(r"\d+ ± \d+", "", answer) in re.sub(r"\d+ ± \d+", "", str(names["result"]))
+    assert answer in (DOCS.parent / "README.md").read_text(encoding="utf-8")
+    assert note.strip() in names["result"].notes["Stable ground"]
     assert {path.name for path in tmp_path.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
     assert names["series"]["v"].notnull().all()
 

@@ -255,3 +255,12 @@ def test_steps_of_a_later_version_are_cited_too(moving):
         og.invert(old, every=pd.date_range("2021-07-01", periods=2, freq="20D")),
     ):
         assert re.search(f"ogive 0.1.0 .* after the matching used ogive {og.__version__}", og.methods(later).text)
+
+
+def test_pairs_that_are_corrected_after_a_fusion_are_not_called_uncorrected(moving):
+    cube, _ = moving(vy=0.0, vx=0.1)
+    matches = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
+    fused = og.fuse([matches.isel(mid_date=[0]), matches.isel(mid_date=[1])])
+    corrected = og.correct.stable_ground(fused, xr.ones_like(fused["vx"][0], bool))
+    assert provenance.correction(fused).label == "uncorrected"
+    assert provenance.correction(corrected[["vx", "vy"]].mean("mid_date", keep_attrs=True)).label == ""

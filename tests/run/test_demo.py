@@ -11,6 +11,7 @@ import pytest
 from matplotlib import image
 
 from ogive import run, store
+from ogive.core import provenance
 from ogive.run import summary
 from ogive.run.demo import demo
 from ogive.testing.plan import WorldSpec
@@ -59,13 +60,16 @@ def test_pairs_are_right(result: run.RunResult) -> None:
 
 
 @pytest.mark.slow
-def test_series_are_scored_on_the_days_of_the_best_pair(result: run.RunResult) -> None:
+def test_series_and_map_are_right(result: run.RunResult) -> None:
     table = result.tables["Series against truth"]
-    assert list(table["ground"]) == ["ice"] * 3 + ["rock"] * 3
+    assert list(table["ground"]) == ["ice"] * 2 + ["rock"] * 2
     assert (table["valid"] > 0.05).all()
     assert table["valid"].max() <= 1
     assert (table["RMSE"] > 0).all()
     assert (table["RMSE"] < 25).all()  # m/yr; the ice moves at up to 100
+    speed, error = result.tables["Speed"].iloc[0][["v", "v_error"]]
+    assert abs(speed - float(result.summary["Truth"].split()[0])) < 1.96 * error < 15
+    assert provenance.read(result.open_velocity())["kernel"]["name"] == "multipass"
 
 
 @pytest.mark.slow

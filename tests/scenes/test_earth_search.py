@@ -25,6 +25,7 @@ from ogive.scenes._remote.endpoints import endpoints
 from ogive.testing.ranges.lattice import tile_items
 from support import ROOT
 from support.earth_search import LANDSAT, NEW, OLD, earth_search, make_feature
+from support.mirror import ALPS_6, empty_home, make_inventory, mirror
 from support.sample import shared_sample
 from support.servers import Faults, remote_range_server
 
@@ -76,12 +77,14 @@ def interrupt(*_, **__):
 
 
 @pytest.mark.slow
-def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, caplog):
+def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, caplog, tmp_path):
     statuses = cycle([429, 429, 0])
     archive.refuse = lambda _: next(statuses)
-    call = re.search(r"^og\.measure\(.*\)", (ROOT / "README.md").read_text(), re.MULTILINE)[0]
-    assert call.startswith('og.measure((7.94, 46.39, 8.11, 46.57), "2022-07/2022-10"')
-    result = og.measure((7.94, 46.39, 8.11, 46.57), "2022-07/2022-10", max_cloud=30, progress=False)
+    calls = re.search(r"^(og\.fetch_outlines.*)\n(og\.measure.*)", (ROOT / "README.md").read_text(), re.MULTILINE)
+    alps = make_inventory({"RGI60-11.01450": None}, gpd.read_file(sample.outlines).to_crs(4326).geometry)
+    with empty_home(tmp_path), mirror(tmp_path / "mirror", {ALPS_6: alps}):
+        _, result = (eval(call, {"og": og}) for call in calls.groups())
+    assert result.summary["Place"].startswith("Grosser Aletschgletscher")
     assert archive.statuses("/search") == [429, 429, 200]
     assert "landsat is left out" in caplog.text
     assert result.report.with_name("map.png").is_file()

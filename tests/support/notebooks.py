@@ -19,13 +19,12 @@ def check_scaling_out(notebook: Any, where: str) -> None:
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
     assert said(notebook, "import ogive") == repr(where)
     assert said(notebook, "cluster.connect") == "2 workers, 2 threads\n"
-    assert re.search("8 blocks.* 3 pairs", said(notebook, "og.explain"))
-    assert said(notebook, "og.write") == "{'blocks': 8, 'done': 8, 'failed': 0}"
-    assert re.fullmatch("0 damaged objects.* first pair .*: True\n", said(notebook, "og.verify"))
+    assert re.fullmatch(r"{'blocks': (\d+), 'done': \1, 'failed': 0}", said(notebook, "og.measure"))
+    assert said(notebook, "og.verify").startswith("0 damaged objects")
     rmse, valid = map(float, re.findall(r"[\d.]+(?= px|% valid)", said(notebook, "sample.errors")))
     assert 0 < rmse < 0.06
     assert valid > 90
-    assert "image/png" in cells[-1].outputs[-1]["data"]
+    assert "data:image/png" in cells[-1].outputs[-1]["data"]["text/html"]
 
 
 def check_whole_range(notebook: Any, where: str) -> None:

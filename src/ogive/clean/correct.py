@@ -20,7 +20,7 @@ from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
 from ..core._velocity.pair_error import modelled_error as modelled_error
 from ..core._velocity.vector_errors import has_matcher_errors
-from ..core.provenance import record
+from ..core.provenance import UNCORRECTED_PAIRS, record
 from ..cube import masks
 from ..errors import MaskError, ParameterError
 from ._correlation import Correlation
@@ -200,6 +200,8 @@ def stable_ground(
         "flag_meanings": "no_correction stationary_ground",
     }
     out["stable_shift_flag"] = make_variable(stationary.astype(np.uint8), flag_attrs)
+    # These flags replace the count that `fuse` took before.
+    out.attrs = {name: value for name, value in out.attrs.items() if name != UNCORRECTED_PAIRS}
     warn_of_drift(out, pixel)
     settings: dict[str, Any] = {"min_count": min_count, "max_count": max_count, "floor": floor}
     checksum = zlib.crc32(np.ascontiguousarray(mask.values).tobytes())

@@ -5,8 +5,10 @@ import html
 import os
 from collections.abc import Mapping
 from contextlib import suppress
+from io import BytesIO
 from pathlib import Path
 
+_MAX_SIDE_PX = 1100
 _LEFT = 'style="text-align:left"'
 
 
@@ -27,7 +29,7 @@ def format_html(rows: Mapping[str, str], picture: bytes | None, notes: Mapping[s
     """Return the rows as a table, then the map (a PNG), then the notes behind a heading that unfolds them."""
     page = _format_table(rows)
     if picture is not None:
-        png = base64.b64encode(picture).decode("ascii")
+        png = base64.b64encode(_shrink(picture)).decode("ascii")
         page += f'<img alt="Map of surface speed" style="max-width:min(100%,760px)" src="data:image/png;base64,{png}">'
     if notes:
         page += f"<details><summary>What was chosen, and why</summary>{_format_table(notes)}</details>"
@@ -39,6 +41,16 @@ def shorten_path(path: str | Path) -> str:
     with suppress(ValueError, OSError):
         return os.fspath(Path(path).relative_to(Path.cwd()))
     return os.fspath(path)
+
+
+def _shrink(picture: bytes) -> bytes:
+    """Reduce a picture for print to one for a screen: a notebook saves it in its file."""
+    from PIL import Image
+
+    image = Image.open(BytesIO(picture)).convert("RGB")
+    image.thumbnail((_MAX_SIDE_PX, _MAX_SIDE_PX), Image.Resampling.LANCZOS)
+    image.quantize(method=Image.Quantize.FASTOCTREE).save(file := BytesIO(), "png")
+    return file.getvalue()
 
 
 def _format_table(rows: Mapping[str, str]) -> str:

@@ -52,7 +52,7 @@ from ._steps.changed_settings import find_changed_setting, read_saved_config, re
 from ._steps.cleaning import apply_filters
 from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
 from ._steps.mean import write_map
-from ._steps.outlines import assume_ice, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
+from ._steps.outlines import assume_ice, find_glacier, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
 from ._steps.overwrite import clear_results
 from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
@@ -231,7 +231,8 @@ def _find(config: RunConfig, source: Any = None, *, is_resumed: bool = False) ->
     excluded_ids = set(query.pop("leave_out"))
     if source is None:
         config.search.require_area()
-    begin_step("searching for scenes")
+    glacier = find_glacier(config)  # so that a wrong one shows before the matching
+    begin_step("searching for scenes" + (f" of {glacier}" if glacier is not None else ""))
     selection = Selection(config, query.pop("source"), list_matched_scenes(config.output), is_resumed)
     try:
         scenes = search(**query, source=selection.narrow())

@@ -18,7 +18,7 @@ from .. import store, validate, view
 from ..core import grid as grids
 from ..core._files import expand_home, write_file
 from ..core._runtime.progress import begin_step, show_steps
-from ..invert import invert
+from ..invert import mean_map
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
@@ -74,8 +74,7 @@ def add_truth(world: Known, result: runs.RunResult) -> runs.RunResult:
     mean = result.open_map()
     pixels = grids.geobox_of(mean).zoom_out(1 / _SAMPLES_PER_CELL)
     y, x = (grids.coordinates(pixels)[axis].values for axis in "yx")
-    period = (mean.attrs[f"time_coverage_{end}"].removesuffix("Z") for end in ("start", "end"))
-    speed = np.hypot(*world.glacier.window_velocity(*period, y[:, None], x))[world.glacier.ice(pixels)]
+    speed = np.hypot(*world.glacier.window_velocity(*_read_period(mean), y[:, None], x))[world.glacier.ice(pixels)]
     fastest = np.quantile(speed, 1 - FASTEST_SHARE / 2)
     truth = f"{speed.mean():.1f} m/yr on average, {fastest:.1f} m/yr on the fastest ice"
     rows = list(result.summary.items())
@@ -86,12 +85,12 @@ def add_truth(world: Known, result: runs.RunResult) -> runs.RunResult:
 def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
     """The result with the truth in its report and in the figure of its series."""
     begin_step("comparing with the true motion")
-    corrected = _add_true_velocity(world, store.open_velocity(result.velocity))
+    corrected = store.open_velocity(result.velocity).compute()
     assert result.series is not None
     series = store.open_velocity(result.series).compute()
     scores = {
         "Pairs against truth": pair_scores(world, corrected),
-        "Series against truth": series_scores(world, series, corrected),
+        "Series against truth": series_scores(world, series, corrected, result.open_map().compute()),
     }
     result = runs.report(config.output, extra=scores)
     where = {"centre line": _centre(world)}
@@ -122,14 +121,14 @@ def pair_scores(world: Known, velocity: xr.Dataset) -> pd.DataFrame:
 
     The truth of a pair is the displacement of the particle that is at the cell's centre at date 1.
     """
-    velocity = _add_true_velocity(world, velocity)
     ice, metre = world.glacier.ice(grids.geobox_of(velocity)), 10.0
     parts: dict[str, list[Any]] = {"ice": [], "rock": []}
     for k in range(velocity.sizes["mid_date"]):
-        pair = velocity.isel(mid_date=k)
+        pair = velocity.isel(mid_date=k).compute()
+        true_vy, true_vx = _true_velocity(world, pair)
         scale = float(pair["date_dt"]) / grids.YEAR_DAYS / metre
         for name, where in (("ice", ice), ("rock", ~ice)):
-            columns = [pair[v].values - pair[f"true_{v}"].values for v in ("vx", "vy")]
+            columns = [pair["vx"].values - true_vx, pair["vy"].values - true_vy]
             for v in ("vx", "vy"):
                 error = pair[f"{v}_error_px"].values
                 # A vector that could not be refined has the error of its pair.
@@ -142,55 +141,40 @@ def pair_scores(world: Known, velocity: xr.Dataset) -> pd.DataFrame:
     return _table(rows, "px")
 
 
-def series_scores(world: World, series: xr.Dataset, velocity: xr.Dataset) -> pd.DataFrame:
-    """The series against the exact mean velocity of its windows, in meter/year; and against the best single pair.
+def series_scores(
+    world: World, series: xr.Dataset, velocity: xr.Dataset, mean: xr.Dataset | None = None
+) -> pd.DataFrame:
+    """The series and the mean map against the exact mean velocity of their periods, in meter/year.
 
-    The best pair is chosen knowing the truth, among those that see at least half of the ice (or rock). A mean over its
-    many days is easier than one over 30, so the inversion is also asked for exactly its days, on exactly its cells.
+    Without `mean`, the map is estimated from the pairs in `velocity`.
     """
-    ice, velocity = world.glacier.ice(grids.geobox_of(series)), _add_true_velocity(world, velocity)
-    rows = []
-    for name, where in (("ice", ice), ("rock", ~ice)):
-        rows.append({"ground": name, "result": "series, 30 days", **_score(_against_windows(world, series, where))})
-        k, score = _best_pair(world, velocity, where)
-        days = [velocity[f"acquisition_date_img{n}"].values[k] for n in (1, 2)]
-        seen = np.isfinite(velocity["vx"].isel(mid_date=k).values) & where
-        same = invert(velocity, every=days, partial=False).compute()
-        rows.append({"ground": name, "result": "best single pair", **_score(score)})
-        rows.append({"ground": name, "result": "series, its days", **_score(_against_windows(world, same, seen))})
+    ice = world.glacier.ice(grids.geobox_of(series))
+    mean = mean_map(velocity, ice=ice) if mean is None else mean
+    results = {"time series": (series, series["time_bnds"].values), "mean map": (mean, [_read_period(mean)])}
+    rows = [
+        {"ground": ground, "result": name, **_score(_against_periods(world, *result, where))}
+        for ground, where in (("ice", ice), ("rock", ~ice))
+        for name, result in results.items()
+    ]
     return _table(rows, "m/yr")
 
 
-def _against_windows(world: World, series: xr.Dataset, where: Any) -> dict[str, float]:
-    y, x = series["y"].values[:, None], series["x"].values[None, :]
-    truth = [world.glacier.window_velocity(b[0], b[1], y, x) for b in series["time_bnds"].values]
-    true_vy, true_vx = (np.stack([t[k] for t in truth]) for k in (0, 1))
-    errors: dict[str, Any] = {f"error_v{a}": series[f"v{a}_error"].values for a in "xy"}
-    return validate.against_truth(series["vx"].values, series["vy"].values, true_vx, true_vy, where=where, **errors)
+def _read_period(mean: xr.Dataset) -> list[str]:
+    return [mean.attrs[f"time_coverage_{end}"].removesuffix("Z") for end in ("start", "end")]
 
 
-def _best_pair(world: World, velocity: xr.Dataset, where: Any) -> tuple[int, dict[str, float]]:
-    """Position and score of the pair with the least RMSE against its own mean velocity."""
-    scores = []
-    for k in range(velocity.sizes["mid_date"]):
-        pair = velocity.isel(mid_date=k)
-        vy, vx = pair["true_vy"].values, pair["true_vx"].values
-        errors: dict[str, Any] = {f"error_v{a}": np.full(where.shape, float(pair[f"v{a}_error"])) for a in "xy"}
-        scores.append(validate.against_truth(pair["vx"].values, pair["vy"].values, vx, vy, where=where, **errors))
-    widest = max(s["valid"] for s in scores)
-    eligible = [k for k, s in enumerate(scores) if s["valid"] >= min(0.5, widest)]
-    best = min(eligible, key=lambda k: scores[k]["rmse"])
-    return best, scores[best]
+def _against_periods(world: World, result: xr.Dataset, periods: Any, where: Any) -> dict[str, float]:
+    y, x = result["y"].values[:, None], result["x"].values[None, :]
+    truth = np.array([world.glacier.window_velocity(*period, y, x) for period in periods])
+    true_vy, true_vx = (truth[:, k].reshape(result["vx"].shape) for k in (0, 1))
+    errors: dict[str, Any] = {f"error_v{a}": result[f"v{a}_error"].values for a in "xy"}
+    return validate.against_truth(result["vx"].values, result["vy"].values, true_vx, true_vy, where=where, **errors)
 
 
-def _add_true_velocity(world: Known, velocity: xr.Dataset) -> xr.Dataset:
-    """Load pairs, and add `true_vx` and `true_vy` of the particles that are at the centres of the cells at date 1."""
-    if "true_vx" in velocity:
-        return velocity
-    y, x = velocity["y"].values[:, None], velocity["x"].values[None, :]
-    dates = zip(*(velocity[f"acquisition_date_img{n}"].values for n in (1, 2)), strict=True)
-    vy, vx = np.moveaxis([world.glacier.mean_velocity(t1, t2, y, x) for t1, t2 in dates], 1, 0)
-    return velocity.compute().assign(true_vx=(("mid_date", "y", "x"), vx), true_vy=(("mid_date", "y", "x"), vy))
+def _true_velocity(world: Known, pair: xr.Dataset) -> Any:
+    """Return vy and vx of the particles that are at the centres of the cells at date 1."""
+    t1, t2 = (pair[f"acquisition_date_img{n}"].values for n in (1, 2))
+    return world.glacier.mean_velocity(t1, t2, pair["y"].values[:, None], pair["x"].values[None, :])
 
 
 def _table(rows: list[dict[str, Any]], unit: str) -> pd.DataFrame:

@@ -61,9 +61,8 @@ _NOTES = {
     "Profile": "Samples of the profile above.",
     "Pairs against truth": "All vectors against the known motion of the synthetic glacier, in image pixels (px). "
     f"Valid: share of every cell of that surface in every pair. {_SCORES}",
-    "Series against truth": "The best single pair is the one closest to the truth among those with wide coverage; "
-    "for a fair comparison the series is also solved for that pair's period. Valid counts, in this order: every cell "
-    f"of the surface in every window, every cell of the surface, and the cells where the best pair is valid. {_SCORES}",
+    "Series against truth": "The time series and the mean map against the true mean velocity of their periods. "
+    f"Valid: share of every cell of that surface in every period. {_SCORES}",
 }
 _PERCENT = {
     "valid": "Valid",
@@ -103,8 +102,6 @@ _HEADINGS = {
 }
 _CELLS = {
     "after correction": "after correction and filters",
-    "series, 30 days": "time series, 30-day windows",
-    "series, its days": "time series, period of the best pair",
     **{name: name.replace("_", " ") for name in flags.MEANINGS.values()},
 }
 _FLAGS = {

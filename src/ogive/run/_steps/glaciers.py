@@ -9,6 +9,7 @@ from shapely.geometry.base import BaseGeometry
 from ... import areas
 from ...core import grid
 from ...errors import SearchError
+from ...scenes._places.names import list_names
 from ...scenes.aoi import project_area, resolve_aoi
 from ..config import RunConfig
 from .quiet import suppress_log
@@ -16,7 +17,6 @@ from .stable import ice_outlines
 
 COLUMNS = ("id", "name", "start", "end", "v", "v_error", "cover", "area", "vx", "vy", "vx_error", "vy_error", "note")
 """The columns of `glaciers.csv`."""
-_NAME_COLUMNS = ("name", "glac_name")
 _MIN_OVERLAP = 0.01
 """Share of a glacier or of the area, whichever is smaller, that both must cover: neighbours touch along a divide."""
 
@@ -40,8 +40,7 @@ def list_glaciers(config: RunConfig, mean: xr.Dataset, area: BaseGeometry) -> gp
     if outlines is None or outlines.empty:
         return None
     places = areas.read_places(outlines, grid.geobox_of(mean))
-    column = next((column for column in outlines if str(column).lower() in _NAME_COLUMNS), None)
-    names = "" if column is None else outlines[column].fillna("").astype(str).str.strip().to_numpy()
+    names = list_names(outlines).to_numpy()
     glaciers = gpd.GeoDataFrame({"id": places["name"], "name": names}, geometry=places.geometry)
     glaciers = glaciers[glaciers.intersects(area)]
     glaciers = glaciers[glaciers.intersection(area).area > _MIN_OVERLAP * np.minimum(glaciers.area, area.area)]

@@ -86,9 +86,7 @@ def describe_outlines(config: RunConfig) -> str:
     if polygon is None or withdraw_outlines(config).stable.ice is not None:
         return ""
     if ice is not None and not (polygon.is_ice and ice == _name_area(config.search.aoi)):
-        glacier = find_glacier(config)
-        named = f"The glacier is {glacier}. " if glacier is not None and glacier.name else ""
-        return f"{named}The outlines are those of the inventory {Path(ice).name}."
+        return f"The outlines are those of the inventory {Path(ice).name}."
     if not polygon.reason or (ice is None and polygon.is_ice):
         return ""
     kind, fix = ("a study area", "If it is a glacier") if ice is None else ("the outline of the ice", "If it is not")

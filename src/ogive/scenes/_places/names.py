@@ -122,7 +122,7 @@ def find_glaciers(name: str, outlines: Any = None) -> list[Glacier]:
     all_names: set[str] = set()
     with wrap_gdal_errors("outlines", SearchError):
         for layer in _open_layers(what, name, outlines):
-            names = _list_names(layer.attributes)
+            names = list_names(layer.attributes)
             all_names.update(names)
             if rows := [row for row, other in names.items() if other and compare(other) is not None]:
                 glaciers += list_glaciers(layer.read(rows), compare)
@@ -188,7 +188,7 @@ def list_glaciers(table: gpd.GeoDataFrame, compare: Callable[[str], Match | None
     ids = (text if is_rgi_id(text) else "" for text in _read_texts(table, ID_COLUMNS))
     return [
         Glacier(name, rgi_id, outline, area_km2, match)
-        for name, rgi_id, outline, area_km2 in zip(_list_names(table), ids, outlines, areas_km2, strict=True)
+        for name, rgi_id, outline, area_km2 in zip(list_names(table), ids, outlines, areas_km2, strict=True)
         if (match := Match.NAME if compare is None else compare(name)) is not None
     ]
 
@@ -241,7 +241,7 @@ def _read_texts(table: pd.DataFrame, columns: tuple[str, ...]) -> list[str]:
     return [next((text for text in row if isinstance(text, str) and text.strip()), "") for row in rows]
 
 
-def _list_names(table: pd.DataFrame) -> "pd.Series[str]":
+def list_names(table: pd.DataFrame) -> "pd.Series[str]":
     """Return the name of each row: that of the inventory, else that of the catalog, else ""."""
     added = read_downloads("outlines")["names"]
     rows = zip(_read_texts(table, NAME_COLUMNS), _read_texts(table, ID_COLUMNS), strict=True)
