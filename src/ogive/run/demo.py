@@ -159,13 +159,13 @@ def series_scores(
     return _table(rows, "m/yr")
 
 
-def _read_period(mean: xr.Dataset) -> list[str]:
-    return [mean.attrs[f"time_coverage_{end}"].removesuffix("Z") for end in ("start", "end")]
+def _read_period(mean: xr.Dataset) -> tuple[str, str]:
+    return mean.attrs["time_coverage_start"].removesuffix("Z"), mean.attrs["time_coverage_end"].removesuffix("Z")
 
 
 def _against_periods(world: World, result: xr.Dataset, periods: Any, where: Any) -> dict[str, float]:
     y, x = result["y"].values[:, None], result["x"].values[None, :]
-    truth = np.array([world.glacier.window_velocity(*period, y, x) for period in periods])
+    truth = np.array([world.glacier.window_velocity(start, end, y, x) for start, end in periods])
     true_vy, true_vx = (truth[:, k].reshape(result["vx"].shape) for k in (0, 1))
     errors: dict[str, Any] = {f"error_v{a}": result[f"v{a}_error"].values for a in "xy"}
     return validate.against_truth(result["vx"].values, result["vy"].values, true_vx, true_vy, where=where, **errors)
