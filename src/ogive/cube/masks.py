@@ -267,7 +267,8 @@ def stable(
         is_stable &= ~_mask_inside(ice, grid, crs=crs, buffer=buffer, inventory=outlines).values
         shapes = as_shapes(ice, grid, inventory=outlines)
         if warning := describe_square_chips(grid, lambda pixels: rasterize(shapes, pixels, crs=crs)):
-            log.warning("%s Fix: use og.measure, or match with og.Multipass() and ice=", warning)
+            fix = advise("use {ogive.measure}", "match with {ogive.Multipass()} and {ice=}")
+            log.warning("%s Fix: %s", warning, fix)
     if water is not None:
         # Files of lakes cover a region: none may lie on the grid.
         name = str(water) if isinstance(water, str | PathLike) else "water"

@@ -251,7 +251,7 @@ def _render_page(
 ) -> str:
     """Return the page.
 
-    The rows of `answer` come first, then `alerts` (heading, text). Sections whose heading is in `folded` open on a
+    Any `alerts` (heading, text) come first, then the rows of `answer`. Sections whose heading is in `folded` open on a
     click, as the provenance does. `files` (relative path, text) become links.
     """
     return _template().render(

@@ -258,7 +258,7 @@ def write(
     warnings += [_wording.UNCORRECTED] * (provenance.correction(corrected).state == "none")
     warnings += [text for chapter in chapters for text in chapter.warnings]
     rows = dict(answer or {})
-    rows.pop("Take care", None)  # the warnings follow in full
+    rows.pop("Take care", None)  # the page gives the warnings in full
     missing = {GEOTIFF, GLACIERS} - set(list_exports(output)) | ({SERIES} if series is None else set())
     files = {name: text for name, text in _FILES.items() if name not in missing}
     files |= {path.name: text for chapter in chapters for path, text in chapter.files.items() if text} | FILES

@@ -75,8 +75,9 @@ def test_the_page_begins_with_what_is_incomplete_and_is_written_once(tmp_path):
     write_report(*arguments)
     text, page = read_text(tmp_path), output.get("report.html").decode()
     assert text.startswith(
-        r"&lt;u&gt;$\alps$ Incomplete. 1 of 3 units failed. In 2022, 2 of 3 glaciers have a speed, and 60 % of the 7.68"
+        r"&lt;u&gt;$\alps$ Incomplete. 1 of 3 units failed. Place 3 glaciers, 45.92° N 6.70° E, in the Alps"
     )
+    assert "In 2022, 2 of 3 glaciers have a speed, and 60 % of the 7.68" in text
     assert "Registration: On &lt;b&gt;rock&lt;/b&gt;." in text
     assert "no scene covers it 2 1 2.56" in text
     assert re.search(r"fastest glaciers in 2022.*?&lt;script&gt; [\d., ]+ 2.56 90.0 160 .*?G0-0", text)
