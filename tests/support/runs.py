@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from shapely.geometry import box
 
+from ogive.core._storage.paths import AnyPath, put_file
 from ogive.cube._io.assets import Asset
 from ogive.cube._io.loaders import READERS
 from ogive.invert._invert import _block
@@ -136,9 +137,9 @@ class _Reader:
         return READER.read(asset, window, resampling)
 
 
-def plain_report(output: Path, *told: Any, **more: Any) -> Path:
+def plain_report(output: AnyPath, *told: Any, **more: Any) -> AnyPath:
     """In the place of `run.summary.write`."""
-    (output / "report.html").write_text("figures take longer than all the rest")
+    put_file(output / "report.html", "figures take longer than all the rest")
     return output / "report.html"
 
 

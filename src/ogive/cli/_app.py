@@ -313,7 +313,7 @@ def update(
 
 @app.command()
 def report(
-    folder: Annotated[Path, typer.Argument(help="Output folder of a run.")],
+    folder: Annotated[str, typer.Argument(help="Output of a run: a folder, or one in a bucket.")],
     as_json: Json = False,
     verbose: Verbose = False,
 ) -> None:

@@ -115,11 +115,12 @@ def change(
 
 def _open(source: str) -> "xr.Dataset":
     """A store, or what the run in a folder would take: its series, or else its corrected pairs."""
+    from ..core._storage.paths import as_path
     from ..run import open_results
     from ..run._steps.areas import choose_dataset
     from ..store import open_velocity
 
-    if not (Path(source) / "run.json").is_file():
+    if not (as_path(source) / "run.json").is_file():
         return open_velocity(source)
     _, velocity, series = open_results(source)
     return choose_dataset(velocity, series)

@@ -3,7 +3,7 @@
 import json
 import os
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -11,6 +11,9 @@ from ..core._advice import translate
 from ..core._runtime.words import format_count
 from ._region import find_region, show_region_status
 from ._shell import Json, console, show_table
+
+if TYPE_CHECKING:
+    from ..core._storage.paths import AnyPath
 
 
 def status(
@@ -66,14 +69,21 @@ def verify(
         raise typer.Exit(1)
 
 
-def _list_stores(path: str) -> list[Path]:
+def _list_stores(path: str) -> list["AnyPath"]:
     """List the stores in the output of a run; none for any other path."""
-    if not os.path.isdir(Path(path) / "matches.zarr"):  # noqa: PTH112  # no error for a name that is too long
+    from ..core._inputs.urls import is_http
+    from ..core._storage.paths import as_path
+
+    if is_http(path) or path.rstrip("/").endswith((".zarr", ".icechunk")):
+        return []
+    matches = as_path(path) / "matches.zarr"
+    # os.path gives no error for a name that is too long.
+    if not (os.path.isdir(matches) if isinstance(matches, Path) else matches.is_dir()):  # noqa: PTH112
         return []
     from ..run import MAP, MATCHES, SERIES, VELOCITY
     from ..run._steps.records import list_results
 
-    paths = [*(Path(path) / name for name in (MATCHES, VELOCITY, MAP, SERIES)), *list_results(path)]
+    paths = [*(matches.parent / name for name in (MATCHES, VELOCITY, MAP, SERIES)), *list_results(path)]
     return [store for store in paths if store.suffix == ".zarr" and store.is_dir()]
 
 

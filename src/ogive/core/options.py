@@ -30,6 +30,8 @@ class Options:
     tune_allocator : bool
         On Linux, have glibc keep the memory that one block of NCC has freed for the next one, which saves about a
         tenth of the time. That acts on the whole process, and two of glibc's thresholds stay fixed afterwards.
+    copies : str
+        Set by a run: the folder of a bucket in which workers find copies of the local files that they lack.
     """
 
     attempts: int = 4
@@ -37,6 +39,7 @@ class Options:
     timeout: float = 60.0
     patience: float = 300.0
     tune_allocator: bool = True
+    copies: str = ""
 
 
 _current: ContextVar[Options | None] = ContextVar("ogive_options", default=None)
@@ -54,7 +57,7 @@ def current() -> Options:
 
 
 @contextmanager
-def using(**changes: float | bool) -> Iterator[Options]:
+def using(**changes: float | bool | str) -> Iterator[Options]:
     """Change options within a `with` block.
 
     Examples

@@ -45,6 +45,11 @@ class _Mosaic(QuantityFile):
 
     parts: tuple[Scene, ...] = ()
 
+    def list_files(self) -> list[str]:
+        """List the addresses of all tiles and their masks."""
+        assets = (asset for part in self.parts for asset in (part.bands[0].asset, part.mask) if asset is not None)
+        return [file for asset in assets for file in asset.list_files()]
+
     def read_window(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         """Read a window in metres; where tiles overlap, the first with data wins."""
         return self._read_on_window(SimpleNamespace(shape=tuple(self.geobox.shape)), self.geobox, window, resampling)

@@ -10,6 +10,7 @@ from typing import Any
 
 import xarray as xr
 
+from ..core import options
 from ..core._inputs.urls import is_url
 from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
@@ -39,7 +40,7 @@ def assert_archive_reachable(images: Any, error: ReadError) -> None:
     """
     if not is_url(error.url):
         files = list_local_files(images) if is_missing(str(error), error.url) else []
-        if files and not any(Path(file).exists() for file in files):
+        if files and not options.current().copies and not any(Path(file).exists() for file in files):
             raise _unreachable_error(
                 error,
                 "is not there, nor is any other scene of the cube",
@@ -112,7 +113,7 @@ def list_local_files(images: Any) -> list[str]:
     if not isinstance(stack, SceneStack):
         return []
     assets = [asset for scene in stack.scenes for asset in (*(band.asset for band in scene.bands), scene.mask)]
-    return [asset.href for asset in assets if asset is not None and not is_url(asset.href)]
+    return [file for asset in assets if asset is not None for file in asset.list_files() if not is_url(file)]
 
 
 def unwrap_lazy(value: Any) -> Any:

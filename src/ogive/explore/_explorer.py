@@ -12,7 +12,9 @@ from ..core import registry
 from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
+from ..core._inputs.urls import is_url
 from ..core._runtime.extras import assert_installed
+from ..core._storage.paths import AnyPath, as_path
 from ..errors import OgiveError, ParameterError, get_message
 
 if TYPE_CHECKING:
@@ -106,7 +108,8 @@ class Explorer:
         aoi = getattr(getattr(self.session.config, "search", None), "aoi", None)
         area = "" if aoi is None else json.dumps(aoi, separators=(",", ":"), default=str)
         fields = {"step": self._current, "area": area if len(area) <= _LONGEST_AREA else ""}
-        fields |= {"results": self.session.results, **self.session.bookmark}
+        # An address must not make the page contact a bucket.
+        fields |= {"results": "" if is_url(self.session.results) else self.session.results, **self.session.bookmark}
         return urlencode({name: text for name, text in fields.items() if text})
 
     def _go_on(self) -> None:
@@ -228,7 +231,7 @@ def explore(
         session.bookmark = fields
         return _explore_mosaic(session, *mosaic, unused={"outlines": outlines, "stakes": stakes})
     if _results.is_run(source):
-        _open_run(session, Path(source), settings=config is None)
+        _open_run(session, as_path(source), settings=config is None)
     elif source is not None:
         stores = source if isinstance(source, Mapping) and not hasattr(source, "encoding") else {"velocity": source}
         session.stores = {str(name): _address(expand_home(store)) for name, store in stores.items()}
@@ -265,7 +268,7 @@ def _explore_mosaic(session: "Session", path: str, output: str, unused: Mapping[
     return explorer
 
 
-def _open_run(session: "Session", folder: Path, *, settings: bool = True) -> None:
+def _open_run(session: "Session", folder: AnyPath, *, settings: bool = True) -> None:
     from ._results import config_in, stores_in
 
     folder = folder.resolve()

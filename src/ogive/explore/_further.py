@@ -6,7 +6,6 @@ To offer another map, add a row to `LAYERS`; `view._quantities.QUANTITIES` has i
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -19,6 +18,7 @@ from rasterio.warp import transform_bounds
 from ..core import grid
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
+from ..core._storage.paths import AnyPath
 from ..core._velocity.median_map import time_dimension
 from ..store import open_store
 from ..view._areas import VEIL
@@ -40,7 +40,7 @@ LAYERS = {
 DISCHARGE, GATES = "discharge.csv", "gates.gpkg"
 
 
-def find_layers(folder: Path | None) -> list[str]:
+def find_layers(folder: AnyPath | None) -> list[str]:
     """Return the variables whose stores lie in the folder of a run."""
     return [variable for variable, store in LAYERS.items() if folder is not None and (folder / store).exists()]
 
@@ -112,7 +112,7 @@ class FurtherMap:
         The store is unfinished, or lacks the variable.
     """
 
-    def __init__(self, folder: Path, variable: str, crs: CRS | None) -> None:
+    def __init__(self, folder: AnyPath, variable: str, crs: CRS | None) -> None:
         self.quantity, self.stored = QUANTITIES[variable], open_store(folder / LAYERS[variable])
         assert_quantity(self.stored, self.quantity, LAYERS[variable], dated=True)
         self._geobox, self._crs = grid.geobox_of(self.stored), str(crs)

@@ -15,6 +15,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags, validate
 from ..core import grid, ground
+from ..core._storage.paths import AnyPath, reading
 from ..core._velocity.median_map import locate
 from ..cube.places import read_point
 from ..errors import OgiveError, ParameterError, get_message
@@ -61,11 +62,11 @@ class Places(Controls):
         self.points: dict[str, tuple[float, float]] = {}
         self.line: pd.DataFrame | None = None
         self.stakes: pd.DataFrame | None = None
-        self._folder: Path | None = None
+        self._folder: AnyPath | None = None
         self._further: dict[str, FurtherMap] = {}
         self._traces = Traces(None, None)
 
-    def _offer_further(self, folder: Path | None) -> None:
+    def _offer_further(self, folder: AnyPath | None) -> None:
         """Offer the further maps and charts that the folder of a run holds; what is chosen stays if it can."""
         self._folder, self._further, variables = folder, {}, find_layers(folder)
         self._traces = Traces(folder, self.source and grid.geobox_of(self.source.full).crs)
@@ -272,7 +273,8 @@ class Places(Controls):
         self.figure = drawing(self.source)
         self.map.draw_line(None if self.line is None else self.line[["x", "y"]].to_numpy())
         if self.what.value == "discharge" and self._folder is not None and (self._folder / GATES).is_file():
-            gates = read_vector(self._folder / GATES, GATES).to_crs(str(grid.geobox_of(self.source.full).crs))
+            with reading(self._folder / GATES) as path:
+                gates = read_vector(path, GATES).to_crs(str(grid.geobox_of(self.source.full).crs))
             self.map.draw_shapes(list(gates.geometry))
         self.picture.fill(self.figure)
         self._tell()
@@ -309,7 +311,8 @@ class Places(Controls):
     def _chart_table(self, _: Source) -> Figure:
         assert self._folder is not None
         file, plot = _TABLES[self.what.value]
-        return plot(self._folder / file)
+        with reading(self._folder / file) as path:
+            return plot(path)
 
     def _hovmoller(self, source: Source) -> Figure:
         line = self._trace_flowline(source)

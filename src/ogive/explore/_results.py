@@ -7,12 +7,14 @@ from typing import Any
 
 from ..core._inputs.text import decode_text
 from ..core._inputs.untrusted import wrap_parse_errors
-from ..core._inputs.urls import is_url
+from ..core._inputs.urls import is_http, is_url
 from ..core._storage import storage_of
+from ..core._storage.paths import AnyPath, as_path
 from ..errors import ParameterError
 from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
 from ..run import MAP, MATCHES, SERIES, VELOCITY
+from ..run._steps.sharing import restore_settings_files
 from ..run.config import RunConfig, validate_config
 from ..scenes._places.files import names_file
 
@@ -23,8 +25,10 @@ _FILE_SUFFIXES = (".nc", ".tif", ".tiff", ".csv", ".h5")
 
 
 def is_run(folder: Any) -> bool:
-    """Whether this is the folder of a run, on this machine."""
-    return isinstance(folder, str | Path) and (Path(folder) / _SETTINGS).is_file()
+    """Test for the output of a run, in a folder or a bucket. A web server is not asked."""
+    if not isinstance(folder, str | Path) or is_http(str(folder)) or Path(folder).suffix in (".zarr", *_FILE_SUFFIXES):
+        return False
+    return (as_path(folder) / _SETTINGS).is_file()
 
 
 def find_mosaic(source: Any) -> tuple[str, str] | None:
@@ -62,19 +66,19 @@ def _is_region(output: str | Path) -> bool:
     return False
 
 
-def run_of(store: Any) -> Path | None:
+def run_of(store: Any) -> AnyPath | None:
     """The folder of the run that made a store, if the store still lies in it."""
     if isinstance(store, str | Path) and Path(store).name in _STORES.values():
-        return Path(store).parent if is_run(Path(store).parent) else None
+        return folder if is_run(folder := as_path(store).parent) else None
     return None
 
 
-def stores_in(folder: Path) -> dict[str, str]:
+def stores_in(folder: AnyPath) -> dict[str, str]:
     """The stores of a run by name."""
     return {name: str(path) for name, store in _STORES.items() if (path := folder / store).exists()}
 
 
-def config_in(folder: Path) -> RunConfig:
+def config_in(folder: AnyPath) -> RunConfig:
     """The settings of a run, with the folder where it lies now.
 
     Raises
@@ -87,9 +91,8 @@ def config_in(folder: Path) -> RunConfig:
         raise ParameterError("results", rule=f"must be a folder with {_SETTINGS}", value=str(folder), fix=fix)
     path = folder / _SETTINGS
     with wrap_parse_errors(str(path), ParameterError):
-        return validate_config(
-            {**json.loads(decode_text(path.read_bytes(), str(path))), "output": str(folder)}, str(path)
-        )
+        saved = json.loads(decode_text(path.read_bytes(), str(path)))
+        return restore_settings_files(validate_config({**saved, "output": str(folder)}, str(path)))
 
 
 def outlines_of(config: RunConfig) -> str | None:

@@ -1,12 +1,12 @@
 """The fronts, rifts and mapped outlines in the folder of a run, as coloured lines for the map."""
 
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import geopandas as gpd
 import numpy as np
 from matplotlib.colors import to_hex
 
+from ..core._storage.paths import AnyPath, reading
 from ..errors import ParameterError
 from ..scenes.aoi import read_vector
 from ..view import style
@@ -29,7 +29,7 @@ class Trace(NamedTuple):
 class Traces:
     """The lines of a run in the coordinate system `crs`; each file is read once, when it is first drawn."""
 
-    def __init__(self, folder: Path | None, crs: Any) -> None:
+    def __init__(self, folder: AnyPath | None, crs: Any) -> None:
         self._folder, self._crs = folder, str(crs)
         self._tables: dict[str, gpd.GeoDataFrame | None] = {}
 
@@ -55,7 +55,8 @@ class Traces:
         if name not in self._tables:
             self._tables[name] = None
             if self._folder is not None and (path := self._folder / name).is_file():
-                table = read_vector(path, name, ParameterError)
+                with reading(path) as local:
+                    table = read_vector(local, name, ParameterError)
                 if len(table) and table.crs is not None:
                     table = table if name == OUTLINES else read_lines(table, name)
                     table = table[~(table.geometry.isna() | table.geometry.is_empty)]

@@ -25,6 +25,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid
 from ..core._affine import apply_affine
 from ..core._dates import parse_timestamp
+from ..core._storage.paths import AnyPath, reading
 from ..core._velocity.median_map import map_at
 from ..cube import open_cube
 from ..cube._io.loaders import with_overviews
@@ -232,7 +233,7 @@ class Look(Places):
         self.session.backdrop = None if item is None or source is None else _read_image(item, source)
         self.map.set_backdrop(self.session.backdrop)
 
-    def _read_outlines(self, source: Source, folder: Path | None) -> None:
+    def _read_outlines(self, source: Source, folder: AnyPath | None) -> None:
         """The outlines on the grid of a store; the map is shown even if they cannot be read."""
         self.outlines, self._outlines_file, geobox = None, None, grid.geobox_of(source.full)
         try:
@@ -286,7 +287,8 @@ class Look(Places):
     def open_report(self) -> None:
         """Show the report of the run in a new tab."""
         if self.source is not None and (folder := _results.run_of(self.source.path)):
-            self.report_link.value = file_link(folder / _REPORT, show=True)
+            with reading(folder / _REPORT) as path:
+                self.report_link.value = file_link(path, show=True)
 
     def _other_layer(self) -> None:
         with self._silently():  # the limits of a speed do not fit its error

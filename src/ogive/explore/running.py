@@ -1,6 +1,7 @@
 """Step 5, run: the price, the start, the blocks as they fill in, stopping and going on."""
 
 import html
+import os
 import re
 import threading
 import time
@@ -16,7 +17,9 @@ from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import status
+from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError
+from ..run._display import shorten_path
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration, explain
@@ -130,7 +133,7 @@ class Running:
             self._priced = []
             self.price.value = '<p class="ogive-outdated">The estimate is outdated. Press Estimate size.</p>'
         if self._ran == self.session.settings(*_RESULT):
-            self.session.mark("running", "done", f"The result is in the folder {_near(Path(self.session.results))}.")
+            self.session.mark("running", "done", f"The result is in the folder {shorten_path(self.session.results)}.")
         elif self._ran:
             text = "Settings have changed since the run. Run again; other scenes, pairs or matching need a new folder."
             self.session.mark("running", "outdated", text)
@@ -153,8 +156,8 @@ class Running:
             raise ParameterError("run", rule="has already started", fix="press “Stop” first")
         get_chosen_items(self.session)
         config = self._config()
-        path = Path(config.output)
-        if not path.parent.is_dir():
+        path = as_path(config.output)
+        if isinstance(path, Path) and not path.parent.is_dir():
             raise ParameterError(
                 "folder", rule="its parent folder must exist", value=str(path.parent), fix="type another “folder”"
             )
@@ -177,7 +180,8 @@ class Running:
     @show_errors
     def open_report(self) -> None:
         """Show the report of the last run in a new tab."""
-        self.report_link.value = file_link(Path(self.session.results) / "report.html", show=True)
+        with reading(as_path(self.session.results) / "report.html") as path:
+            self.report_link.value = file_link(path, show=True)
 
     def _work(self, config: runs.RunConfig, settings: list[Any]) -> None:
         progress = _Progress(self, config)
@@ -216,7 +220,7 @@ class Running:
         text = self.threads.value.strip()
         if text and not text.isdigit():
             raise ParameterError("workers", rule="must be a whole number, or empty", value=text)
-        folder = str(Path(self.folder.value.strip()).expanduser().resolve())
+        folder = str(as_path(os.path.expandvars(self.folder.value.strip())).resolve())
         workers = int(text) if text else None
         self.session.configure(title=self.name.value, output=folder, cluster=self.where.value, workers=workers)
         config: runs.RunConfig = self.session.config
@@ -245,8 +249,9 @@ class _Progress:
         step = self.step
         if count is not None:
             # Not before: a folder that holds another run is refused, and keeps its run file.
-            output = Path(store).parent
-            write_file(output.parent / f"{output.name}.yaml", strip_secrets(dump(self.config)))
+            output = as_path(store).parent
+            folder = output.parent if isinstance(output, Path) else Path()  # a run file is started from a disk
+            write_file(folder / f"{output.name}.yaml", strip_secrets(dump(self.config)))
             self.store, self.began, self.first, self.failed = store, time.monotonic(), count["done"], 0
             step.bar.max, step.bar.value = count["blocks"], count["done"]
             step.notice.clear()
@@ -280,9 +285,3 @@ class _Progress:
         )
         bad = f" <b class='ogive-error'>{self.failed} failed</b>" if self.failed else ""
         return f"<b>{stage}</b>: {bar.value} of {format_count(bar.max, 'block')}{left}.{bad}"
-
-
-def _near(path: Path) -> Path:
-    """A path as short as it can be said here."""
-    here = Path.cwd()
-    return path.relative_to(here) if path.is_relative_to(here) else path

@@ -18,6 +18,7 @@ from .. import areas
 from ..core._files import replacing, write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_size
+from ..core._storage.paths import as_path
 from ..errors import ParameterError
 from ..products import export
 from ..run._schema.sections import AreasSection, ChangeSection
@@ -279,8 +280,8 @@ class TakeAway:
     def _script(self, path: Path) -> None:
         config, stores = self.session.config, {n: str(p) for n, p in self.session.stores.items()}
         # Stores in the folder of the run were made by it; others were opened as they are.
-        home = None if config is None else Path(config.output).resolve()
-        ran = any(Path(place).resolve().parent == home for place in stores.values())
+        home = None if config is None else as_path(config.output).resolve()
+        ran = any(as_path(place).resolve().parent == home for place in stores.values())
         self._write(path, script(config if ran else None, stores, self._view(), self._get_regions()))
 
     def _write(self, path: Path, text: str) -> None:

@@ -5,10 +5,10 @@ before the run still does what the run will do.
 """
 
 from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..core._advice import advise_in
+from ..core._storage.paths import as_path
 from ..scenes._remote.kept import keep_searches
 from . import _run
 from ._advice import RUN_FILE
@@ -70,4 +70,4 @@ def run_area(config: RunConfig, *, client: Any, overwrite: bool, **options: Any)
         variables = execute([preparation], config=config, overwrite=overwrite, **options)
         with _run.client_of(config, client) as client:
             stores = execute(steps, **variables, client=client)
-            return report_run(Path(config.output), stores["matches"], stores["velocity"], stores["series"])
+            return report_run(as_path(config.output), stores["matches"], stores["velocity"], stores["series"])

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pystac
@@ -10,6 +9,7 @@ import pystac
 from .. import store
 from ..core._advice import advise_in
 from ..core._runtime.progress import show_steps
+from ..core._storage.paths import as_path
 from ..cube import usable_share
 from ..errors import ParameterError, command
 from ._advice import RUN_FILE
@@ -95,7 +95,7 @@ def analyse(config: RunConfig, *, client: Any = None, progress: bool = True) -> 
     OgiveError
         The velocity is missing or unfinished, or an input is wrong.
     """
-    config, output = restore_outlines(config), Path(config.output)
+    config, output = restore_outlines(config), as_path(config.output)
     velocity = store.open_velocity(output / VELOCITY)
     analyses = prepare_analyses(config, velocity, lambda: _find_items(config))
     write_masks(config, analyses)

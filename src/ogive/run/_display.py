@@ -38,7 +38,7 @@ def format_html(rows: Mapping[str, str], picture: bytes | None, notes: Mapping[s
 
 def shorten_path(path: str | Path) -> str:
     """Return a path below the working folder as a relative one; any other path or address as it is."""
-    with suppress(ValueError, OSError):
+    with suppress(ValueError, OSError):  # an address is below no folder
         return os.fspath(Path(path).relative_to(Path.cwd()))
     return os.fspath(path)
 

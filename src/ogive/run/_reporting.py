@@ -10,6 +10,7 @@ from .. import store
 from ..core._advice import advise_in
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step
+from ..core._storage.paths import AnyPath, as_path
 from ..errors import ParameterError, command
 from . import summary
 from ._advice import RUN_FILE
@@ -25,6 +26,7 @@ from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
 from ._steps.mean import describe_map, renew_map
 from ._steps.outlines import restore_outlines
 from ._steps.series import plan_series
+from ._steps.sharing import restore_settings_files
 from ._steps.stable import ice_mask, stable_mask
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, apply_stored_defaults
 from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, ICE, MEAN_MAP, SPEED_TABLE, RunResult
@@ -52,10 +54,10 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
         The folder holds no run.
     """
     config, velocity, series = open_results(output)
-    return _report_stores(config, store.open_velocity(Path(output) / MATCHES), velocity, series, extra=extra)
+    return _report_stores(config, store.open_velocity(as_path(output) / MATCHES), velocity, series, extra=extra)
 
 
-def report_run(output: Path, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
+def report_run(output: AnyPath, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
     """Write the report of open stores, with the settings that their run has saved."""
     return _report_stores(_read_config(output), raw, velocity, series)
 
@@ -69,7 +71,7 @@ def _report_stores(
     extra: dict[str, pd.DataFrame] | None = None,
 ) -> RunResult:
     """Write the report of a run whose stores are open."""
-    output = Path(config.output)
+    output = as_path(config.output)
     mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
     begin_step("drawing figures and report")
 
@@ -127,18 +129,19 @@ def _qualify_answer(notes: dict[str, str], doubts: list[str], check: RunCheck, *
 @accepts_text
 def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset | None]:
     """Open a run's folder: return its settings, corrected pairs, and series or None. See `report` for the errors."""
-    output = Path(output)
+    output = as_path(output)
     config, velocity = _read_config(output), store.open_velocity(output / VELOCITY)
     # Ignore a series left by an earlier run if the current settings produce none.
     has_series = (output / SERIES).exists() and plan_series(config, velocity)[0] is not None
     return config, velocity, store.open_velocity(output / SERIES) if has_series else None
 
 
-def _read_config(output: Path) -> RunConfig:
+def _read_config(output: AnyPath) -> RunConfig:
     """Read the settings that a run has saved, which hold no secrets."""
     if is_region(output):
         fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
     if (config := read_saved_config(output)) is None:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    return restore_outlines(apply_stored_defaults(config.model_copy(update={"output": str(output)})))
+    config = restore_settings_files(config.model_copy(update={"output": str(output)}))
+    return restore_outlines(apply_stored_defaults(config))

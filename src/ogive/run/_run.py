@@ -19,13 +19,13 @@ from ..clean._pixel_sizes import split_by_pixel
 from ..cluster import assert_room, connect
 from ..core import provenance
 from ..core._advice import advise, advise_in
-from ..core._files import write_file
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
+from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..cube import open_cube, usable_share
 from ..errors import PairError, ParameterError, SearchError, StoreError, command, join_names
 from ..kernels import Multipass
@@ -44,7 +44,7 @@ from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_c
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, map_motion, survey_speed
 from ._html import reasons
-from ._schema.region import is_region
+from ._schema.region import assert_usable_output, is_region
 from ._selection import NOTES, Selection
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods
@@ -57,6 +57,7 @@ from ._steps.overwrite import clear_results
 from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
+from ._steps.sharing import compute_here, copy_settings_files
 from ._steps.stable import (
     check_masks,
     examine_ground,
@@ -127,7 +128,7 @@ def prepare(
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel
-    lengths = read_lengths(Path(config.output) / MATCHES)
+    lengths = read_lengths(as_path(config.output) / MATCHES)
     velocity = track(
         cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths, ice=ice
     )
@@ -270,7 +271,8 @@ def prepare_run(
 ) -> tuple[RunConfig, xr.Dataset, xr.Dataset, dict[str, Analysis]]:
     """Return the config with its sensor's defaults and its outlines, the two results of `prepare`, and the analyses."""
     check_output(config)
-    config, cube, matching = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
+    with compute_here(config):
+        config, cube, matching = (_prepare_anew if overwrite else _prepare_to_resume)(config, items, kernel)
     return name_ice(config, cube.encoding["ice"]), cube, matching, cube.encoding["analyses"]
 
 
@@ -278,10 +280,11 @@ def write_matches(
     config: RunConfig, cube: xr.Dataset, matching: xr.Dataset, *, overwrite: bool = False, **options: Any
 ) -> xr.Dataset:
     """Save the choices of `prepare_run`, match the pairs, and open their store; options as in `write_velocity`."""
-    output, client = Path(config.output), options.get("client")
+    output, client = as_path(config.output), options.get("client")
     is_resumed = not overwrite and is_store(storage_of(output / MATCHES))
     log.info("%s", cost := explain(matching, client, workers=config.workers))
-    output.mkdir(exist_ok=True)
+    if isinstance(output, Path):
+        output.mkdir(exist_ok=True)
     try:
         assert_room(client, cost)
         if overwrite:
@@ -289,7 +292,7 @@ def write_matches(
         if not is_resumed:
             save_choices(cube.encoding["choices"], output)
             save_alignment(cube.encoding["alignment"], output)
-            (output / STABLE).unlink(missing_ok=True)
+            delete_file(output / STABLE)
         if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
             save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
         with keep_searches(config.output) as searches:
@@ -302,8 +305,8 @@ def write_matches(
     finally:
         if not (is_resumed or is_store(storage_of(output / MATCHES))):
             for name in (CHOICES, ALIGNMENT, ICE):
-                (output / name).unlink(missing_ok=True)
-        if not any(output.iterdir()):
+                delete_file(output / name)
+        if isinstance(output, Path) and not any(output.iterdir()):
             output.rmdir()
     if n_unreadable := store.status(output / MATCHES).get("unreadable"):
         text = "%s can never be read; the pairs concerned are flagged: %s"
@@ -331,25 +334,21 @@ def write_series(
         return None
     begin_step("computing the time series")
     write_store(config, series, SERIES, overwrite=True, resume=True, **options)
-    return store.open_velocity(Path(config.output) / SERIES)
+    return store.open_velocity(as_path(config.output) / SERIES)
 
 
 def check_output(config: RunConfig) -> None:
     """Raise a ParameterError if the output cannot be the folder of this run."""
-    output = Path(config.output)
-    if not output.parent.is_dir():
-        raise ParameterError("output", rule="its parent folder must exist", value=str(output.parent), fix="make it")
-    if output.exists() and not output.is_dir():
-        raise ParameterError("output", rule="must be a folder", value=str(output), fix="choose another name")
-    if not config.region.wanted and is_region(output):
-        raise ParameterError("output", rule="holds the run of a region", value=str(output), fix="choose another name")
+    assert_usable_output(config.output)
+    if not config.region.wanted and is_region(config.output):
+        raise ParameterError("output", rule="holds the run of a region", value=config.output, fix="choose another name")
 
 
 def _prepare_to_resume(
     config: RunConfig, items: pystac.ItemCollection | None, kernel: Any
 ) -> tuple[RunConfig, xr.Dataset, xr.Dataset]:
     """Return the settings, the cube and the lazy matches, with the choices of a run that was begun in the output."""
-    output = Path(config.output)
+    output = as_path(config.output)
     config, items = resolve_config(config, items, kernel)
     if is_store(storage_of(output / MATCHES)):
         with suppress(ParameterError):  # a damaged run.json is rewritten; `write` still compares the store
@@ -374,12 +373,14 @@ def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:
     begin_step("correcting and filtering")
     if examines_ground(config):
         parts = sorted(split_by_pixel(raw), key=lambda part: -part.sizes["mid_date"])
-        save_ground(examine_ground(config, raw, (apply_filters(config, part) for part in parts)), Path(config.output))
+        save_ground(
+            examine_ground(config, raw, (apply_filters(config, part) for part in parts)), as_path(config.output)
+        )
 
 
 def open_corrected(config: RunConfig) -> xr.Dataset:
     """Open a run's velocity, and warn if it had no stable ground; `correct.stable_ground` warns of too little."""
-    velocity = store.open_velocity(Path(config.output) / VELOCITY)
+    velocity = store.open_velocity(as_path(config.output) / VELOCITY)
     if "stable_shift_flag" not in velocity and provenance.correction(velocity).state == "none":
         log.warning("%s", reasons.stable_ground(config, velocity))
     return velocity
@@ -394,11 +395,11 @@ def client_of(config: RunConfig, client: Any = None) -> Iterator[Any]:
 
 
 @accepts_text
-def save_config(config: RunConfig, output: Path) -> None:
+def save_config(config: RunConfig, output: AnyPath) -> None:
     """Save the settings as `run.json` in the run's folder, unless the file already holds them.
 
     Passwords and tokens are stripped from the URL of the source; no later step needs them.
     """
-    path, text = output / "run.json", strip_secrets(withdraw_outlines(config).model_dump_json(indent=2))
-    if not path.exists() or path.read_bytes() != text.encode():
-        write_file(path, text)
+    copy_settings_files(config)
+    text = strip_secrets(withdraw_outlines(config).model_dump_json(indent=2))
+    put_file(as_path(output) / "run.json", text, if_changed=True)

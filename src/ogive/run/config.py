@@ -24,6 +24,7 @@ from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of, is_store
+from ..core._storage.paths import as_path
 from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes._places.names import choose_glacier, is_dataset, is_glacier_name
@@ -47,6 +48,8 @@ CHOICES, STABLE = "choices.json", "stable.npz"
 """Files in a run's folder: the settings chosen before matching, and the stable ground that the run found or tested."""
 ICE = "ice.npz"
 """The file with the mask of the ice with which the matches were begun."""
+INPUTS = "inputs"
+"""The subfolder with outlines that were given as objects, and in a bucket with copies of local files."""
 AREAS = "areas"
 """The subfolder with the tables and figures of the sections `areas` and `change`."""
 _STRING_PARAMETERS = ("name", "weights", "reference", "exclude_platforms")
@@ -179,7 +182,7 @@ class RunConfig(RunFile):
     """Everything that a run needs; the fields of `run.yaml`."""
 
     title: str = Field("Glacier velocity", description="heading of the report")
-    output: str = Field("velocity", description="folder for stores and report; of a region, also a bucket")
+    output: str = Field("velocity", description="folder or bucket for stores and report")
     search: SearchSection = SearchSection()
     region: RegionSection = RegionSection()
     cube: CubeSection = CubeSection()
@@ -344,7 +347,7 @@ def _restore_name(aoi: Any, folder: Path) -> Any:
 def _read_saved_area(output: Any) -> Any:
     """Return `search.aoi` of the run in a folder; None if there is none that can be read."""
     with suppress(OSError, ValueError, TypeError, KeyError):
-        return json.loads(Path(expand_home(output), "run.json").read_bytes())["search"]["aoi"]
+        return json.loads((as_path(output) / "run.json").read_bytes())["search"]["aoi"]
     return None
 
 
@@ -433,11 +436,11 @@ def apply_stored_defaults(config: RunConfig) -> RunConfig:
     Usually these are the defaults of its sensor. Matches without a `CHOICES` file were started by a version of ogive
     with fixed defaults: `ncc`, pairs of 5 to 100 days, and stable ground from outlines only.
     """
-    matches = storage_of(Path(config.output) / MATCHES)
+    matches = storage_of(as_path(config.output) / MATCHES)
     stored_attrs = attributes_of(matches) if is_store(matches) else None
     is_radar = stored_attrs is not None and stored_attrs.get("source") == radar.SOURCE
     config = config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
-    if stored_attrs is None or (Path(config.output) / CHOICES).exists():
+    if stored_attrs is None or (as_path(config.output) / CHOICES).exists():
         return config
     # A script of an earlier release also writes stores without `CHOICES`.
     # The version with fixed defaults had neither multipass nor a ladder of baselines.

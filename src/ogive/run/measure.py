@@ -17,6 +17,7 @@ from shapely.geometry import mapping
 from ..areas import read_places
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import show_steps
+from ..core._storage.paths import as_path
 from ..errors import ParameterError, join_names
 from ..kernels import KERNELS
 from ..scenes._places.features import read_features
@@ -71,7 +72,8 @@ def measure(
         Outlines of all glaciers in and around the area; short for `stable={"ice": ...}`. Default: `outlines`, or the
         inventory of an RGI id. Outlines that are no single file are saved in the output, under `inputs`.
     output : path
-        Folder for the stores, the map and the report. Each area and period needs its own.
+        Folder for the stores, the map and the report, or one in a bucket: "s3://bucket/aletsch". Each area and period
+        needs its own. On a hub, name a bucket: its workers see no folder of yours.
     client : distributed.Client, optional
     progress : bool
         Print each step to standard error, and at the end the time taken.
@@ -111,7 +113,7 @@ def measure(
         query["aoi"] = _serialise_area(query["aoi"], query.get("outlines"))
 
     # 2. Convert objects to the plain data of a run file; only a user-supplied kernel stays an object.
-    folder = Path(output).expanduser().resolve()
+    folder = as_path(output).resolve()
     inputs, kernel = Inputs(folder), convert_settings(settings)
     with advise_in(MEASURE):
         settings["stable"] = _name_outlines(settings.get("stable"), ice, inputs)

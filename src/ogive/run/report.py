@@ -13,6 +13,7 @@ import numpy as np
 import pandas as pd
 
 from ..core._files import write_file
+from ..core._storage.paths import AnyPath
 from ..errors import ParameterError
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class Chapter:
     summary: str = ""
     parts: Sequence[str | Exhibit] = ()
     tables: Mapping[str, pd.DataFrame] = field(default_factory=dict)
-    files: Mapping[Path, str] = field(default_factory=dict)
+    files: Mapping[AnyPath, str] = field(default_factory=dict)
     methods: str = ""
     warnings: Sequence[str] = ()
 

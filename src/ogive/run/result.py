@@ -3,7 +3,6 @@
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 import geopandas as gpd
 import pandas as pd
@@ -11,6 +10,7 @@ import xarray as xr
 
 from .. import store
 from ..core._advice import advise
+from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ._display import format_html, format_rows, shorten_path
 from ._schema import elevation, structure
@@ -44,7 +44,8 @@ class RunResult:
     Parameters
     ----------
     matches : Path
-        The raw matches, retained so that corrections and filters never need the images again.
+        Like all paths here, a string with the reading methods of `Path` if the run lies in a bucket. The raw matches,
+        retained so that corrections and filters never need the images again.
     velocity : Path
         The velocity cube: corrected for stable ground and filtered.
     series : Path or None
@@ -68,17 +69,17 @@ class RunResult:
         the findings of further sections.
     """
 
-    matches: Path
-    velocity: Path
-    series: Path | None
-    report: Path
+    matches: AnyPath
+    velocity: AnyPath
+    series: AnyPath | None
+    report: AnyPath
     tables: dict[str, pd.DataFrame]
     notes: dict[str, str] = field(default_factory=dict)
-    files: tuple[Path, ...] = ()
+    files: tuple[AnyPath, ...] = ()
     summary: dict[str, str] = field(default_factory=dict)
 
     @property
-    def map(self) -> Path:
+    def map(self) -> AnyPath:
         """The path of the speed map, a PNG image."""
         return self.report.parent / "map.png"
 
@@ -133,7 +134,7 @@ class RunResult:
 
     def read_gates(self) -> gpd.GeoDataFrame:
         """Read the gates, also those that the run has laid across the flow."""
-        return gpd.read_file(self._find(elevation.GATES, "elevation.gates"))
+        return read_result_table(self._find(elevation.GATES, "elevation.gates"))
 
     def open_strain(self) -> xr.Dataset:
         """Lazily open the strain rates, as `structure.strain_rates` returns them."""
@@ -180,7 +181,7 @@ class RunResult:
             files += chapter.files
         return replace(self, tables=tables, notes=notes, files=tuple(files), summary=summary)
 
-    def _find(self, name: str, setting: str) -> Path:
+    def _find(self, name: str, setting: str) -> AnyPath:
         """Return the path of the result of an analysis; raise a ParameterError if the run has none."""
         if (path := self.report.parent / name) not in list_results(self.report.parent):
             fix = f"set {setting} in the run file, or see the warnings of the report"
@@ -198,13 +199,13 @@ class RunResult:
         return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
-        return format_html(self.list_rows(), self.map.read_bytes() if self.map.is_file() else None, self.notes)
+        return format_html(self.list_rows(), read_file(self.map), self.notes)
 
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, the path of the report, and the names of the main files beside it."""
         folder = self.report.parent
         names = [self.map.name, "series.png", "profile.png", *list_exports(folder), MAP]
         names += [self.series.name] if self.series else []
-        names += [self.velocity.name, *(path.relative_to(folder).parts[0] for path in self.files)]
+        names += [self.velocity.name, *((file if file.parent == folder else file.parent).name for file in self.files)]
         files = ", ".join(name for name in dict.fromkeys(names) if (folder / name).exists())
         return self.summary | {"Report": shorten_path(self.report), "Beside it": files}

@@ -3,7 +3,6 @@
 import json
 import math
 from collections.abc import Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -15,7 +14,7 @@ from ..clean._sequence import FILTERS as FILTERS
 from ..core import grid, ground, provenance
 from ..core import grid as grids
 from ..core._chunks import slice_along_time
-from ..core._files import write_file
+from ..core._storage.paths import AnyPath, put_file
 from ..core._velocity.median_map import map_at
 from ..cube.places import name_points
 from ..errors import enough_memory
@@ -178,7 +177,7 @@ def _median(values: "pd.Series[float]") -> float:
 
 
 def write(
-    output: Path,
+    output: AnyPath,
     config: "RunConfig",
     raw: xr.Dataset,
     corrected: xr.Dataset,
@@ -190,7 +189,7 @@ def write(
     mean: xr.Dataset | None = None,
     answer: dict[str, str] | None = None,
     glaciers: pd.DataFrame | None = None,
-) -> Path:
+) -> AnyPath:
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
     `found` are the tables of `tables`, `notes` those of `RunResult`, `chapters` those of areas and analyses. `mean`
@@ -217,7 +216,7 @@ def write(
         figure, found["Profile"] = _figures.profile(output, mean, config.profile)
         results.append(figure)
     pairs = found["Pairs"]
-    write_file(output / "pairs.csv", pairs.to_csv(index=False))
+    put_file(output / "pairs.csv", pairs.to_csv(index=False))
     exhibits = {name: _wording.exhibit(name, table) for name, table in found.items()}
     if len(pairs) > MOST_PAIRS:
         exhibits["Pairs"] = _wording.exhibit("Pairs by year", by_year(pairs).astype({"year": str}))
@@ -232,7 +231,8 @@ def write(
     last = corrected if series is None else series
     analyses = [phrases.STEPS["mean_map"], *(chapter.methods for chapter in chapters)]
     methods = describe_run(last, corrected, glacier_ids, alignment=load_alignment(output), analyses=analyses)
-    methods.write(output, overwrite=True)
+    for name, text in methods.files.items():
+        put_file(output / name, text.encode(errors="replace"), if_changed=True)
     sections: dict[str, list[str | Exhibit]] = {
         "Surface speed": [results[0], *filter(None, [notes.get(MEAN_MAP)]), *results[1:], *profile],
         "Glaciers": [] if glaciers is None else [_show_glaciers(glaciers)],
@@ -273,7 +273,7 @@ def write(
         files=files.items(),
         provenance={**json.loads(raw.attrs["provenance"]), "run": settings},
     )
-    return write_file(output / "report.html", page)
+    return put_file(output / "report.html", page)
 
 
 def _show_glaciers(glaciers: pd.DataFrame) -> Exhibit:

@@ -34,6 +34,7 @@ from ..core._runtime.progress import begin_step, show_steps
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
+from ..core._storage.paths import as_path
 from ..cube import open_cube, usable_share
 from ..cube._pixel_sizes import mark_own_pixels
 from ..errors import GridError, ParameterError, StoreError
@@ -80,6 +81,7 @@ from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.series import plan_series
 from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
+from ._steps.sharing import compute_here, restore_settings_files, share_rasters
 from ._steps.stable import has_settled_ground
 from ._steps.stored_pairs import (
     exclude_matched_cells,
@@ -155,7 +157,7 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
     config = restore_outlines(apply_stored_defaults(config))
-    output = Path(config.output)
+    output = as_path(config.output)
     if not storage_of(output / MATCHES).exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
     stacked = "stack" in json.loads(attributes_of(storage_of(output / MATCHES)).get("provenance", "{}"))
@@ -191,7 +193,9 @@ def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
     if isinstance(config, RunConfig):
         return config
     if is_url(config) and (saved := read_saved_run(config)) is not None:
-        return validate_config({**saved, "output": str(config)}, f"{config}/run.json")
+        return restore_settings_files(validate_config({**saved, "output": str(config)}, f"{config}/run.json"))
+    if is_url(config):
+        raise ParameterError(str(config), rule="holds no run", fix="ogive run run.yaml")
     path = Path(expand_home(config))
     return load(path / "run.json").model_copy(update={"output": str(path.resolve())}) if path.is_dir() else load(path)
 
@@ -201,7 +205,7 @@ def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
 
 def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset, dict[str, Analysis]]:
     """Match the pairs that the store lacks; return all matches, and the analyses, whose inputs are checked first."""
-    path = Path(config.output) / MATCHES
+    path = as_path(config.output) / MATCHES
     interrupted = pending_pairs(path)
     stored = store.open_velocity(path, partial=True)
     check_areas(config, stored)
@@ -210,9 +214,10 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
 
     # 1. List all pairs of the current scenes, and the row of each in the table.
     stored_pairs = pair_names(stored)
-    items, cube, alignment = _open_updated_cube(config, kernel, stored, set(np.ravel(stored_pairs).tolist()))
-    analyses = prepare_analyses(config, stored, partial(select_items, items, cube))
-    pairs = pairs_of(config, cube)
+    with compute_here(config):
+        items, cube, alignment = _open_updated_cube(config, kernel, stored, set(np.ravel(stored_pairs).tolist()))
+        analyses = prepare_analyses(config, stored, partial(select_items, items, cube))
+        pairs = pairs_of(config, cube)
     if chooses_pairs(config):
         pairs = _add_started_pairs(
             pairs, candidate_pairs(cube, pair_rules(config.pairs)), {*stored_pairs, *interrupted}
@@ -252,11 +257,9 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
                 value=missing[0],
                 fix="search as the run did",
             )
-        store.write(
-            track_pairs(stored_pairs, 0, restore_stored_cube(config, cube)).assign_attrs(stored.attrs),
-            path,
-            **write_options,
-        )
+        unfinished = track_pairs(stored_pairs, 0, restore_stored_cube(config, cube)).assign_attrs(stored.attrs)
+        with share_rasters(config, unfinished, write_options["client"]):
+            store.write(unfinished, path, **write_options)
 
     # 3. Find the new pairs.
     new_pairs = _select_new_pairs(row_of, stored, cube)
@@ -277,12 +280,9 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     elif not new_pairs:
         roll_back_append(path)
     for group in filter(None, groups):
-        append(
-            track_pairs(group, len(stored_pairs), exclude_matched_cells(cube, stored_pairs)),
-            path,
-            overwrite=True,
-            **write_options,
-        )
+        added = track_pairs(group, len(stored_pairs), exclude_matched_cells(cube, stored_pairs))
+        with share_rasters(config, added, write_options["client"]):
+            append(added, path, overwrite=True, **write_options)
         stored_pairs = [*stored_pairs, *group]
     save_config(config, path.parent)
     return label_stored_pairs(store.open_velocity(path), cube), analyses
@@ -337,7 +337,7 @@ def _open_updated_cube(
     """Return the aligned scenes, their cube on the run's grid without empty new scenes, and their shifts."""
     items, saved = find(config), None
     with suppress(ParameterError):  # a damaged run.json is rewritten
-        saved = changed_settings.read_saved_config(Path(config.output))
+        saved = changed_settings.read_saved_config(as_path(config.output))
     image_grid = make_image_grid(stored, kernel.step, load_mask(config.output))
     cube_section = config.cube
     on_grid: Callable[..., xr.Dataset] = partial(
@@ -411,7 +411,7 @@ def _update_ground(config: RunConfig, raw: xr.Dataset) -> None:
 
 def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -> xr.Dataset:
     """Correct and filter the pairs that the velocity lacks, or all pairs if it was made with other steps."""
-    output = Path(config.output)
+    output = as_path(config.output)
     path, n_reusable = output / VELOCITY, 0
     if is_finished_store(path):
         pending_pairs(path)
@@ -450,8 +450,8 @@ def _update_series(
 ) -> xr.Dataset | None:
     if (series := plan_series(config, velocity, mean)[0]) is None:
         return None
-    update_series(velocity, series, Path(config.output), write_options)
-    return store.open_velocity(Path(config.output) / SERIES)
+    update_series(velocity, series, as_path(config.output), write_options)
+    return store.open_velocity(as_path(config.output) / SERIES)
 
 
 def _can_append(velocity: xr.Dataset, stored: xr.Dataset) -> bool:

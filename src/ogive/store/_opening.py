@@ -6,8 +6,8 @@ extended, each coordinate is read by itself.
 """
 
 import contextlib
-import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,6 +21,7 @@ from ..core._advice import advise
 from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
+from ..core._inputs.urls import is_http
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
@@ -37,6 +38,7 @@ from ..core._storage._ledger import (
 )
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Bucket, Folder, Storage
+from ..core._storage.paths import AnyPath, as_path
 from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
@@ -210,9 +212,7 @@ def open_velocity(
     ISCE3 on a CPU leaves the range variance at 0. A layer without variances is left out with a warning; a file with no
     other is refused.
     """
-    if isinstance(path, str | Path) and isinstance(folder := storage_of(path), Folder):
-        is_run = all(os.path.exists(folder.path / name) for name in ("run.json", "velocity.zarr"))  # noqa: PTH110
-        path = folder.path / "velocity.zarr" if is_run else path
+    path = _find_velocity_of_run(path) or path
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
     # A store keeps the unit that it was written in.
     return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds
@@ -360,3 +360,13 @@ def _zarr_store(storage: Storage, root: bytes) -> Any:
         return storage.zarr()
     source.preloaded = to_buffers({ROOT: root})
     return source
+
+
+def _find_velocity_of_run(path: Any) -> AnyPath | None:
+    """Return the store of the corrected pairs if this is the output of a run. A web server is not asked."""
+    if not isinstance(path, str | Path) or is_http(str(path)) or str(path).rstrip("/").endswith((".zarr", ".icechunk")):
+        return None
+    with suppress(OSError, ValueError):  # opening it says what is wrong
+        if ((folder := as_path(path)) / "run.json").is_file() and (folder / "velocity.zarr").is_dir():
+            return folder / "velocity.zarr"
+    return None

@@ -14,6 +14,7 @@ from pathlib import Path
 from ...errors import StoreError
 from .._advice import advise
 from .._files import expand_home, replacing
+from .paths import locate_cache
 
 _GEO_KEYS_TAG = 34735
 _NO_RECEIPT = (OSError, RuntimeError)
@@ -94,8 +95,7 @@ def _is_unchanged_export(target: Path) -> bool:
 
 
 def _locate_receipt(target: Path) -> Path:
-    cache = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    return Path(cache, "ogive", "exports", hashlib.sha256(bytes(target.resolve())).hexdigest()[:32])
+    return locate_cache("exports", bytes(target.resolve()))
 
 
 def _hash_state(target: Path) -> bytes:

@@ -28,6 +28,10 @@ class Asset:
         """The address without its query, which may carry a signature."""
         return self.href.split("?")[0]
 
+    def list_files(self) -> list[str]:
+        """List the addresses of all its files."""
+        return [self.href]
+
 
 class Reader(Protocol):
     """Reads one window of one asset."""

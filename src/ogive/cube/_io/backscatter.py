@@ -61,6 +61,11 @@ class RadarFile(OwnFile):
         """The address, and the dataset that is read there."""
         return super().url + (f" ({self.term})" if self.term else "")
 
+    def list_files(self) -> list[str]:
+        """List the addresses of all its files, with those of the masks."""
+        parts = (*self.slices, *([] if self.shadow is None else [self.shadow]))
+        return [*super().list_files(), *(file for part in parts for file in part.list_files())]
+
     @property
     def is_plain(self) -> bool:
         """True for the first band of a GeoTIFF, which a run can cache and prefetch."""

@@ -11,6 +11,7 @@ from rasterio.session import DummySession
 
 from ...core import options
 from ...core._inputs.urls import is_http, is_url
+from ...core._storage.copies import find_readable
 from ...scenes._remote.rate_limits import GDAL_LOG_REQUESTS, Limit
 from ...scenes._remote.signing import Sign, s3_settings
 from .assets import Asset
@@ -36,7 +37,8 @@ SHORT_TIMEOUT_S = 15.0
 @contextmanager
 def read_environment(asset: Asset, sign: Sign | None, attempt: int = 1) -> Iterator[Asset]:
     """Yield the asset with a signed address, with GDAL configured for it; attempt 0 may use GDAL's cache."""
-    signed = replace(asset, href=asset.href if sign is None else sign(asset.href), name=asset.href)
+    href = find_readable(asset.href)
+    signed = replace(asset, href=href if sign is None else sign(href), name=asset.href)
     limit: Limit | None = getattr(sign, "limit", None)
     gdal = dict(GDAL_OPTIONS)
     if is_url(signed.href) or signed.href.startswith("/vsi"):

@@ -32,6 +32,7 @@ from rasterio.windows import Window
 from ...core._affine import apply_affine, compose_affine
 from ...core._crs import get_transformer
 from ...core._inputs.urls import is_url
+from ...core._storage.copies import find_readable
 from ...errors import GridError, ItemError
 from ...scenes import _assets, sensors
 from ...scenes._files.drivers import assert_safe_vrt, driver_of
@@ -94,6 +95,10 @@ class OwnFile(Asset):
             details.append(f"{len(self.tiles)} files {zlib.crc32(names.encode()):08x}")
         return super().url + (f" ({', '.join(details)})" if details else "")
 
+    def list_files(self) -> list[str]:
+        """List the addresses of all its files."""
+        return [self.href, *(tile.href for tile in self.tiles[1:])]
+
     def read_window(self, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         """Read a window, NaN where there is no data; where files overlap, the first with data wins."""
         out = np.full(tuple(window.shape), np.nan, np.float32)
@@ -101,6 +106,7 @@ class OwnFile(Asset):
         # The first address may have been signed since.
         for tile in (replace(tiles[0], href=self.href), *tiles[1:]):
             if len(tiles) == 1 or _is_near(tile.geobox, window):
+                tile = replace(tile, href=find_readable(tile.href))
                 fetch = partial(self._read, tile, window, resampling)
                 values, empty = hedge(tile.href, fetch, kind="window", pixels=out.size), np.isnan(out)
                 if len(self.bands) > 1:

@@ -5,7 +5,6 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pandas as pd
@@ -13,9 +12,9 @@ import xarray as xr
 
 from ... import areas, store
 from ...core._advice import Vocabulary, advise_in, translate
-from ...core._files import write_file
 from ...core._runtime.progress import begin_step
 from ...core._runtime.retries import BUSY_FIX
+from ...core._storage.paths import AnyPath, put_file, writing
 from ...core.kinds import kind_of
 from ...errors import GridError, ItemError, MaskError, OgiveError, ParameterError, ReadError, SearchError, get_message
 from .._steps.records import Record, save_record
@@ -52,7 +51,7 @@ class Results:
     write_store : callable
     """
 
-    def __init__(self, output: Path, name: str, record: Record, write_store: WriteStore) -> None:
+    def __init__(self, output: AnyPath, name: str, record: Record, write_store: WriteStore) -> None:
         self.output, self.name, self.record, self._write_store = output, name, record, write_store
         self.written: list[str] = []
 
@@ -88,15 +87,15 @@ class Results:
 
     def add_table(self, table: pd.DataFrame, name: str) -> None:
         """Write a table as CSV or GeoPackage."""
-        with self._adding(name) as path:
-            areas.write_table(table, path, overwrite=True)
+        with self._adding(name) as path, writing(path) as local:
+            areas.write_table(table, local, overwrite=True)
 
     def add_figure(self, figure: "Figure", stem: str) -> None:
         """Write a figure as PNG."""
         from ...view import style  # loads matplotlib
 
         with self._adding(f"{stem}.png") as path:
-            write_file(path, style.picture(figure))
+            put_file(path, style.picture(figure))
 
     @contextmanager
     def attempt(self, what: str, keys: Vocabulary) -> Iterator[None]:
@@ -116,7 +115,7 @@ class Results:
         log.warning("%s", text)
 
     @contextmanager
-    def _adding(self, name: str) -> Iterator[Path]:
+    def _adding(self, name: str) -> Iterator[AnyPath]:
         if name not in self.record.results:
             self.record.results.append(name)
             save_record(self.output, self.name, self.record)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import xarray as xr
@@ -11,6 +10,7 @@ import xarray as xr
 from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
+from ...core._storage.paths import as_path
 from ...errors import ParameterError, command
 from ...invert._from_mean import drop_stuck
 from .._steps import records
@@ -19,6 +19,7 @@ from .._steps.mean import renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
 from .._steps.series_update import is_finished_store
+from .._steps.sharing import compute_here, share_rasters
 from ..config import ANALYSES, VELOCITY, RunConfig
 from ..report import Chapter
 from .base import Analysis, Results
@@ -50,7 +51,7 @@ def check_result_names(config: RunConfig) -> None:
     """Raise a ParameterError if a result would replace an input, or cannot replace what has its name."""
     for name in _list_wanted(config):
         inputs = records.list_inputs(config)
-        for path in (Path(config.output) / result for result in ANALYSES[name].STORES + ANALYSES[name].FILES):
+        for path in (as_path(config.output) / result for result in ANALYSES[name].STORES + ANALYSES[name].FILES):
             rule, fix = f"is the name of a result of the section {name}", "move it to another folder"
             is_store = path.suffix == ".zarr"
             is_foreign = path.exists() and Ledger(storage_of(path)).plan() is None if is_store else path.is_dir()
@@ -62,15 +63,16 @@ def write_masks(config: RunConfig, analyses: Mapping[str, Analysis]) -> None:
     """Save the fronts beyond which the velocity has no values, or delete those of earlier settings."""
     if not config.structure.fronts:
         remove_fronts(config.output)
-    for analysis in analyses.values():
-        analysis.write_masks(config)
+    with compute_here(config):
+        for analysis in analyses.values():
+            analysis.write_masks(config)
 
 
 def write_analyses(
     config: RunConfig, analyses: Mapping[str, Analysis], series: xr.Dataset | None, **options: Any
 ) -> None:
     """Write the results of the analyses that are not up to date; options as in `write_velocity`."""
-    output = Path(config.output)
+    output = as_path(config.output)
     for name in ANALYSES:
         old = load_record(output, name)
         if name not in analyses:
@@ -87,7 +89,9 @@ def write_analyses(
         save_record(output, name, results.record)
         inputs = records.hash_inputs(config, name)
         velocity = store.open_velocity(output / VELOCITY)
-        analyses[name].write(drop_stuck(velocity, renew_map(config, velocity, **options)), series, results)
+        velocity = drop_stuck(velocity, renew_map(config, velocity, **options))
+        with compute_here(config):
+            analyses[name].write(velocity, series, results)
         records.remove_results(config, set(results.record.results) - set(results.written))
         origin = {"settings": records.hash_settings(config, name), "velocity": _hash_velocity(config), "inputs": inputs}
         save_record(
@@ -97,9 +101,10 @@ def write_analyses(
 
 def write_store(config: RunConfig, dataset: xr.Dataset, name: str, *, watch: Any = None, **options: Any) -> None:
     """Write a store into a run's folder; `watch` gets its path as the first argument."""
-    path = Path(config.output) / name
+    path = as_path(config.output) / name
     on_progress = None if watch is None else partial(watch, str(path))
-    store.write(dataset, path, watch=on_progress, workers=config.workers, **options)
+    with share_rasters(config, dataset, options.get("client")):
+        store.write(dataset, path, watch=on_progress, workers=config.workers, **options)
 
 
 def report_analyses(config: RunConfig) -> list[Chapter]:
@@ -131,7 +136,7 @@ def _has_same_inputs(config: RunConfig, name: str, record: Record) -> bool:
 
 def _is_current(config: RunConfig, name: str, record: Record) -> bool:
     """Return True if all results are there, and come from these settings and velocities."""
-    paths = [Path(config.output) / result for result in record.results]
+    paths = [as_path(config.output) / result for result in record.results]
     is_whole = all(is_finished_store(path) if path.suffix == ".zarr" else path.is_file() for path in paths)
     origin = records.hash_settings(config, name), _hash_velocity(config)
     return is_whole and (record.settings, record.velocity) == origin

@@ -16,10 +16,10 @@ from pydantic import TypeAdapter
 
 from ...core import grid as grids
 from ...core import ground
-from ...core._files import replacing
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._storage.paths import AnyPath, as_path, put_file, read_file
 from ...errors import ParameterError
 from ...kernels import Kernel, Multipass
 from ...track._common_ground import Bounds
@@ -232,14 +232,13 @@ def _span_winter(ranges: tuple[BaselineRange, ...], survey: Survey) -> tuple[Bas
 
 def load_choices(output: str | Path) -> Choices | None:
     """Read the choices with which the matches in a folder were started; None if either is missing."""
-    path = Path(output) / CHOICES
-    if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
+    content = read_file(path := as_path(output) / CHOICES)
+    if not (content is not None and is_store(storage_of(as_path(output) / MATCHES))):
         return None
     with wrap_parse_errors(f"file {path}", ParameterError):
-        return TypeAdapter(Choices).validate_json(path.read_bytes())
+        return TypeAdapter(Choices).validate_json(content)
 
 
-def save_choices(choices: Choices, output: Path) -> None:
+def save_choices(choices: Choices, output: AnyPath) -> None:
     """Write the choices atomically."""
-    with replacing(output / CHOICES, overwrite=True) as temporary:
-        temporary.write_bytes(TypeAdapter(Choices).dump_json(choices, indent=2))
+    put_file(output / CHOICES, TypeAdapter(Choices).dump_json(choices, indent=2))

@@ -7,8 +7,8 @@ import pystac
 import xarray as xr
 from pydantic import TypeAdapter
 
-from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
 from ...errors import ParameterError
 from ...track.pairs import explain_unpaired
 from ..config import RunConfig, pair_rules
@@ -30,17 +30,17 @@ def list_left_out(
     return reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
 
 
-def save_left_out(reasons: dict[str, str], output: Path) -> None:
+def save_left_out(reasons: dict[str, str], output: AnyPath) -> None:
     """Write the reasons if they have changed; a run that uses all scenes has no such file."""
     path, content = output / LEFT_OUT, _REASONS.dump_json(dict(sorted(reasons.items())), indent=2)
-    if not reasons:
-        path.unlink(missing_ok=True)
-    elif not path.is_file() or path.read_bytes() != content:
-        write_file(path, content)
+    if reasons:
+        put_file(path, content, if_changed=True)
+    else:
+        delete_file(path)
 
 
 def load_left_out(output: str | Path) -> dict[str, str]:
     """Read the reasons that a run has saved."""
-    path = Path(output) / LEFT_OUT
+    path = as_path(output) / LEFT_OUT
     with wrap_parse_errors(f"file {path}", ParameterError):
-        return _REASONS.validate_json(path.read_bytes()) if path.is_file() else {}
+        return {} if (content := read_file(path)) is None else _REASONS.validate_json(content)

@@ -1,7 +1,6 @@
 """Means over places and their change in a run's report: tables, figures and their captions."""
 
 from collections.abc import Callable
-from pathlib import Path
 
 import geopandas as gpd
 import numpy as np
@@ -11,7 +10,7 @@ from matplotlib.figure import Figure
 from numpy.typing import NDArray
 
 from ... import areas, view
-from ...core._files import write_file
+from ...core._storage.paths import as_path, put_file
 from ...view import style
 from .._steps.areas import AreaResults, log_once, write_areas
 from ..config import AREAS, RunConfig
@@ -48,13 +47,13 @@ _CHANGE = "After minus before, over the cells that both periods cover. Significa
 @log_once()
 def report_areas(config: RunConfig, dataset: xr.Dataset) -> Chapter:
     """Compute and write what the sections `areas` and `change` ask for, and describe it."""
-    results, folder = write_areas(config, dataset), Path(config.output) / AREAS
+    results, folder = write_areas(config, dataset), as_path(config.output) / AREAS
     section: list[str | Exhibit] = [*results.problems, *([_MEANS] if results.means else [])]
     tables: dict[str, pd.DataFrame] = {}
 
     def save(figure: Figure, name: str) -> bytes:
         picture = style.picture(figure)
-        write_file(folder / name, picture)
+        put_file(folder / name, picture)
         results.files.append(folder / name)
         return picture
 

@@ -1,7 +1,6 @@
 """The figures of a run's report with their captions. Each is drawn once, for both the page and its own file."""
 
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 import geopandas as gpd
 import pandas as pd
@@ -10,7 +9,7 @@ from matplotlib.figure import Figure
 
 from ... import view
 from ...core import grid
-from ...core._files import write_file
+from ...core._storage.paths import AnyPath, put_file
 from ...view import maps, style
 from ..config import RunConfig
 from ..report import Exhibit
@@ -27,7 +26,7 @@ def list_glacier_ids(config: RunConfig, outlines: gpd.GeoDataFrame | None) -> li
 
 
 def speed_map(
-    output: Path, config: RunConfig, mean: xr.Dataset, points: Points, outlines: gpd.GeoDataFrame | None
+    output: AnyPath, config: RunConfig, mean: xr.Dataset, points: Points, outlines: gpd.GeoDataFrame | None
 ) -> Exhibit:
     """The mean map; also as `map.png`."""
     under, credit = read_run_background(config, mean)
@@ -37,7 +36,7 @@ def speed_map(
     return Exhibit("Surface speed", _save_figure(figure, output / "map.png"), note.strip())
 
 
-def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
+def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
     """The series at the points; also as `series.png`."""
     note = (
         "The time series at each point marked on the map, with its 1σ and 2σ errors. Each thin bar is a valid pair, "
@@ -47,7 +46,7 @@ def time_series(output: Path, series: xr.Dataset, pairs: xr.Dataset, points: Poi
     return Exhibit("Speed through time", _save_figure(figure, output / "series.png"), note)
 
 
-def profile(output: Path, mean: xr.Dataset, line: Sequence[tuple[float, float]]) -> tuple[Exhibit, pd.DataFrame]:
+def profile(output: AnyPath, mean: xr.Dataset, line: Sequence[tuple[float, float]]) -> tuple[Exhibit, pd.DataFrame]:
     """Speed along a line, also as `profile.png`, and about a dozen of its values."""
     figure, values = view.speed_profile(mean, line)
     note = "The speed of the map along its orange line."
@@ -76,7 +75,7 @@ def pair_network(velocity: xr.Dataset) -> Exhibit:
     return Exhibit("Pairs in time", style.picture(view.pair_network(velocity), _PAGE_DPI), note)
 
 
-def _save_figure(figure: Figure, path: Path) -> bytes:
+def _save_figure(figure: Figure, path: AnyPath) -> bytes:
     picture = style.picture(figure)
-    write_file(path, picture)
+    put_file(path, picture)
     return picture

@@ -17,8 +17,8 @@ from ... import store
 from ...clean._registration import Source
 from ...core import grid, provenance
 from ...core._advice import advise
-from ...core._files import expand_home
 from ...core._runtime.words import format_count
+from ...core._storage.paths import BucketPath, as_path
 from ...core.provenance import LATER_VERSION, OWN_PIXELS
 from ...cube._bands import PREFIX
 from ...errors import ParameterError
@@ -87,7 +87,7 @@ def methods(data: Any, pairs: Any = None) -> Methods:
     if "units" in _read_history(dataset):
         fix = "take methods.txt and references.bib from the folder of the region"
         raise ParameterError("data", rule="is the mosaic of a region, whose run has written its methods", fix=fix)
-    source = Path(str(dataset.encoding.get("source", "")))
+    source = as_path(str(dataset.encoding.get("source", "")))
     if pairs is None and source.name in (MAP, SERIES) and (source.parent / VELOCITY).is_dir():
         pairs = source.parent / VELOCITY
     pairs = None if pairs is None else _open(pairs, "pairs")
@@ -100,7 +100,7 @@ def methods(data: Any, pairs: Any = None) -> Methods:
         )
         raise ParameterError("data", rule="must record how it was made", value="no provenance", fix=fix)
     alignment = load_alignment(source.parent) if source.name in (MATCHES, VELOCITY, MAP, SERIES) else None
-    is_run = not isinstance(data, xr.Dataset) and (hasattr(data, "report") or Path(data).name != source.name)
+    is_run = not isinstance(data, xr.Dataset) and (hasattr(data, "report") or as_path(data).name != source.name)
     analyses = [load_record(source.parent, name).methods for name in ANALYSES] if is_run else []
     analyses = [phrases.STEPS["mean_map"], *analyses] if is_run and (source.parent / MAP).is_dir() else analyses
     return describe_run(dataset, pairs, alignment=alignment, analyses=analyses)
@@ -151,12 +151,12 @@ def _open(data: Any, name: str) -> xr.Dataset:
     """Open a dataset, a store, or the last store of a run."""
     if isinstance(data, xr.Dataset):
         return data
-    if isinstance(report := getattr(data, "report", None), Path):
+    if isinstance(report := getattr(data, "report", None), Path | BucketPath):
         data = (name == "data" and data.series) or report.parent / VELOCITY
     if not isinstance(data, str | PathLike):
         fix = advise("pass a whole dataset, the path of a store", "the result of {ogive.measure}")
         raise ParameterError(name, rule="must be a dataset or a path", value=type(data).__name__, fix=fix)
-    folder = Path(expand_home(data))
+    folder = as_path(os.fspath(data))
     stores = [folder / entry for entry in (SERIES, VELOCITY)[name != "data" :] if (folder / entry).is_dir()]
     return store.open_velocity(stores[0] if stores else os.fspath(data))
 

@@ -173,8 +173,8 @@ def _path(text: str, folder: Path, always: bool, what: str) -> str:
         with suppress(RuntimeError):  # no such user: then it is a name
             full = str(Path(full).expanduser())
     if is_web(full):
-        # Variables may hold secrets, and an address is sent to its host.
-        return full if re.fullmatch(_VARIABLE, text) else text
+        # Variables may hold secrets, and an address is sent to its host. So only its beginning may be one.
+        return full if re.fullmatch(_VARIABLE + r"(/[^$]*)?", text) else text
     if (unset := re.search(_VARIABLE, full)) and not text.lstrip().startswith("{"):
         name = unset[1].strip("{}")
         fix = f"{'set' if os.name == 'nt' else 'export'} {name}=..."

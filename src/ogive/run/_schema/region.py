@@ -9,6 +9,8 @@ from pydantic import Field, field_validator, model_validator
 
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
+from ...core._storage.paths import BucketPath, as_path
+from ...errors import ParameterError
 from .sections import Section
 
 RUN = "run.json"
@@ -76,6 +78,21 @@ class RegionSection(Section):
         """
         first, *_, last = [int(year) for year in str(self.years).split("-")] * 2
         return tuple(range(first, last + 1))
+
+
+def assert_usable_output(output: str) -> None:
+    """Refuse an output that cannot be a folder, or lies in a bucket that cannot be reached; nothing is created.
+
+    Raises
+    ------
+    ParameterError, StoreError
+    """
+    if isinstance(path := as_path(output), BucketPath):
+        path.is_dir()
+    elif not path.parent.is_dir():
+        raise ParameterError("output", rule="its parent folder must exist", value=str(path.parent), fix="make it")
+    elif path.exists() and not path.is_dir():
+        raise ParameterError("output", rule="must be a folder", value=str(path), fix="choose another name")
 
 
 def read_saved_run(output: Any) -> dict[str, Any] | None:

@@ -14,10 +14,10 @@ from pydantic import TypeAdapter
 
 from ...clean.align import align_onto, choose_reference, in_date_order, shift_item
 from ...core import provenance
-from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
 from ...cube._io.rasters import asset_from_item
 from ...errors import ItemError, ParameterError, join_names
 from ...scenes import _acquisitions, _assets, sensors
@@ -156,19 +156,19 @@ def recover_alignment(
 
 def load_alignment(output: str | Path) -> Alignment | None:
     """Read the alignment of the matches in a folder; None if either is missing."""
-    path = Path(output) / ALIGNMENT
-    if not (path.is_file() and is_store(storage_of(Path(output) / MATCHES))):
+    content = read_file(path := as_path(output) / ALIGNMENT)
+    if not (content is not None and is_store(storage_of(as_path(output) / MATCHES))):
         return None
     with wrap_parse_errors(f"file {path}", ParameterError):
-        return TypeAdapter(Alignment).validate_json(path.read_bytes())
+        return TypeAdapter(Alignment).validate_json(content)
 
 
-def save_alignment(alignment: Alignment, output: Path) -> None:
+def save_alignment(alignment: Alignment, output: AnyPath) -> None:
     """Write the alignment; a run of archive scenes alone has no such file."""
     if alignment.shifts:
-        write_file(output / ALIGNMENT, TypeAdapter(Alignment).dump_json(alignment, indent=2).decode())
+        put_file(output / ALIGNMENT, TypeAdapter(Alignment).dump_json(alignment, indent=2).decode())
     else:
-        (output / ALIGNMENT).unlink(missing_ok=True)
+        delete_file(output / ALIGNMENT)
 
 
 def _align(

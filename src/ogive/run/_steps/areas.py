@@ -19,6 +19,7 @@ from ...areas._periods import period_text, periods_of
 from ...core import grid
 from ...core._advice import advise, advise_in
 from ...core._runtime.progress import begin_step
+from ...core._storage.paths import AnyPath, as_path, writing
 from ...core._velocity.median_map import locate
 from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, StoreError, get_message
@@ -41,7 +42,7 @@ class AreaResults:
     means: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
     changes: dict[str, gpd.GeoDataFrame] = field(default_factory=dict)
     change: xr.Dataset | None = None
-    files: list[Path] = field(default_factory=list)
+    files: list[AnyPath] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
 
@@ -53,7 +54,7 @@ def check_areas(config: RunConfig, velocity: xr.Dataset) -> None:
     MaskError, ParameterError
         A place cannot be read, is of the wrong kind, or is off the grid; a result would replace its input.
     """
-    geobox, folder = grid.geobox_of(velocity), Path(config.output) / AREAS
+    geobox, folder = grid.geobox_of(velocity), as_path(config.output) / AREAS
     sources = config.areas.sources()
     for kind, source in sources.items():
         _read_places(config, kind, geobox)
@@ -120,14 +121,16 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
     A result that fails, for example because a file has gone, is listed in `problems` and does not stop the run, whose
     velocities are complete.
     """
-    section, folder, results = config.areas, Path(config.output) / AREAS, AreaResults()
+    section, folder, results = config.areas, as_path(config.output) / AREAS, AreaResults()
     periods: dict[str, Any] = dict(config.change)
-    folder.mkdir(exist_ok=True)
+    if isinstance(folder, Path):
+        folder.mkdir(exist_ok=True)
 
     def save(table: gpd.GeoDataFrame, name: str) -> gpd.GeoDataFrame:
-        results.files += [
-            areas.write_table(table, folder / f"{name}.{suffix}", overwrite=True) for suffix in section.formats
-        ]
+        for path in (folder / f"{name}.{suffix}" for suffix in section.formats):
+            with writing(path) as local:
+                areas.write_table(table, local, overwrite=True)
+            results.files.append(path)
         return table
 
     def attempt(name: str, compute: Callable[[str], None]) -> None:
@@ -149,7 +152,8 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
 
     def map_change(name: str) -> None:
         results.change = areas.change(dataset, **periods, min_cover=section.min_cover).compute()
-        to_geotiff(results.change, folder / f"{name}.tif", variable=CHANGE_BANDS, overwrite=True)
+        with writing(folder / f"{name}.tif") as local:
+            to_geotiff(results.change, local, variable=CHANGE_BANDS, overwrite=True)
         results.files.append(folder / f"{name}.tif")
 
     for kind in section.sources():

@@ -3,7 +3,6 @@
 import logging
 import math
 from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import Any
 
 import pystac
@@ -15,6 +14,7 @@ from ...core import ground, provenance
 from ...core._advice import advise
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._storage.paths import AnyPath, read_file
 from ...cube._bands import band_name
 from ...errors import ItemError, OgiveError, ParameterError, join_names
 from ...store._identity.metadata import cube_changes
@@ -30,7 +30,7 @@ _SCALE_TOLERANCE = 0.02
 """Relative change of a map's scale within a scene, by which a pixel may differ from the requested resolution."""
 
 
-def read_saved_config(output: Path) -> RunConfig | None:
+def read_saved_config(output: AnyPath) -> RunConfig | None:
     """Read the settings that a run has saved in its folder; None if there are none.
 
     Raises
@@ -38,11 +38,10 @@ def read_saved_config(output: Path) -> RunConfig | None:
     ParameterError
         The file is damaged.
     """
-    path = output / "run.json"
-    if not path.is_file():
+    if (content := read_file(path := output / "run.json")) is None:
         return None
     with wrap_parse_errors(f"file {path}", ParameterError):
-        return RunConfig.model_validate_json(decode_text(path.read_bytes(), "run.json"))
+        return RunConfig.model_validate_json(decode_text(content, "run.json"))
 
 
 def find_changed_setting(

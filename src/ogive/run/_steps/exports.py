@@ -5,14 +5,13 @@ Users choose the same names for files of their own, so a run replaces or deletes
 
 import logging
 from contextlib import suppress
-from pathlib import Path
 
 import pandas as pd
 import rasterio
 import xarray as xr
 
 from ... import areas
-from ...core._storage import storage_of
+from ...core._storage.paths import AnyPath, delete_file, reading, writing
 from ...products.export import to_geotiff
 from .glaciers import COLUMNS
 from .quiet import suppress_log
@@ -24,35 +23,36 @@ BANDS = ("v", "vx", "vy", "v_error", "vx_error", "vy_error")
 _TITLE = "Mean velocity of a run of ogive"
 
 
-def write_exports(output: Path, mean: xr.Dataset, glaciers: pd.DataFrame | None) -> None:
+def write_exports(output: AnyPath, mean: xr.Dataset, glaciers: pd.DataFrame | None) -> None:
     """Write the GeoTIFF, and the table if there is one; a table of earlier outlines is deleted."""
     if _may_write(output / GEOTIFF):
-        with suppress_log():  # the run has already warned of uncorrected pairs
-            to_geotiff(mean.assign_attrs(title=_TITLE), output / GEOTIFF, variable=BANDS, overwrite=True)
+        with suppress_log(), writing(output / GEOTIFF) as path:  # the run has already warned of uncorrected pairs
+            to_geotiff(mean.assign_attrs(title=_TITLE), path, variable=BANDS, overwrite=True)
     if glaciers is None:
         if is_export(output / GLACIERS):
-            storage_of(output).delete(GLACIERS)
+            delete_file(output / GLACIERS)
     elif _may_write(output / GLACIERS):
-        areas.write_table(glaciers, output / GLACIERS, overwrite=True)
+        with writing(output / GLACIERS) as path:
+            areas.write_table(glaciers, path, overwrite=True)
 
 
-def list_exports(output: Path) -> list[str]:
+def list_exports(output: AnyPath) -> list[str]:
     """Name the exports that a run has written into this folder."""
     return [name for name in (GEOTIFF, GLACIERS) if is_export(output / name)]
 
 
-def is_export(path: Path) -> bool:
+def is_export(path: AnyPath) -> bool:
     """Test whether a run wrote this file, by the title of the GeoTIFF or the header of the table."""
-    with suppress(OSError):
+    with suppress(OSError), reading(path) as local:
         if path.name == GLACIERS:
-            with path.open(encoding="utf-8-sig", errors="replace") as file:
+            with local.open(encoding="utf-8-sig", errors="replace") as file:
                 return file.readline().rstrip().removesuffix(",correction") == ",".join(COLUMNS)
-        with rasterio.open(path) as image:
+        with rasterio.open(local) as image:
             return bool(image.tags().get("title") == _TITLE)
     return False
 
 
-def _may_write(path: Path) -> bool:
+def _may_write(path: AnyPath) -> bool:
     if is_taken := path.exists() and not is_export(path):
         log.warning("%s is not from a run, so it stays as it is. Fix: rename it, and write the report again", path)
     return not is_taken

@@ -12,7 +12,7 @@ from pydantic import BaseModel
 
 from ... import structure
 from ...core._advice import advise_in
-from ...core._files import write_file
+from ...core._storage.paths import as_path, delete_file, put_file
 from .._advice import name_keys
 from ..config import RunConfig
 from .quiet import suppress_log
@@ -53,13 +53,13 @@ def save_fronts(output: str | Path, fronts: Fronts, origin: str) -> None:
         columns={name: table[name].tolist() for name in table.columns.drop(["time", table.geometry.name])},
         attrs=table.attrs,
     )
-    write_file(Path(output) / SAVED_FRONTS, content.model_dump_json())
+    put_file(as_path(output) / SAVED_FRONTS, content.model_dump_json())
 
 
 def load_fronts(output: str | Path, origin: str | None = None) -> Fronts | None:
     """Read the saved fronts; None if they are missing or damaged, or have another origin than the given one."""
     try:
-        content = _File.model_validate_json((Path(output) / SAVED_FRONTS).read_bytes())
+        content = _File.model_validate_json((as_path(output) / SAVED_FRONTS).read_bytes())
         times = pd.to_datetime(content.times, format="ISO8601").as_unit("ns")
         lines, centreline = shapely.from_wkb(content.lines), shapely.from_wkb(content.centreline)
         table = gpd.GeoDataFrame({"time": times, **content.columns}, geometry=lines, crs=content.crs)
@@ -72,7 +72,7 @@ def load_fronts(output: str | Path, origin: str | None = None) -> Fronts | None:
 def remove_fronts(output: str | Path) -> None:
     """Delete the saved fronts; a file of that name that no run wrote stays."""
     if load_fronts(output) is not None:
-        (Path(output) / SAVED_FRONTS).unlink()
+        delete_file(as_path(output) / SAVED_FRONTS)
 
 
 def flag_velocity(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

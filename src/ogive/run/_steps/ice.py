@@ -1,6 +1,7 @@
 """The ice that the matching of a run knows. It is saved in the run's folder, so edited outlines cost no matches."""
 
 from collections.abc import Callable
+from io import BytesIO
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +10,10 @@ import xarray as xr
 
 from ...core import provenance
 from ...core._advice import advise
-from ...core._files import replacing
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of, is_store
+from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
 from ...cube import masks
 from ...errors import ParameterError, StoreError
 from ...kernels import Multipass
@@ -55,7 +56,7 @@ def choose_ice(config: RunConfig, cube: xr.Dataset, kernel: Any = None) -> tuple
 
 def read_history(output: str | Path) -> dict[str, Any]:
     """Return the provenance of the matches in a folder; empty if none were begun."""
-    matches = storage_of(Path(output) / MATCHES)
+    matches = storage_of(as_path(output) / MATCHES)
     return provenance.of(attributes_of(matches)) if is_store(matches) else {}
 
 
@@ -65,20 +66,20 @@ def read_step(output: str | Path) -> int | None:
     return history["kernel"]["step"] if history.get("ice", AUTO) != AUTO else None
 
 
-def save_ice(ice: Ice, output: Path) -> None:
+def save_ice(ice: Ice, output: AnyPath) -> None:
     """Save a mask in a run's folder; without one, delete that of an earlier run."""
     if isinstance(ice, np.ndarray):
-        with replacing(output / ICE, overwrite=True) as temporary:
-            np.savez_compressed(temporary, mask=ice)
+        np.savez_compressed(buffer := BytesIO(), mask=ice)
+        put_file(output / ICE, buffer.getvalue())
     else:
-        (output / ICE).unlink(missing_ok=True)
+        delete_file(output / ICE)
 
 
 def load_mask(output: str | Path) -> Mask | None:
     """Read the mask that `save_ice` wrote, if the matches were begun with it."""
-    if not (path := Path(output) / ICE).is_file():
+    if (content := read_file(path := as_path(output) / ICE)) is None:
         return None
-    with wrap_parse_errors(f"file {path}", ParameterError), np.load(path) as saved:
+    with wrap_parse_errors(f"file {path}", ParameterError), np.load(BytesIO(content)) as saved:
         mask = np.asarray(saved["mask"], bool)
     return mask if hash_ice(mask) == read_history(output).get("ice") else None
 
@@ -103,7 +104,7 @@ def restore_ice(output: str | Path, rasterize: Callable[[], Ice]) -> Ice:
     if hash_ice(ice := rasterize()) == checksum:
         return ice
     fix = advise("restore the file", "run again with the outlines of that time", "pass {overwrite=True} to match anew")
-    raise StoreError(str(Path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
+    raise StoreError(str(as_path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
 
 
 def keep_ice(ice: Ice, folder: str | Path) -> Any:
@@ -116,5 +117,5 @@ def keep_ice(ice: Ice, folder: str | Path) -> Any:
     """
     if read_history(folder):
         return restore_ice(folder, lambda: ice)
-    save_ice(ice, Path(folder))
+    save_ice(ice, as_path(folder))
     return ice

@@ -13,22 +13,23 @@ import shapely
 import xarray as xr
 
 from ...core import grid as grids
-from ...core._files import replacing, write_file
+from ...core._files import replacing
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._storage.paths import AnyPath, locate_cache, put_file
 from ...cube.places import read_frame
 from ...errors import MaskError
 from ...scenes._places.features import is_name, parse_geometries
-from ..config import MATCHES
-
-FOLDER = "inputs"
+from ..config import INPUTS, MATCHES
 
 
 class Inputs:
     """The outlines of a run that are no single file, by the paths at which they will be saved."""
 
-    def __init__(self, output: Path) -> None:
+    def __init__(self, output: AnyPath) -> None:
         self._output, self._tables = output, dict[Path, gpd.GeoDataFrame]()
+        # The readers of outlines need a disk. A run copies these files into its bucket, as it does the user's own.
+        self._folder = (output if isinstance(output, Path) else locate_cache("runs", output)) / INPUTS
 
     def name(self, setting: str, source: Any, crs: Any = None) -> Any:
         """Return a path or an id as it is, and for other outlines the path of their file.
@@ -42,7 +43,7 @@ class Inputs:
         content += table.drop(columns=table.geometry.name).to_csv().encode()
         # Bare coordinates are degrees or metres according to the run's grid, which only GeoJSON leaves open.
         suffix = "geojson" if table.crs is None else "gpkg"
-        path = self._output / FOLDER / f"{setting}-{hashlib.sha256(content).hexdigest()[:12]}.{suffix}"
+        path = self._folder / f"{setting}-{hashlib.sha256(content).hexdigest()[:12]}.{suffix}"
         self._tables[path] = table
         return path
 
@@ -50,10 +51,10 @@ class Inputs:
     def save(self) -> Iterator[None]:
         """Write the files for a run, and remove them again if it is refused before any match is stored."""
         new = [path for path in self._tables if not path.exists()]
-        folders = [folder for folder in (self._output, self._output / FOLDER) if new and not folder.exists()]
+        folders = [folder for folder in (self._folder.parent, self._folder) if new and not folder.exists()]
         try:
             for folder in folders:
-                folder.mkdir()
+                folder.mkdir(parents=True)
             for path in new:
                 _write_table(self._tables[path], path)
             yield
@@ -92,7 +93,7 @@ def _write_table(table: gpd.GeoDataFrame, path: Path) -> None:
     }
     table = gpd.GeoDataFrame(plain, geometry=table.geometry).reset_index(drop=True)
     if table.crs is None:
-        write_file(path, table.to_json())
+        put_file(path, table.to_json())
     else:
         with replacing(path, overwrite=True) as temporary:
             table.to_file(temporary, driver="GPKG", layer="outlines")

@@ -1,7 +1,6 @@
 """The mean map of a run: its store, and what the report says of it."""
 
 from importlib.metadata import version
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -11,6 +10,7 @@ from ... import flags, store
 from ...core._runtime.progress import begin_step
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
+from ...core._storage.paths import as_path
 from ...cube import masks
 from ...invert import mean_map
 from ...invert._coarse_pairs import COARSE_STUCK
@@ -36,7 +36,7 @@ def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
 def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **options: Any) -> xr.Dataset:
     """Estimate the mean map of the pairs, write it and return it; options as in `write_velocity`."""
     begin_step("estimating the mean map")
-    path = Path(config.output) / MAP
+    path = as_path(config.output) / MAP
     mean = estimate_run_map(config, velocity).assign_attrs({_INPUTS: _hash_inputs(config, velocity)})
     cells = {axis: velocity["vx"].chunksizes.get(axis, (-1,))[0] for axis in ("y", "x")}
     store.write(mean.chunk(cells), path, overwrite=True, resume=True, **options)
@@ -45,7 +45,7 @@ def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **o
 
 def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
     """Return the mean map of the run's stored pairs; write it first if it is missing or outdated."""
-    path = Path(config.output) / MAP
+    path = as_path(config.output) / MAP
     if is_finished_store(path) and attributes_of(storage_of(path)).get(_INPUTS) == _hash_inputs(config, velocity):
         return store.open_velocity(path).compute()
     return write_map(config, velocity, **options)

@@ -1,12 +1,12 @@
 """Make room for a new run in the folder of an earlier one; files that no run wrote stay."""
 
 from contextlib import ExitStack, suppress
-from pathlib import Path
 
 from ... import store
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.lock import only_writer
+from ...core._storage.paths import AnyPath, as_path, delete_file
 from ...errors import ParameterError
 from ..config import ANALYSES, AREAS, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
@@ -27,7 +27,7 @@ def clear_results(config: RunConfig) -> None:
     StoreError
         Another run is writing, or the name of a store holds something else; nothing has been deleted.
     """
-    output = Path(config.output)
+    output = as_path(config.output)
     matches, *derived = (storage_of(output / name) for name in (MATCHES, VELOCITY, MAP, SERIES, SERIES_NEXT))
     analysed = [storage_of(path) for path in list_results(output) if path.suffix == ".zarr"]
     with ExitStack() as locks:
@@ -44,10 +44,10 @@ def clear_results(config: RunConfig) -> None:
         inputs = list_inputs(config)
         for path in files:
             if path.is_file() and path.resolve() not in inputs:
-                storage_of(path.parent).delete(path.name)
+                delete_file(path)
 
 
-def _list_results(output: Path) -> list[Path]:
+def _list_results(output: AnyPath) -> list[AnyPath]:
     """List the files that the saved settings of a run have produced."""
     names = ["series.png"] if (output / SERIES).exists() else []
     with suppress(ParameterError):  # the settings are damaged

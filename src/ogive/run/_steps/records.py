@@ -19,11 +19,11 @@ import pandas as pd
 from pydantic import BaseModel
 
 from ... import store
-from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger
+from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_time, reading
 from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
 from ...store._resume import state_token
@@ -66,9 +66,9 @@ class Record(BaseModel):
     facts: dict[str, Any] = {}
 
 
-def record_path(output: str | Path, name: str) -> Path:
+def record_path(output: str | Path, name: str) -> AnyPath:
     """Return the path of the record of an analysis."""
-    return Path(output) / f"{name}.json"
+    return as_path(output) / f"{name}.json"
 
 
 def load_record(output: str | Path, name: str) -> Record:
@@ -83,34 +83,34 @@ def load_record(output: str | Path, name: str) -> Record:
 
 def save_record(output: str | Path, name: str, record: Record) -> None:
     """Write a record."""
-    write_file(record_path(output, name), record.model_dump_json(indent=2))
+    put_file(record_path(output, name), record.model_dump_json(indent=2))
 
 
-def list_results(output: str | Path) -> list[Path]:
+def list_results(output: str | Path) -> list[AnyPath]:
     """List the stores and files of all analyses in a run's folder."""
-    return [Path(output) / result for name in ANALYSES for result in load_record(output, name).results]
+    return [as_path(output) / result for name in ANALYSES for result in load_record(output, name).results]
 
 
-def read_result_table(path: Path) -> pd.DataFrame:
+def read_result_table(path: AnyPath) -> pd.DataFrame:
     """Read a table of an analysis, with its dates, and with names as text even if they look like numbers."""
-    with wrap_parse_errors(f"file {path}", ParameterError):
+    with wrap_parse_errors(f"file {path}", ParameterError), reading(path) as local:
         if path.suffix == ".gpkg":
-            features: pd.DataFrame = gpd.read_file(path)
+            features: pd.DataFrame = gpd.read_file(local)
             return features
-        table = pd.read_csv(path, encoding="utf-8-sig", converters=dict.fromkeys(_TEXT_COLUMNS, unescape_formula))
+        table = pd.read_csv(local, encoding="utf-8-sig", converters=dict.fromkeys(_TEXT_COLUMNS, unescape_formula))
         return table.assign(**{name: pd.to_datetime(table[name]) for name in _DATE_COLUMNS if name in table})
 
 
 def remove_results(config: RunConfig, results: Iterable[str]) -> None:
     """Delete results, except those that the run now reads."""
     inputs = list_inputs(config)
-    for path in (Path(config.output) / result for result in results):
+    for path in (as_path(config.output) / result for result in results):
         if path.resolve() in inputs:
             continue
         if path.suffix == ".zarr":
             store.remove(storage_of(path))
         elif path.is_file():
-            storage_of(path.parent).delete(path.name)
+            delete_file(path)
 
 
 def remove_analysis(config: RunConfig, name: str) -> None:
@@ -134,12 +134,13 @@ def list_inputs(config: RunConfig, sections: Iterable[str] = PATHS) -> set[Path]
     return inputs
 
 
-def is_report_outdated(output: Path) -> bool:
+def is_report_outdated(output: AnyPath) -> bool:
     """Return True if the report is missing, or older than the settings, a store or an analysis."""
     page = output / "report.html"
     sources = [output / f"{name}.ledger" / "plan.json" for name in (MATCHES, VELOCITY, MAP, SERIES)]
     sources += [output / "run.json", *(record_path(output, name) for name in ANALYSES)]
-    return not page.exists() or any(p.exists() and p.stat().st_mtime_ns > page.stat().st_mtime_ns for p in sources)
+    written = read_time(page)
+    return written is None or any((read_time(source) or 0.0) > written for source in sources)
 
 
 def hash_settings(config: RunConfig, name: str) -> str:
@@ -149,7 +150,7 @@ def hash_settings(config: RunConfig, name: str) -> str:
 
 def hash_inputs(config: RunConfig, name: str) -> str:
     """Hash the names, sizes and times of the local files that an analysis reads, and the version of ogive."""
-    output = Path(config.output).resolve()
+    output = as_path(config.output).resolve()
     files = {file for path in list_inputs(config, (name, "stable")) for file in _list_files(path, output)}
     method = version("ogive") + _REVISIONS.get(name, "")
     return hash_content([method, [(str(f), (stat := f.stat()).st_size, stat.st_mtime_ns) for f in sorted(files)]])
@@ -162,11 +163,11 @@ def hash_velocity(output: str | Path, *, has_series: bool) -> str:
 
 def hash_stores(output: str | Path, names: Iterable[str]) -> str:
     """Hash the state of those of these stores that are finished."""
-    paths = [path for name in names if is_finished_store(path := Path(output) / name)]
+    paths = [path for name in names if is_finished_store(path := as_path(output) / name)]
     return hash_content([state_token(Ledger(storage_of(path)), open_ledger(path)[1], True) for path in paths])
 
 
-def _list_files(path: Path, output: Path) -> Iterator[Path]:
+def _list_files(path: Path, output: AnyPath) -> Iterator[Path]:
     """Yield the files of a folder or a pattern, or a file with its sidecars, such as those of a shapefile."""
     if os.path.isdir(path):  # noqa: PTH112  # no error for a name that is too long
         files = [file for file in path.rglob("*") if output in path.parents or output not in file.parents]

@@ -17,6 +17,7 @@ from ...core._affine import compose_affine
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of, is_store
+from ...core._storage.paths import as_path
 from ...cube import open_cube
 from ...errors import StoreError
 from ...track._ice import Mask
@@ -71,7 +72,7 @@ class Scenes:
 
     def drop_unreadable(self, output: str | Path) -> None:
         """Leave out the scenes that the matching in this folder could not read; it has warned of them."""
-        path = Path(output) / MATCHES
+        path = as_path(output) / MATCHES
         rows = store.ledger(path) if is_store(storage_of(path)) else []
         if unreadable := {note["scene"] for row in rows for note in row.get("unreadable", ())}:
             self.items = [item for item in self.items if item.id not in unreadable]

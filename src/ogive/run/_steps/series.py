@@ -1,11 +1,10 @@
 """The time series of a run, or the reason why it has none."""
 
-from pathlib import Path
-
 import pandas as pd
 import xarray as xr
 
 from ...core._runtime.words import format_count
+from ...core._storage.paths import as_path
 from ...errors import ParameterError
 from ...invert import invert
 from ...invert._end_windows import quiet_windows
@@ -36,7 +35,7 @@ def plan_series(
             raise
         series = None
     # A single pair gets no series, unless the run has already stored one.
-    if default_windows and velocity.sizes["mid_date"] == 1 and not (Path(config.output) / SERIES).exists():
+    if default_windows and velocity.sizes["mid_date"] == 1 and not (as_path(config.output) / SERIES).exists():
         return None, "There is no time series: one pair gives one map."
     if series is None:
         span = velocity["acquisition_date_img2"].values.max() - velocity["acquisition_date_img1"].values.min()

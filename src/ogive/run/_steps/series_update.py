@@ -1,7 +1,6 @@
 """Updating the series of a run: tiles that new pairs touch are inverted again, and the others are copied."""
 
 import logging
-from pathlib import Path
 from typing import Any
 
 import dask.array as da
@@ -16,6 +15,7 @@ from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
+from ...core._storage.paths import AnyPath, BucketPath
 from ...store._append_state import APPENDED
 from ..config import MAP, SERIES
 
@@ -27,12 +27,14 @@ _NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED | flags.TOO_NA
 """Flags of a pixel that has no series at all, in any window."""
 
 
-def update_series(velocity: xr.Dataset, series: xr.Dataset, output: Path, write_options: dict[str, Any]) -> None:
+def update_series(velocity: xr.Dataset, series: xr.Dataset, output: AnyPath, write_options: dict[str, Any]) -> None:
     """Invert the tiles that new pairs touch, or all tiles if the windows or parameters have changed."""
     _replace_series(output)
     path = output / SERIES
     old = store.open_velocity(path) if is_finished_store(path) else None
     n_new_pairs = None if old is None else _count_new_pairs(old, series)
+    if n_new_pairs and isinstance(output, BucketPath):  # a bucket cannot swap two stores at once
+        n_new_pairs = None
     touched = (
         _find_touched_tiles(velocity.isel(mid_date=slice(velocity.sizes["mid_date"] - n_new_pairs, None)))
         if n_new_pairs
@@ -123,12 +125,10 @@ def _select_blocks(fresh: da.Array, old: da.Array, touched: NDArray[np.bool_]) -
     return da.Array(graph, name, fresh.chunks, fresh.dtype)
 
 
-def _replace_series(output: Path) -> None:
+def _replace_series(output: AnyPath) -> None:
     """Replace the old series with a complete new one; the process may be killed after any step."""
     new, old = storage_of(output / SERIES_NEXT), storage_of(output / SERIES)
-    assert isinstance(new, Folder)
-    assert isinstance(old, Folder)
-    if not is_finished_store(new.path):
+    if not (isinstance(new, Folder) and isinstance(old, Folder) and is_finished_store(new.path)):
         return
     ledger = new.sidecar(".ledger")
     if ledger.exists():
@@ -137,13 +137,13 @@ def _replace_series(output: Path) -> None:
     new.rename(old)
 
 
-def remove_series(output: Path) -> None:
+def remove_series(output: AnyPath) -> None:
     """Delete the series of a run, a new one that was begun, and the mean map on which both rest."""
     for name in (SERIES_NEXT, SERIES, MAP):
         store.remove(storage_of(output / name))
 
 
-def is_finished_store(path: Path) -> bool:
+def is_finished_store(path: AnyPath) -> bool:
     """Return True if there is a complete store at the path."""
     return is_store(storage_of(path)) and attributes_of(storage_of(path)).get(STATUS) == COMPLETE
 

@@ -15,8 +15,8 @@ from ...clean import correct
 from ...clean._ground.find import HALF_CHIP_PX
 from ...clean._ground.outlined import check_outlined_ground
 from ...core import grid as grids
-from ...core._files import write_file
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._storage.paths import AnyPath, as_path, put_file, read_file
 from ...cube import masks
 from ...cube.places import read_frame
 from ...errors import MaskError, ParameterError
@@ -149,13 +149,12 @@ def examine_ground(config: RunConfig, grid: xr.Dataset, filtered: Iterable[xr.Da
     return mask
 
 
-def save_ground(mask: xr.DataArray, output: Path) -> None:
+def save_ground(mask: xr.DataArray, output: AnyPath) -> None:
     """Save the result of `examine_ground` in a run's folder, unless the file holds it already."""
     content = {name: mask.attrs[name] for name in _SAVED_ATTRIBUTES if name in mask.attrs}
     content |= {"moving": mask["moving"].values} if "moving" in mask.coords else {}
     np.savez_compressed(buffer := BytesIO(), mask=mask.values, **content)
-    if not ((path := output / STABLE).is_file() and path.read_bytes() == buffer.getvalue()):
-        write_file(path, buffer.getvalue())
+    put_file(output / STABLE, buffer.getvalue(), if_changed=True)
 
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
@@ -173,10 +172,10 @@ def has_settled_ground(config: RunConfig, grid: xr.Dataset) -> bool:
 
 def _read_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray | None) -> xr.DataArray | None:
     """Read what `save_ground` wrote, if it still holds."""
-    path = Path(config.output) / STABLE
-    if not (examines_ground(config) and path.is_file()):
+    path = as_path(config.output) / STABLE
+    if not examines_ground(config) or (content := read_file(path)) is None:
         return None
-    with wrap_parse_errors(f"file {path}", ParameterError), np.load(path) as saved:
+    with wrap_parse_errors(f"file {path}", ParameterError), np.load(BytesIO(content)) as saved:
         values, attrs = saved["mask"], {name: str(saved[name]) for name in _SAVED_ATTRIBUTES if name in saved}
         moving = {"moving": (("y", "x"), saved["moving"])} if attrs.get("doubt") else {}
     if attrs.get("outlines") != (None if outlined is None else _hash_mask(outlined)):

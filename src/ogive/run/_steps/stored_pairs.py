@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -17,6 +16,7 @@ from ...core._attrs import GEOMETRIES, ORBITS
 from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._storage.paths import AnyPath, as_path
 from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
 from ...track._geometries import ANY_GEOMETRY
@@ -42,7 +42,7 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     without a time of day at midnight. Matches without geometries were paired regardless of them, and so were
     those without assumed orbits.
     """
-    path = Path(config.output) / MATCHES
+    path = as_path(config.output) / MATCHES
     if not is_store(storage_of(path)):
         return cube
     stored = store.open_velocity(path, partial=True)
@@ -74,7 +74,7 @@ def find_enforced_pixel(config: RunConfig, cube: xr.Dataset) -> float | None:
         return None
     if sizes.max() > SAME_SIZE_RATIO * stored:
         text = "%s: was begun with pixels of %g m enlarged to %g m, which may read too slow. %s"
-        log.warning(text, Path(config.output) / MATCHES, sizes.max(), stored, _NEW_RUN_FIX)
+        log.warning(text, as_path(config.output) / MATCHES, sizes.max(), stored, _NEW_RUN_FIX)
     return float(stored * ground.metres_per_unit(geobox))
 
 
@@ -136,7 +136,7 @@ def _same_day(stored_time: np.datetime64 | None, time: np.datetime64) -> bool:
     return stored_time is not None and bool(stored_time.astype("datetime64[D]") == time.astype("datetime64[D]"))
 
 
-def _warn_of_faults(cube: xr.Dataset, stored: xr.Dataset, path: Path) -> None:
+def _warn_of_faults(cube: xr.Dataset, stored: xr.Dataset, path: AnyPath) -> None:
     """Warn of stored pairs that the current rules would not make, or would give another baseline."""
     if "stack_count" in stored:
         return

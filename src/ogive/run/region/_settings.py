@@ -14,7 +14,7 @@ from ...core import grid as grids
 from ...core._advice import Advice, advise
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
-from ...core._storage.objects import Folder, Storage
+from ...core._storage.objects import Storage
 from ...errors import ParameterError, StoreError, join_names
 from ...invert import METHODS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
@@ -22,7 +22,7 @@ from ...products.regional._tasks import put_if_changed, read_state
 from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
 from ...track import describe_kernel
-from .._schema.region import RUN, is_region, read_saved_run
+from .._schema.region import RUN, assert_usable_output, is_region, read_saved_run
 from .._steps.series import plan_series
 from .._steps.unit_series import wants_series
 from ..config import ANALYSES, InvertSection, RunConfig, pair_rules
@@ -118,11 +118,7 @@ def open_output(config: RunConfig) -> Storage:
         It is a file, its parent is missing, or it holds an ordinary run.
     """
     output = storage_of(config.output)
-    if isinstance(output, Folder):
-        if not output.path.parent.is_dir():
-            raise ParameterError("output", rule="its parent folder must exist", value=output.name, fix="make it")
-        if output.exists() and not output.path.is_dir():
-            raise ParameterError("output", rule="must be a folder", value=output.name, fix="choose another name")
+    assert_usable_output(config.output)
     if read_saved_run(output) is not None and not is_region(output):
         raise ParameterError("output", rule="holds the run of one area", value=output.name, fix="choose another name")
     return output

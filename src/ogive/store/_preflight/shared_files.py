@@ -61,6 +61,11 @@ def sample_shared_files(ds: xr.Dataset, target: Storage) -> list[str]:
     return [file for file in dict.fromkeys([_sample_target_file(target), *_sample_input_files(ds)]) if file]
 
 
+def list_input_rasters(ds: xr.Dataset) -> list[str]:
+    """List the local images and DEMs that the tasks of a dataset read."""
+    return sorted({file for value in _lazy_sources(ds) for file in list_local_files(value)})
+
+
 def find_blocks_to_redo(rows: Iterable[dict[str, Any]], ds: xr.Dataset, name: str) -> set[str]:
     """Find the blocks of a store that lack a scene which is readable again, and log their number.
 
@@ -147,7 +152,7 @@ def _lazy_sources(ds: xr.Dataset) -> Iterator[Any]:
 def _sample_input_files(ds: xr.Dataset) -> Iterator[str]:
     folders: dict[Path, list[str]] = {}
     for value in _lazy_sources(ds):
-        for file in list_local_files(value):
+        for file in [] if options.current().copies else list_local_files(value):
             folders.setdefault(Path(file).parent, []).append(file)
         if (root := _zarr_folder(value)) is not None:
             yield _first_existing(str(root / file) for file in (ROOT, ".zmetadata", ".zgroup"))

@@ -3,11 +3,11 @@
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 import pandas as pd
 
 from ....core._runtime.words import format_count
+from ....core._storage.paths import as_path
 from ..._schema import elevation as names
 from ..._steps.records import Record, read_result_table
 from ...config import RunConfig
@@ -173,7 +173,7 @@ REASONS = {
 
 def describe_results(config: RunConfig, record: Record) -> Chapter:
     """Return the chapter: for each result its figure, its tables, and the reasons for its gaps."""
-    output = Path(config.output)
+    output = as_path(config.output)
     tables = {name: read_result_table(output / name) for name in TITLES if name in record.results}
     parts: list[str | Exhibit] = [INTRODUCTION]
     for name in ORDER:

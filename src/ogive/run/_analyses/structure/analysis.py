@@ -1,6 +1,5 @@
 """The steps of the section `structure`, in the order in which a notebook would call them."""
 
-from pathlib import Path
 from typing import Any
 
 import geopandas as gpd
@@ -13,6 +12,7 @@ from ....core import grid, ground
 from ....core._advice import advise, advise_in, register_stored, translate
 from ....core._runtime.progress import begin_step
 from ....core._runtime.words import format_count
+from ....core._storage.paths import as_path
 from ....errors import OgiveError, get_message
 from ....products.mosaic import mosaic
 from ....structure._outlines.common import UNKNOWN
@@ -105,7 +105,7 @@ class Structure(Analysis):
         if table is None:
             begin_step(f"finding the calving front in {format_count(inputs.scenes.cube.sizes['time'], 'scene')}")
             # The velocity would not do: it lacks what lies beyond the fronts that were found before.
-            matches = store.open_velocity(path) if is_finished_store(path := Path(output) / MATCHES) else None
+            matches = store.open_velocity(path) if is_finished_store(path := as_path(output) / MATCHES) else None
             try:
                 with advise_in(KEYS["fronts"]):
                     table = structure.find_fronts(inputs.scenes.cube, inputs.centreline, velocity=matches, **inputs.box)

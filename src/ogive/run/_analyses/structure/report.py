@@ -7,6 +7,7 @@ from pathlib import Path
 import pandas as pd
 
 from ....core._runtime.words import format_count
+from ....core._storage.paths import AnyPath, as_path
 from ..._schema import structure as names
 from ..._steps.records import Record, read_result_table
 from ...config import RunConfig
@@ -141,7 +142,7 @@ REASONS = {
 
 def describe_results(config: RunConfig, record: Record) -> Chapter:
     """Return the chapter: for each result its figure, its table, and the reasons for its gaps."""
-    output, section = Path(config.output), config.structure
+    output, section = as_path(config.output), config.structure
     tables = {name: _read_table(output / name) for name in TITLES if name in record.results}
     origin = "model-labelled" if section.fronts is True else f"from {Path(str(section.fronts)).name}"
     parts: list[str | Exhibit] = [INTRODUCTION]
@@ -168,7 +169,7 @@ def describe_results(config: RunConfig, record: Record) -> Chapter:
     )
 
 
-def _read_table(path: Path) -> pd.DataFrame:
+def _read_table(path: AnyPath) -> pd.DataFrame:
     table = pd.DataFrame(read_result_table(path).drop(columns="geometry", errors="ignore"))
     return table.assign(note=table["note"].fillna(""))
 
