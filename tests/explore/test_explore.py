@@ -30,6 +30,7 @@ from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
+from support.buckets import bucket_server
 from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
 
@@ -390,6 +391,28 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> App:
         app.finish()
     assert not app.errors
     return app
+
+
+@pytest.mark.slow
+def test_a_run_goes_into_a_bucket_and_opens_from_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    with bucket_server() as bucket, counted_run():
+        monkeypatch.setenv("SCRATCH_BUCKET", f"{bucket}/elin")
+        app = started(tmp_path / "app")
+        app.running.folder.value = "$SCRATCH_BUCKET/mine"
+        app.running.start_button.click()
+        app.finish()
+        assert not app.errors
+        assert app.session.stores["mean"] == f"{bucket}/elin/mine/map.zarr"
+        assert run.load("mine.yaml").output == f"{bucket}/elin/mine"
+        app.running.report.click()
+        assert 'data-name="report.html"' in app.running.report_link.value
+        again = view.explore(f"{bucket}/elin/mine")
+        assert again.session.stores == app.session.stores
+        assert again.steps["look"].report.layout.display == ""
+        assert again.steps["look"].source.full["vx"].notnull().any()
+        assert "results" not in again.view
+    assert not Path("s3:").exists()
 
 
 @pytest.mark.slow
