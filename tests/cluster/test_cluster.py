@@ -10,7 +10,7 @@ import sys
 import time
 import types
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from platform import python_version
@@ -27,7 +27,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import cluster, options, store
-from ogive.cluster import _dispatch
+from ogive.cluster import _backlog, _connect, _dispatch, _gateway, _message_log
 from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
@@ -110,6 +110,54 @@ def test_a_local_cluster_grows_with_its_work() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_counted", [True, False])
+def test_an_adaptive_cluster_grows_on_short_blocks(is_counted: bool) -> None:
+    """Two such blocks for each thread are too little work for Dask to start a worker."""
+    with cluster.connect("local", workers=(1, 2), timeout=60, processes=False, **QUIET) as client:
+        scheduler, tasks = client.cluster.scheduler, ((f"{k}", (0.1,)) for k in range(1200))
+        client.cluster.adapt(minimum=1, maximum=2, target_duration="1s")
+        with closing(execute(time.sleep, tasks, client=client, n_tasks=1200 if is_counted else None)) as results:
+            assert any(len(scheduler.workers) == 2 for _ in results)
+            assert 0 < len(scheduler.unrunnable) <= _backlog.MAX_PLACEHOLDERS
+        end = time.monotonic() + 60
+        while scheduler.tasks and time.monotonic() < end:
+            time.sleep(0.05)
+        assert not scheduler.tasks
+
+
+@pytest.mark.slow
+def test_a_scheduler_of_others_retains_nothing_of_finished_blocks() -> None:
+    with workers_of_kinds({}) as client:
+        scheduler = client.cluster.scheduler
+        assert len(dict(execute(abs, ((f"{k}", (k,)) for k in range(50)), client=client))) == 50
+        assert sum(len(computation.groups) for computation in scheduler.computations) <= 2 * len(scheduler.computations)
+
+        async def join() -> Any:
+            return await distributed.Worker(scheduler.address, nthreads=1)
+
+        late = client.cluster.sync(join)
+        lengths = [stream.recent_message_log.maxlen for stream in scheduler.stream_comms.values()]
+        client.cluster.sync(late.close)
+    assert lengths == 2 * [_message_log.MAX_MESSAGES]
+
+
+@pytest.mark.slow
+def test_workers_without_ogive_are_sent_to_the_image(client) -> None:
+    worker = min(client.nthreads())
+    client.run(by_value(forge), ogive=None, numba=None, workers=[worker])
+    try:
+        with raises_with(ClusterError, rule="ogive installed", value=f"^no ogive on {worker}$", fix="image"):
+            cluster.check_versions(client)
+    finally:
+        client.run(by_value(forge))
+
+
+def test_a_size_that_the_gateway_does_not_offer_is_refused() -> None:
+    with raises_with(ClusterError, rule="1CPU, 7.5Gi; large$", value="2 CPU", fix="the largest"):
+        _gateway.choose_allocation(["1CPU, 7.5Gi", "large"], 2, 4)
+
+
+@pytest.mark.slow
 def test_all_differences_are_named_in_one_error(client) -> None:
     cluster.check_versions(client)
     one, two = sorted(client.nthreads())
@@ -176,9 +224,11 @@ def test_an_existing_scheduler_is_used(client) -> None:
 
 
 @pytest.mark.slow
-def test_a_scheduler_without_enough_workers_is_refused(client) -> None:
+def test_a_scheduler_without_enough_workers_is_refused(client, monkeypatch, caplog) -> None:
+    monkeypatch.setattr(_connect, "_NOTICE_INTERVAL_S", 0.2)
     with raises_with(ClusterError, what="^cluster$", rule="9 workers.* 1 s", fix="scheduler's log"):
         cluster.connect(client.scheduler.address, workers=9, timeout=1)
+    assert re.search(r"waiting for 9 workers: \d s of at most 1 s", caplog.text)
 
 
 @pytest.mark.slow
@@ -274,7 +324,7 @@ def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
     with cluster.connect("local", workers=2, threads=2, timeout=60, processes=False, **QUIET) as client:
         scheduler, seen = client.cluster.scheduler, []
         for _ in execute(abs, ((f"{k}", (-k,)) for k in range(300)), client=client):
-            seen.append(len(scheduler.tasks))
+            seen.append(len(scheduler.tasks) - len(scheduler.unrunnable))  # placeholders have no graph
         assert len(seen) == 300
         assert max(seen) <= _dispatch.TASKS_PER_THREAD * 4 + 2
 

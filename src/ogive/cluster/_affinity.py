@@ -31,6 +31,10 @@ class Rows:
         self._waiting = deque(deque(row) for row in rows)
         self._arguments = arguments
 
+    def __length_hint__(self) -> int:
+        """Return the number of tasks that are not taken yet."""
+        return sum(map(len, (*self._waiting, *self._row_by_worker.values())))
+
     def __iter__(self) -> Iterator[Task]:
         """Yield all tasks row by row, for a single process."""
         while task := self.take(""):

@@ -1,18 +1,25 @@
 """`connect`, and the checks of a cluster's versions and memory."""
 
+import logging
+import time
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from functools import wraps
 from importlib.metadata import PackageNotFoundError, version
 from multiprocessing import spawn
 from platform import python_version
+from threading import Event, Thread
 from typing import Any, Protocol
 
 import dask
 
 from ..core._advice import advise
+from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.words import format_count, format_size
 from ..errors import ClusterError, ParameterError
+
+log = logging.getLogger("ogive")
 
 PACKAGES = ("ogive", "numpy", "dask", "distributed", "xarray", "zarr", "numba")
 """Packages whose versions must agree between client, scheduler and workers; Python's must up to the minor version."""
@@ -20,6 +27,8 @@ _IMPORTS_GB = 0.3
 """Minimum memory that a worker uses before its first block [GB]."""
 SCHEDULER = "scheduler"
 """The name that stands for the scheduler among the addresses of workers."""
+_NOTICE_INTERVAL_S = 30.0
+"""Time between two lines that say that a cluster is still starting [s]."""
 
 
 def connect(
@@ -27,7 +36,7 @@ def connect(
     *,
     workers: int | tuple[int, int] | None = None,
     threads: int = 1,
-    timeout: float = 300.0,
+    timeout: float = 600.0,
     **options: Any,
 ) -> Any:
     """Return a Dask client, after checking the versions of its scheduler and workers.
@@ -43,11 +52,13 @@ def connect(
     threads : int
         Threads per local worker. One by default: matching keeps a core busy.
     timeout : float
-        Longest wait for scheduler and workers [s].
+        Longest wait for the scheduler, and then for the workers [s]. Ten minutes by default: a hub that must start a
+        machine takes about five. A line every 30 s says that the wait goes on.
     **options
         Local: passed to LocalCluster. Gateway: `address`, `proxy_address`, `public_address` and `auth`, by default from
         `DASK_GATEWAY__*`; `name` of a running cluster to use, which then outlives the client; all others are options
-        of a new cluster as that Gateway offers them, often `worker_cores` and `worker_memory`.
+        of a new cluster as that Gateway offers them. Where it offers a choice of sizes, `worker_resource_allocation`,
+        `worker_cores` and `worker_memory` [GiB] select the smallest that has as much.
 
     Returns
     -------
@@ -71,13 +82,18 @@ def connect(
     elif where == "gateway":
         from . import _gateway
 
-        client = _gateway.connect(min_workers, max_workers, timeout, options)
+        with _announce_wait("the Gateway to start a scheduler", timeout):
+            client = _gateway.connect(min_workers, max_workers, timeout, options)
     elif "://" in where:
-        client = _connect_to_scheduler(where, timeout)
+        with _announce_wait(f"the scheduler {where}", timeout):
+            client = _connect_to_scheduler(where, timeout)
     else:
         raise ParameterError("cluster", rule="must be 'local', 'gateway' or a scheduler address", value=repr(where))
     try:
-        client.wait_for_workers(min_workers or 1, timeout=timeout)
+        if where == "gateway":  # the scheduler has the workers' image, and they may take minutes to start
+            check_versions(client)
+        with _announce_wait(format_count(min_workers or 1, "worker"), timeout):
+            client.wait_for_workers(min_workers or 1, timeout=timeout)
         check_versions(client)
         # `write` would take rechunking between workers ("p2p") for another computation than rechunking by tasks.
         dask.config.set({"array.rechunk.method": "tasks"})
@@ -92,6 +108,25 @@ def connect(
         client.close()
         raise
     return client
+
+
+@contextmanager
+def _announce_wait(what: str, timeout_s: float) -> Iterator[None]:
+    """Log at intervals, for as long as this context lasts, what it waits for."""
+    start_time, has_ended = time.monotonic(), Event()
+
+    def announce() -> None:
+        while not has_ended.wait(_NOTICE_INTERVAL_S):
+            text = "waiting for %s: %.0f s of at most %.0f s. A cluster that needs new machines takes minutes to start"
+            log.warning(text, what, time.monotonic() - start_time, timeout_s, extra={IS_WAITING: True})
+
+    thread = Thread(target=announce, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
 
 
 def _skip_main_script_in_workers() -> None:
@@ -124,9 +159,7 @@ def _start_local(min_workers: int | None, max_workers: int | None, threads: int,
         # Each worker would count the memory of the whole process as its own, and pause for ever.
         options.setdefault("memory_limit", None)
     _skip_main_script_in_workers()
-    # The scheduler keeps its last thousand messages to every worker, and the graphs of the blocks with them.
-    with dask.config.set({"distributed.admin.low-level-log-length": 10}):
-        client: Any = Client(n_workers=min_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
+    client: Any = Client(n_workers=min_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
     if max_workers is not None:
         client.cluster.adapt(minimum=min_workers, maximum=max_workers)
     return client
@@ -170,6 +203,14 @@ def check_versions(client: Any, *, timeout: float = 60.0) -> None:
 
 def mismatch(found: dict[str, list[str]]) -> ClusterError:
     """Return the error that reports the result of `differences`."""
+    if nodes := sorted(node for node, texts in found.items() if any(text.startswith("no ogive ") for text in texts)):
+        return ClusterError(
+            "cluster",
+            rule="must have ogive installed on its scheduler and workers",
+            value=f"no ogive on {some_of(nodes)}",
+            fix="install it there. On a hub, start your server from an image that has ogive (docs/install.md): "
+            "workers do not get what pip installs in a notebook",
+        )
     return ClusterError(
         "cluster",
         rule="must have the versions of the client",

@@ -30,6 +30,7 @@ from ..core._runtime.unreadable import IN_LEDGER_ROW
 from ..core._runtime.words import format_count
 from ..errors import ClusterError
 from ._affinity import Rows, Task
+from ._backlog import Backlog
 from ._connect import (
     SCHEDULER,
     describe_differences,
@@ -146,7 +147,8 @@ class Dispatch:
         self._checked: set[str] = set()
         """Nodes that are present and have responded to the checks."""
         self._paused: set[str] = set()
-        self._submitted: dict[str, _Submission] = {}
+        self._submitted: dict[tuple[str, str, int], _Submission] = {}
+        self._backlog = Backlog(client, f"block-{self._run_id}-backlog")
         self._numbers = count()
         self._duplicated: set[str] = set()
         """Tasks of paused workers that were submitted to another worker as well."""
@@ -159,20 +161,27 @@ class Dispatch:
         if SCHEDULER in self._mismatches or (self._mismatches and not self._slots):
             raise mismatch(self._mismatches)
         show_waits(client)
+        _shorten_message_log(client)
 
-    def run(self, tasks: Iterable[Task] | Rows) -> Iterator[tuple[str, Any]]:
-        """Submit tasks as others finish; yield their names and results in the order of completion."""
+    def run(self, tasks: Iterable[Task] | Rows, n_tasks: int = 0) -> Iterator[tuple[str, Any]]:
+        """Submit tasks as others finish; yield their names and results in the order of completion.
+
+        If `n_tasks` is 0, their number is unknown, and as many are expected to remain as have been submitted.
+        """
         self._has_affinity = isinstance(tasks, Rows)
+        self._n_tasks, self._n_taken, self._n_remaining = n_tasks, 0, 0
         try:
             if isinstance(tasks, Rows):
                 while task := tasks.take(worker := (yield from self._wait_for_room())):
-                    self._submit(_Submission(*task), worker)
+                    self._submit_next(task, worker)
             else:
                 for task in tasks:
-                    self._submit(_Submission(*task), (yield from self._wait_for_room()))
+                    self._submit_next(task, (yield from self._wait_for_room()))
+            self._n_remaining = 0
             while self._submitted:
                 yield from self._next_results()
         finally:
+            self._backlog.resize(0)
             for submission in self._submitted.values():
                 submission.future.release()
 
@@ -188,8 +197,15 @@ class Dispatch:
         load = {worker: n_tasks[worker] / threads for worker, threads in self._slots.items()}
         return min((worker for worker, tasks in load.items() if tasks < max_load), key=load.__getitem__, default="")
 
+    def _submit_next(self, task: Task, worker: str) -> None:
+        """Submit a task for the first time, and count those that remain."""
+        self._submit(_Submission(*task), worker)
+        self._n_taken += 1
+        self._n_remaining = max(self._n_tasks - self._n_taken, 0) if self._n_tasks else self._n_taken
+
     def _submit(self, submission: _Submission, worker: str) -> None:
-        key = f"block-{self._run_id}-{submission.name}-{next(self._numbers)}"
+        # Keys with the same first part form one group. A scheduler never forgets a group, and a string is its own.
+        key = (f"block-{self._run_id}", submission.name, next(self._numbers))
         submission.assigned = worker
         submission.workers = frozenset([worker] if self._has_affinity else self._slots)
         submission.future = self._client.submit(
@@ -212,6 +228,7 @@ class Dispatch:
             with suppress(Empty):
                 return self._collect(self._done.get(timeout=until_poll_s))
         self._poll()
+        self._backlog.resize(self._n_remaining)
         return self._resubmit_stranded()
 
     def _collect(self, future: Any) -> list[tuple[str, Any]]:
@@ -379,6 +396,13 @@ class Dispatch:
             value=reason,
             fix="what is done is kept: connect again and run the same line",
         )
+
+
+def _shorten_message_log(client: Any) -> None:
+    """Keep the scheduler from retaining the graphs of finished tasks."""
+    from ._message_log import ShortMessageLog  # imports distributed
+
+    client.register_plugin(ShortMessageLog())
 
 
 def _list_folders(files: Iterable[str]) -> str:

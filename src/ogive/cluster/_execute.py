@@ -6,6 +6,7 @@ all tasks of a large job.
 
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
+from operator import length_hint
 from typing import Any
 
 from dask.system import CPU_COUNT
@@ -23,6 +24,7 @@ def execute(
     workers: int | None = None,
     resources: dict[str, float] | None = None,
     files: Callable[[], list[str]] = list,
+    n_tasks: int | None = None,
 ) -> Generator[tuple[str, Any]]:
     """Run a function on every task, in any order.
 
@@ -40,6 +42,8 @@ def execute(
         Dask resources that a task needs on a cluster, such as `{"GPU": 1}`; only workers that have it get tasks.
     files : callable
         Returns the local files that workers must see too. It is called before the first task, and only on a cluster.
+    n_tasks : int, optional
+        The number of tasks, where they come from a generator; an adaptive cluster grows by those that remain.
 
     Yields
     ------
@@ -55,7 +59,7 @@ def execute(
     if client is None:
         yield from _run_in_threads(function, tasks, workers)
     else:
-        yield from Dispatch(function, client, resources or {}, files()).run(tasks)
+        yield from Dispatch(function, client, resources or {}, files()).run(tasks, n_tasks or length_hint(tasks))
 
 
 def _run_in_threads(

@@ -3,11 +3,12 @@
 import asyncio
 import logging
 import os
+import re
 import subprocess
 import sys
 import warnings
 import weakref
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -27,6 +28,10 @@ log = logging.getLogger("ogive")
 
 _SERVER_OPTIONS = ("address", "proxy_address", "public_address", "auth")
 """Options that select the Gateway; all others describe the cluster."""
+_ALLOCATION = "worker_resource_allocation"
+"""The option of 2i2c's hubs for the size of a worker: one of several labels, such as "2CPU, 15.1Gi"."""
+_SIZE_OPTIONS = ("worker_cores", "worker_memory")
+"""The options of most other Gateways for that size."""
 
 
 class GatewayClient(Client):
@@ -154,7 +159,7 @@ async def _start_cluster(
             async with asyncio.timeout(timeout):
                 if name is None:
                     await _warn_of_running_clusters(gateway)
-                    name = await gateway.submit(**cluster_options)
+                    name = await gateway.submit(**await _translate_size(gateway, cluster_options))
                     # It may take minutes to start, and this program may end before that.
                     keeper = Keeper(server, name)
                 while (report := await gateway.get_cluster(name)).status.name == "PENDING":
@@ -178,8 +183,55 @@ async def _start_cluster(
                 keeper.dismiss()
             if isinstance(error, ClusterError) or not isinstance(error, Exception):
                 raise
+            if isinstance(error, TimeoutError) and keeper is not None:  # the Gateway has responded
+                raise ClusterError(
+                    f"gateway {gateway.address}",
+                    rule="must let us have a cluster in time",
+                    value=f"{name} still starting after {timeout:.0f} s",
+                    fix="try again, since a machine may be ready by now; or ask the hub's operator whether it is full",
+                ) from None
             # In addition to OSError there are aiohttp's errors and the Gateway's own.
             raise _gateway_error(f"gateway {gateway.address}", error) from error
+
+
+async def _translate_size(gateway: Any, options: dict[str, Any]) -> dict[str, Any]:
+    """Replace `worker_cores` and `worker_memory` by an allocation, if the Gateway offers that instead of them."""
+    if _ALLOCATION in options or not options.keys() & _SIZE_OPTIONS:
+        return options
+    offered = await gateway.cluster_options(use_local_defaults=False)
+    if _ALLOCATION not in offered or offered.keys() & _SIZE_OPTIONS:
+        return options
+    # dask-gateway has no public way to list the choices of an option.
+    label = choose_allocation(offered._fields[_ALLOCATION].options, *(options.get(key, 0) for key in _SIZE_OPTIONS))
+    log.info("workers of the size %s", label, extra=IS_PROGRESS)
+    return {key: value for key, value in options.items() if key not in _SIZE_OPTIONS} | {_ALLOCATION: label}
+
+
+def choose_allocation(labels: Sequence[str], cores: float, memory_gib: float) -> str:
+    """Return the label of the smallest worker with at least these cores and this memory.
+
+    Raises
+    ------
+    ClusterError
+        No label states that much.
+
+    Examples
+    --------
+    >>> choose_allocation(["1CPU, 7.5Gi", "2CPU, 15.1Gi", "4CPU, 30.2Gi"], 1, 8)
+    '2CPU, 15.1Gi'
+    >>> choose_allocation([".25-1 CPU, 2GB RAM"], 1, 2)
+    '.25-1 CPU, 2GB RAM'
+    """
+    matches = filter(None, (re.search(r"(\d*\.?\d+) ?CPU, (\d*\.?\d+) ?G", label) for label in labels))
+    for offered_cores, offered_gib, label in sorted((float(m[1]), float(m[2]), m.string) for m in matches):
+        if offered_cores >= cores and offered_gib >= memory_gib:
+            return label
+    raise ClusterError(
+        "workers",
+        rule=f"must have a size that the Gateway offers: {'; '.join(labels)}",
+        value=f"{cores} CPU, {memory_gib} GiB",
+        fix="ask for no more than the largest of them",
+    )
 
 
 async def _scale_within_limits(scaling: Coroutine[Any, Any, None]) -> None:
