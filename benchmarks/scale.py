@@ -3,6 +3,8 @@
 First the measurements (`scale_run`): seconds of real blocks, what a task costs the client, and a run of blocks that
 only sleep, in a hundredth of their time. Then, from these figures, what breaks first. CPU figures are those of the
 machine. It takes a quarter of an hour of CPU.
+
+`python benchmarks/scale.py memory` shows only the scheduler's memory along 20 000 blocks, in four minutes of CPU.
 """
 
 import sys
@@ -22,10 +24,12 @@ SCENES = 20
 """Of the simulated run's cube, whose area is as large as the number of blocks wants."""
 WIDE_PX = 130 * 1024
 SPAN = (5.0, 95.0)
+MAX_GROWTH_MB = 50
+"""Growth of a scheduler that counts as flat; the graphs of the blocks weigh 180 MB."""
 report.FORMATS.update(
     dict.fromkeys(("blocks", "done", "workers", "held", "may hold", "bytes/row"), ",.0f")
     | dict.fromkeys(("scheduler ms", "client ms", "worker ms", "wall ms", "row ms", "ms/task"), ".2f")
-    | dict.fromkeys(("start MB", "end MB", "client MB", "task kB"), ",.0f")
+    | dict.fromkeys(("start MB", "end MB", "client MB", "scheduler MB", "task kB"), ",.0f")
     | dict.fromkeys(("first s", "listing s", "s/block", "bytes/cell"), ".1f")
 )
 
@@ -57,14 +61,14 @@ def tasks(quick: bool) -> tuple[Table, Work]:
     return Table("Tasks", "The graph of one block, culled and pickled, on a tile of 110 km.", rows), work
 
 
-def runs(counts: Sequence[int], workers: int, seconds: Sequence[float], *, log: int) -> tuple[Table, Run]:
+def runs(counts: Sequence[int], workers: int, seconds: Sequence[float]) -> tuple[Table, Run]:
     """Runs of blocks that sleep; the last one too as it was taken."""
     velocity = scale_run.lazy_velocity(SCENES, SPAN, WIDE_PX)
     rows = []
     for count in counts:
         with tempfile.TemporaryDirectory(prefix="ogive-scale-") as folder:
             made = scale_run.copied_tasks(velocity)
-            run = scale_run.simulate(count, workers, made, seconds, Path(folder), log_length=log)
+            run = scale_run.simulate(count, workers, made, seconds, Path(folder))
         each = 1e3 / count
         figures = {
             "done": run.done,
@@ -82,17 +86,25 @@ def runs(counts: Sequence[int], workers: int, seconds: Sequence[float], *, log: 
             "bytes/row": run.ledger_bytes / count,
         }
         rows.append(Row(f"{count:,} blocks", figures, [Limit("done", count, count), Limit("held", high=run.bound)]))
-    about = (
-        f"{workers} threads; milliseconds of CPU for each block; the scheduler keeps {log} messages for each worker."
-    )
-    return Table(f"Runs, log of {log}", about, rows), run
+    return Table("Runs", f"{workers} threads; milliseconds of CPU for each block.", rows), run
+
+
+def memory(quick: bool) -> Iterator[Table]:
+    """Yield the scheduler's memory along one run of blocks that take no time."""
+    count, workers = (200, 8) if quick else (20_000, 48)
+    _, run = runs([count], workers, [0.0])
+    step = count // scale_run.SAMPLES
+    rows = [Row(f"after {k * step:,} blocks", {"scheduler MB": run.memory[k - 1]}) for k in (1, 5, 10, 15)]
+    limit = Limit("scheduler MB", high=run.memory[0] + MAX_GROWTH_MB)
+    rows.append(Row(f"after {count:,} blocks", {"scheduler MB": run.memory[-1]}, [limit]))
+    about = f"Dask's defaults; {workers // scale_run.THREADS} workers; tasks of {run.task_bytes / 1e3:.0f} kB."
+    yield Table("Memory of the scheduler", about, rows)
 
 
 def breaks(work: Work, run: Run, seconds: float) -> Table:
     """Where what was measured meets a bound, the first to do so first."""
     client, scheduler = work.each + run.client / run.blocks, run.scheduler / run.blocks
     in_workers = {
-        "scheduler of 16 GB, Dask's log of messages": 16e9 / (scale_run.LOG_LENGTH * work.task_bytes),
         "client busy": seconds / client,
         "scheduler busy": seconds / scheduler,
     }
@@ -117,9 +129,7 @@ def tables(quick: bool) -> Iterator[Table]:
     yield table
     short = [SHARE * s for s in seconds]
     counts, workers = ((200,), 8) if quick else ((1000, 10_000, 100_000), 64)
-    if not quick:
-        yield runs(counts[:1], workers, short, log=scale_run.LOG_LENGTH)[0]
-    table, run = runs(counts, workers, short, log=scale_run.SHORT_LOG)
+    table, run = runs(counts, workers, short)
     yield table
     yield breaks(work, run, mean(seconds))
 
@@ -132,4 +142,6 @@ def notes(quick: bool) -> Iterator[str]:
 
 
 if __name__ == "__main__":
+    if sys.argv[1:2] == ["memory"]:
+        sys.exit(report.program(__doc__, memory, notes, sys.argv[2:]))
     sys.exit(report.program(__doc__, tables, notes, None))

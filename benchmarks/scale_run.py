@@ -1,7 +1,8 @@
 """Scale by simulation: a real scheduler, real graphs, many light workers, and blocks that sleep instead of match.
 
 The scheduler has a process of its own, all workers share a second one, the client is this one; so the CPU time of each
-can be told apart. Tasks are made and handed out by the code that `ogive.write` runs.
+can be told apart. Tasks are made and handed out by the code that `ogive.write` runs. The scheduler has Dask's
+defaults, as that of a hub has.
 """
 
 import asyncio
@@ -47,9 +48,6 @@ RECORDED = (11.1, 13.7, 10.6, 11.0, 7.5, 8.8, 15.0, 9.0)
 """CPU seconds of real blocks (`record`), for runs that do not record their own."""
 THREADS = 4
 """Of a simulated worker; each costs the machine a heartbeat a second, which are not what is measured."""
-LOG_LENGTH = 1000
-"""Dask's default: so many messages to each worker, with the graphs of their tasks, are kept by the scheduler."""
-SHORT_LOG = 10
 COPIES = 20
 """Blocks that share a graph in a long run; making graphs is measured by itself (`client_work`)."""
 SAMPLES = 20
@@ -198,7 +196,7 @@ class Run:
     memory: tuple[float, ...]
     """Resident memory of the scheduler, as the run goes on [MB]."""
     held: int
-    """Most tasks that the scheduler knew at once."""
+    """Most tasks with a graph that the scheduler knew at once."""
     bound: int
     """How many it may know."""
     task_bytes: int
@@ -219,7 +217,6 @@ def simulate(
     seconds: Sequence[float],
     folder: Path,
     *,
-    log_length: int = SHORT_LOG,
     record: Callable[[Path, dict[str, Any]], None] = put_row,
 ) -> Run:
     """Send tasks through a real scheduler to workers with `workers` threads in all.
@@ -235,8 +232,6 @@ def simulate(
         Blocks take these times, drawn by their keys [s].
     folder : path
         Where the ledger goes.
-    log_length : int
-        Messages that the scheduler keeps for each worker.
     record : callable
         Writes one row.
     """
@@ -245,10 +240,10 @@ def simulate(
     body = partial(null_block, path=path, seconds=tuple(seconds), record=record)
     head = list(itertools.islice(made, 1))
     made = itertools.islice(itertools.chain(head, made), blocks)
-    with _cluster(workers, log_length, folder) as (client, scheduler, crew):
+    with _cluster(workers, folder) as (client, scheduler, crew):
         before = [_cpu(p) for p in (scheduler, psutil.Process(), crew)]
         start, memory, held = time.perf_counter(), [], 0
-        for count, (key, row) in enumerate(execute(body, made, client=client), start=1):
+        for count, (key, row) in enumerate(execute(body, made, client=client, n_tasks=blocks), start=1):
             if isinstance(row, Exception):
                 raise RuntimeError(f"block {key}") from row
             if count % max(1, blocks // SAMPLES) == 0:
@@ -294,11 +289,11 @@ def null_block(
 
 
 @contextmanager
-def _cluster(workers: int, log_length: int, folder: Path) -> Iterator[tuple[Client, psutil.Process, psutil.Process]]:
+def _cluster(workers: int, folder: Path) -> Iterator[tuple[Client, psutil.Process, psutil.Process]]:
     """A client, and the processes of its scheduler and of its workers."""
     spawn = multiprocessing.get_context("spawn")
     address = spawn.SimpleQueue()
-    scheduler = spawn.Process(target=_serve, args=(address, log_length))
+    scheduler = spawn.Process(target=_serve, args=(address,))
     scheduler.start()
     where = address.get()
     crew = spawn.Process(target=_toil, args=(where, workers, str(folder)))
@@ -313,9 +308,8 @@ def _cluster(workers: int, log_length: int, folder: Path) -> Iterator[tuple[Clie
             process.join()
 
 
-def _serve(address: Any, log_length: int) -> None:
+def _serve(address: Any) -> None:
     logging.getLogger("distributed").setLevel(logging.ERROR)
-    dask.config.set({"distributed.admin.low-level-log-length": log_length})
 
     async def main() -> None:
         async with Scheduler(host="127.0.0.1", dashboard_address="127.0.0.1:0") as scheduler:
@@ -342,7 +336,7 @@ def _toil(address: str, count: int, folder: str) -> None:
 
 
 def _known(dask_scheduler: Any = None) -> int:
-    return len(dask_scheduler.tasks)
+    return sum(not task.resource_restrictions for task in dask_scheduler.tasks.values())  # placeholders have one
 
 
 def _cpu(process: psutil.Process) -> float:

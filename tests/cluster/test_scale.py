@@ -36,7 +36,7 @@ def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_p
     done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
     assert done.returncode == 0, done.stderr
     tables = {table["title"]: table["rows"] for table in json.loads(file.read_text())["tables"]}
-    rows = tables["Runs, log of 10"]
+    rows = tables["Runs"]
     largest = rows[-1]["figures"]
     assert largest["done"] == blocks
     assert 0 < largest["held"] <= largest["may hold"] < largest["done"]
