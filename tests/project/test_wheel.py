@@ -118,12 +118,15 @@ def newest_python() -> str:
     return sys.executable
 
 
-def test_a_pangeo_image_keeps_its_packages() -> None:
+def test_a_pangeo_image_keeps_its_packages_but_for_obstore() -> None:
     image = dict(entry.split() for entry in PANGEO.replace("\n", " ").split(", "))
     listed = map(Requirement, PROJECT["dependencies"])
     needed = [r for r in listed if r.marker is None or r.marker.evaluate({"sys_platform": "linux"})]
     assert {r.name for r in needed if r.name not in image} == {"mgrs"}, "pip would add these"
-    assert [str(r) for r in needed if r.name in image and image[r.name] not in r.specifier] == []
+    outdated = [str(r) for r in needed if r.name in image and image[r.name] not in r.specifier]
+    assert outdated == ["obstore>=0.11"]
+    (line,) = re.findall(r"^RUN pip install .*", (ROOT / "deploy" / "pangeo.Dockerfile").read_text(), re.M)
+    assert {"--no-deps", "mgrs", '"obstore>=0.11"'} <= set(line.split())
 
 
 @pytest.mark.long
