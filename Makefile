@@ -77,7 +77,7 @@ yahtse: $(VENV)/.installed  ## a real pair of Landsat 8 scenes, and the tables o
 	$(BIN)/ogive run docs/yahtse.yaml
 	$(BIN)/python docs/yahtse.py yahtse/result
 
-hub: $(VENV)/.installed $(PROXY)  ## JupyterHub with Dask Gateway on this machine; prints where, and the password
+hub: $(VENV)/.installed $(PROXY)  ## JupyterHub with Dask Gateway and a scratch bucket on this machine; prints where, and the password
 	$(BIN)/python -m ogive.testing.hub --folder .hub/users $(if $(PORT),--port $(PORT))
 
 proxy: $(PROXY)  ## what the hub needs from npm

@@ -23,6 +23,9 @@ jupyterhub:
     memory: {guarantee: 1G, limit: 4G}
     storage:
       capacity: 1Gi
+    extraEnv:
+      # There is no bucket. Run 3_scaling_out.ipynb from this folder, so that workers see the images that it fetches.
+      SCRATCH_BUCKET: /home/jovyan/shared
   scheduling:
     userScheduler:
       enabled: false

@@ -13,10 +13,14 @@ from pathlib import Path
 told = json.loads(Path("hub.json").read_text(encoding="utf-8"))
 here = Path(__file__).parent
 programs = Path(sys.executable).parent
-shared = Path("shared").resolve()
-shared.mkdir(exist_ok=True)
 # Below the hub's own address: its proxy leads there.
 gateway = f"{told['hub']}/services/dask-gateway/"
+
+
+def name_scratch_folder(spawner):
+    """Return the address of a user's part of the scratch bucket."""
+    return f"{told['bucket']}/{spawner.user.name}"
+
 
 c = get_config()
 c.JupyterHub.bind_url = told["hub"]
@@ -48,8 +52,12 @@ c.Spawner.environment = {
     "DASK_GATEWAY__AUTH__TYPE": "jupyterhub",
     # JupyterLab asks nobody whether it may fetch its news.
     "JUPYTER_CONFIG_PATH": str(here.parent / "jupyter"),
-    # What all workers see; on one machine that is easy.
-    "OGIVE_SHARED": str(shared),
+    # All that a notebook shares with its workers.
+    "SCRATCH_BUCKET": name_scratch_folder,
+    "DASK_GATEWAY__CLUSTER__OPTIONS__ENVIRONMENT": lambda spawner: repr(
+        {"SCRATCH_BUCKET": name_scratch_folder(spawner)}
+    ),
+    **told["environment"],
 }
 
 
@@ -82,7 +90,8 @@ c.JupyterHub.services = [
         "url": told["gateway"],
         "command": [str(programs / "dask-gateway-server"), "-f", str(here / "gateway_config.py")],
         "cwd": str(Path.cwd()),
-    }
+    },
+    {"name": "s3", "command": told["s3_command"], "cwd": str(Path.cwd()), "display": False},
 ]
 # Notebooks may use the Gateway, and not the rest of what their user may.
 c.JupyterHub.load_roles = [

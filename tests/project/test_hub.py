@@ -6,10 +6,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+import boto3
 import nbformat
 import psutil
 import pytest
@@ -24,6 +26,7 @@ from support import hub as hubs
 from support.chaos.machine import mounts
 from support.gateway import running_in
 from support.hub_user import HubUser
+from support.mirror import mirror
 from support.notebooks import check_scaling_out, check_whole_range, said
 
 WAIT = 240.0
@@ -40,9 +43,9 @@ def proxy() -> Path:
 
 
 @pytest.fixture(scope="module")
-def hub(proxy: Path) -> Iterator[hubs.Hub]:
+def hub(proxy: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[hubs.Hub]:
     """One hub for all tests of this file; with its end, all that it started has ended by itself."""
-    with hubs.local_hub(timeout=WAIT) as hub:
+    with mirror(tmp_path_factory.mktemp("mirror")), hubs.local_hub(timeout=WAIT) as hub:
         yield hub
         folder = hub.folder
         assert running_in(folder)
@@ -96,6 +99,14 @@ def ends_with(hub: hubs.Hub, before: set[psutil.Process]) -> None:
     assert set(running_in(hub.folder)) <= before
 
 
+def list_bucket(hub: hubs.Hub, prefix: str) -> set[str]:
+    """Return the keys of the scratch bucket that begin with a prefix, without it."""
+    access = {"aws_access_key_id": "test", "aws_secret_access_key": "test", "region_name": "us-east-1"}
+    with closing(boto3.client("s3", endpoint_url=hub.environment["AWS_ENDPOINT_URL"], **access)) as s3:
+        pages = s3.get_paginator("list_objects_v2").paginate(Bucket="scratch", Prefix=prefix)
+        return {entry["Key"].removeprefix(prefix) for page in pages for entry in page.get("Contents", ())}
+
+
 def log_in(page: Any, hub: hubs.Hub, name: str) -> None:
     """By the form, until a notebook is open."""
     page.locator("input[name=username]").fill(name)
@@ -111,8 +122,9 @@ def run_all(page: Any) -> None:
     page.get_by_role("menuitem", name="Run All Cells", exact=True).click()
 
 
+@pytest.mark.real
 def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
-    """Log in, land where to begin, compute on a cluster, see the map; then a colleague opens the result."""
+    """Log in, land where to begin, map Yahtse on a cluster into the bucket; then a colleague opens the result."""
     before = set(running_in(hub.folder))
     with browser.watched(hub.url, size=(1280, 900), scrolls=True, timeout=WAIT) as seen:
         page = seen.page
@@ -121,14 +133,14 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
         page.goto(f"{hub.url}/user/elin/lab/tree/3_scaling_out.ipynb?reset")  # without the notebook that was open
         page.get_by_role("heading", name="Scaling out on Dask Gateway").click()
         run_all(page)
-        page.get_by_text(re.compile(r"gateway cluster: RMSE 0\.0\d\d px")).wait_for()
-        page.get_by_text("[5]:").first.wait_for()  # the last cell; the notebook came with a map already
+        page.get_by_text("into s3://scratch/elin/yahtse-2016").wait_for()  # the notebook came with other outputs
+        page.get_by_text("[*]:").first.wait_for(state="detached")
         page.locator(".jp-OutputArea-output img").last.wait_for()
         page.get_by_text("(ipykernel) | Idle").wait_for()
         with page.expect_response(lambda answer: answer.request.method == "PUT" and "scaling_out" in answer.url):
             page.keyboard.press("Control+s")
         notebook = nbformat.read(hub.folder / "home" / "elin" / "3_scaling_out.ipynb", as_version=4)
-        check_scaling_out(notebook, "gateway")
+        check_scaling_out(notebook, "gateway", "s3://scratch/elin/yahtse-2016")
         assert seen.outside == []
     log = hub.log.read_text()
     sys.stdout.write(log)  # shown where this fails
@@ -137,8 +149,11 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
         pass
     # Her kernel, scheduler and workers go with it.
     ends_with(hub, before)
-    store = max((hub.folder / "shared").glob("*/run/matches.zarr"), key=lambda path: path.stat().st_ctime)
-    source = f"import xarray as xr; print(int(xr.open_zarr({str(store)!r})['vx'].notnull().sum()))"
+    keys = list_bucket(hub, "elin/yahtse-2016/")
+    assert {"report.html", "speed.tif"} <= keys
+    assert any(key.startswith("inputs/") and ".TIF" in key for key in keys) == hub.is_isolated
+    store = "s3://scratch/elin/yahtse-2016/matches.zarr"
+    source = f"import xarray as xr; print(int(xr.open_zarr({store!r})['vx'].notnull().sum()))"
     nbformat.write(new_notebook(cells=[new_code_cell(source)]), hub.folder / "home" / user.name / "look.ipynb")
     assert int(said(user.run_notebook("look.ipynb"), "xarray")) > 500
 
@@ -149,13 +164,19 @@ def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> No
     before = set(running_in(hub.folder))
     check_whole_range(user.run_notebook("6_whole_range.ipynb"), "gateway")
     assert re.search(f"Created cluster .*{user.name}", hub.log.read_text())
-    assert len(list((hub.folder / "shared").glob("*/range/glaciers.csv"))) == 1
+    assert sum(key.endswith("/range/glaciers.csv") for key in list_bucket(hub, f"{user.name}/")) == 1
     ends_with(hub, before)
 
 
 OWN_CLUSTER = """
 import ogive as og
-client = og.cluster.connect("gateway", workers=1, worker_memory=2)
+client = og.cluster.connect("gateway", workers=1, worker_cores=2, worker_memory=2)
+"""
+OWN_WORKER = """
+import os, tempfile
+with tempfile.NamedTemporaryFile() as temporary:
+    is_seen = [seen for path in (os.getcwd(), temporary.name) for seen in client.run(os.path.exists, path).values()]
+print(*client.nthreads().values(), *client.run(os.getenv, "SCRATCH_BUCKET").values(), *is_seen)
 """
 OWN_SCENES = f"""
 import os
@@ -166,7 +187,7 @@ from support.chaos import archive
 scenes = Path.home() / "scenes"
 scenes.mkdir()
 try:
-    og.write(archive.velocity(archive.scenes(scenes)), Path(os.environ["OGIVE_SHARED"], "own.zarr"), client=client)
+    og.write(archive.velocity(archive.scenes(scenes)), os.environ["SCRATCH_BUCKET"] + "/own.zarr", client=client)
 except og.errors.ClusterError as error:
     print(error)
 """
@@ -176,7 +197,7 @@ except og.errors.ClusterError as error:
 def own(hub: hubs.Hub, user: HubUser) -> Iterator[Any]:
     """A notebook of the user, `own.ipynb`, that has run and still has its cluster of one worker."""
     before, home = set(running_in(hub.folder)), hub.folder / "home" / user.name
-    cells = [new_markdown_cell("# Watched"), *map(new_code_cell, (OWN_CLUSTER, "client", OWN_SCENES))]
+    cells = [new_markdown_cell("# Watched"), *map(new_code_cell, (OWN_CLUSTER, "client", OWN_WORKER, OWN_SCENES))]
     kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3"}}  # else JupyterLab asks for one
     nbformat.write(new_notebook(cells=cells, metadata=kernel), home / "own.ipynb")
     with user.open_notebook("own.ipynb") as notebook:
@@ -197,7 +218,39 @@ def test_scenes_in_the_home_are_refused_before_the_first_block(hub: hubs.Hub, us
     refusal = said(own, "import archive")
     assert f"{hub.folder / 'home' / user.name / 'scenes'}: workers must see" in refusal
     assert re.search("Fix: .*folder that all workers share.* bucket", refusal)
-    assert not (hub.folder / "shared" / "own.zarr").exists()
+    assert list_bucket(hub, f"{user.name}/own.zarr") == set()
+
+
+@pytest.mark.long
+def test_a_worker_has_the_size_that_was_asked_for_and_shares_only_the_bucket(hub: hubs.Hub, own: Any) -> None:
+    """The Gateway has no option `worker_cores`; it offers sizes."""
+    assert hub.is_isolated == mounts()
+    assert said(own, "is_seen").split() == ["2", "s3://scratch/mathilde", *2 * [str(not hub.is_isolated)]]
+
+
+@pytest.mark.long
+def test_a_run_file_gets_a_cluster_whose_scheduler_ends_at_a_gigabyte(hub: hubs.Hub, user: HubUser) -> None:
+    source = """
+import time
+from ogive.run import RunConfig, client_of
+with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)) as client:
+    print(client.submit(sum, [1, 2]).result())
+    client.run_on_scheduler(lambda dask_scheduler: setattr(dask_scheduler, "ballast", b"x" * 2**30))
+    end = time.monotonic() + 60
+    while client.status == "running" and time.monotonic() < end:
+        time.sleep(0.1)
+    print("lost", client.status != "running")
+"""
+    before = set(running_in(hub.folder))
+    nbformat.write(new_notebook(cells=[new_code_cell(source)]), hub.folder / "home" / user.name / "full.ipynb")
+    assert re.search("^3$.*^lost True$", said(user.run_notebook("full.ipynb"), "ballast"), re.M | re.S)
+    ends_with(hub, before)
+
+
+def test_workers_without_a_disk_of_their_own_are_the_fallback(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    assert bool(hubs.make_pod_command(tmp_path)) == mounts()
+    monkeypatch.setenv("PATH", str(tmp_path))  # a system without unshare
+    assert hubs.make_pod_command(tmp_path) == []
 
 
 @pytest.mark.long

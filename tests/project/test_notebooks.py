@@ -180,7 +180,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]
     forgets every name and number of the one before.
     """
     manager = AsyncKernelManager(kernel_name="python3")
-    hub = ("DASK_GATEWAY__ADDRESS", "OGIVE_SHARED")  # with these a notebook takes this machine for one
+    hub = ("DASK_GATEWAY__ADDRESS", "SCRATCH_BUCKET")  # with these a notebook takes this machine for one
     alone = {name: value for name, value in downloads.items() if name not in hub}
     run_sync(manager.start_kernel)(extra_arguments=["--HistoryManager.hist_file=:memory:"], env=alone)
     kernel = manager.blocking_client()
@@ -278,9 +278,10 @@ def test_draws(executed: Callable[[str], Any], name: str, start: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
+@pytest.mark.real
 def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
     """On a hub it runs in `test_hub.py`."""
-    check_scaling_out(executed("scaling_out"), "local")
+    check_scaling_out(executed("scaling_out"), "local", "./yahtse-2016")
 
 
 @pytest.mark.long

@@ -4,6 +4,8 @@ with local_hub() as hub, HubUser(hub, "mathilde") as user:
     user.start_server()
     executed = user.run_notebook("3_scaling_out.ipynb")
 
+As on the hubs of 2i2c, workers share no folder with a notebook, only a scratch bucket, which moto serves from memory.
+
 `python -m ogive.testing.hub` (`make hub`) starts one to look at. Whoever has the password is the user who started it:
 for tests and demonstrations only.
 """
@@ -20,6 +22,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,6 +34,10 @@ from support.servers import free_ports
 CHECKOUT = Path(__file__).parents[2]
 """The top of the source tree: `deploy/local` and `notebooks` are not in wheels."""
 PROXY = "configurable-http-proxy"
+BUCKET = "s3://scratch"
+_INHERITED = ("NUMBA_CACHE_DIR", "OGIVE_MIRROR", "no_proxy")
+"""Variables that notebooks and workers get from whoever starts the hub."""
+_NOT_ISOLATED = "This system forbids mount namespaces, so workers see your folders here. On a real hub they do not.\n"
 
 
 @dataclass(frozen=True)
@@ -44,6 +51,8 @@ class Hub:
     folder : where all its processes run: homes of users, folders of clusters.
     log : its output, and that of the Gateway.
     server : its process.
+    environment : what notebooks and workers get, with the address and the keys of the scratch bucket.
+    is_isolated : whether workers have a disk of their own; False where the system forbids that.
     """
 
     url: str
@@ -51,6 +60,8 @@ class Hub:
     folder: Path
     log: Path
     server: "subprocess.Popen[bytes]"
+    environment: dict[str, str]
+    is_isolated: bool
 
 
 def proxy_command() -> Path:
@@ -66,6 +77,22 @@ def proxy_command() -> Path:
     if found is None:
         raise ParameterError(PROXY, rule="must be installed", fix="run make proxy, in the source tree")
     return Path(found)
+
+
+def make_pod_command(folder: Path) -> list[str]:
+    """Return the start of a command that runs on a disk of its own; nothing where the system forbids that."""
+    paths = os.pathsep.join(os.environ.get(name, "") for name in ("PYTHONPATH", "NUMBA_CACHE_DIR")).split(os.pathsep)
+    software = [sys.base_prefix, sys.prefix, *(CHECKOUT / name for name in ("src", "catalogs", "deploy")), *paths]
+    folders = ":".join(dict.fromkeys(str(Path(path).absolute()) for path in software if path))
+    # Mounts of a process are its own, and gone with it. Users who are not root may do that where the kernel lets them.
+    private = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--mount"]
+    command = [*private, "sh", str(CHECKOUT / "deploy" / "local" / "pod.sh"), str(folder), folders]
+    (folder / "clusters").mkdir(exist_ok=True)
+    try:
+        subprocess.run([*command, sys.executable, "-c", ""], cwd=folder / "clusters", check=True, capture_output=True)
+    except (OSError, subprocess.SubprocessError):
+        return []
+    return command
 
 
 @contextlib.contextmanager
@@ -103,7 +130,7 @@ def _assert_free(port: int) -> None:
 
 @contextlib.contextmanager
 def local_hub(folder: Path | None = None, *, port: int = 0, timeout: float = 120.0) -> Iterator[Hub]:
-    """JupyterHub and Dask Gateway, on free ports, with random passwords and tokens.
+    """JupyterHub, Dask Gateway and an S3 server, on free ports, with random passwords and tokens.
 
     Parameters
     ----------
@@ -135,11 +162,26 @@ def local_hub(folder: Path | None = None, *, port: int = 0, timeout: float = 120
         folder.mkdir(parents=True, exist_ok=True)
         lock = stack.enter_context(_only_hub(folder))
         _assert_free(port)
-        free = [f"127.0.0.1:{number}" for number in free_ports(6)]
+        free = [f"127.0.0.1:{number}" for number in free_ports(7)]
         address = f"127.0.0.1:{port}" if port else free[0]
-        hub, proxy, gateway, gateway_api, schedulers = free[1:]
+        hub, proxy, gateway, gateway_api, schedulers, s3 = free[1:]
         password = secrets.token_urlsafe(12)
+        pod = make_pod_command(folder)
+        # In a cloud, the account of the pods grants the access to the bucket.
+        common = {
+            "AWS_ENDPOINT_URL": f"http://{s3}",
+            "AWS_ALLOW_HTTP": "true",
+            "AWS_ACCESS_KEY_ID": "scratch",
+            "AWS_SECRET_ACCESS_KEY": secrets.token_hex(16),
+            "AWS_REGION": "us-east-1",
+            "AWS_DEFAULT_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true",
+        } | {name: os.environ[name] for name in _INHERITED if name in os.environ}
         told = {
+            "pod": pod,
+            "environment": common,
+            "bucket": BUCKET,
+            "s3_command": [sys.executable, "-m", "moto.server", "--host", "127.0.0.1", "--port", s3.partition(":")[2]],
             "hub": f"http://{address}",
             "hub_private": f"http://{hub}",
             "proxy_private": f"http://{proxy}",
@@ -176,7 +218,10 @@ def local_hub(folder: Path | None = None, *, port: int = 0, timeout: float = 120
         os.pwrite(lock, f"http://{address}, process {server.pid}".encode(), 0)
         wait_healthy(server, address, "/hub/health", timeout, log)
         wait_healthy(server, gateway, "/services/dask-gateway/api/health", timeout, log)
-        yield Hub(f"http://{address}", password, folder, log, server)
+        wait_healthy(server, s3, "/moto-api/", timeout, log)
+        creation = urllib.request.Request(BUCKET.replace("s3://", f"http://{s3}/"), method="PUT")
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(creation, timeout=timeout).close()
+        yield Hub(f"http://{address}", password, folder, log, server, common, bool(pod))
 
 
 def _end_by_signals() -> None:
@@ -204,6 +249,7 @@ def main() -> None:
     try:
         with contextlib.suppress(KeyboardInterrupt), local_hub(options.folder, port=options.port) as hub:
             sys.stdout.write(f"{hub.url}\nany name, password {hub.password}\nCtrl-C stops it. Log: {hub.log}\n")
+            sys.stdout.write("" if hub.is_isolated else _NOT_ISOLATED)
             sys.stdout.flush()
             sys.exit(f"the hub has ended with code {hub.server.wait()}. Log: {hub.log}")
     except OgiveError as error:

@@ -11,20 +11,22 @@ def said(notebook: Any, start: str) -> str:
     return "".join(line for line in said if not line.startswith("Still at work"))
 
 
-def check_scaling_out(notebook: Any, where: str) -> None:
-    """What the notebook on clusters promises, with the numbers of its truth."""
+def check_scaling_out(notebook: Any, where: str, output: str) -> None:
+    """What the notebook on clusters promises: the speed of Yahtse Glacier, from ogive and from plain xarray."""
     cells = [cell for cell in notebook.cells if cell.cell_type == "code"]
     problems = [o for cell in cells for o in cell.outputs if o.output_type == "error"]
     assert problems == []
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
-    assert said(notebook, "import ogive") == repr(where)
-    assert said(notebook, "cluster.connect") == "2 workers, 2 threads\n"
-    assert re.fullmatch(r"{'blocks': (\d+), 'done': \1, 'failed': 0}", said(notebook, "og.measure"))
-    assert said(notebook, "og.verify").startswith("0 damaged objects")
-    rmse, valid = map(float, re.findall(r"[\d.]+(?= px|% valid)", said(notebook, "sample.errors")))
-    assert 0 < rmse < 0.06
-    assert valid > 90
-    assert "data:image/png" in cells[-1].outputs[-1]["data"]["text/html"]
+    assert said(notebook, "import ogive") == f"on a {where} cluster, into {output}\n"
+    assert said(notebook, "cluster.connect").endswith("2 workers, 2 threads\n")  # a slow start is announced before
+    # As without a cluster, in docs/first-map.md.
+    (fastest,) = re.findall(r"Speed: +(\d+) ± \d+ m/yr", said(notebook, "og.measure"))
+    assert abs(int(fastest) - 4625) < 80
+    assert "data:image/png" in cells[-2].outputs[-1]["data"]["text/html"]
+    n_cells, percentile_99 = map(int, re.findall(r"(\d+) (?:cells|m/yr)", said(notebook, "xr.open_zarr")))
+    assert n_cells > 1000
+    assert abs(percentile_99 - 4000) < 80
+    assert sum("image/png" in shown.get("data", {}) for shown in cells[-1].outputs) == 1
 
 
 def check_whole_range(notebook: Any, where: str) -> None:
