@@ -464,7 +464,7 @@ def test_notebooks_come_whole_or_not_at_all(room: bool, tmp_path: Path) -> None:
 def test_make_hub_brings_notebooks_whole_or_says_why_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     told = dict.fromkeys(re.findall(r'told\["(\w+)"\]', (DEPLOY / "local" / "jupyterhub_config.py").read_text()), "00")
-    (tmp_path / "hub.json").write_text(json.dumps({**told, "notebooks": str(ROOT / "notebooks")}))
+    (tmp_path / "hub.json").write_text(json.dumps({**told, "environment": {}, "notebooks": str(ROOT / "notebooks")}))
     config = Config()
     program = runpy.run_path(str(DEPLOY / "local" / "jupyterhub_config.py"), {"get_config": lambda: config})
     ours, home = sorted((ROOT / "notebooks").glob("*.ipynb")), tmp_path / "home"

@@ -82,7 +82,7 @@ def proxy_command() -> Path:
 def make_pod_command(folder: Path) -> list[str]:
     """Return the start of a command that runs on a disk of its own; nothing where the system forbids that."""
     paths = os.pathsep.join(os.environ.get(name, "") for name in ("PYTHONPATH", "NUMBA_CACHE_DIR")).split(os.pathsep)
-    software = [sys.base_prefix, sys.prefix, *(CHECKOUT / name for name in ("src", "catalogs", "deploy")), *paths]
+    software = [sys.base_prefix, sys.prefix, *(str(CHECKOUT / name) for name in ("src", "catalogs", "deploy")), *paths]
     folders = ":".join(dict.fromkeys(str(Path(path).absolute()) for path in software if path))
     # Mounts of a process are its own, and gone with it. Users who are not root may do that where the kernel lets them.
     private = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--mount"]

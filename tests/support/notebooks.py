@@ -24,8 +24,8 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
     assert abs(int(fastest) - 4625) < 80
     assert "data:image/png" in cells[-2].outputs[-1]["data"]["text/html"]
     n_cells, percentile_99 = map(int, re.findall(r"(\d+) (?:cells|m/yr)", said(notebook, "xr.open_zarr")))
-    assert n_cells > 1000
-    assert abs(percentile_99 - 4000) < 80
+    assert n_cells > 25_000
+    assert abs(percentile_99 - 4600) < 80
     assert sum("image/png" in shown.get("data", {}) for shown in cells[-1].outputs) == 1
 
 
