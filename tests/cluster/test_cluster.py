@@ -362,7 +362,7 @@ def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
 @pytest.mark.long
 @pytest.mark.slow
 def test_without_a_gpu_such_a_run_ends() -> None:
-    message = r"cluster: .*GPU=1 within 0.5 s .*1 worker\b.* Fix: .*--resources GPU=1"
+    message = r"cluster: .*GPU=1 within 1 s .*1 worker\b.* Fix: .*--resources GPU=1"
     with (
         workers_of_kinds({}) as client,
         options.using(patience=0.5),
@@ -413,7 +413,7 @@ def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
     with (
         cluster.connect("local", workers=1, timeout=60, processes=False, **QUIET) as client,
         options.using(patience=0.5),
-        pytest.raises(ClusterError, match=r"cluster: .*worker within 0.5 s .*0 workers"),
+        pytest.raises(ClusterError, match=r"cluster: .*worker within 1 s .*0 workers"),
     ):
         for name, _ in execute(abs, ((f"{k}", (-k,)) for k in range(10**6)), client=client):
             if name == "3":
@@ -429,7 +429,7 @@ def test_workers_that_are_all_paused_end_the_run() -> None:
         # Only now: `connect` would wait in vain for a worker that has paused already.
         client.run(lambda dask_worker: setattr(dask_worker.memory_manager, "memory_limit", 50_000_000))
         # The scheduler must answer in that time too, while the paused worker collects garbage in the same process.
-        with options.using(patience=10), pytest.raises(ClusterError, match=message):
+        with options.using(patience=5), pytest.raises(ClusterError, match=message):
             list(execute(abs, ((f"{k}", (-k,)) for k in range(10**6)), client=client))
 
 

@@ -131,6 +131,7 @@ class Dispatch:
         # Keys are unique to the run: for a key that it knows, the scheduler would return the previous run's result.
         self._run_id = uuid4().hex
         self._timeout_s = options.current().patience
+        self._worker_timeout_s = 2 * self._timeout_s  # a hub needs about five minutes to replace a machine
         self._slots: dict[str, int] = {}
         """Number of tasks that each usable worker runs at once."""
         self._mismatches: dict[str, list[str]] = {}
@@ -323,7 +324,7 @@ class Dispatch:
             self._reported.add(worker)
         if self._slots:
             self._last_usable, self._scale_up_task = self._last_poll, None
-        elif self._last_poll > self._last_usable + self._timeout_s:
+        elif self._last_poll > self._last_usable + self._worker_timeout_s:
             raise self._no_worker_error()
         elif self._scale_up_task is None:
             # An adaptive cluster that has shrunk to nothing starts a worker only when a task waits for one. Any
@@ -384,7 +385,7 @@ class Dispatch:
             fix = "give each more memory, or fewer threads"
         return ClusterError(
             "cluster",
-            rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._timeout_s:g} s",
+            rule=f"must have a worker {f'with {needs} ' if needs else ''}within {self._worker_timeout_s:g} s",
             value=f"{workers}; {describe_differences(self._mismatches)}" if self._mismatches else workers,
             fix=fix,
         )

@@ -53,7 +53,7 @@ def execute(
     Raises
     ------
     ClusterError
-        The scheduler is gone, no worker sees the files, or there was no usable worker for `options.patience`
+        The scheduler is gone, no worker sees the files, or there was no usable worker for twice `options.patience`
         seconds.
     """
     if client is None:

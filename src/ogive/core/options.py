@@ -25,8 +25,8 @@ class Options:
         Longest wait for one response of a server or a worker [s]. A download that makes progress may take ten times as
         long; a request that gets no response for 15 s is repeated first.
     patience : float
-        Longest wait for a busy service; on a cluster also for a first or a replacement worker, or for a response of
-        the scheduler [s].
+        Longest wait for a busy service, or for a response of the scheduler [s]. The wait for a first or a replacement
+        worker is twice as long.
     tune_allocator : bool
         On Linux, have glibc keep the memory that one block of NCC has freed for the next one, which saves about a
         tenth of the time. That acts on the whole process, and two of glibc's thresholds stay fixed afterwards.

@@ -135,7 +135,7 @@ class Runner:
         with (
             self._reading(grid, todo),
             _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress) as advance,
-            closing(self.execute(body, self._tasks(grid, todo, plan))) as results,
+            closing(self.execute(body, self._tasks(grid, todo, plan), n_tasks=len(todo))) as results,
         ):
             for key, result in results:
                 check_lock()

@@ -100,7 +100,7 @@ class MosaicStore:
             return key, (self.levels[0], tiles[key], row, function, *arguments(tiles[key]))
 
         failures = {}
-        for key, result in count_parts(executor.map(write_block, map(make_task, todo)), len(todo)):
+        for key, result in count_parts(executor.map(write_block, map(make_task, todo), len(todo)), len(todo)):
             if isinstance(result, Failure):
                 failures[key] = result.message
                 row = {"block": key, "span": spans[key], "job": self._plan.job, "error": result.message}

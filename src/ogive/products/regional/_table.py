@@ -99,7 +99,7 @@ def renew_table(
         (name, (level, blocks[name], ids[groups[name]], outlines.project(np.array(groups[name]), str(level.grid.crs))))
         for name in todo
     )
-    for name, rows in count_parts(executor.map(partial(tabulate_glaciers, strips=strips), tasks), len(todo)):
+    for name, rows in count_parts(executor.map(partial(tabulate_glaciers, strips=strips), tasks, len(todo)), len(todo)):
         if isinstance(rows, Failure):
             value = f"block {name}: {rows.message}"
             raise StoreError(output.name, rule="the table was not made", value=value, fix="run the same line again")

@@ -58,11 +58,16 @@ class Executor:
     files: list[str] = field(default_factory=list)
     check_lock: Callable[[], None] = lambda: None
 
-    def map(self, function: Callable[..., Any], tasks: Iterable[tuple[str, tuple[Any, ...]]]) -> Iterator[Any]:
-        """Call a function with the arguments of each named task; yield name and result, or name and `Failure`."""
+    def map(
+        self, function: Callable[..., Any], tasks: Iterable[tuple[str, tuple[Any, ...]]], count: int | None = None
+    ) -> Iterator[Any]:
+        """Call a function with the arguments of each named task; yield name and result, or name and `Failure`.
+
+        An adaptive cluster grows by the `count` of the tasks.
+        """
         settings = asdict(options.current())
         calls = ((name, (function, settings, *arguments)) for name, arguments in tasks)
-        results = execute(_call, calls, client=self.client, workers=self.workers, files=self.files.copy)
+        results = execute(_call, calls, client=self.client, workers=self.workers, files=self.files.copy, n_tasks=count)
         with closing(results):
             for name, result in results:
                 self.check_lock()
@@ -131,7 +136,8 @@ def try_to_renew(
     # The record is shortened first: a file that is being replaced belongs to neither inputs.
     write_state(output, stage, done)
     try:
-        for name, result in count_parts(executor.map(function, ((name, arguments(name)) for name in todo)), len(todo)):
+        results = executor.map(function, ((name, arguments(name)) for name in todo), len(todo))
+        for name, result in count_parts(results, len(todo)):
             if isinstance(result, Failure):
                 failures[name] = result
             else:

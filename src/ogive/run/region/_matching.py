@@ -84,7 +84,7 @@ def match_units(
         (name, (plan.members[name], scenes, config, select_shapes(plan.members[name], plan.outlines)))
         for name, scenes in with_scenes.items()
     )
-    for name, result in count_parts(executor.map(survey_unit, tasks), len(with_scenes)):
+    for name, result in count_parts(executor.map(survey_unit, tasks, len(with_scenes)), len(with_scenes)):
         if isinstance(result, Failure):
             outcomes[name] = replace(outcomes[name], problem=str(translate(result.message)))
         else:
