@@ -30,6 +30,10 @@ KERNEL = {"chip": 24, "search": 5, "step": 8}
     [
         ("32TMS", "00.01", "2017-08-01", PLANET_DEM),
         ("32TMS", "02.14", "2021-03-29", PLANET_DEM),
+        ("32TMS", "03.00", "2021-03-29", PLANET_DEM),
+        ("N0300_T32TMS", "", "2015-12-16", PLANET_DEM),
+        ("33XWG", "03.01", "2020-07-01", PLANET_DEM),
+        ("", "03.00", "2020-07-01", PLANET_DEM),
         ("32TMS", "03.00", "2021-03-30", COPERNICUS_DEM),
         ("32TMS", "02.12", "2021-05-01", DURING_CHANGE),
         ("22WEB", "03.01", "2021-08-22", PLANET_DEM),

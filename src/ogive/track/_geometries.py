@@ -1,5 +1,6 @@
 """Pairs keep to one geometry of the provider, unless that would leave a gap in time."""
 
+import logging
 from typing import Any
 
 import numpy as np
@@ -7,14 +8,21 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._advice import advise
+from ..core._attrs import GEOMETRIES
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
 from ..errors import join_names
 from ..scenes.sensors._geometry import COLLECTIONS, COPERNICUS_DEM, JUMP_M, is_mixed, name_geometry
 from ._orbits import count_days
 
+log = logging.getLogger("ogive")
+
+_IDS = ("image_id1", "image_id2")
 ANY_GEOMETRY = "any_geometry"
 """Key in the `encoding` of a cube: pair its scenes regardless of their geometry, as older stores did."""
+STORED_GEOMETRIES = "stored_geometries"
+"""Key in the `encoding` of a cube, and column of its scene table: geometries by id that override the current rule."""
 _MAX_GAP_DAYS = 30.0
 """A longer gap is bridged by pairs of any baseline: it would empty a window of a series."""
 _MAX_SHORT_DAYS = 100.5
@@ -24,7 +32,26 @@ _MAX_SHORT_DAYS = 100.5
 def name_geometries(scenes: pd.DataFrame) -> NDArray[Any]:
     """Return the geometry of each row of a scene table."""
     columns = (scenes[name].to_numpy() for name in ("id", "sensor", "processing_baseline", "datetime"))
-    return np.array(list(map(name_geometry, *columns)), object)
+    names = np.array(list(map(name_geometry, *columns)), object)
+    stored = scenes.get(STORED_GEOMETRIES)
+    return names if stored is None else np.where(stored.isna(), names, stored.to_numpy(object))
+
+
+def restore_geometries(cube: xr.Dataset, stored: xr.Dataset) -> xr.Dataset:
+    """Return a cube whose scenes have the geometries with which matches were begun, and warn where those are wrong."""
+    if GEOMETRIES[0] not in stored.variables:
+        return cube
+    ids, names = (np.concatenate([stored[name].values for name in pair]) for pair in (_IDS, GEOMETRIES))
+    begun = dict(zip(ids.tolist(), names.tolist(), strict=True))
+    scenes = [cube[name].values for name in ("scene_id", "sensor", "processing_baseline", "time")]
+    current = zip(scenes[0], map(name_geometry, *scenes), strict=True)
+    if not (wrong := {scene: begun[scene] for scene, name in current if begun.get(scene, name) != name}):
+        return cube
+    text = "the matches were begun with another elevation model for %s, so they may hide a jump of the ice. Fix: %s"
+    log.warning(text, join_names(wrong), advise("pass {overwrite=True}"))
+    cube = cube.copy()
+    cube.encoding = {**cube.encoding, STORED_GEOMETRIES: wrong}
+    return cube
 
 
 def keeps_geometry(scenes: Any, reference: str | None) -> bool:

@@ -20,7 +20,7 @@ from ..errors import GridError, PairError, join_names
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import DATE_ONLY_ERROR_H
 from ..scenes.search import scene_table
-from ._geometries import describe_mixed, name_geometries
+from ._geometries import STORED_GEOMETRIES, describe_mixed, name_geometries
 from ._orbits import warn_of_parallax
 from ._overpasses import earlier_pairs
 
@@ -56,6 +56,8 @@ def build_scene_table(scenes: Scenes) -> pd.DataFrame:
             }
         )
         table["footprint"] = _footprints_in_cube(scenes)
+        if stored := scenes.encoding.get(STORED_GEOMETRIES):
+            table[STORED_GEOMETRIES] = table["id"].map(stored)
     else:
         table = scenes.reset_index(drop=True).copy() if isinstance(scenes, pd.DataFrame) else scene_table(scenes)
         details = table.attrs.pop(_footprints.DETAILS_ATTR, {})

@@ -34,6 +34,7 @@ from ..kernels import GRADIENT, KERNELS, NCC, Custom, Guided, Kernel, Multipass,
 from ..scenes.sensors._geometry import name_geometry
 from . import blocks as block_layer
 from . import radar
+from ._geometries import STORED_GEOMETRIES
 from ._ice import IceMask, read_ice
 from ._metres import convert_to_velocity, wrap_pair_factors
 from ._own_pixels import list_pixel_sizes, plan_own_pixels
@@ -418,7 +419,8 @@ def _pair_coordinates(cube: xr.Dataset, pairs: pd.DataFrame) -> dict[str, Any]:
         cube[name].values if name in cube.coords else np.full(cube.sizes["time"], "")
         for name in ("scene_id", "sensor", "processing_baseline", "time")
     )
-    geometries = np.array(list(map(name_geometry, *about)), object)
+    stored = cube.encoding.get(STORED_GEOMETRIES, {})
+    geometries = np.array([stored.get(scene[0]) or name_geometry(*scene) for scene in zip(*about, strict=True)], object)
     for k, position in (("1", "i1"), ("2", "i2")):
         at = pairs[position].to_numpy()
         coordinates[f"image_id{k}"] = cube["scene_id"].values[at]

@@ -49,11 +49,12 @@ def name_geometry(name: Any, sensor: Any, baseline: Any, date: np.datetime64) ->
     major = int(stated[1]) if stated and int(stated[1]) != _USER_BASELINE else None
     if date >= SENTINEL2_REFINED or (major or 0) >= 4:
         return COPERNICUS_DEM
-    if date >= _FIRST_CHANGE or major == 3:
+    # An archive that makes Level-2A itself states the baseline of its own processor, which may be older or newer than
+    # that of the Level-1C, whose geometry it keeps. So baseline 03 says nothing about an earlier acquisition.
+    if date >= _FIRST_CHANGE:
         if not (tile := re.search(definition.tile_pattern, str(name))):
             return DURING_CHANGE
         zone, band = int(tile[1][:-3]), tile[1][-3]
-        # An archive that makes Level-2A itself states the baseline of its own processor, which may be older.
         if zone in _FIRST_ZONES and "H" <= band <= "W" and major in (3, None):
             return COPERNICUS_DEM
         if zone in _BORDER_ZONES and band >= "H":
