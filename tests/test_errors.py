@@ -58,6 +58,16 @@ def test_folders_do_not_crowd_out_what_a_library_says(tmp_path, depth) -> None:
         og.search(folder / "ice.gpkg", source=folder)
 
 
+def test_the_hint_at_a_missing_plugin_stays_complete() -> None:
+    hint = (
+        "It could have been recognized by driver JP2OpenJPEG, but plugin gdal_JP2OpenJPEG.so is not available in your "
+        "installation. You may install it with 'conda install -c conda-forge libgdal-jp2openjpeg'."
+    )
+    reason = "not recognized as being in a supported file format."
+    cause = OSError(f"'{'/scenes' * 40}/a.jp2' {reason} {hint} The GDAL_DRIVER_PATH configuration option is not set.")
+    assert OgiveError("file", value=cause).value == f"'/.../a.jp2' {reason} {hint}"
+
+
 @pytest.mark.parametrize(
     ("path", "shortened"),
     [

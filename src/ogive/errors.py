@@ -25,6 +25,10 @@ _MAX_NESTED_CHARS = 2000
 _FOUND, _FIX_SEPARATOR = " (found ", ". Fix: "
 _SEE_CAUSE = " See previous exception for details."
 """Suffix of rasterio messages whose reason is only in the chained exception."""
+_PLUGIN_HINT = re.compile(
+    r"It could have been recognized by driver \w+, but plugin .{,300}?installation\.(?: You .{,200}?'\.)?"
+)
+"""GDAL's hint at a driver that is packaged separately; it may hold the command that installs it."""
 _FOLDERS = re.compile(r"""(?<!/)(?:[/\\][^/\\'":\n]*[^/\\'":\s]){2,}(?=[/\\])""")
 _short_repr = reprlib.Repr()
 _short_repr.maxstring = _short_repr.maxother = _short_repr.maxlong = QUOTED
@@ -78,12 +82,16 @@ def get_message(error: object) -> str:
 def diagnosis(text: str) -> str:
     """Shorten a library's message. Folders are dropped first, because they would crowd out the reason.
 
+    GDAL's hint at a missing plugin stays complete.
+
     Examples
     --------
     >>> diagnosis(f"'{'/my data' * 30}/ice.gpkg' is no database")
     "'/.../ice.gpkg' is no database"
     """
     text = text.replace(_SEE_CAUSE, "")
+    if _FIX_SEPARATOR not in text and (hint := _PLUGIN_HINT.search(text)):
+        return Quoted(f"{diagnosis(text[: hint.start()])}{hint[0]}")
     if len(text) > QUOTED and _FIX_SEPARATOR not in text:
         text = _FOLDERS.sub("/...", _shorten(text, _MAX_NESTED_CHARS))
     return quote_value(text)

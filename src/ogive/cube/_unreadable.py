@@ -14,14 +14,13 @@ from ..core._inputs.urls import is_url
 from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
 from ._io.assets import Asset
+from ._io.cache_policy import run_scope
 from ._io.read import is_missing, read
 from ._stack import Scene, SceneStack
 
 _ABSENT_PATTERN = re.compile(r"HTTP response code: 4\d\d|key does not exist|Access ?Denied")
 _PROBE_SCENES = 8
 """Other scenes, from all years of a cube, that are probed before its archive counts as unreachable."""
-_reachable_cubes: set[tuple[str, str]] = set()
-"""Cubes of which this process has read a scene, by the addresses of their first and last scenes."""
 
 
 def assert_archive_reachable(images: Any, error: ReadError) -> None:
@@ -68,15 +67,11 @@ def _unreachable_error(error: ReadError, rule: str, fix: str) -> ReadError:
 
 
 def _any_other_is_readable(stack: SceneStack, unreadable_scene: str) -> bool:
-    assets = [scene.bands[0].asset for scene in stack.scenes]
-    cube_key = assets[0].url, assets[-1].url
-    if cube_key not in _reachable_cubes:
-        others = [scene for scene, asset in zip(stack.scenes, assets, strict=True) if asset.scene != unreadable_scene]
-        sample = others[:: max(1, -(-len(others) // _PROBE_SCENES))]
-        if not any(is_readable(stack, scene, scene.bands[0].asset) for scene in sample):
-            return False
-        _reachable_cubes.add(cube_key)
-    return True
+    """Probe the archive now, and past all caches: it may have closed since the last block."""
+    others = [scene for scene in stack.scenes if scene.bands[0].asset.scene != unreadable_scene]
+    sample = others[:: max(1, -(-len(others) // _PROBE_SCENES))]
+    with run_scope(""):
+        return any(is_readable(stack, scene, scene.bands[0].asset) for scene in sample)
 
 
 def is_absent_error(error: str, url: str) -> bool:

@@ -30,6 +30,7 @@ from ...errors import ItemError, ParameterError, ReadError, SearchError, join_na
 from ...scenes import _acquisitions, _assets, sensors
 from ...scenes._files import layers
 from ...scenes._files.dates import Dates
+from ...scenes._files.drivers import MissingDriverError
 from ...scenes._remote import signing
 from ...scenes._remote.signing import Sign, needs_payment_consent
 from .assets import Asset, check_asset_href
@@ -208,7 +209,7 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
                 rasterio.Env(**sidecars),
             ):
                 return hedge(signed.href, describe, kind="header")
-        except ItemError:
+        except (ItemError, MissingDriverError):
             raise
         except READ_ERRORS as error:
             cause = error

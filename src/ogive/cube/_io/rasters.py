@@ -34,7 +34,7 @@ from ...core._crs import get_transformer
 from ...core._inputs.urls import is_url
 from ...errors import GridError, ItemError
 from ...scenes import _assets, sensors
-from ...scenes._files.drivers import assert_safe_vrt, driver_of
+from ...scenes._files.drivers import assert_driver, assert_safe_vrt, driver_of
 from .assets import Asset, Reader, compare_grids
 from .hedging import hedge
 
@@ -376,6 +376,7 @@ def open_raster(href: str, member: str = "", *, address: str = "") -> Iterator[A
         if name != href or is_url(href) or ".." in member.split("/") or "}" in name:
             raise ItemError(f"file {name}", rule="must be an archive on this machine", value=member, fix="unpack it")
         name = address = f"/vsitar/{{{href}}}/{member.removeprefix('./')}"
+    assert_driver(name)
     driver = driver_of(name)
     if driver == "VRT":
         assert_safe_vrt(name)

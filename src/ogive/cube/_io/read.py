@@ -18,9 +18,10 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.errors import RasterioError
 
-from ...core._inputs.urls import is_url, strip_secrets
+from ...core._inputs.urls import is_http, is_url, strip_secrets, strip_signature
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries
 from ...errors import GridError, Quoted, ReadError, diagnosis, quote_value
+from ...scenes._files.drivers import MissingDriverError, assert_driver
 from ...scenes._remote.signing import REQUESTER_PAYS_FIX, Sign, needs_payment_consent, s3_settings
 from . import cache_policy
 from .assets import Asset, Reader, touches
@@ -32,7 +33,11 @@ log = logging.getLogger("ogive")
 
 READ_ERRORS = (OSError, RuntimeError, ValueError, RasterioError)
 """The exceptions with which a reader reports a failed read."""
+EXPIRED_FIX = "its link has probably expired: sign the items again, then run the same line again"
+_ACCESS_FIX = "check the address, the file and the access rights, then run the same line again"
 _HTTP_DENIED = (401, 403)
+_HTTP_EXPIRED = (400, *_HTTP_DENIED)
+"""An expired link gets 403 from Azure and S3, but 400 from Google, and from S3 if its temporary keys have ended."""
 
 
 def read(
@@ -57,11 +62,13 @@ def read(
     ------
     ReadError
         After the last attempt; names scene, URL (without its query), window and cause, and whether it is `permanent`.
+        At once, if GDAL lacks the driver of the file.
     """
     if not touches(asset.geobox, window):
         return np.full(window.shape, np.nan, np.float32)
     if needs_payment_consent(asset.href, sign):
         raise requester_pays_error(asset)
+    assert_driver(asset.url)
     retries = Retries(f"scene {asset.scene}")
     attempt = 0 if cache_policy.is_fresh(asset.href) else 1  # attempt 0 relies on GDAL's cache
     while True:
@@ -72,7 +79,7 @@ def read(
             if attempt > 0:
                 cache_policy.mark_fresh(asset.href)
             return values
-        except GridError:
+        except (GridError, MissingDriverError):
             raise
         except READ_ERRORS as error:
             cause = error
@@ -140,15 +147,14 @@ def _read_download(
 def _read_error(error: Exception, asset: Asset, window: GeoBox, sign: Sign | None) -> ReadError:
     """Build the error of a failed read; it is `permanent` if retrying cannot help."""
     cause = _describe_causes(error)
+    is_expired = sign is None and _has_signature(asset) and _parse_status(cause) in _HTTP_EXPIRED
     return ReadError(
         f"scene {asset.scene}",
         rule="its pixels must be readable",
         value=Quoted(
             f"{quote_value(asset.url)}, window {_describe_window(window)}: {type(error).__name__}: {diagnosis(cause)}"
         ),
-        fix=BUSY_FIX
-        if isinstance(error, BusyError)
-        else "check the address, the file and the access rights, then run the same line again",
+        fix=BUSY_FIX if isinstance(error, BusyError) else EXPIRED_FIX if is_expired else _ACCESS_FIX,
         scene=asset.scene,
         url=asset.url,
         window=_describe_window(window),
@@ -167,17 +173,25 @@ def _describe_causes(error: Exception) -> str:
 def is_permanent(error: Exception, asset: Asset, sign: Sign | None) -> bool:
     """Decide whether a failure is permanent: retrying a missing file only wastes minutes on a large cube.
 
-    A denial is permanent only for unsigned addresses: object stores respond with 401 or 403 to an expired token, and
-    S3 to expired credentials.
+    A denial is permanent only for a request without credentials. Those of a signer, of a link that was signed
+    beforehand, and of a bucket's user can all expire.
     """
     if isinstance(error, BusyError):
         return False
     cause = _describe_causes(error)
-    status = re.search(r"HTTP response code: (\d+)", cause)
-    if status:
-        denied = int(status[1]) in _HTTP_DENIED and sign is None and not asset.href.startswith("s3://")
-        return int(status[1]) in HTTP_MISSING or denied
+    if status := _parse_status(cause):
+        is_anonymous = sign is None and is_http(asset.href) and not _has_signature(asset)
+        return status in HTTP_MISSING or (status in _HTTP_DENIED and is_anonymous)
     return is_missing(cause, asset.href) or (is_url(asset.href) and "The specified key does not exist" in cause)
+
+
+def _parse_status(cause: str) -> int | None:
+    match = re.search(r"HTTP response code: (\d+)", cause)
+    return int(match[1]) if match else None
+
+
+def _has_signature(asset: Asset) -> bool:
+    return strip_signature(asset.href) != asset.href
 
 
 def is_missing(error: str, url: str) -> bool:

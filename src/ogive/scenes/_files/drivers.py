@@ -1,16 +1,22 @@
 """The GDAL driver of an image file, and the check that a VRT refers only to local images."""
 
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 import rasterio
+from rasterio.session import DummySession
 
 from ...core._inputs.urls import is_in_folder, is_url
-from ...errors import ItemError
+from ...errors import ItemError, ReadError
 from .product_names import parse_xml
 
-_DRIVERS = {".jp2": "JP2OpenJPEG", ".j2k": "JP2OpenJPEG", ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT"}
+JPEG_2000 = "JP2OpenJPEG"
+_DRIVERS = {".jp2": JPEG_2000, ".j2k": JPEG_2000, ".png": "PNG", ".jpg": "JPEG", ".jpeg": "JPEG", ".vrt": "VRT"}
 """Drivers of images that are not GeoTIFF. Other GDAL formats are excluded: they can refer to other files and URLs."""
+
+
+class MissingDriverError(ReadError):
+    """This installation of GDAL cannot read the format of a file; the file itself may be sound."""
 
 
 def driver_of(name: str) -> str:
@@ -22,6 +28,29 @@ def driver_of(name: str) -> str:
     ('PNG', 'GTiff')
     """
     return _DRIVERS.get(Path(name).suffix.lower(), "GTiff")
+
+
+def assert_driver(name: str) -> None:
+    """Refuse a JPEG 2000 file if GDAL lacks its driver, which conda-forge packages separately.
+
+    Raises
+    ------
+    MissingDriverError
+    """
+    if driver_of(name) == JPEG_2000 and JPEG_2000 not in _list_drivers():
+        raise MissingDriverError(
+            f"file {Path(name).name}",
+            rule=f"is JPEG 2000, which needs GDAL's driver {JPEG_2000}",
+            value=f"GDAL {rasterio.__gdal_version__} without it",
+            fix="conda install -c conda-forge libgdal-jp2openjpeg, also in the image of any workers; restart Python",
+            url=name,
+        )
+
+
+@cache
+def _list_drivers() -> frozenset[str]:
+    with rasterio.Env(session=DummySession()) as environment:
+        return frozenset(environment.drivers())
 
 
 @lru_cache(maxsize=4096)
@@ -60,5 +89,6 @@ def assert_safe_vrt(path: str) -> None:
             )
         if driver_of(target.name) == "VRT":
             raise ItemError(what, rule="must name images", value=name, fix="gdal_translate it to a GeoTIFF")
+        assert_driver(target.name)
         with rasterio.open(target, driver=driver_of(target.name)):
             pass

@@ -18,7 +18,7 @@ from rasterio.windows import Window
 
 from ...errors import ItemError
 from .. import _assets
-from .drivers import assert_safe_vrt, driver_of
+from .drivers import MissingDriverError, assert_driver, assert_safe_vrt, driver_of
 from .raw_geometry import assert_not_raw
 
 _CORNER_PX = 8
@@ -145,6 +145,7 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
 @contextmanager
 def open_image(path: Path, member: str = "") -> Iterator[Any]:
     """Open an image with rasterio; raise ItemError if it cannot be opened or read."""
+    assert_driver(member or path.name)
     try:
         with warnings.catch_warnings():  # missing georeferencing is reported later, with a better message
             warnings.simplefilter("ignore", NotGeoreferencedWarning)
@@ -155,6 +156,8 @@ def open_image(path: Path, member: str = "") -> Iterator[Any]:
                 driver=driver_of(member or path.name),
             ) as file:
                 yield file
+    except MissingDriverError:
+        raise
     except (RasterioError, OSError) as error:
         with suppress(OSError), path.open("rb") as start:
             if start.read(200).lstrip(b"\xef\xbb\xbf \t\r\n").lower().startswith((b"<!doctype html", b"<html")):

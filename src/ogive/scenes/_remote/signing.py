@@ -18,6 +18,7 @@ import requests
 
 from ...core import options
 from ...core._advice import advise, register_stored
+from ...core._inputs.urls import strip_signature
 from ...core._runtime.retries import BusyError, raise_if_busy
 from ...errors import ParameterError
 from .. import sensors
@@ -61,7 +62,7 @@ class TokenSigner:
     limit: Limit | None = None
 
     def __call__(self, href: str) -> str:
-        """Return the URL with a token that is not about to expire."""
+        """Return the URL with a token that is not about to expire, in place of any that it has."""
         parts = urlsplit(href)
         hostname = parts.hostname or ""
         if not hostname.endswith(self.host):
@@ -71,7 +72,8 @@ class TokenSigner:
             token, expiry = _tokens.get(token_url, ("", 0.0))
             if expiry - _EXPIRY_MARGIN_S < time.time():
                 token, expiry = _tokens[token_url] = _request_token(token_url)
-        return f"{href}{'&' if parts.query else '?'}{token}"
+        href = strip_signature(href)
+        return f"{href}{'&' if '?' in href else '?'}{token}"
 
 
 def _request_token(token_url: str) -> tuple[str, float]:

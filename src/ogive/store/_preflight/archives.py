@@ -18,8 +18,9 @@ from ...core._inputs.urls import is_url
 from ...core._runtime.retries import BUSY_FIX
 from ...cube._io.assets import Asset, Reader
 from ...cube._io.environment import SHORT_TIMEOUT_S
-from ...cube._io.read import read, requester_pays_error
+from ...cube._io.read import EXPIRED_FIX, read, requester_pays_error
 from ...errors import ReadError, StoreError
+from ...scenes._files.drivers import JPEG_2000, MissingDriverError, assert_driver, driver_of
 from ...scenes._remote.signing import Sign, needs_payment_consent
 from .shared_files import find_scene_files
 
@@ -34,7 +35,7 @@ _Scene = tuple[Reader, Asset, Sign | None]
 
 
 class OutOfReachError(StoreError):
-    """No scene of an archive can be read."""
+    """No scene of an archive, or of a format, can be read."""
 
 
 def assert_paid(ds: xr.Dataset) -> None:
@@ -50,7 +51,7 @@ def assert_paid(ds: xr.Dataset) -> None:
 
 
 def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, Any]]]) -> None:
-    """Refuse an archive of which no scene can be read where blocks are computed.
+    """Refuse an archive or a format of which no scene can be read where blocks are computed.
 
     Parameters
     ----------
@@ -63,8 +64,14 @@ def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, A
     ------
     OutOfReachError
     """
+    files = find_scene_files(ds).values()
+    jpeg_2000 = [(JPEG_2000, (asset.url,)) for _, _, asset in files if driver_of(asset.url) == JPEG_2000]
+    for _, error in execute(_find_driver_error, jpeg_2000[:1]) if jpeg_2000 else ():
+        if isinstance(error, MissingDriverError):
+            rule = "cannot be read where blocks are computed; none was begun"
+            raise OutOfReachError("scenes", rule=rule, value=error.problem, fix=error.fix)
     archives: dict[str, list[_Scene]] = {}
-    for stack, scene, asset in find_scene_files(ds).values():
+    for stack, scene, asset in files:
         if is_url(asset.href) and asset == scene.bands[0].asset:
             archives.setdefault(urlsplit(asset.href).netloc, []).append((stack.reader, asset, scene.sign))
     if not archives:
@@ -84,8 +91,16 @@ def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, A
                 f"archive {name}",
                 rule="no scene of it can be read where blocks are computed; none was begun",
                 value=error.problem,
-                fix=BUSY_FIX if error.fix == BUSY_FIX else access_fix,
+                fix=error.fix if error.fix in (BUSY_FIX, EXPIRED_FIX) else access_fix,
             )
+
+
+def _find_driver_error(name: str) -> MissingDriverError | None:
+    try:
+        assert_driver(name)
+    except MissingDriverError as error:
+        return error
+    return None
 
 
 def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | None:
