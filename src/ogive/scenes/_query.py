@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +29,15 @@ class Needs:
         A server may omit all assets but these, the default bands and the masks. None: all are needed.
     select : callable
         Chooses among the scenes that pass the filters, while all versions of each are still there.
+    choose : callable
+        Returns one of the versions of an acquisition, which it receives with the best first.
     """
 
     skipped_sensors: tuple[str, ...] = ()
     max_cloud: float | None = None
     bands: tuple[str, ...] | None = None
     select: Callable[[list[pystac.Item]], list[pystac.Item]] = list
+    choose: Callable[[list[pystac.Item]], pystac.Item] = itemgetter(0)
 
 
 @dataclass(frozen=True)
@@ -49,7 +53,8 @@ class Query:
     """Search criteria; None means no restriction.
 
     `files` is the folder in which a file of items may name images. `make_stop_test` returns a function that receives
-    page after page and returns True when no more pages are needed.
+    page after page and returns True when no more pages are needed. `collections` are requested from an API in place
+    of those of the sensors.
     """
 
     region: BaseGeometry | None
@@ -61,6 +66,7 @@ class Query:
     make_stop_test: Callable[[], Callable[[Sequence[pystac.Item]], bool]] | None = None
     limit: int | None = None
     needs: Needs = field(default_factory=Needs)
+    collections: tuple[str, ...] = ()
 
 
 def parse_interval(value: Any) -> tuple[TimeBound, TimeBound]:

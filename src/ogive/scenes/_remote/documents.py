@@ -88,6 +88,21 @@ def parse_items(doc: Any, name: str) -> list[pystac.Item]:
     return items
 
 
+def read_count(page: Any) -> int:
+    """Return the number of matches that a page of a search states; 0 if it states none.
+
+    Examples
+    --------
+    >>> read_count({"numberMatched": 250}), read_count({"context": {"matched": 7}}), read_count({"context": None})
+    (250, 7, 0)
+    """
+    if not isinstance(page, dict):
+        return 0
+    context = page.get("context")
+    count = page.get("numberMatched") or (context.get("matched") if isinstance(context, dict) else 0)
+    return count if isinstance(count, int) else 0
+
+
 def iter_features(doc: Any) -> Iterator[dict[str, Any]]:
     """Yield the STAC items of a document: an item, a FeatureCollection, or a list of either (recorded pages)."""
     if isinstance(doc, list):

@@ -15,7 +15,7 @@ from ...core._advice import advise
 from ...core._inputs.urls import strip_secrets
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries, raise_if_busy
 from ...errors import SearchError
-from .documents import decode_json
+from .documents import decode_json, read_count
 
 _TRANSIENT_ERRORS = (BusyError, requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError)
 _CHUNK_BYTES = 1 << 16
@@ -23,12 +23,19 @@ _CHUNK_BYTES = 1 << 16
 
 
 class HostIO(StacApiIO):
-    """STAC client I/O that is restricted to one host, including links and redirects."""
+    """STAC client I/O that is restricted to one host, including links and redirects.
+
+    Attributes
+    ----------
+    counts : list of int
+        The numbers of matches that responses have stated. pystac-client passes on no empty page, and so not its number.
+    """
 
     def __init__(self, url: str) -> None:
         self.timeout_s = options.current().timeout
         super().__init__(max_retries=Retry(0, read=False), timeout=self.timeout_s)
         self.host = urlsplit(url).netloc.rpartition("@")[2].lower()
+        self.counts: list[int] = []
         self.session.hooks["response"].append(self._check_redirect)
 
     def request(
@@ -92,6 +99,13 @@ class HostIO(StacApiIO):
         if isinstance(source, str):
             self._check_host(source)
         return super().read_text(source, *args, **kwargs)
+
+    def read_json(self, source: Any, *args: Any, **kwargs: Any) -> dict[str, Any]:
+        """Read the JSON at a URL, and record the number of matches that it states."""
+        document = super().read_json(source, *args, **kwargs)
+        if count := read_count(document):
+            self.counts.append(count)
+        return document
 
     def _check_redirect(self, response: requests.Response, **_: Any) -> None:
         if response.is_redirect:

@@ -21,12 +21,13 @@ from ...core import limits
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
 from ...core._runtime.progress import Progress
+from ...core._runtime.words import format_count
 from ...errors import OgiveError, SearchError
 from .. import _dem_products, sensors
 from .._antimeridian import cut_at_antimeridian, join_at_antimeridian
 from .._query import Query
 from . import endpoints, signing
-from .documents import make_hrefs_absolute, parse_items, read_catalogue
+from .documents import make_hrefs_absolute, parse_items, read_catalogue, read_count
 from .http import HostIO
 
 log = logging.getLogger("ogive")
@@ -74,7 +75,7 @@ def fetch_candidates(url: str, query: Query) -> list[pystac.Item]:
         doc = json.loads(stac_io.read_text(url))
         with wrap_parse_errors(f"source {safe_url}", SearchError):
             if isinstance(doc, dict) and "conformsTo" in doc:
-                items = _search_api(Client.open(url, stac_io=stac_io), url, query)
+                items = _search_api(stac_io, url, query)
                 endpoint = endpoints.find_endpoint(url)
                 further = endpoint.further if endpoint else {}
                 items = [item for item in items if not (item.collection_id in further and _is_incomplete(item))]
@@ -84,6 +85,7 @@ def fetch_candidates(url: str, query: Query) -> list[pystac.Item]:
             else:
                 catalogued = read_catalogue(doc, url, _StaticIO(stac_io), f"source {safe_url}")
                 items = parse_items(doc, safe_url) if catalogued is None else catalogued
+                _warn_if_incomplete(f"source {safe_url}", len(items), read_count(doc))
             return [make_hrefs_absolute(item, url, None) for item in items]
     except OgiveError:
         raise
@@ -98,10 +100,12 @@ def fetch_candidates(url: str, query: Query) -> list[pystac.Item]:
         stac_io.session.close()
 
 
-def _search_api(client: Client, url: str, query: Query) -> list[pystac.Item]:
+def _search_api(stac_io: HostIO, url: str, query: Query) -> list[pystac.Item]:
     """Search a STAC API, with as many of the query's criteria as it supports."""
+    client = Client.open(url, stac_io=stac_io)
     start, end = (time.isoformat().replace("+00:00", "Z") if time else ".." for time in query.interval)
-    conditions: dict[str, Any] = {"collections": _list_collections(client, url, query), "limit": ITEMS_PER_PAGE}
+    collections = list(query.collections) or _list_collections(client, url, query)
+    conditions: dict[str, Any] = {"collections": collections, "limit": ITEMS_PER_PAGE}
     if query.interval != (None, None):
         conditions["datetime"] = f"{start}/{end}"
     if query.region is not None:
@@ -112,7 +116,7 @@ def _search_api(client: Client, url: str, query: Query) -> list[pystac.Item]:
     asked = [
         sensor
         for sensor in sensors.sensors().values()
-        if any(name in level.collections for level in sensor.products for name in conditions["collections"])
+        if any(name in level.collections for level in sensor.products for name in collections)
     ]
     # These only save transfer: `search` applies every filter again.
     savings: dict[str, Any] = {}
@@ -126,7 +130,7 @@ def _search_api(client: Client, url: str, query: Query) -> list[pystac.Item]:
         savings["sortby"] = "+properties.datetime"
     while True:
         try:
-            return _fetch_pages(client, conditions | savings, url, query)
+            return _fetch_pages(client, stac_io, conditions | savings, url, query)
         except APIError as error:  # the API may offer an extension, but not for these fields
             if not savings or getattr(error, "status_code", None) != HTTPStatus.BAD_REQUEST:
                 raise
@@ -151,7 +155,9 @@ def _is_incomplete(item: pystac.Item) -> bool:
     return item.assets.keys().isdisjoint(keys) or sensors.mask_asset(item) is None
 
 
-def _fetch_pages(client: Client, conditions: Mapping[str, Any], url: str, query: Query) -> list[pystac.Item]:
+def _fetch_pages(
+    client: Client, stac_io: HostIO, conditions: Mapping[str, Any], url: str, query: Query
+) -> list[pystac.Item]:
     """Fetch the items of all pages, or of as many as the query needs."""
     what = f"search in {strip_secrets(url)}"
     limit = limits.UNBOUNDED if query.region is None and query.interval == (None, None) else limits.FOUND
@@ -159,6 +165,7 @@ def _fetch_pages(client: Client, conditions: Mapping[str, Any], url: str, query:
     features: list[dict[str, Any]] = []
     page_numbers: dict[str, int] = {}
     has_enough = query.make_stop_test() if query.make_stop_test is not None else None
+    stac_io.counts.clear()
     for number, page in enumerate(client.search(**conditions).pages_as_dicts(), 1):
         page_features = page["features"]
         page_ids = " ".join(str(feature.get("id")) for feature in page_features)
@@ -171,8 +178,7 @@ def _fetch_pages(client: Client, conditions: Mapping[str, Any], url: str, query:
             )
         page_numbers[page_ids] = number
         if has_enough is None:  # many servers report the total on the first page
-            matched = page.get("numberMatched") or (page.get("context") or {}).get("matched")
-            limit.check(matched if isinstance(matched, int) else 0, what)
+            limit.check(read_count(page), what)
         limit.check(len(features) + len(page_features), what)
         features += page_features
         if has_enough is not None and has_enough(
@@ -180,8 +186,19 @@ def _fetch_pages(client: Client, conditions: Mapping[str, Any], url: str, query:
         ):
             break
         progress.update(len(features), number)
+    else:  # pages that overlap hide as many items as they repeat
+        n_distinct = len({(str(feature.get("collection")), str(feature.get("id"))) for feature in features})
+        _warn_if_incomplete(what, n_distinct, next(iter(stac_io.counts), 0))
     # Items are built last: that is slower than fetching them, and wasted if a limit is exceeded.
     return [pystac.Item.from_dict(feature, root=client, preserve_dict=False) for feature in features]
+
+
+def _warn_if_incomplete(what: str, n_received: int, n_counted: int) -> None:
+    """Warn of missing items. That is no error, because some servers only estimate their count."""
+    if n_received < n_counted:
+        text = "%s: the server counted %s but sent only %d, so some may be missing. Fix: %s"
+        fix = "search again, or in several shorter periods or smaller areas"
+        log.warning(text, what, format_count(n_counted, "item"), n_received, fix)
 
 
 def _list_collections(client: Client, url: str, query: Query) -> list[str]:
