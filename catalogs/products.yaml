@@ -2,8 +2,9 @@
 # archive, so it is read from your disk: put it at these paths (a file, or a folder with one file for each region), or
 # name another one with og.catalog("products", rgi70_path=...), or with outlines= in ogive.search and in the run file.
 #
-# ITS_LIVE: itslive-cubes is the table of all cubes, with their addresses in zarr_url; itslive-cube is the one at the
-# address itslive_cube; itslive-mosaic and itslive-annual are mosaics of the region itslive_region.
+# ITS_LIVE: itslive-cubes is the static table of all cubes, with their addresses in zarr_url; itslive-cube is the one at
+# the address itslive_cube; itslive-mosaic and itslive-annual are mosaics of the region itslive_region.
+# ogive.itslive_cubes searches the STAC API at itslive_stac, and reads the table if that fails.
 #
 # region, region-mosaic and region-glaciers open your own run of a region, in the folder or bucket region_output.
 version: 2
@@ -26,6 +27,7 @@ user_parameters:
   rgi60_path: "~/.ogive/rgi60.gpkg"
   rgi70_path: "~/.ogive/rgi70.gpkg"
   itslive_url: "https://its-live-data.s3.amazonaws.com/datacubes/catalog_v02.json"
+  itslive_stac: "https://stac.itslive.cloud"
   itslive_cube: ""
   itslive_mosaics: "https://its-live-data.s3.amazonaws.com/velocity_mosaic/v2"
   itslive_region: RGI11A

@@ -1,15 +1,29 @@
-"""`itslive_cubes`: which published ITS_LIVE datacubes lie over an area. Their table comes with the catalogs."""
+"""`itslive_cubes`: which published ITS_LIVE datacubes lie over an area, by their STAC API or their static table."""
 
+import logging
+import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import geopandas as gpd
+import pystac
+from shapely.geometry.base import BaseGeometry
 
 from ..core._inputs.arguments import accepts_text
-from ..errors import SearchError, join_names
+from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._inputs.urls import is_http, strip_secrets
+from ..errors import ItemError, SearchError, join_names
+from ..scenes import sensors
+from ..scenes._acquisitions import footprint_of
+from ..scenes._query import Query
 from ..scenes.aoi import project_area, resolve_aoi
 from ._intake import open_catalog
 
+log = logging.getLogger("ogive")
+
+_COLLECTION = "itslive-cubes"
 _WHOLE = "EPSG:6933"
 """Equal areas, for shares of an area."""
 
@@ -23,7 +37,8 @@ def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = 
     aoi, outlines
         As in `ogive.search`.
     table : path or URL, optional
-        GeoJSON of the footprints; default: the published one, which `catalogs/products.yaml` names.
+        GeoJSON of the footprints, or a STAC API with the collection `itslive-cubes`. Default: the API of ITS_LIVE, and
+        with a warning its static table if the API fails; `catalogs/products.yaml` names both.
 
     Returns
     -------
@@ -34,7 +49,7 @@ def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = 
     Raises
     ------
     SearchError
-        The area cannot be understood, or the table cannot be read or lacks `zarr_url` or the code of the projection.
+        The area cannot be understood, or the source cannot be read, or lacks the addresses or projections of the cubes.
 
     Examples
     --------
@@ -50,8 +65,65 @@ def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = 
     [['http://a/east.zarr', 0.75], ['http://a/west.zarr', 0.25]]
     """
     area = resolve_aoi(aoi, outlines)
-    given = {} if table is None else {"itslive_url": str(table)}
-    entry = open_catalog("products", **given)["itslive-cubes"]
+    cubes = _list_cubes(area, table)
+    cubes = cubes[cubes.intersects(area)]
+    place = project_area(area, _WHOLE)
+    inside = cubes.geometry.to_crs(_WHOLE).intersection(place)
+    share = inside.area / place.area if place.area > 0 else inside.area + 1.0  # a point or a line is inside or not
+    epsg = cubes["epsg"].astype(str).str.removeprefix("EPSG:").astype(int)
+    out = gpd.GeoDataFrame({"zarr_url": cubes["zarr_url"], "epsg": epsg, "share": share}, geometry=cubes.geometry)
+    return out.sort_values(["share", "zarr_url"], ascending=[False, True], ignore_index=True)
+
+
+def _list_cubes(area: BaseGeometry, table: str | Path | None) -> gpd.GeoDataFrame:
+    """Return `zarr_url`, `epsg` and the footprint of at least the cubes over an area."""
+    if table is None:
+        try:
+            return _search_cubes(open_catalog("products").user_parameters["itslive_stac"], area)
+        except SearchError as error:
+            log.warning("ITS_LIVE cubes: taken from the static table, which may be outdated: %s", error.problem)
+    elif is_http(url := str(table)) and not re.search(r"\.[a-z]+$", urlsplit(url).path, re.IGNORECASE):
+        try:
+            return _search_cubes(url, area)
+        except SearchError:
+            with suppress(SearchError):  # a table need not have a suffix
+                return _read_table(table)
+            raise
+    return _read_table(table)
+
+
+def _search_cubes(url: str, area: BaseGeometry) -> gpd.GeoDataFrame:
+    from ..scenes._remote.stac_api import fetch_candidates  # only here: pystac-client takes seconds to load
+
+    what = f"ITS_LIVE cubes in {strip_secrets(url)}"
+    try:
+        items = fetch_candidates(url, Query(area, (None, None), None, (), None, collections=(_COLLECTION,)))
+    except ItemError as error:
+        raise SearchError(what, rule="must have addresses on the web", value=error.problem) from error
+    with wrap_parse_errors(what, SearchError):
+        rows = [(_find_store(item), sensors.epsg_of(item), footprint_of(item)) for item in items]
+    complete = [row for row in rows if all(row)]
+    if lacking := [item.id for item, row in zip(items, rows, strict=True) if not all(row)]:
+        rule = "must each have a Zarr asset, a projection and a footprint"
+        if not complete:
+            raise SearchError(what, rule=rule, value=join_names(lacking), fix="name the static table instead")
+        log.warning("%s: %s; left out %s", what, rule, join_names(lacking))
+    return gpd.GeoDataFrame(complete, columns=["zarr_url", "epsg", "geometry"], crs=4326).drop_duplicates("zarr_url")
+
+
+def _find_store(item: pystac.Item) -> str | None:
+    """Return the address of a cube: that of the asset `zarr`, or else of a Zarr store with the role `data`."""
+    stores = [
+        asset
+        for asset in item.assets.values()
+        if "data" in (asset.roles or ()) and asset.href.rstrip("/").endswith(".zarr")
+    ]
+    asset = item.assets.get("zarr") or next(iter(stores), None)
+    return None if asset is None else asset.href
+
+
+def _read_table(table: str | Path | None) -> gpd.GeoDataFrame:
+    entry = open_catalog("products", **({} if table is None else {"itslive_url": str(table)}))["itslive-cubes"]
     try:
         cubes = entry.read()
     except Exception as error:  # whatever GDAL or the connection says
@@ -64,13 +136,7 @@ def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = 
     exists = [name for name in cubes if str(name).startswith("datacube_e")]
     if exists:
         cubes = cubes[cubes[exists[0]] == 1]
-    cubes = cubes[cubes.intersects(area)]
-    place = project_area(area, _WHOLE)
-    inside = cubes.geometry.to_crs(_WHOLE).intersection(place)
-    share = inside.area / place.area if place.area > 0 else inside.area + 1.0  # a point or a line is inside or not
-    epsg = cubes[codes[0]].astype(str).str.removeprefix("EPSG:").astype(int)
-    out = gpd.GeoDataFrame({"zarr_url": cubes["zarr_url"], "epsg": epsg, "share": share}, geometry=cubes.geometry)
-    return out.sort_values(["share", "zarr_url"], ascending=[False, True], ignore_index=True)
+    return cubes.assign(epsg=cubes[codes[0]])
 
 
 __all__ = ["itslive_cubes"]
