@@ -225,6 +225,16 @@ def usable_share(
     ReadError
         A scene is temporarily unreadable.
     """
+    fractions, errors = preview_scenes(items, cube, band, sign)
+    for error in errors.values():
+        record_unreadable(error)
+    return pd.Series(fractions, name="usable")
+
+
+def preview_scenes(
+    items: Iterable[pystac.Item], cube: xr.Dataset, band: Any, sign: Sign | str | None
+) -> tuple[dict[str, float], dict[str, ReadError]]:
+    """Return the fractions of `usable_share` and the errors of the permanently unreadable scenes, both by id."""
     full = grids.geobox_of(cube)
     factor = max(1, min(16, min(full.shape) // 16))
     coarse = full.zoom_out(factor) if factor > 1 else full
@@ -232,20 +242,17 @@ def usable_share(
     preview = open_cube(
         items, band, grid=coarse, loader=with_overviews("odc"), resampling="nearest", sign=sign, cloud_mask=masked
     )
-    count = preview.sizes["time"]
-    fractions = [_usable_fraction(preview.isel(time=k)) for k in count_parts(range(count), count)]
-    return pd.Series(fractions, index=preview["scene_id"].values, name="usable")
-
-
-def _usable_fraction(scene: xr.Dataset) -> float:
-    try:
-        good = quality.usable(scene["mask"].values) & quality.finite(scene["image"].values)
-    except ReadError as error:
-        if not error.permanent:
-            raise
-        record_unreadable(error)
-        return math.nan
-    return float(good.mean())
+    fractions, errors = {}, {}
+    for k, scene in count_parts(enumerate(preview["scene_id"].values), preview.sizes["time"]):
+        try:
+            good = quality.usable(preview["mask"][k].values) & quality.finite(preview["image"][k].values)
+        except ReadError as error:
+            if not error.permanent:
+                raise
+            fractions[scene], errors[scene] = math.nan, error
+        else:
+            fractions[scene] = float(good.mean())
+    return fractions, errors
 
 
 def _acquisition_time(item: pystac.Item) -> np.datetime64:

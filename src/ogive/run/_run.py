@@ -26,7 +26,7 @@ from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
-from ..cube import open_cube, usable_share
+from ..cube import open_cube
 from ..errors import PairError, ParameterError, SearchError, StoreError, command, join_names
 from ..kernels import Multipass
 from ..scenes import sensors
@@ -43,9 +43,10 @@ from ._analyses.steps import check_result_names, prepare_analyses, write_store
 from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, map_motion, survey_speed
+from ._fallbacks import get_fallbacks, preview_run
 from ._html import reasons
 from ._schema.region import is_region
-from ._selection import NOTES, Selection
+from ._selection import Selection
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods
 from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
@@ -100,6 +101,7 @@ def prepare(
     """
     cube_section = config.cube
     config, items = resolve_config(config, items, kernel)
+    fallbacks = get_fallbacks(items)
     given, (config, polygon) = config, _resolve_outlines(config, items, read_pixels=check)
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
@@ -107,9 +109,9 @@ def prepare(
     cube = drop_scenes(cube, copies)
     if check:
         begin_step(f"reading previews of {format_count(len(items) - len(copies), 'scene')}")
-        usable_fraction = usable_share(
-            [item for item in items if item.id not in copies], cube, cube_section.band, sign=cube_section.sign
-        )
+        readable, usable_fraction = preview_run(config, items, fallbacks, cube, skip=copies)
+        if readable is not items:
+            items, cube = readable, drop_scenes(open_run_cube(config, readable), copies)
         if (usable_fraction > 0).sum() < 2:
             raise PairError(
                 "scenes",
@@ -196,7 +198,7 @@ def resolve_config(
     config = apply_stored_defaults(config)
     if kernel is None:
         config.make_kernel()  # validate the kernel before any search
-    items = _find(config, is_resumed=True) if items is None else items
+    items = find_for_run(config) if items is None else items
     return config.for_sensors(sensors.sensor_of(item).name for item in items), items
 
 
@@ -226,14 +228,23 @@ def find(config: RunConfig, *, source: Any = None) -> pystac.ItemCollection:
     return _find(config, source)
 
 
-def _find(config: RunConfig, source: Any = None, *, is_resumed: bool = False) -> pystac.ItemCollection:
+@advise_in(RUN_FILE)
+def find_for_run(config: RunConfig, source: Any = None, *, overwrite: bool = False) -> pystac.ItemCollection:
+    """Search as `find` does, but for the scenes that a begun run has matched; with `overwrite`, as for a new run."""
+    return _find(config, source, is_resumed=True, overwrite=overwrite)
+
+
+def _find(
+    config: RunConfig, source: Any, *, is_resumed: bool = False, overwrite: bool = False
+) -> pystac.ItemCollection:
     query = dict(config.search) | ({} if source is None else {"source": source})
     excluded_ids = set(query.pop("leave_out"))
     if source is None:
         config.search.require_area()
     glacier = find_glacier(config)  # so that a wrong one shows before the matching
     begin_step("searching for scenes" + (f" of {glacier}" if glacier is not None else ""))
-    selection = Selection(config, query.pop("source"), list_matched_scenes(config.output), is_resumed)
+    known = set() if overwrite else list_matched_scenes(config.output)
+    selection = Selection(config, query.pop("source"), known, is_resumed)
     try:
         scenes = search(**query, source=selection.narrow())
     except SearchError as error:
@@ -243,9 +254,7 @@ def _find(config: RunConfig, source: Any = None, *, is_resumed: bool = False) ->
     selected = [item for item in scenes if item.id not in excluded_ids]
     if not selected:
         raise SearchError("search.leave_out", rule="leaves no scene", value=f"{len(scenes)} found", fix="shorten it")
-    for note in (notes := selection.list_warnings(selected)):
-        log.warning("%s", note)
-    return pystac.ItemCollection(selected, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
+    return selection.collect(selected)
 
 
 def align_scenes(config: RunConfig, items: pystac.ItemCollection) -> pystac.ItemCollection:

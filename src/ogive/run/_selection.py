@@ -1,12 +1,15 @@
 """The scenes that runs, regions and the explorer take from a source, by the same two rules.
 
-Scenes whose reader pays are left out, unless the user has agreed. And where several collections hold an acquisition,
-a run stays with the product that it knows.
+Scenes whose reader pays are left out, unless the user has agreed. And where a source holds several products of an
+acquisition, a run stays with the one that it knows, or else takes the best that `search.leave_out` does not name. The
+others are its fallbacks (`_fallbacks.py`).
 """
 
+import logging
 from collections import defaultdict
-from collections.abc import Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import Any
 
 import pystac
@@ -15,17 +18,25 @@ from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count
-from ..errors import ItemError, SearchError
+from ..errors import ItemError, SearchError, join_names
 from ..scenes import _acquisitions, _assets, sensors
 from ..scenes._query import NarrowedSource, Needs
 from ..scenes._remote import endpoints, signing
 from ..scenes._remote.payment import costs_money
 from .config import RunConfig
 
+log = logging.getLogger("ogive")
+
 UNPAID = "in a bucket whose reader pays; to agree, set AWS_REQUEST_PAYER=requester"
 NOTES = "ogive:notes"
 """Key in the `extra_fields` of the scenes of a run: the warnings about payment, if there are any."""
 FREE_SCENES_FIX = advise('for free Landsat and Sentinel-2 L2A, set {source="planetary-computer"}')
+
+
+class FoundScenes(pystac.ItemCollection):
+    """The scenes of a run. `fallbacks` has the other products of their acquisitions, as in `Selection`."""
+
+    fallbacks: Mapping[str, Sequence[pystac.Item]] = MappingProxyType({})
 
 
 @dataclass
@@ -39,11 +50,16 @@ class Selection:
     known : set of str
         The ids of the scenes that the run has used so far.
     is_resumed : bool
-        The run must get its pairs again. If it has used none of an archive's further collections, they stay out.
+        The run must get its pairs again. If it has used none of an archive's further collections, they stay out, and
+        so does an unused product of an acquisition that `search.leave_out` names.
     max_cloud : float, optional
         Scenes that state more cloud are left out [percent].
     left_out : dict
         Ids of scenes by the reason why they are not used; filled by the searches.
+    fallbacks : dict
+        The products that may replace a chosen one, by its id, the best first; filled by the searches.
+    substitutes : set of str
+        Ids of the products that are chosen though `search.leave_out` names another of their acquisition; likewise.
     """
 
     config: RunConfig
@@ -52,11 +68,28 @@ class Selection:
     is_resumed: bool = False
     max_cloud: float | None = None
     left_out: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    fallbacks: dict[str, list[pystac.Item]] = field(default_factory=dict)
+    substitutes: set[str] = field(default_factory=set)
 
     def narrow(self, bands: tuple[str, ...] | None = None) -> NarrowedSource:
         """Return the source to search; see `Needs` for the bands."""
-        needs = Needs(self._list_unpaid_sensors(), self.max_cloud, bands, self._select)
+        needs = Needs(self._list_unpaid_sensors(), self.max_cloud, bands, self._select, self._choose)
         return NarrowedSource(expand_home(self.source), needs)
+
+    def collect(self, scenes: list[pystac.Item]) -> FoundScenes:
+        """Return the chosen scenes with their fallbacks and their notes, which are also logged."""
+        for note in (notes := self.list_warnings(scenes)):
+            log.warning("%s", note)
+        self.warn_of_substitutes()
+        found = FoundScenes(scenes, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
+        found.fallbacks = self.fallbacks
+        return found
+
+    def warn_of_substitutes(self) -> None:
+        """Warn that an acquisition stays in the run, in case the user has left out its product for its clouds."""
+        if self.substitutes:
+            text = "search.leave_out: other products of the same acquisitions are used; name them too to avoid that: %s"
+            log.warning(text, join_names(sorted(self.substitutes)))
 
     def describe_unsearched(self) -> list[str]:
         """Name the sensors that the archive is not asked for."""
@@ -95,7 +128,7 @@ class Selection:
             unused = set(endpoint.further) - {item.collection_id for item in items if item.id in self.known}
             items = [item for item in items if item.collection_id not in unused]
         selected = []
-        for item in _drop_other_products(items, {*self.known, *self.config.search.leave_out}):
+        for item in items:
             with wrap_parse_errors(f"item {item.id!r:.80}"):
                 if self.max_cloud is not None and sensors.cloud_cover(item) > self.max_cloud:
                     self.left_out[f"more than {self.max_cloud:.0f} % cloudy"].add(item.id)
@@ -105,31 +138,18 @@ class Selection:
                     selected.append(item)
         return selected
 
-
-def _drop_other_products(items: list[pystac.Item], ids: Set[str]) -> list[pystac.Item]:
-    """Drop the items that repeat, in another collection, the acquisition of an item with one of these ids."""
-    if not ids or len({item.collection_id for item in items}) < 2:
-        return items
-    with wrap_parse_errors("items"):
-        places = [(sensors.platform_of(item), _acquisitions.tile_of(item)) for item in items]
-        named = defaultdict(list)
-        for item, place in zip(items, places, strict=True):
-            if item.id in ids and place[1]:
-                named[place].append(item)
-        return [
-            item
-            for item, place in zip(items, places, strict=True)
-            if item.id in ids or not any(_is_other_product(item, other) for other in named[place])
-        ]
-
-
-def _is_other_product(item: pystac.Item, other: pystac.Item) -> bool:
-    collections = {item.collection_id, other.collection_id}
-    return (
-        len(collections) == 2
-        and _acquisitions.is_same_acquisition(item, other)
-        and any(collections <= set(level.collections) for level in sensors.products())
-    )
+    def _choose(self, versions: list[pystac.Item]) -> pystac.Item:
+        """Choose a product of an acquisition. If that is one of `search.leave_out`, the caller drops it."""
+        known = [item for item in versions if item.id in self.known]
+        excluded = [item for item in versions if item.id in self.config.search.leave_out]
+        allowed = [item for item in known or versions if item not in excluded]
+        if not allowed or (excluded and not known and self.is_resumed and self.known):
+            return (known or excluded)[0]
+        chosen, *others = allowed
+        if excluded and not known:
+            self.substitutes.add(chosen.id)
+        self.fallbacks[chosen.id] = [item for item in others if _list_images(item, self.config)]
+        return chosen
 
 
 def is_billed(item: pystac.Item, config: RunConfig) -> bool:

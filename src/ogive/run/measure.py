@@ -29,7 +29,7 @@ from ..track import describe_kernel, matcher
 from ..track.pairs import PairRules
 from ._advice import MEASURE
 from ._chain import run_area
-from ._run import check_output, find
+from ._run import check_output, find_for_run
 from ._schema.parsing import PATHS, convert_paths
 from ._steps.inputs import Inputs
 from ._steps.outlines import find_glacier_column
@@ -120,7 +120,7 @@ def measure(
 
     with show_steps("", progress), advise_in(MEASURE):
         check_output(config)
-        items = None if scenes is None else find(config, source=scenes)
+        items = None if scenes is None else find_for_run(config, scenes, overwrite=overwrite)
         with inputs.save():
             return run_area(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
 

@@ -34,7 +34,7 @@ from ..core._runtime.progress import begin_step, show_steps
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger, attributes_of
-from ..cube import open_cube, usable_share
+from ..cube import open_cube
 from ..cube._pixel_sizes import mark_own_pixels
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
@@ -56,6 +56,7 @@ from ._chain import Step, execute, plan_steps
 from ._defaults.choices import Choices, chooses_pairs, load_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._dispatch import run
+from ._fallbacks import get_fallbacks, preview_run
 from ._reporting import report
 from ._run import (
     client_of,
@@ -336,6 +337,7 @@ def _open_updated_cube(
 ) -> tuple[pystac.ItemCollection, xr.Dataset, Alignment]:
     """Return the aligned scenes, their cube on the run's grid without empty new scenes, and their shifts."""
     items, saved = find(config), None
+    fallbacks = get_fallbacks(items)
     with suppress(ParameterError):  # a damaged run.json is rewritten
         saved = changed_settings.read_saved_config(Path(config.output))
     image_grid = make_image_grid(stored, kernel.step, load_mask(config.output))
@@ -366,17 +368,14 @@ def _open_updated_cube(
                 requested = open_run_cube(config, [item for item in items if item.id in stored_scenes] or items)
             changed_settings.warn_if_area_grew(requested, stored)
     cube = on_grid(items)
+    copies = list_copies(items, cube, keep=stored_scenes)
+    readable, usable_fraction = preview_run(config, items, fallbacks, cube, skip=stored_scenes | copies)
+    if readable is not items:
+        items, cube = readable, on_grid(readable)
     if cube_section.resolution is None and not find_enforced_pixel(config, cube):
         cube = mark_own_pixels(cube)
-    copies = cube.encoding["copies"] = list_copies(items, cube, keep=stored_scenes)
-    cube = drop_scenes(cube, copies)
-    new_items = pystac.ItemCollection([i for i in items if i.id not in stored_scenes | copies], clone_items=False)
-    cube = (
-        without_empty(cube, usable_share(new_items, cube, cube_section.band, sign=cube_section.sign))
-        if len(new_items)
-        else cube
-    )
-    return items, cube, alignment
+    cube.encoding["copies"] = copies
+    return items, without_empty(drop_scenes(cube, copies), usable_fraction), alignment
 
 
 def _measure_misfit(

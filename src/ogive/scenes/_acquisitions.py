@@ -7,8 +7,9 @@ as two scenes they would give four pairs instead of one, and the inversion would
 import logging
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from operator import itemgetter
 from typing import Any
 
 import numpy as np
@@ -38,6 +39,7 @@ _MAX_CANDIDATES = 8
 """Most scenes of one platform and tile within that time: halves of a tile, and unrecognised versions."""
 _MIN_FOOTPRINT_IOU = 0.5
 """Intersection over union from which two footprints count as the same; halves of a tile stay below it."""
+_Choose = Callable[[list[pystac.Item]], pystac.Item]
 
 
 def select_matchable(items: Iterable[pystac.Item]) -> list[pystac.Item]:
@@ -166,8 +168,11 @@ def parse_tile(name: Any, sensor: Any, orbit: Any) -> str:
     return match[1].zfill(5) if match else ""
 
 
-def select_best_versions(items: Iterable[pystac.Item]) -> list[pystac.Item]:
-    """Select one item for each acquisition, by newest geometry, baseline and tier, and record how many it replaces."""
+def select_best_versions(items: Iterable[pystac.Item], choose: _Choose = itemgetter(0)) -> list[pystac.Item]:
+    """Select one item for each acquisition, and record how many it replaces.
+
+    Where there are several, `choose` receives them sorted by newest geometry, baseline and tier.
+    """
     versions: dict[str, list[list[pystac.Item]]] = defaultdict(list)
     for item in sorted(_fill_times(_merge_passes(list(items))), key=date_of):
         with wrap_parse_errors(f"item {item.id!r:.80}"):
@@ -180,7 +185,7 @@ def select_best_versions(items: Iterable[pystac.Item]) -> list[pystac.Item]:
             groups.append([item])
         else:
             matching.append(item)
-    return [_select_version(group) for groups in versions.values() for group in groups]
+    return [_select_version(group, choose) for groups in versions.values() for group in groups]
 
 
 def is_same_acquisition(item: pystac.Item, other: pystac.Item) -> bool:
@@ -227,12 +232,12 @@ def _platform_and_tile(name: str) -> tuple[str, str]:
     return (platform, tile) if tile else (name, "")
 
 
-def _select_version(versions: list[pystac.Item]) -> pystac.Item:
+def _select_version(versions: list[pystac.Item], choose: _Choose) -> pystac.Item:
     if len(versions) == 1:
         return versions[0]
-    latest = max(versions, key=_rank).clone()
-    latest.properties[REPLACED] = len(versions) - 1
-    return latest
+    chosen = choose(sorted(versions, key=_rank, reverse=True)).clone()
+    chosen.properties[REPLACED] = len(versions) - 1
+    return chosen
 
 
 def _rank(item: pystac.Item) -> tuple[bool, str, int, bool, str, str]:

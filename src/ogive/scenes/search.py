@@ -241,7 +241,7 @@ def _filter(items: Iterable[pystac.Item], query: Query) -> tuple[list[pystac.Ite
     removed["the rules of the run"] = len(by_id) - len(selected)
     of_one_level = _select_preferred_level(selected)
     removed["other level of the sensor"] = len(selected) - len(of_one_level)
-    scenes = _acquisitions.select_best_versions(of_one_level)
+    scenes = _acquisitions.select_best_versions(of_one_level, query.needs.choose)
     removed[_OLDER_VERSION] = len(of_one_level) - len(scenes)
     return scenes, +removed
 

@@ -9,8 +9,8 @@ import math
 import re
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Set
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Iterator, Set
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import pairwise, product
 from typing import Any
@@ -58,6 +58,8 @@ class UnitScenes:
     """Compressed items by their ids."""
     billed: int = 0
     """The number of those whose transfer the user pays."""
+    fallbacks: dict[str, dict[str, bytes]] = field(default_factory=dict)
+    """For the id of a scene, the other products of its acquisition: compressed items by their ids, the best first."""
 
     @property
     def name(self) -> str:
@@ -71,9 +73,26 @@ class UnitScenes:
 
     def unpack(self) -> list[pystac.Item]:
         """Return the items, sorted by date and id."""
-        documents = (json.loads(zlib.decompress(data)) for data in self.packed.values())
-        items = [pystac.Item.from_dict(document, migrate=False, preserve_dict=False) for document in documents]
-        return sorted(items, key=lambda item: (_acquisitions.date_of(item), item.id))
+        return sorted(map(_unpack, self.packed.values()), key=lambda item: (_acquisitions.date_of(item), item.id))
+
+    def unpack_fallbacks(self, scene: str) -> list[pystac.Item]:
+        """Return the products that may replace the scene of this id, the best first."""
+        return list(map(_unpack, self.fallbacks.get(scene, {}).values()))
+
+    def find_replaced(self, previewed: Collection[str]) -> dict[str, str]:
+        """Find the scenes in whose place a unit has previewed a fallback: id -> id of the fallback."""
+        return {
+            scene: fallback
+            for scene, fallbacks in self.fallbacks.items()
+            for fallback in reversed(fallbacks)
+            if scene not in previewed and fallback in previewed
+        }
+
+    def replace_unreadable(self, previewed: Collection[str]) -> "UnitScenes":
+        """Return the scenes with the fallbacks that a unit has previewed in place of the unreadable ones."""
+        new_ids = self.find_replaced(previewed)
+        packed = {scene: data for scene, data in self.packed.items() if scene not in new_ids}
+        return replace(self, packed=packed | {new: self.fallbacks[old][new] for old, new in new_ids.items()})
 
 
 @dataclass
@@ -99,7 +118,7 @@ class Found:
 def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None, known: Set[str] = frozenset()) -> Found:
     """Search the years of a region, and those before and after them, for pairs that span the turn of a year.
 
-    The scenes that are `known` from earlier runs are not replaced by their products in another collection.
+    The scenes that are `known` from earlier runs are not replaced by other products of their acquisitions.
 
     Raises
     ------
@@ -133,7 +152,9 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None, known
             last_error = error
         else:
             for item in items:
-                _add_scene(found, item, config)
+                _add_scene(found, item, selection.fallbacks.get(item.id, ()), config)
+        selection.fallbacks.clear()  # they are compressed now
+    selection.warn_of_substitutes()
     if not any(found.by_year[year] for year in years):
         dated = f"scenes are from {join_names(map(str, sorted(+found.by_year)))}" if +found.by_year else ""
         causes = [
@@ -209,14 +230,14 @@ def _cut_into_squares(west: float, south: float, east: float, north: float) -> I
         }
 
 
-def _add_scene(found: Found, item: pystac.Item, config: RunConfig) -> None:
+def _add_scene(found: Found, item: pystac.Item, fallbacks: Iterable[pystac.Item], config: RunConfig) -> None:
     """Add a scene to its unit, or record why it is left out."""
     sensor = sensors.sensor_of(item)
     new = UnitScenes(sensor.name, _acquisitions.tile_of(item) if sensor.well_placed else "")
     if item.id in found.units.get(new.name, new).packed or item.id in config.search.leave_out:
         return
     try:
-        keys = list_image_keys(item, config)
+        list_image_keys(item, config)
     except ItemError:
         found.left_out["without the band to match"].add(item.id)
         return
@@ -225,13 +246,20 @@ def _add_scene(found: Found, item: pystac.Item, config: RunConfig) -> None:
     elif sensors.platform_of(item) == "landsat-7" and _acquisitions.date_of(item) > _LANDSAT_7_LOWERED:
         found.left_out[ADRIFT].add(item.id)
     else:
-        found.units.setdefault(new.name, new).packed[item.id] = _pack(item, [*keys, sensors.mask_asset(item)])
+        found.units.setdefault(new.name, new).packed[item.id] = _pack(item, config)
+        if packed := {fallback.id: _pack(fallback, config) for fallback in fallbacks}:
+            found.units[new.name].fallbacks[item.id] = packed
         found.units[new.name].billed += is_billed(item, config)
         found.by_year[_acquisitions.date_of(item).year] += 1
 
 
-def _pack(item: pystac.Item, keys: list[str | None]) -> bytes:
-    """Compress an item with these assets alone."""
+def _unpack(data: bytes) -> pystac.Item:
+    return pystac.Item.from_dict(json.loads(zlib.decompress(data)), migrate=False, preserve_dict=False)
+
+
+def _pack(item: pystac.Item, config: RunConfig) -> bytes:
+    """Compress an item with its matched bands and its mask alone."""
+    keys = [*list_image_keys(item, config), sensors.mask_asset(item)]
     needed = {_assets.split_key(item, key)[0] for key in keys if key}
     needed |= {part for key in needed for part in item.assets[key].extra_fields.get(_assets.PARTS, ())}
     document = item.to_dict(include_self_link=False, transform_hrefs=False)
