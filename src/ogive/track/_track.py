@@ -420,7 +420,7 @@ def _pair_coordinates(cube: xr.Dataset, pairs: pd.DataFrame) -> dict[str, Any]:
         for name in ("scene_id", "sensor", "processing_baseline", "time")
     )
     stored = cube.encoding.get(STORED_GEOMETRIES, {})
-    geometries = np.array([stored.get(scene[0]) or name_geometry(*scene) for scene in zip(*about, strict=True)], object)
+    geometries = np.array([stored.get(scene[0], name_geometry(*scene)) for scene in zip(*about, strict=True)], object)
     for k, position in (("1", "i1"), ("2", "i2")):
         at = pairs[position].to_numpy()
         coordinates[f"image_id{k}"] = cube["scene_id"].values[at]
