@@ -2,7 +2,10 @@
 
 from pathlib import Path
 from shutil import copyfile
+from unittest import mock
 
+import geopandas as gpd
+import numpy as np
 import pytest
 
 import ogive as og
@@ -103,3 +106,36 @@ def test_a_resumed_run_treats_the_copy_of_a_left_out_product_as_it_began(items, 
     begin(configure([*(items if had_copy else others), best], leave_out=[best.id]))
     run.run(configure([*items, best], leave_out=[best.id]), progress=False)
     assert list_matched_scenes("out") == list_ids(items if had_copy else others)
+
+
+@pytest.mark.slow
+def test_matches_that_were_begun_on_another_elevation_model_are_finished(items, caplog):
+    for item in items[:2]:
+        item.datetime = item.datetime.replace(year=2020)
+    config = configure(items).model_copy(update={"pairs": {"days": [1, 400]}})
+    with mock.patch("ogive.scenes.sensors._geometry._FIRST_CHANGE", np.datetime64("2015-01-01")):
+        begin(config)
+    run.run(config, progress=False)
+    assert og.open_velocity("out/matches.zarr")["vx"].notnull().any(["y", "x"]).values.tolist() == [True] * 6
+    assert f"another elevation model for {items[0].id}, {items[1].id}, so" in caplog.text
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_a_region_falls_back_and_keeps_that_product_until_it_is_overwritten(items, caplog):
+    best = reprocess(items[1])
+    ice = gpd.GeoDataFrame(geometry=[archive.GRID[24:72, 24:72].geographic_extent.geom], crs=4326)
+
+    def list_matched(**options):
+        settings = {name: SETTINGS[name] for name in ("kernel", "pairs")}
+        result = og.measure_region(ice, 2021, source=[*items, best], progress=False, **settings, **options)
+        assert "Unreadable" not in result.notes
+        matches = result.open_unit("32TPS")
+        return {*matches["image_id1"].values, *matches["image_id2"].values}
+
+    Path(best.assets["nir"].href).unlink()
+    assert list_matched() == list_ids(items)
+    assert f"{best.id} by {items[1].id}" in caplog.text
+    reprocess(items[1])
+    assert list_matched() == list_ids(items)
+    assert list_matched(overwrite=True) == list_ids([items[0], best, *items[2:]])

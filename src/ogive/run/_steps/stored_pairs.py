@@ -19,7 +19,7 @@ from ...core._storage._ledger import is_store
 from ...core._storage.paths import AnyPath, as_path
 from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
-from ...track._geometries import ANY_GEOMETRY
+from ...track._geometries import ANY_GEOMETRY, restore_geometries
 from ...track._orbits import is_assumed
 from ...track._overpasses import SceneCoverage
 from ...track._scenes import MATCHED_PAIRS, MAX_BASELINE_ERROR_FRACTION, build_scene_table
@@ -46,6 +46,7 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     if not is_store(storage_of(path)):
         return cube
     stored = store.open_velocity(path, partial=True)
+    cube = restore_geometries(cube, stored)
     if ORBITS[0] not in stored.variables:
         _warn_of_faults(cube, stored, path)
         cube = _with_encoding(cube, EVERY_TILE, True)

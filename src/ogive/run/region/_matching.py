@@ -27,7 +27,9 @@ from ...products.regional._tasks import Executor, Failure, describe_error
 from ...scenes._acquisitions import find_replacements
 from ...store._append import append, pair_names, pending_pairs, roll_back_append
 from ...track import track
+from ...track._geometries import restore_geometries
 from ...track.blocks import BATCH
+from .._fallbacks import warn_of_fallbacks
 from .._steps.stored_pairs import exclude_matched_cells, read_scene_dates
 from ..config import RunConfig
 from ._ice import select_shapes
@@ -89,6 +91,8 @@ def match_units(
             outcomes[name] = replace(outcomes[name], problem=str(translate(result.message)))
         else:
             save_unit(output, result[0])
+            warn_of_fallbacks(with_scenes[name].find_replaced(result[0].usable))
+            with_scenes[name] = with_scenes[name].replace_unreadable(result[0].usable)
             outcomes[name] = Outcome(result[0], unreadable=tuple(sorted(result[1])))
             if result[1]:
                 text = "unit %s: %s can never be read, and had to be left out: %s"
@@ -181,6 +185,7 @@ def match_unit(
         stored, dates = pair_names(old), read_scene_dates(old)
         if not is_finished(path):
             if known.issuperset(dates):
+                cube = restore_geometries(cube, old)
                 store.write(track_pairs(stored, []).assign_attrs(old.attrs), path, where=wanted, **options)
             else:
                 stored, dates = [], {}

@@ -4,6 +4,7 @@ import math
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from os.path import exists
 from typing import Any
 
@@ -22,6 +23,7 @@ from ...errors import PairError, ReadError
 from ...track import track
 from .._defaults.choices import Choices, choose
 from .._defaults.survey import Survey, survey_speed
+from .._fallbacks import preview_with_fallbacks
 from ..config import RunConfig
 from ._ice import add_ice_pixels
 from ._logs import only_new_warnings
@@ -65,8 +67,10 @@ def survey_unit(unit: Unit, scenes: UnitScenes, config: RunConfig, shapes: Any =
     """
     with only_new_warnings():
         unit = add_ice_pixels(unit, shapes, config)
-        items = select_scenes_on_ice(unit, scenes.unpack())
-        shares, errors = _preview(unit, [item for item in items if item.id not in unit.usable], config)
+        items = select_scenes_on_ice(unit, scenes.replace_unreadable(unit.usable).unpack())
+        new, preview = [item for item in items if item.id not in unit.usable], partial(_preview, unit, config=config)
+        shares, errors, replacements = preview_with_fallbacks(new, scenes.unpack_fallbacks, preview)
+        items = [replacements.get(item.id, item) for item in items]
         if 2 * len(errors) > len(items):
             raise next(iter(errors.values()))
         unit = replace(unit, usable=dict(sorted((unit.usable | shares).items())))
@@ -146,8 +150,6 @@ def _sample_windows(ice: NDArray[np.bool_], side: int) -> list[tuple[slice, slic
 
 def _preview(unit: Unit, items: list[pystac.Item], config: RunConfig) -> tuple[dict[str, float], dict[str, ReadError]]:
     """Return the share of the ice that each scene shows, and the errors of those that can never be read."""
-    if not items:
-        return {}, {}
     rows, columns = (k // _PREVIEW_CELLS for k in np.nonzero(unit.unpack_masks()[1]))
     top, left = int(rows.min()), int(columns.min())
     grid = unit.cells.zoom_out(_PREVIEW_CELLS)[top : int(rows.max()) + 1, left : int(columns.max()) + 1]
