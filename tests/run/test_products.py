@@ -12,7 +12,6 @@ import ogive as og
 from ogive import run
 from ogive.run._steps.scenes import list_matched_scenes
 from ogive.scenes.local import write_items
-from support import long
 from support.chaos import archive
 
 SETTINGS = {"kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8}, "pairs": {"days": [1, 12]}, "invert": None}
@@ -99,13 +98,12 @@ def test_a_run_keeps_its_products_until_it_is_overwritten(items):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("had_copy", [False, *long(True)])
-def test_a_resumed_run_treats_the_copy_of_a_left_out_product_as_it_began(items, had_copy):
+def test_a_copy_of_a_left_out_product_stays_out(items):
     best = reprocess(items[1])
     others = [items[0], *items[2:]]
-    begin(configure([*(items if had_copy else others), best], leave_out=[best.id]))
+    begin(configure([*others, best], leave_out=[best.id]))
     run.run(configure([*items, best], leave_out=[best.id]), progress=False)
-    assert list_matched_scenes("out") == list_ids(items if had_copy else others)
+    assert list_matched_scenes("out") == list_ids(others)
 
 
 @pytest.mark.slow

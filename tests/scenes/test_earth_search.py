@@ -139,18 +139,10 @@ def test_an_incomplete_product_displaces_no_whole_one(archive, asset):
     assert collections(run.find(configure())) == [OLD, OLD, NEW]
 
 
-def test_a_known_scene_does_not_return_under_another_id(archive):
+def test_a_known_or_excluded_scene_does_not_return_under_another_id(archive):
     assert collections(find_in_region({archive.features[1]["id"]})) == [OLD, OLD, NEW]
-
-
-def test_an_acquisition_is_left_out_once_all_its_products_are_named(archive, caplog):
-    old, new = (feature["id"] for feature in archive.features[1:3])
-    for names, expected in (([old, new], [OLD, NEW]), ([old], [OLD, NEW, NEW]), ([new], [OLD, OLD, NEW])):
-        caplog.clear()
-        assert collections(run.find(configure(leave_out=names))) == expected
-        assert collections(find_in_region(search={"leave_out": names})) == expected
-        warnings = [text for text in caplog.messages if text.startswith("search.leave_out")]
-        assert [text.split()[-1] for text in warnings] == 2 * list({old, new} - set(names))
+    for twin in archive.features[1:3]:
+        assert collections(run.find(configure(leave_out=[twin["id"]]))) == [OLD, NEW]
 
 
 def test_paid_scenes_are_left_out_everywhere(archive):

@@ -1,8 +1,8 @@
 """The scenes that runs, regions and the explorer take from a source, by the same two rules.
 
 Scenes whose reader pays are left out, unless the user has agreed. And where a source holds several products of an
-acquisition, a run stays with the one that it knows, or else takes the best that `search.leave_out` does not name. The
-others are its fallbacks (`_fallbacks.py`).
+acquisition, a run stays with the one that it knows, or else takes the best. The others are its fallbacks
+(`_fallbacks.py`). An acquisition of which `search.leave_out` names a product is left out whole.
 """
 
 import logging
@@ -18,7 +18,7 @@ from ..core._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count
-from ..errors import ItemError, SearchError, join_names
+from ..errors import ItemError, SearchError
 from ..scenes import _acquisitions, _assets, sensors
 from ..scenes._query import NarrowedSource, Needs
 from ..scenes._remote import endpoints, signing
@@ -50,16 +50,13 @@ class Selection:
     known : set of str
         The ids of the scenes that the run has used so far.
     is_resumed : bool
-        The run must get its pairs again. If it has used none of an archive's further collections, they stay out, and
-        so does an unused product of an acquisition that `search.leave_out` names.
+        The run must get its pairs again. If it has used none of an archive's further collections, they stay out.
     max_cloud : float, optional
         Scenes that state more cloud are left out [percent].
     left_out : dict
         Ids of scenes by the reason why they are not used; filled by the searches.
     fallbacks : dict
         The products that may replace a chosen one, by its id, the best first; filled by the searches.
-    substitutes : set of str
-        Ids of the products that are chosen though `search.leave_out` names another of their acquisition; likewise.
     """
 
     config: RunConfig
@@ -69,7 +66,6 @@ class Selection:
     max_cloud: float | None = None
     left_out: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     fallbacks: dict[str, list[pystac.Item]] = field(default_factory=dict)
-    substitutes: set[str] = field(default_factory=set)
 
     def narrow(self, bands: tuple[str, ...] | None = None) -> NarrowedSource:
         """Return the source to search; see `Needs` for the bands."""
@@ -80,16 +76,9 @@ class Selection:
         """Return the chosen scenes with their fallbacks and their notes, which are also logged."""
         for note in (notes := self.list_warnings(scenes)):
             log.warning("%s", note)
-        self.warn_of_substitutes()
         found = FoundScenes(scenes, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
         found.fallbacks = self.fallbacks
         return found
-
-    def warn_of_substitutes(self) -> None:
-        """Warn that an acquisition stays in the run, in case the user has left out its product for its clouds."""
-        if self.substitutes:
-            text = "search.leave_out: other products of the same acquisitions are used; name them too to avoid that: %s"
-            log.warning(text, join_names(sorted(self.substitutes)))
 
     def describe_unsearched(self) -> list[str]:
         """Name the sensors that the archive is not asked for."""
@@ -140,14 +129,11 @@ class Selection:
 
     def _choose(self, versions: list[pystac.Item]) -> pystac.Item:
         """Choose a product of an acquisition. If that is one of `search.leave_out`, the caller drops it."""
-        known = [item for item in versions if item.id in self.known]
-        excluded = [item for item in versions if item.id in self.config.search.leave_out]
-        allowed = [item for item in known or versions if item not in excluded]
-        if not allowed or (excluded and not known and self.is_resumed and self.known):
-            return (known or excluded)[0]
-        chosen, *others = allowed
-        if excluded and not known:
-            self.substitutes.add(chosen.id)
+        for ids in (self.known, self.config.search.leave_out):
+            if named := [item for item in versions if item.id in ids]:
+                versions = named
+                break
+        chosen, *others = versions
         self.fallbacks[chosen.id] = [item for item in others if _list_images(item, self.config)]
         return chosen
 

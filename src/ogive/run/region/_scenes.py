@@ -154,7 +154,6 @@ def find_scenes(config: RunConfig, outlines: Outlines, source: Any = None, known
             for item in items:
                 _add_scene(found, item, selection.fallbacks.get(item.id, ()), config)
         selection.fallbacks.clear()  # they are compressed now
-    selection.warn_of_substitutes()
     if not any(found.by_year[year] for year in years):
         dated = f"scenes are from {join_names(map(str, sorted(+found.by_year)))}" if +found.by_year else ""
         causes = [
