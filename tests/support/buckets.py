@@ -3,10 +3,15 @@
 import contextlib
 import logging
 import os
+import threading
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from unittest import mock
+from urllib.parse import urlsplit
 
 
 @contextlib.contextmanager
@@ -58,6 +63,62 @@ def bucket_server() -> Iterator[str]:
             made = urllib.request.Request(f"{endpoint}/glaciers", method="PUT")
             with urllib.request.urlopen(made, timeout=30):
                 yield "s3://glaciers"
+
+
+@dataclass
+class Front:
+    """A server in front of a bucket.
+
+    Attributes
+    ----------
+    url : str
+    refuse : callable
+        It gets each request, and returns a status and a body to answer with, or None to pass the request on.
+    """
+
+    url: str = ""
+    refuse: Callable[[BaseHTTPRequestHandler], tuple[int, bytes] | None] = lambda _: None
+
+
+@contextlib.contextmanager
+def bucket_front() -> Iterator[Front]:
+    """Put a server in front of that of `bucket_server`; it is the endpoint in the environment meanwhile."""
+    front, behind = Front(), urlsplit(os.environ["AWS_ENDPOINT_URL"]).netloc
+
+    class Handler(BaseHTTPRequestHandler):
+        def log_message(self, *_: object) -> None:
+            pass
+
+        def forward(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+            headers: dict[str, str] = {}
+            if refusal := front.refuse(self):
+                status, data = refusal
+            else:
+                with contextlib.closing(HTTPConnection(behind)) as connection:
+                    connection.request(self.command, self.path, body, dict(self.headers))
+                    response = connection.getresponse()
+                    status, headers, data = response.status, dict(response.getheaders()), response.read()
+            with contextlib.suppress(ConnectionError):  # the client was killed
+                self.send_response_only(status)
+                for name, value in ({"Content-Length": str(len(data)), "Connection": "close"} | headers).items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(data)
+
+        do_GET = do_PUT = do_POST = do_DELETE = do_HEAD = forward
+
+    class Server(ThreadingHTTPServer):
+        request_queue_size = 128
+
+    with Server(("127.0.0.1", 0), Handler) as server:
+        front.url = f"http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            with mock.patch.dict(os.environ, AWS_ENDPOINT_URL=front.url, AWS_METADATA_ENDPOINT=front.url):
+                yield front
+        finally:
+            server.shutdown()
 
 
 @contextlib.contextmanager

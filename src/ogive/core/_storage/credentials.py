@@ -32,8 +32,8 @@ _S3_HOST = re.compile(r"([^.]+\.s3|([^.]+\.)?s3\.[^.]+)\.amazonaws\.com")
 """The hosts of S3 in which obstore finds a bucket; it refuses the older forms."""
 _PUBLIC_BUCKETS = ("its-live-data",)
 """Buckets whose requests are never signed: keys for another bucket or region would only make them fail."""
-_KEY_LIFETIME = timedelta(minutes=10)
-"""Keys are looked up again after this time, because some expire during a long run."""
+_KEY_LIFETIME = timedelta(minutes=1)
+"""Keys are looked up again within this time, because some are renewed during a run, minutes before they expire."""
 _MISSING_KEY_RULE, _MISSING_KEY_FIX = "must be there on every worker, too", "set it where workers start"
 LOGIN_FIXES = {
     "azure": "check the address, AZURE_STORAGE_ACCOUNT_NAME, and AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN"

@@ -275,10 +275,8 @@ def _icechunk_storage(location: Folder | Bucket) -> Any:
     endpoint = settings.get("endpoint") or environment("AWS_ENDPOINT_URL_S3") or environment("AWS_ENDPOINT_URL")
     keys: dict[str, Any] = {"from_env": True}
     if "credential_provider" in settings:
-        provided = settings["credential_provider"]()
-        keys = {name: provided[name] for name in ("access_key_id", "secret_access_key")} | {
-            "session_token": provided["token"]
-        }
+        settings["credential_provider"]()  # raises here, by name, if there are none
+        keys = {"get_credentials": partial(_look_up_keys, settings["credential_provider"])}
     return icechunk.s3_storage(
         bucket=address.netloc,
         prefix=address.path.strip("/"),
@@ -288,6 +286,17 @@ def _icechunk_storage(location: Folder | Bucket) -> Any:
         force_path_style=endpoint is not None,
         allow_http="http://" in str(settings.get("endpoint"))
         or environment("AWS_ALLOW_HTTP", "").lower() in ("true", "1"),
+    )
+
+
+def _look_up_keys(provider: credentials.Keys) -> Any:
+    """Return the current keys in Icechunk's form; it calls again when they expire."""
+    keys = provider()
+    return import_icechunk().S3StaticCredentials(
+        access_key_id=keys["access_key_id"],
+        secret_access_key=keys["secret_access_key"],
+        session_token=keys["token"],
+        expires_after=keys["expires_at"],
     )
 
 

@@ -3,9 +3,10 @@
 In a folder, the lock is the operating system's lock on `<store>.lock`, which ends with its process. In a bucket it is a
 lease: an object that its holder rewrites every few seconds with a conditional write. A run that sees no such heartbeat
 for some time takes the lease over. Each run measures that time on its own clock, so a wrong clock does no harm.
+
+A holder whose heartbeats fail keeps sending them: the first one that arrives shows whether the lease is still its own.
 """
 
-import itertools
 import json
 import logging
 import os
@@ -19,7 +20,9 @@ from pathlib import Path
 from typing import Any
 
 from ...errors import StoreError, command
-from .. import _files
+from .. import _files, options
+from .._runtime.interrupts import pause
+from .._runtime.retries import BUSY_FIX
 from .file_locks import lock_now
 from .objects import Bucket, Folder, Storage, Tag, UnwritableError
 
@@ -41,7 +44,7 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
     Yields
     ------
     callable
-        A check to call regularly; it raises if the lock was lost.
+        A check to call regularly; it raises if the lock was lost, and waits while that is uncertain.
 
     Raises
     ------
@@ -59,8 +62,11 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
                 rule="is on a web server, which is for reading only",
                 fix="write to a folder, or to s3://, gs:// or az://",
             )
-        with _lease(target.sidecar(".lock")) as assert_held:
-            yield assert_held
+        lease = _Lease(target.sidecar(".lock"))
+        try:
+            yield lease.assert_held
+        finally:
+            lease.release()
 
 
 def _holder_record() -> dict[str, Any]:
@@ -71,15 +77,17 @@ def _holder_record() -> dict[str, Any]:
     }
 
 
-def _busy_error(name: str, holder: bytes) -> StoreError:
+def _describe_holder(holder: bytes) -> str | None:
     try:
         record = json.loads(holder)
-        value = f"process {record['pid']} on {record['host']} since {record['since']}"
+        return f"process {record['pid']} on {record['host']} since {record['since']}"
     except (ValueError, KeyError, TypeError):
-        value = None
-    return StoreError(
-        name.removesuffix(".lock"), rule="is being written by another run", value=value, fix="wait for it, or stop it"
-    )
+        return None
+
+
+def _busy_error(name: str, holder: bytes) -> StoreError:
+    rule, fix = "is being written by another run", "wait for it, or stop it"
+    return StoreError(name.removesuffix(".lock"), rule=rule, value=_describe_holder(holder), fix=fix)
 
 
 @contextmanager
@@ -191,79 +199,119 @@ def _is_linked(descriptor: int, path: Path) -> bool:
         return False
 
 
-@contextmanager
-def _lease(bucket: Bucket) -> Iterator[Callable[[], None]]:
-    # A heartbeat that is retried for obstore's default of three minutes would come too late.
-    bucket = Bucket(bucket.url, retry_timeout=max(HEARTBEAT_INTERVAL_S, 5.0))
-    holder = _holder_record() | {"run": uuid.uuid4().hex}
-    first_tag = _acquire_lease(bucket, holder)
-    stop, lost = threading.Event(), threading.Event()
+class _Lease:
+    """The lock of a store in a bucket. Making one acquires it, and starts the heartbeats.
 
-    def send_heartbeats(tag: Tag | None) -> None:
-        last_heartbeat = time.monotonic()
-        for count in itertools.count(1):
-            if stop.wait(HEARTBEAT_INTERVAL_S):
-                return
+    Raises
+    ------
+    StoreError
+        Another run holds it.
+    """
+
+    def __init__(self, bucket: Bucket) -> None:
+        self._store = bucket.name.removesuffix(".lock")
+        self._holder, self._count = _holder_record() | {"run": uuid.uuid4().hex}, 0
+        self._tag = self._acquire(bucket)
+        # A heartbeat does not wait for a busy bucket: the next one follows in seconds.
+        self._bucket = Bucket(bucket.url, retry_timeout=HEARTBEAT_INTERVAL_S)
+        self._renewed_at = time.monotonic()
+        self._failure: StoreError | None = None
+        self._loss: StoreError | None = None
+        self._stop = threading.Event()
+        self._thread = threading.Thread(target=self._send_heartbeats, daemon=True)
+        self._thread.start()
+
+    def assert_held(self) -> None:
+        """Raise if the lease is lost. If another run may have taken it, wait for the heartbeat that decides."""
+        start = time.monotonic()
+        while self._loss is None and self._is_overdue():
+            if self._failure is not None and time.monotonic() - start > options.current().patience:
+                raise StoreError(
+                    self._store,
+                    rule=f"its lock could not be renewed for {time.monotonic() - self._renewed_at:.0f} s",
+                    value=self._failure.value,
+                    fix="check the connection and the credentials; " + BUSY_FIX,
+                )
+            pause(HEARTBEAT_INTERVAL_S / 10)
+        if self._loss is not None:
+            raise self._loss
+
+    def release(self) -> None:
+        """End the heartbeats and delete the lease. One that stays behind only delays the next run."""
+        self._stop.set()
+        self._thread.join()
+        try:
+            if self._is_overdue() and self._loss is None:
+                self._renew()
+            if self._loss is None:
+                self._bucket.delete(_LEASE_KEY)
+        except StoreError as error:
+            log.warning("%s: its lock stays, and the next run takes it over (%s)", self._store, error.value)
+
+    def _is_overdue(self) -> bool:
+        return time.monotonic() - self._renewed_at > HEARTBEAT_INTERVAL_S * (TIMEOUT_HEARTBEATS - 1)
+
+    def _make_entry(self) -> bytes:
+        self._count += 1
+        return json.dumps(self._holder | {"beat": self._count}).encode()
+
+    def _is_own(self, entry: bytes) -> bool:
+        """Return whether this run wrote an entry, as when only the response to its request was lost."""
+        return str(self._holder["run"]).encode() in entry
+
+    def _acquire(self, bucket: Bucket) -> Tag:
+        """Create the lease, or take over one that has no heartbeat."""
+        stale: bytes | None = None
+        stale_tag: Tag | None = None
+        while (tag := bucket.swap(_LEASE_KEY, self._make_entry(), stale_tag)) is None:
             try:
-                tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, count), tag) or _recover_tag(bucket, holder)
-            except StoreError as error:
-                log.warning("%s", error)
-                if time.monotonic() - last_heartbeat > HEARTBEAT_INTERVAL_S * (TIMEOUT_HEARTBEATS - 1):
-                    break
+                entry, tag = bucket.get_with_tag(_LEASE_KEY)
+            except FileNotFoundError:  # its holder has just finished
+                stale = stale_tag = None
                 continue
-            if tag is None:
+            if self._is_own(entry):
                 break
-            last_heartbeat = time.monotonic()
-        lost.set()
-
-    def assert_held() -> None:
-        if lost.is_set():
-            raise StoreError(
-                bucket.name.removesuffix(".lock"),
-                rule="another run has taken over; this one missed its heartbeats",
-                fix="let the other one finish",
-            )
-
-    thread = threading.Thread(target=send_heartbeats, args=(first_tag,), daemon=True)
-    thread.start()
-    try:
-        yield assert_held
-    finally:
-        stop.set()
-        thread.join()
-        if not lost.is_set():
-            bucket.delete(_LEASE_KEY)
-
-
-def _acquire_lease(bucket: Bucket, holder: dict[str, Any]) -> Tag:
-    tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), None)
-    if tag is not None:
+            if stale is not None:
+                raise _busy_error(bucket.name, entry)
+            stale, stale_tag = entry, tag
+            if not _is_dead(entry):
+                timeout_s = HEARTBEAT_INTERVAL_S * TIMEOUT_HEARTBEATS
+                text = "%s: locked by %s; waiting %.0f s to see whether that run is alive"
+                log.warning(text, self._store, _describe_holder(entry) or "another run", timeout_s)
+                pause(timeout_s)
+        if stale is not None:
+            text = "%s: taking over the lock of a run that has ended (%s)"
+            log.warning(text, self._store, _describe_holder(stale) or "unknown")
         return tag
-    try:
-        previous, previous_tag = bucket.get_with_tag(_LEASE_KEY)
-    except FileNotFoundError:
-        return _acquire_lease(bucket, holder)
-    if not _is_dead(previous):
-        timeout_s = HEARTBEAT_INTERVAL_S * TIMEOUT_HEARTBEATS
-        log.warning("%s: locked by another run; waiting %.0f s for a heartbeat", bucket.name, timeout_s)
-        time.sleep(timeout_s)
-    tag = bucket.swap(_LEASE_KEY, _lease_entry(holder, 0), previous_tag)
-    if tag is None:
-        raise _busy_error(bucket.name, previous)
-    return tag
 
+    def _send_heartbeats(self) -> None:
+        while self._loss is None and not self._stop.wait(HEARTBEAT_INTERVAL_S):
+            try:
+                self._renew()
+                self._failure = None
+            except StoreError as error:
+                if self._failure is None:
+                    log.warning("%s: its lock cannot be renewed for now; trying on (%s)", self._store, error.value)
+                self._failure = error
 
-def _recover_tag(bucket: Bucket, holder: dict[str, Any]) -> Tag | None:
-    """Return the lease's tag if this run still holds it: then only the response to its last heartbeat was lost."""
-    try:
-        entry, tag = bucket.get_with_tag(_LEASE_KEY)
-        return tag if json.loads(entry)["run"] == holder["run"] else None
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
-        return None
-
-
-def _lease_entry(holder: dict[str, Any], count: int) -> bytes:
-    return json.dumps(holder | {"beat": count}).encode()
+    def _renew(self) -> None:
+        """Send one heartbeat, and record the loss if the lease is no longer this run's."""
+        if (tag := self._bucket.swap(_LEASE_KEY, self._make_entry(), self._tag)) is not None:
+            self._tag, self._renewed_at = tag, time.monotonic()
+            return
+        try:
+            entry, tag = self._bucket.get_with_tag(_LEASE_KEY)
+        except FileNotFoundError:
+            rule = "its lock was deleted, by a user or by a run that took it over and has ended"
+            self._loss = StoreError(self._store, rule=rule, fix="run the same line again")
+            return
+        if self._is_own(entry):
+            self._tag, self._renewed_at = tag, time.monotonic()
+        else:
+            rule = "another run has taken over; this one missed its heartbeats"
+            self._loss = StoreError(
+                self._store, rule=rule, value=_describe_holder(entry), fix="let the other one finish"
+            )
 
 
 def _is_dead(holder: bytes) -> bool:

@@ -12,21 +12,23 @@ import shutil
 import sys
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from dataclasses import asdict
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 import obstore
-from obstore.exceptions import AlreadyExistsError, PreconditionError
+from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import HTTPStore, from_url
 
 from ...errors import StoreError
-from .. import _files
+from .. import _files, options
 from .._files import CLOSE_FILE_FIX, expand_home, retry_while_open
 from .._inputs.urls import is_url as is_url
 from .._inputs.urls import local_path, scheme_of
+from .._runtime.interrupts import interruptible_pool
+from .._runtime.retries import BUSY_FIX, BUSY_STATUSES, BusyError, Retries
 from . import credentials
 
 _MAX_OPEN_FILES = 14
@@ -36,11 +38,16 @@ CONNECTIONS = 16
 """Objects that are read from or written to a bucket at the same time."""
 Tag = dict[str, str]
 """The identifier of an object's version: the ETag for S3 and Azure, the generation for Google."""
+_Response = TypeVar("_Response")
 _WRITE_FIX, _READ_FIX = "make room or get write access", "check address and access rights"
 
 
 class UnwritableError(StoreError):
     """The storage cannot be written. Every block would fail, so the run stops at once."""
+
+
+class BusyBucketError(StoreError):
+    """A bucket has refused a request for longer than `options.patience`."""
 
 
 class Storage(Protocol):
@@ -167,8 +174,10 @@ class Bucket(Storage):
     ----------
     url : str
     retry_timeout : float, optional
-        Time for which a request is retried [s]; the default is obstore's three minutes.
+        Time for which a request is retried [s]. By default, a busy bucket is waited for as long as `options.patience`.
     """
+
+    _is_patient = True
 
     def __init__(self, url: str, retry_timeout: float | None = None) -> None:
         self.url = url.rstrip("/")
@@ -178,7 +187,8 @@ class Bucket(Storage):
             self.service = credentials.service_of(self.url)
             settings = credentials.settings_for(self.url, self.service)
             if retry_timeout is not None:
-                settings["retry_config"] = {"retry_timeout": timedelta(seconds=retry_timeout)}
+                self._is_patient = False
+                settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
             self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **settings)
         except Exception as error:
             raise StoreError(
@@ -199,14 +209,14 @@ class Bucket(Storage):
                 return True
             return False
         with self._wrap_read_errors():
-            return any(len(chunk) for chunk in obstore.list(self.store, chunk_size=1))
+            return self._send(lambda: any(len(chunk) for chunk in obstore.list(self.store, chunk_size=1)))
 
     def get(self, key: str) -> bytes:
         return self.get_with_tag(key)[0]
 
     def put(self, key: str, data: bytes) -> None:
         with self._wrap_write_errors(key):
-            obstore.put(self.store, key, data)
+            self._send(lambda: obstore.put(self.store, key, data))
 
     def swap(self, key: str, data: bytes, tag: Tag | None) -> Tag | None:
         """Write an object only if its version is still `tag`, or, with None, only if it does not exist.
@@ -219,22 +229,22 @@ class Bucket(Storage):
         mode: Any = "create" if tag is None else tag
         conflicts = (AlreadyExistsError, PreconditionError, *([] if tag is None else [FileNotFoundError]))
         with self._wrap_write_errors(key), suppress(*conflicts):
-            return _tag_from(obstore.put(self.store, key, data, mode=mode))
+            return _tag_from(self._send(lambda: obstore.put(self.store, key, data, mode=mode)))
         return None
 
     def get_with_tag(self, key: str) -> tuple[bytes, Tag]:
         """Read an object and the tag of its version; raise FileNotFoundError if it does not exist."""
         with self._wrap_read_errors(key):
-            response = obstore.get(self.store, key)
+            response = self._send(lambda: obstore.get(self.store, key))
             return bytes(response.bytes()), _tag_from(response.meta)
 
     def delete(self, key: str) -> None:
         with self._wrap_write_errors(key), suppress(FileNotFoundError):
-            obstore.delete(self.store, key)
+            self._send(lambda: obstore.delete(self.store, key))
 
     def objects(self) -> list[str]:
         with self._wrap_read_errors():
-            return sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk)
+            return self._send(lambda: sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk))
 
     def clear(self) -> None:
         map_keys(self.delete, self.objects(), self)
@@ -243,6 +253,17 @@ class Bucket(Storage):
         from zarr.storage import ObjectStore
 
         return ObjectStore(self.store, read_only=True)
+
+    def _send(self, request: Callable[[], _Response]) -> _Response:
+        """Send a request until the bucket is no longer busy; obstore's own ten retries are over within seconds."""
+        retries = Retries(self.name)
+        while True:
+            try:
+                return request()
+            except BaseError as error:
+                if not self._is_patient:
+                    raise
+                wait_if_busy(self.name, error, retries)
 
     @contextmanager
     def _wrap_write_errors(self, key: str) -> Iterator[None]:
@@ -253,6 +274,8 @@ class Bucket(Storage):
             fix = credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
             if isinstance(error, FileNotFoundError):  # in a write, only the bucket can be missing
                 fix = "make the bucket, or check its name"
+            if isinstance(error, BusyBucketError):
+                raise UnwritableError(self.name, rule=error.rule, value=error.value, fix=error.fix) from None
             raise _write_error(f"{self.name}/{key}", error, fix) from None
 
     @contextmanager
@@ -264,7 +287,24 @@ class Bucket(Storage):
         except Exception as error:
             if key and isinstance(error, FileNotFoundError):
                 raise FileNotFoundError(name) from None
+            if isinstance(error, BusyBucketError):
+                raise
             raise _read_error(name, error, credentials.LOGIN_FIXES.get(self.service, _READ_FIX)) from None
+
+
+def wait_if_busy(name: str, error: Exception, retries: Retries) -> None:
+    """Wait for the next attempt if an error of obstore comes from a busy service; raise any other error again.
+
+    Raises
+    ------
+    BusyBucketError
+        The time to wait is over.
+    """
+    match = re.search(r"status(?: code)?:? (\d{3})\b", str(error))
+    if match is None or (status := int(match[1])) not in BUSY_STATUSES:
+        raise error
+    if not retries.wait_after(BusyError(name, status)):
+        raise BusyBucketError(name, rule="is busy, and has stayed so", value=f"status {status}", fix=BUSY_FIX) from None
 
 
 def folder_or_bucket(path: str | Path) -> Folder | Bucket:
@@ -278,8 +318,14 @@ def map_keys(function: Callable[[str], Any], keys: Iterable[str], storage: Stora
     """Call a function for each key: one by one in a folder, concurrently where each call takes a round trip."""
     if isinstance(storage, Folder):
         return [function(key) for key in keys]
-    with ThreadPoolExecutor(CONNECTIONS) as pool:
-        return list(pool.map(function, keys))
+    settings = asdict(options.current())
+
+    def call(key: str) -> Any:
+        with options.using(**settings):  # they say how long to wait for a busy bucket
+            return function(key)
+
+    with interruptible_pool(CONNECTIONS) as pool:
+        return list(pool.map(call, keys))
 
 
 def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:

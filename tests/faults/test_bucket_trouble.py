@@ -1,0 +1,223 @@
+"""Passing trouble with a bucket does not end a write: a busy service, renewed keys, killed workers and drivers."""
+
+import json
+import os
+import re
+import signal
+import sys
+import time
+from datetime import UTC, datetime, timedelta
+
+import numpy as np
+import pytest
+import xarray as xr
+from distributed import Client
+
+import ogive as og
+from ogive.core._runtime import retries
+from ogive.core._storage import credentials, lock, storage_of
+from ogive.errors import StoreError
+from ogive.testing.fakes.stores import lazy_velocity
+from support import long
+from support.buckets import bucket_front, bucket_server
+from support.error_fields import raises_with
+from support.held import TIMEOUT_S
+from support.programs import Program
+
+pytestmark = pytest.mark.slow
+
+SLOW_DOWN = 503, b"<Error><Code>SlowDown</Code></Error>"
+EXPIRED = 400, b"<Error><Code>ExpiredToken</Code></Error>"
+HEARTBEAT_S = 0.05
+
+
+@pytest.fixture(scope="module")
+def bucket():
+    with bucket_server() as url:
+        yield url
+
+
+@pytest.fixture
+def url(bucket, request) -> str:
+    return f"{bucket}/{re.sub(r'[^a-zA-Z0-9]', '-', request.node.name)}.zarr"
+
+
+@pytest.fixture
+def front(bucket, monkeypatch):
+    """The bucket's endpoint, with short heartbeats and without obstore's own retries, which take seconds."""
+    settings_for = credentials.settings_for
+    monkeypatch.setattr(
+        credentials, "settings_for", lambda *at: settings_for(*at) | {"retry_config": {"max_retries": 0}}
+    )
+    monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", HEARTBEAT_S)
+    monkeypatch.setattr(retries, "_outage_until", {})
+    with bucket_front() as server, og.options.using(backoff=0.05):
+        yield server
+
+
+def small() -> xr.Dataset:
+    return lazy_velocity((3, 20, 24), (1, 20, 24))
+
+
+def write(url, after_first_block=None, **options) -> None:
+    pending = [after_first_block] if after_first_block else []
+
+    def watch(row) -> None:
+        if row is not None and pending:
+            pending.pop()()
+
+    og.write(small(), url, progress=False, watch=watch, **({"workers": 1} | options))
+    assert not pending
+
+
+def assert_written(url) -> None:
+    np.testing.assert_array_equal(og.open_velocity(url)["vx"], small()["vx"])
+    assert storage_of(f"{url}.lock").objects() == []
+
+
+def refuse_for(front, seconds: float) -> None:
+    end = time.monotonic() + seconds
+    front.refuse = lambda _: SLOW_DOWN if time.monotonic() < end else None
+
+
+def test_a_busy_bucket_is_waited_for_by_the_lock_the_blocks_and_readers(front, url, caplog) -> None:
+    refuse_for(front, 0.1)
+    write(url, lambda: refuse_for(front, 4 * HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS))
+    assert "cannot be renewed for now" in caplog.text
+    opened = og.open_velocity(url)
+    refuse_for(front, 0.2)
+    np.testing.assert_array_equal(opened["vx"], small()["vx"])
+    assert_written(url)
+
+
+def test_a_bucket_that_stays_busy_is_named_and_no_other_run_is_blamed(front, url) -> None:
+    refuse_for(front, TIMEOUT_S)
+    with og.options.using(patience=0.2), raises_with(StoreError, rule="is busy", value="503", fix="patience"):
+        write(url)
+    refuse_for(front, 0)
+    with og.options.using(patience=0.2), lock.only_writer(storage_of(url)) as check_lock:
+        refuse_for(front, TIMEOUT_S)
+        time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
+        with raises_with(StoreError, rule="lock could not be renewed", fix="again later"):
+            check_lock()
+    refuse_for(front, 0)
+    write(url)
+    assert_written(url)
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_run_that_took_over_during_an_outage_is_reported(front, url, has_ended) -> None:
+    lease = storage_of(f"{url}.lock")
+    with lock.only_writer(storage_of(url)) as check_lock:
+        front.refuse = lambda request: SLOW_DOWN if request.headers["If-Match"] else None
+        time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
+        lease.put("writer.json", json.dumps({"pid": 7, "host": "elsewhere", "since": "noon"}).encode())
+        if has_ended:
+            lease.clear()
+        refuse_for(front, 0)
+        expected = {"rule": "lock was deleted"} if has_ended else {"rule": "has taken over", "value": "elsewhere"}
+        with raises_with(StoreError, **expected):
+            check_lock()
+    assert bool(lease.objects()) != has_ended
+
+
+def test_a_holder_that_ends_while_another_run_waits_is_followed(front, url) -> None:
+    lease = storage_of(f"{url}.lock")
+    lease.put("writer.json", json.dumps({"pid": 7, "host": "elsewhere", "since": "noon"}).encode())
+    ended = []
+
+    def end_before_the_takeover(request) -> None:
+        if request.headers["If-Match"] and not ended:
+            ended.append(True)
+            lease.delete("writer.json")
+
+    front.refuse = end_before_the_takeover
+    with lock.only_writer(storage_of(url)) as check_lock:
+        check_lock()
+        assert b"elsewhere" not in lease.get("writer.json")
+
+
+@pytest.mark.parametrize(("source", "suffix"), [("profile", ""), *long(("profile", ".icechunk"), ("endpoint", ""))])
+def test_keys_that_are_renewed_during_a_write_are_used(front, url, source, suffix, tmp_path, monkeypatch) -> None:
+    """A hub renews the file of a profile, or the token with which a pod gets keys from an endpoint."""
+    file, valid, used = tmp_path / "secret", {"first"}, set()
+
+    def issue(key: str) -> None:
+        profile = f"[default]\naws_access_key_id={key}\naws_secret_access_key=secret\n"
+        (tmp_path / "draft").write_text(profile if source == "profile" else key, encoding="utf-8")
+        (tmp_path / "draft").replace(file)
+
+    def renew() -> None:
+        valid.add("second")
+        issue("second")
+        time.sleep(1.2 if suffix or source == "endpoint" else 0.3)
+        valid.remove("first")
+
+    def check_keys(request):
+        if request.path == "/keys":
+            expiry = (datetime.now(UTC) + timedelta(seconds=1)).isoformat()
+            keys = {"AccessKeyId": request.headers["Authorization"], "SecretAccessKey": "secret", "Token": "token"}
+            return 200, json.dumps(keys | {"Expiration": expiry}).encode()
+        used.add(key := re.search(r"Credential=(\w+)", request.headers["Authorization"])[1])
+        return None if key in valid else EXPIRED
+
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE", "AWS_WEB_IDENTITY_TOKEN_FILE"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(file if source == "profile" else tmp_path / "none"))
+    if source == "endpoint":
+        monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"{front.url}/keys")
+        monkeypatch.setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", str(file))
+    monkeypatch.setattr(credentials, "_KEY_LIFETIME", timedelta(seconds=0.1))
+    issue("first")
+    front.refuse = check_keys
+    write(url + suffix, renew)
+    assert used == {"first", "second"}
+    assert_written(url + suffix)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform == "win32", reason="needs SIGKILL")
+@pytest.mark.usefixtures("fresh_workers")
+def test_a_worker_that_is_killed_between_the_objects_of_a_block_is_replaced(front, url) -> None:
+    with Client(n_workers=1, threads_per_worker=1, host="127.0.0.1", dashboard_address="127.0.0.1:0") as client:
+        victims = list(client.run(os.getpid).values())
+
+        def kill_worker(request):
+            if request.command == "PUT" and request.path.endswith("/flag/c/1/0/0") and victims:
+                os.kill(victims.pop(), signal.SIGKILL)
+                return SLOW_DOWN
+            return None
+
+        front.refuse = kill_worker
+        write(url, client=client, workers=None)
+    assert not victims
+    assert og.verify(url).empty
+    assert_written(url)
+
+
+DRIVER = """
+import os, sys, time
+import ogive as og
+from ogive.testing.fakes.stores import lazy_velocity
+def stop(row):
+    if row is not None:
+        os.kill(os.getpid(), int(sys.argv[2]))
+        time.sleep(60)
+og.write(lazy_velocity((3, 20, 24), (1, 20, 24)), sys.argv[1], progress=False, workers=1, watch=stop)
+"""
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform == "win32", reason="needs SIGKILL")
+@pytest.mark.parametrize(("name", "host"), [("SIGTERM", "another pod"), ("SIGKILL", None)])
+def test_a_restarted_driver_takes_over_its_lock_and_says_so(front, url, name, host, caplog, monkeypatch) -> None:
+    assert Program(DRIVER, url, int(signal.Signals[name])).wait() == -signal.Signals[name]
+    assert storage_of(f"{url}.lock").objects() == ["writer.json"]
+    if host:
+        monkeypatch.setattr(lock.socket, "gethostname", lambda: host)
+    rows = og.store.ledger(url)
+    write(url)
+    assert "taking over the lock of a run that has ended" in caplog.text
+    assert ("to see whether that run is alive" in caplog.text) == bool(host)
+    assert og.store.ledger(url)[: len(rows)] == rows != []
+    assert_written(url)
