@@ -1,7 +1,6 @@
 """What the chaos suite once found in stores, as single cases."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -33,11 +32,10 @@ def test_a_driver_that_died_before_its_last_line_is_followed(path: Path) -> None
     assert contents(path) == before
 
 
-@pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_bytes(b"PK")])
-def test_nothing_is_computed_for_a_store_that_cannot_be_completed(damage: Any, path: Path) -> None:
+def test_nothing_is_computed_for_a_store_that_cannot_be_completed(path: Path) -> None:
     before = contents(path)
     Ledger(storage_of(path)).drop_row("0.0.0")
-    damage(path.with_name("v.zarr.ledger") / TEMPLATE)
+    (path.with_name("v.zarr.ledger") / TEMPLATE).write_bytes(b"PK")
     with raises_with(StoreError, what=r"template\.zip$", rule="damaged", fix="repair=True"):
         og.write(lazy_velocity(), path, progress=False)
     assert COMPUTED == []

@@ -18,6 +18,8 @@ def status(
     as_json: Json = False,
 ) -> None:
     """How many blocks of a store, or units of a region, are done, and why others failed."""
+    from ..core._storage._ledger import LOSS_FIX
+
     if (region := find_region(path)) is not None:
         show_region_status(region, as_json)
         return
@@ -31,6 +33,9 @@ def status(
         console.print(
             f"{label}{state['done']} of {format_count(state['blocks'], 'block')} done, {state['failed']} failed"
         )
+        if "incomplete" in state:
+            lost = format_count(state["incomplete"], "finished block has", "finished blocks have")
+            console.print(f"{lost} lost objects. Fix: {LOSS_FIX}", markup=False)
         if "new" in state:
             console.print(f"being extended by {format_count(state['new'], 'pair')}, to appear when all blocks are done")
         for row in state["failures"]:
@@ -79,8 +84,12 @@ def _list_stores(path: str) -> list[Path]:
 
 def _read_status(path: str | Path) -> dict[str, Any]:
     from .. import store
+    from ..core._storage import open_ledger
+    from ..store._lost import find_losses
 
     count, rows = store.status(path), store.ledger(path)
+    if blocks := find_losses(*open_ledger(path), rows).blocks:
+        count["incomplete"] = len(blocks)
     failed = [row for row in rows if row["status"] == "failed"]
     lost = {note["scene"]: note["error"] for row in rows for note in row.get("unreadable", ())}
     return {**count, "failures": failed, "lost": lost}

@@ -20,7 +20,7 @@ from ..core._advice import advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import open_ledger, storage_of
-from ..core._storage._ledger import COMPLETE, NEXT, STATUS, Ledger, Plan, attributes_of, schema_of
+from ..core._storage._ledger import COMPLETE, LOSS_FIX, NEXT, STATUS, Ledger, Plan, attributes_of, schema_of
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import is_url
@@ -30,6 +30,7 @@ from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, merge_attributes, suggest_lengths
 from ._identity.scene_files import SceneFiles, warn_of_replaced
+from ._lost import find_losses
 from ._preflight.archives import assert_paid
 from ._rechunk import adopt_stored_tiles
 from ._resume import (
@@ -123,6 +124,8 @@ def _extend(ds: xr.Dataset, ledger: Ledger, runner: Runner, check_lock: Callable
     store = ledger.target.name
     # 1. Check that the new layers continue the store.
     plan, stored = _open_extensible(ledger)
+    if lost := find_losses(ledger, plan).blocks:
+        log.warning("%s: has lost objects of %d of its %d blocks. Fix: %s", store, len(lost), plan.count, LOSS_FIX)
     dim, old_layers = plan.dims[0], sum(plan.chunks[0])
     scenes, recorded_scenes = SceneFiles.of(ds), read_scene_record(ledger)
     _assert_same_pixels(ds, plan, scenes.describe_moved(recorded_scenes), store)

@@ -5,6 +5,7 @@ template has all coordinates in one object. If it is missing, damaged or out of 
 extended, each coordinate is read by itself.
 """
 
+import asyncio
 import contextlib
 import os
 from collections.abc import Mapping, Sequence
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import xarray as xr
 import zarr
+from obstore.exceptions import BaseError
 from zarr.storage import ObjectStore
 
 from ..core import limits
@@ -21,6 +23,7 @@ from ..core._advice import advise
 from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
+from ..core._runtime.retries import Retries
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
@@ -33,14 +36,17 @@ from ..core._storage._ledger import (
     attributes_of,
     count_blocks,
     digest,
+    has_lost_root,
     is_store,
+    make_loss_error,
 )
 from ..core._storage.icechunk import Snapshot
-from ..core._storage.objects import Bucket, Folder, Storage
+from ..core._storage.objects import Bucket, Folder, Storage, wait_if_busy
 from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
 from ..formats._readings import Given
+from ._lost import RequiredObjects, assert_no_metadata_lost
 from ._preflight.shared_files import SharedStore
 from ._resume import state_token
 from ._schema import drop_derived
@@ -71,7 +77,8 @@ def open_store(
     Raises
     ------
     StoreError
-        There is no store, its schema is newer, or it is unfinished (see `partial`).
+        There is no store, its schema is newer, or it is unfinished (see `partial`). Reading raises it, too, where a
+        finished block has lost an object.
 
     Notes
     -----
@@ -244,7 +251,15 @@ def _open_path(
         with wrap_parse_errors(target.name, StoreError):
             ds = _open_with_ledger(cached, partial)
     if ds is None:
-        ds = open_foreign(path, overrides, partial=partial)
+        try:
+            ds = open_foreign(path, overrides, partial=partial)
+        except StoreError:
+            is_lost = False
+            with contextlib.suppress(StoreError, OSError):  # the first error says more
+                is_lost = has_lost_root(target)
+            if is_lost:
+                raise make_loss_error(target.name, ROOT) from None
+            raise
         limits.STORE.check(ds.sizes.get(PAIR_DIMENSION, 0), target.name)
         return ds
     overrides.assert_unneeded(target.name)
@@ -288,23 +303,41 @@ class _CachingStorage(Storage):
 
 
 class _Preloaded:
-    """Mixin for a store of zarr that serves some objects from memory."""
+    """Mixin for a store of zarr that serves some objects from memory, and raises for those that are lost."""
 
     preloaded: Mapping[str, Any] = {}
+    required: RequiredObjects | None = None
+    """None in the pickled tasks of earlier releases."""
 
     async def get(self, key: str, prototype: Any = None, byte_range: Any = None) -> Any:
         """Return the bytes of an object, or None."""
         if key in self.preloaded and byte_range is None:
             return self.preloaded[key]
-        return await super().get(key, prototype, byte_range)  # type: ignore[misc]
+        return self._assert_not_lost(key, await super().get(key, prototype, byte_range))  # type: ignore[misc]
+
+    def _assert_not_lost(self, key: str, data: Any) -> Any:
+        if data is None and self.required is not None and key in self.required:
+            raise make_loss_error(self.required.store, key)
+        return data
 
 
 class _PreloadedFolder(_Preloaded, SharedStore):
-    pass
+    def get_sync(self, key: str, **options: Any) -> Any:
+        """Return the same synchronously."""
+        return self._assert_not_lost(key, super().get_sync(key, **options))
 
 
 class _PreloadedBucket(_Preloaded, ObjectStore):  # type: ignore[type-arg]
-    pass
+    async def get(self, key: str, prototype: Any = None, byte_range: Any = None) -> Any:
+        """Return the bytes of an object, or None; a busy bucket is waited for."""
+        name = self.required.store if self.required else key
+        retries = Retries(name)
+        while True:
+            try:
+                return await super().get(key, prototype, byte_range)
+            except BaseError as error:
+                # All reads of a process share this thread, so another one waits.
+                await asyncio.to_thread(wait_if_busy, name, error, retries)
 
 
 def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | None:
@@ -319,6 +352,7 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
     ledger = Ledger(target)
     plan, template = _read_template(target, ledger)
     if plan is None:
+        assert_no_metadata_lost(target.storage)
         return None
     limits.STORE.check(sum(plan.blocks.get(PAIR_DIMENSION, ())), target.name)
     if not is_complete and not partial:
@@ -329,7 +363,9 @@ def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | No
             value=f"{count['done']} of {format_count(count['blocks'], 'block')} done, {count['failed']} failed",
             fix=advise("run the same write again", "open it with {partial=True}"),
         )
-    source = _zarr_store(target.storage, target.get(ROOT))
+    done = None if is_complete else ledger.find_done(plan)
+    required = RequiredObjects.from_plan(target.name, plan, done, has_template=bool(template))
+    source = _zarr_store(target.storage, target.get(ROOT), required)
     assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
     state = state_token(ledger, plan, is_complete)
     consolidated = not isinstance(target.storage, Snapshot)
@@ -350,13 +386,13 @@ def _read_template(target: _CachingStorage, ledger: Ledger) -> tuple[Plan | None
     return open_ledger(target.storage)[1], {}
 
 
-def _zarr_store(storage: Storage, root: bytes) -> Any:
-    """Return zarr's store for a storage, with the root object preloaded."""
+def _zarr_store(storage: Storage, root: bytes, required: RequiredObjects) -> Any:
+    """Return zarr's store for a storage, with the root object preloaded. Icechunk itself raises for a lost chunk."""
     if isinstance(storage, Folder):
         source: Any = _PreloadedFolder(storage.path, read_only=True)
     elif isinstance(storage, Bucket):
         source = _PreloadedBucket(storage.store, read_only=True)
     else:
         return storage.zarr()
-    source.preloaded = to_buffers({ROOT: root})
+    source.preloaded, source.required = to_buffers({ROOT: root}), required
     return source

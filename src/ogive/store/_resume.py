@@ -34,6 +34,7 @@ from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
+from ._lost import find_losses
 from ._rechunk import adopt_stored_batches, adopt_stored_tiles
 from ._tasks import BlockGrid
 from ._template import build_template, make_plan, open_template
@@ -342,14 +343,16 @@ def find_resumable_plan(target: Storage, request: WriteRequest) -> Plan | None:
     if plan is None or plan.drafting or not target.exists():
         return None
     attributes_of(target)
+    is_pending = False
     if not isinstance(target, Snapshot):
         publish_if_done(ledger)
-        if pending_plan(ledger) is not None and not request.overwrite:
-            raise StoreError(
-                target.name, rule="is being extended", fix="finish that by the same append or `ogive update`"
-            )
-        plan = roll_back(ledger)
+        plan, is_pending = open_ledger(target)[1], pending_plan(ledger) is not None
+    # An append cannot repair the old blocks, so it gives way to the write that does.
+    if is_pending and not request.overwrite and not find_losses(ledger, plan).blocks:
+        raise StoreError(target.name, rule="is being extended", fix="finish that by the same append or `ogive update`")
     if not request.can_resume(ledger, plan):
         return None
+    if is_pending:
+        roll_back(ledger)
     ledger.root()  # the last step needs it: compute nothing for a store that cannot be completed
     return plan

@@ -1,5 +1,6 @@
 """`write` and `remove`."""
 
+import logging
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -7,16 +8,31 @@ from typing import TYPE_CHECKING, Any
 
 import xarray as xr
 
+from ..core._advice import advise
 from ..core._datasets import apply_fill_values, check_directions
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import storage_of
-from ..core._storage._ledger import COMPLETE, COMPUTATION, NEXT, ROOT, STATUS, Ledger, Plan, attributes_of, is_store
+from ..core._storage._ledger import (
+    COMPLETE,
+    COMPUTATION,
+    NEXT,
+    ROOT,
+    STATUS,
+    Ledger,
+    LostError,
+    Plan,
+    attributes_of,
+    has_lost_root,
+    is_done,
+    is_store,
+)
 from ..core._storage.icechunk import Snapshot, snapshot_of
 from ..core._storage.lock import block_lock, only_writer
-from ..core._storage.objects import Storage, is_url, put_all
+from ..core._storage.objects import Storage, is_url, map_keys, put_all
 from ..core.grid import read_cell_mask
 from ..core.kinds import attach_definition
 from ..errors import ClusterError, StoreError
+from ._lost import find_lost_metadata, repair_losses, restore_plan_and_root
 from ._preflight.archives import OutOfReachError, assert_paid
 from ._preflight.shared_files import find_blocks_to_redo
 from ._resume import WriteRequest, find_resumable_plan, read_record, write_record
@@ -29,6 +45,8 @@ from .explain import assert_fits
 
 if TYPE_CHECKING:
     import icechunk
+
+log = logging.getLogger("ogive")
 
 
 @accepts_text
@@ -46,6 +64,8 @@ def write(
     where: Any = None,
 ) -> "Path | str | icechunk.Repository":
     """Compute a lazy dataset block by block into a store. After an interruption, the same call resumes.
+
+    The same call also repairs a store that has lost objects, as in a scratch bucket: it recomputes their blocks.
 
     Parameters
     ----------
@@ -139,7 +159,7 @@ def write(
         plan, is_new = _prepare(target, request)
         grid = request.in_layout_of(plan).grid
         ledger = Ledger(target)
-        rows = _drop_readable_again(ledger, grid.ds)
+        rows = [] if is_new else _drop_stale_rows(ledger, plan, grid.ds)
         # 2. The missing blocks. Their rows name the job that made the store, which no append changes.
         task = partial(runner.block, path=target.name, job=plan.job)
         try:
@@ -165,7 +185,8 @@ def write(
 
 def _prepare(target: Storage, request: WriteRequest) -> tuple[Plan, bool]:
     """Write the template, or check that the stored one belongs to the request; return the plan, and True if new."""
-    stored, ledger = find_resumable_plan(target, request), Ledger(target)
+    ledger = Ledger(target)
+    stored = find_resumable_plan(target, request) if _restore_ledger(ledger, request) else None
     if stored is not None:
         adapted = request.in_layout_of(stored)
         if stored.fingerprint == adapted.fingerprint and not read_record(ledger):  # `verify` removes a damaged record
@@ -177,12 +198,78 @@ def _prepare(target: Storage, request: WriteRequest) -> tuple[Plan, bool]:
     _remove(ledger, plan)
     ledger.put_plan(replace(plan, drafting=True))
     write_record(ledger, request.computation, scenes=request.scenes.record())
+    return _put_metadata(ledger, plan, objects), True
+
+
+def _put_metadata(ledger: Ledger, plan: Plan, objects: dict[str, bytes]) -> Plan:
+    """Write the template to the ledger and to the store, and then the plan."""
     plan = ledger.put_template(plan, objects)
     # The root comes last, so that a store that can be opened has all its metadata.
-    put_all(target, {key: data for key, data in objects.items() if key != ROOT})
-    target.put(ROOT, mark_unfinished(objects[ROOT]))
+    put_all(ledger.target, {key: data for key, data in objects.items() if key != ROOT})
+    ledger.target.put(ROOT, mark_unfinished(objects[ROOT]))
     ledger.put_plan(plan)
-    return plan, True
+    return plan
+
+
+def _restore_ledger(ledger: Ledger, request: WriteRequest) -> bool:
+    """Restore the plan, the template and the root of a store that has lost some of them.
+
+    Returns
+    -------
+    bool
+        False if the remains of a store are to be replaced. Anything else is left to `find_resumable_plan`.
+
+    Raises
+    ------
+    LostError
+        Nothing shows that the remaining blocks belong to this computation, and they may not be replaced.
+    """
+    target = ledger.target
+    if not target.exists():
+        return True
+    if not (is_store(target) or has_lost_root(target)):
+        # The cleaners of scratch disks delete files and leave their folders.
+        return not ledger.storage.exists() or bool(target.objects())
+    if not request.resume:
+        return is_store(target)
+    plan = ledger.plan()
+    if plan is not None and plan.drafting:
+        return True
+    try:
+        restore_plan_and_root(ledger, *ledger.template())
+        return True
+    except ValueError:  # it is damaged, which `verify` repairs
+        return True
+    except FileNotFoundError:
+        pass
+    # The template is lost. The same computation makes it again.
+    if not request.overwrite and (rebuilt := _rebuild_template(ledger, plan, request)):
+        log.warning("%s: has lost a part of its ledger, which is written again", target.name)
+        _put_metadata(ledger, *rebuilt)
+        return True
+    lost = find_lost_metadata(target) if is_store(target) else [ROOT]
+    if not lost:
+        return True
+    if request.overwrite or target.objects() == [ROOT]:
+        log.warning("%s: has lost a part of its ledger and other objects, so everything is computed again", target.name)
+        return False
+    raise LostError(
+        target.name,
+        rule="has lost objects, and what is left of its ledger does not name this computation",
+        value=f"no {lost[0]}",
+        fix=advise("pass {overwrite=True} to recompute everything"),
+    )
+
+
+def _rebuild_template(ledger: Ledger, plan: Plan | None, request: WriteRequest) -> tuple[Plan, dict[str, bytes]] | None:
+    """Build the plan and the template, if the stored plan or else the remaining rows have the request's fingerprint."""
+    request = request if plan is None else request.in_layout_of(plan)
+    rebuilt, objects = request.build_plan(request.fingerprint)
+    if plan is not None:
+        is_same = (plan.fingerprint, plan.tiles) == (rebuilt.fingerprint, rebuilt.tiles)
+        return (replace(rebuilt, job=plan.job), objects) if is_same else None
+    spans, rows = rebuilt.spans(), [row for row in ledger.rows() if row["status"] != "failed"]
+    return (rebuilt, objects) if rows and all(is_done(row, rebuilt, spans) for row in rows) else None
 
 
 def _assert_ledger_path_free(ledger: Ledger) -> None:
@@ -197,15 +284,14 @@ def _assert_ledger_path_free(ledger: Ledger) -> None:
         )
 
 
-def _drop_readable_again(ledger: Ledger, ds: xr.Dataset) -> list[dict[str, Any]]:
-    """Drop the rows of blocks that lacked a scene which is readable now, to recompute them; return the other rows."""
+def _drop_stale_rows(ledger: Ledger, plan: Plan, ds: xr.Dataset) -> list[dict[str, Any]]:
+    """Drop the rows of blocks that have lost an object, or lacked a scene which is readable now; return the others."""
     rows = ledger.rows()
-    stale = find_blocks_to_redo(rows, ds, ledger.target.name)
+    stale = repair_losses(ledger, plan, rows) | find_blocks_to_redo(rows, ds, ledger.target.name)
     if stale:
         # The root first: a store that lacks a block must not look complete for a moment.
         ledger.target.put(ROOT, mark_unfinished(ledger.root()))
-    for block in stale:
-        ledger.drop_row(block)
+    map_keys(ledger.drop_row, stale & {row["block"] for row in rows}, ledger.storage)
     return [row for row in rows if row["block"] not in stale]
 
 

@@ -14,6 +14,7 @@ import hashlib
 import io
 import json
 import logging
+import re
 import zipfile
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -23,10 +24,10 @@ from math import prod
 from typing import Any, NamedTuple
 
 from ...errors import StoreError
-from .._advice import advise
+from .._advice import advise, register_stored
 from .._inputs.untrusted import parse_error_classes
 from ..grid import SCHEMA_VERSION
-from .objects import Storage, map_keys
+from .objects import Bucket, Folder, Storage, map_keys
 
 log = logging.getLogger("ogive")
 
@@ -52,11 +53,27 @@ _ROW_KEYS = {"done": {"span", "job", "objects"}, "failed": {"span", "job", "erro
 """The keys that a row must have, by its status."""
 _REQUIRED_ATTRIBUTES = {"schema_version", "kind"}
 """Global attributes that every ogive store has, and no other."""
+_ARRAY_OBJECT = re.compile(r".+/(zarr\.json|c(/\d+)*)(\.\w+\.partial)?")
+"""The key of an array's metadata or of a chunk, or of the temporary file of either."""
 _OLDEST_SCHEMA = 2
 """The schema of the first release; it and all later ones can be read."""
 STATUS = "status"
 WRITING, COMPLETE = "being written", "complete"
 """The values of the global attribute `status`; setting `complete` is the last step of a write."""
+LOSS_FIX = register_stored(
+    "run the same write or `ogive run` again (`ogive update` if it was extended), which recomputes what is lost; "
+    "keep results where nothing expires"
+)
+"""The fix for a store that has lost objects."""
+
+
+class LostError(StoreError):
+    """A store lacks an object that was written."""
+
+
+def make_loss_error(store: str, key: str) -> LostError:
+    """Return the error for a store that lacks this object."""
+    return LostError(store, rule="has lost objects that were written", value=f"no {key}", fix=LOSS_FIX)
 
 
 Tiles = tuple[tuple[int, int], ...]
@@ -383,10 +400,12 @@ def attributes_of(target: Storage) -> dict[str, Any]:
     Raises
     ------
     StoreError
-        The path is empty, holds something else, or holds a store of an unsupported schema.
+        The path is empty, holds something else, or holds a store of an unsupported schema or without its root.
     """
     attrs = _read_attributes(target)
     if not attrs.keys() >= _REQUIRED_ATTRIBUTES:
+        if has_lost_root(target):
+            raise make_loss_error(target.name, ROOT)
         raise StoreError(
             target.name,
             rule="is not an ogive store" if target.exists() else "does not exist",
@@ -411,6 +430,19 @@ def _check_schema(name: str, version: Any) -> None:
 def is_store(target: Storage) -> bool:
     """Return whether the storage holds an ogive store of any schema."""
     return _read_attributes(target).keys() >= _REQUIRED_ATTRIBUTES
+
+
+def has_lost_root(target: Storage) -> bool:
+    """Return whether the storage holds nothing but objects of Zarr arrays, without a root and beside a ledger."""
+    ledger = Ledger(target)
+    # The user's own folder may be huge, so it is listed only if a ledger is beside it.
+    if not (isinstance(target, Folder | Bucket) and target.exists() and ledger.storage.exists()):
+        return False
+    keys = target.objects()
+    if not keys or not all(map(_ARRAY_OBJECT.fullmatch, keys)):
+        return False
+    plan = ledger.plan()
+    return plan is None or not plan.drafting
 
 
 def _read_attributes(target: Storage) -> dict[str, Any]:

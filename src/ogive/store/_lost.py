@@ -1,0 +1,181 @@
+"""Objects that a store has lost, as in a scratch bucket that deletes each object some days after it was written.
+
+Zarr reads a missing chunk as fill values. A store of ogive has every chunk of a finished block, even an empty one, so
+there a missing chunk is an error. Readers learn of a loss when they miss an object, and list nothing. Writers list the
+store once.
+"""
+
+import json
+import logging
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..core._runtime.words import format_count
+from ..core._storage._ledger import (
+    COMPLETE,
+    ROOT,
+    STATUS,
+    Ledger,
+    Plan,
+    attributes_of,
+    is_store,
+    key_of,
+    make_loss_error,
+    schema_of,
+)
+from ..core._storage.objects import Storage, map_keys, put_all
+from ._template import mark_unfinished, template_variables
+
+log = logging.getLogger("ogive")
+
+_FIRST_FULL_SCHEMA = 3
+"""The first schema whose templates hold chunks of fill values, too."""
+
+
+def list_block_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
+    """Return the dimensions of each array that is written block by block."""
+    in_template, arrays = template_variables(plan.objects), {}
+    for name, metadata in plan.metadata["consolidated_metadata"]["metadata"].items():
+        # The coarser levels of a mosaic are groups, whose blocks are not in the plan.
+        if name in in_template or "/" in name or metadata["node_type"] != "array" or 0 in metadata["shape"]:
+            continue
+        dims = tuple(metadata.get("dimension_names") or ())
+        if dims == plan.dims or (schema_of(plan) >= _FIRST_FULL_SCHEMA and set(dims) <= set(plan.dims)):
+            arrays[name] = dims
+    return arrays
+
+
+@dataclass(frozen=True, eq=False)
+class RequiredObjects:
+    """The objects that a store must have, in a form that is small enough to travel with each task.
+
+    Parameters
+    ----------
+    store : str
+        Path or URL.
+    arrays : mapping of str to tuple of str
+        From `list_block_arrays`.
+    dims : tuple of str
+        The dimensions along which some blocks are finished and others are not.
+    is_finished : bool array
+        The finished blocks along `dims`.
+    template : frozenset of str
+        The keys outside blocks that are read from the store.
+    """
+
+    store: str
+    arrays: Mapping[str, tuple[str, ...]]
+    dims: tuple[str, ...]
+    is_finished: NDArray[np.bool_]
+    template: frozenset[str]
+
+    @classmethod
+    def from_plan(cls, store: str, plan: Plan, done: Iterable[str] | None, *, has_template: bool) -> "RequiredObjects":
+        """Describe a store with these blocks done; None stands for a complete one."""
+        dims: tuple[str, ...]
+        indices: Iterable[tuple[int, ...]]
+        if done is not None:
+            dims, indices = plan.dims, (tuple(map(int, block.split("."))) for block in done)
+        elif plan.tiles is not None:
+            dims, indices = ("y", "x"), plan.tiles
+        else:
+            dims, indices = (), [()]
+        is_finished = np.zeros([len(plan.blocks[dim]) for dim in dims], bool)
+        for index in indices:
+            is_finished[index] = True
+        return cls(store, list_block_arrays(plan), dims, is_finished, frozenset(() if has_template else plan.objects))
+
+    def __contains__(self, key: str) -> bool:
+        name, *chunk = key.split("/")
+        if name not in self.arrays or chunk[:1] != ["c"]:
+            return key in self.template
+        # A variable that lacks a dimension belongs to the first block along it.
+        position = dict(zip(self.arrays[name], map(int, chunk[1:]), strict=True))
+        index = tuple(position.get(dim, 0) for dim in self.dims)
+        # An append may have published its root, and not yet its plan.
+        is_planned = all(k < size for k, size in zip(index, self.is_finished.shape, strict=True))
+        return is_planned and bool(self.is_finished[index])
+
+
+class Losses(NamedTuple):
+    """The keys of the template that a store lacks, and its finished blocks that lack an object."""
+
+    template: list[str]
+    blocks: set[str]
+
+
+def find_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]] | None = None) -> Losses:
+    """List a store and compare it with its plan; no object of a block is read."""
+    is_complete = attributes_of(ledger.target).get(STATUS) == COMPLETE
+    # The rows of a complete store may have expired with their objects.
+    done = None if is_complete else ledger.find_done(plan, rows)
+    present, arrays, blocks = set(ledger.target.objects()), list_block_arrays(plan), set()
+    for index in plan:
+        position = dict(zip(plan.dims, index, strict=True))
+        keys = {
+            "/".join([name, "c", *(str(position[dim]) for dim in dims)])
+            for name, dims in arrays.items()
+            if not any(k for dim, k in position.items() if dim not in dims)
+        }
+        if not keys <= present and (done is None or key_of(index) in done):
+            blocks.add(key_of(index))
+    return Losses(sorted(plan.objects.keys() - present), blocks)
+
+
+def is_intact(target: Storage) -> bool:
+    """Return True if a complete store is there with its plan and all its objects; this lists the store."""
+    if not is_store(target) or attributes_of(target).get(STATUS) != COMPLETE:
+        return False
+    plan = (ledger := Ledger(target)).plan()
+    return plan is not None and not any(find_losses(ledger, plan))
+
+
+def repair_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]]) -> set[str]:
+    """Restore lost metadata and coordinates from the ledger's template; return the blocks to compute again."""
+    losses, name = find_losses(ledger, plan, rows), ledger.target.name
+    if losses.template:
+        log.warning("%s: has lost metadata or coordinates, which are restored from its ledger", name)
+        objects = ledger.template()[1]
+        put_all(ledger.target, {key: objects[key] for key in losses.template})
+    if losses.blocks:
+        text = "%s: has lost objects of %d of %s, which are computed again"
+        log.warning(text, name, len(losses.blocks), format_count(plan.count, "block"))
+    return losses.blocks
+
+
+def restore_plan_and_root(ledger: Ledger, plan: Plan, objects: Mapping[str, bytes]) -> None:
+    """Write whichever of the two is lost, from the ledger's template."""
+    if ledger.plan() is None:
+        log.warning("%s: has lost its plan, which is restored from its ledger", ledger.target.name)
+        ledger.put_plan(plan)
+    if not is_store(ledger.target):
+        log.warning("%s: has lost %s, which is restored from its ledger", ledger.target.name, ROOT)
+        ledger.target.put(ROOT, mark_unfinished(objects[ROOT]))
+
+
+def find_lost_metadata(target: Storage) -> list[str]:
+    """Return the metadata objects that the root names and the store lacks; this needs no ledger.
+
+    They are older than the plan, so a store whose ledger has expired lacks them, and a copy without ledger does not.
+    """
+    consolidated = json.loads(target.get(ROOT)).get("consolidated_metadata") or {}
+    keys = [f"{name}/{ROOT}" for name in consolidated.get("metadata", ())]
+
+    def is_lost(key: str) -> bool:
+        try:
+            target.get(key)
+        except FileNotFoundError:
+            return True
+        return False
+
+    return [key for key, lost in zip(keys, map_keys(is_lost, keys, target), strict=True) if lost]
+
+
+def assert_no_metadata_lost(target: Storage) -> None:
+    """Refuse a store without ledger that has lost other objects, too."""
+    if lost := find_lost_metadata(target):
+        raise make_loss_error(target.name, lost[0])
