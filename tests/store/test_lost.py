@@ -114,6 +114,12 @@ def test_remains_are_never_mixed_with_another_computation(path) -> None:
     np.testing.assert_array_equal(og.open_velocity(path)["vx"], other["vx"])
 
 
+def test_remains_without_a_plan_can_be_removed(path) -> None:
+    lose(path, *METADATA, *LEDGER)
+    og.store.remove(storage_of(path))
+    assert list(path.parent.iterdir()) == []
+
+
 def test_files_of_the_user_beside_an_old_ledger_stay(path) -> None:
     shutil.rmtree(path)
     storage_of(path).put("photo.jpg", b"mine")

@@ -22,6 +22,7 @@ from ..core._storage._ledger import (
     Ledger,
     Plan,
     attributes_of,
+    has_lost_root,
     is_store,
     key_of,
     make_loss_error,
@@ -173,6 +174,14 @@ def find_lost_metadata(target: Storage) -> list[str]:
         return False
 
     return [key for key, lost in zip(keys, map_keys(is_lost, keys, target), strict=True) if lost]
+
+
+def has_expired(target: Storage) -> bool:
+    """Return True if a storage without plan holds the remains of a store, and nothing else."""
+    if is_store(target):
+        return bool(find_lost_metadata(target))
+    # The cleaners of scratch disks delete files and leave their folders.
+    return has_lost_root(target) or (Ledger(target).storage.exists() and not target.objects())
 
 
 def assert_no_metadata_lost(target: Storage) -> None:

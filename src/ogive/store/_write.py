@@ -32,7 +32,7 @@ from ..core._storage.objects import Storage, is_url, map_keys, put_all
 from ..core.grid import read_cell_mask
 from ..core.kinds import attach_definition
 from ..errors import ClusterError, StoreError
-from ._lost import find_lost_metadata, repair_losses, restore_plan_and_root
+from ._lost import find_lost_metadata, has_expired, repair_losses, restore_plan_and_root
 from ._preflight.archives import OutOfReachError, assert_paid
 from ._preflight.shared_files import find_blocks_to_redo
 from ._resume import WriteRequest, find_resumable_plan, read_record, write_record
@@ -228,8 +228,7 @@ def _restore_ledger(ledger: Ledger, request: WriteRequest) -> bool:
     if not target.exists():
         return True
     if not (is_store(target) or has_lost_root(target)):
-        # The cleaners of scratch disks delete files and leave their folders.
-        return not ledger.storage.exists() or bool(target.objects())
+        return not has_expired(target)
     if not request.resume:
         return is_store(target)
     plan = ledger.plan()
@@ -301,6 +300,9 @@ def remove(target: Storage) -> None:
     plan = ledger.plan()
     if plan is not None:
         _remove(ledger, plan)
+    elif has_expired(target):
+        target.clear()
+        ledger.storage.clear()
 
 
 def _remove(ledger: Ledger, plan: Plan) -> None:
