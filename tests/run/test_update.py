@@ -104,6 +104,30 @@ def update(path: Path) -> run.RunResult:
     return og.update(run.load(path), progress=False)
 
 
+@pytest.mark.parametrize("command", [run.run, og.update])
+@pytest.mark.parametrize("names", [[run.MATCHES, run.VELOCITY, run.MAP, run.SERIES], [run.MAP, run.SERIES]])
+def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any, names: list[str]) -> None:
+    for name in names:
+        shutil.rmtree(job / "result" / name / "vx" / "c")
+    command(run.load(job / "run.yaml"), progress=False)
+    for name in names:
+        xr.testing.assert_equal(store.open_store(job / "result" / name), store.open_store(finished / name))
+
+
+@pytest.mark.parametrize("overwrite", [False, True])
+@pytest.mark.parametrize("last_lost", ["matches.zarr.ledger/plan.json", "velocity.zarr.ledger/plan.json"])
+def test_a_run_whose_old_files_have_expired_is_repaired(
+    job: Path, finished: Path, last_lost: str, overwrite: bool
+) -> None:
+    output = job / "result"
+    limit = (output / last_lost).stat().st_mtime_ns
+    for file in [file for file in output.rglob("*") if file.is_file() and file.stat().st_mtime_ns <= limit]:
+        file.unlink()
+    run.run(run.load(job / "run.yaml"), progress=False, overwrite=overwrite)
+    for name in (run.MATCHES, run.VELOCITY, run.MAP, run.SERIES):
+        xr.testing.assert_equal(store.open_store(output / name), store.open_store(finished / name))
+
+
 def by_pair(path: Path) -> xr.Dataset:
     """A velocity with its pairs in the order of their images' names."""
     ds = store.open_velocity(path).compute()

@@ -45,6 +45,7 @@ from ..store._append import append, pair_names, pending_pairs, roll_back_append
 from ..store._identity.graph import identify_computation
 from ..store._identity.metadata import kernel_changes, step_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
+from ..store._lost import is_intact
 from ..store._resume import is_same_release, read_record, read_scene_record
 from ..track import describe_kernel, stack_of, track
 from ..track._metres import read_lengths
@@ -81,7 +82,7 @@ from ._steps.quiet import suppress_log
 from ._steps.records import is_report_outdated
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.series import plan_series
-from ._steps.series_update import is_finished_store, read_steps, remove_series, update_series
+from ._steps.series_update import read_steps, remove_series, update_series
 from ._steps.sharing import compute_here, restore_settings_files, share_rasters
 from ._steps.stable import has_settled_ground
 from ._steps.stored_pairs import (
@@ -250,7 +251,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
         )
 
     # 2. If blocks are missing, after an interruption or a repair, resume with all stored pairs in their order.
-    if not (is_complete := is_finished_store(path)):
+    if not (is_complete := is_intact(storage_of(path))):
         if missing := [pair for pair in stored_pairs if pair not in row_of]:
             raise StoreError(
                 str(path),
@@ -412,7 +413,7 @@ def _update_velocity(config: RunConfig, raw: xr.Dataset, **write_options: Any) -
     """Correct and filter the pairs that the velocity lacks, or all pairs if it was made with other steps."""
     output = as_path(config.output)
     path, n_reusable = output / VELOCITY, 0
-    if is_finished_store(path):
+    if is_intact(storage_of(path)):
         pending_pairs(path)
         stored = store.open_velocity(path)
         stored_pairs = pair_names(stored)

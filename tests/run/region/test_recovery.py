@@ -164,6 +164,16 @@ def test_damaged_and_deleted_products_are_made_again(project, clean):
     assert_same(project.products(), clean.products())
 
 
+def test_lost_chunks_of_units_and_mosaic_are_computed_again(project, clean):
+    shutil.copytree(clean.output, project.output)
+    (project.output / "mosaic.zarr/v/c/0/0/1").unlink()
+    shutil.rmtree(project.output / "units" / EAST / "matches.zarr/vx/c")
+    with pytest.raises(StoreError, match="has lost"):
+        og.open_store(project.output / "mosaic.zarr").compute()
+    project.run()
+    assert_same(project.products(), clean.products())
+
+
 def test_a_new_scene_renews_only_its_unit_and_its_blocks_and_rows(project, scenes, clean):
     last = max(item.datetime for item in scenes.items if EAST in item.id)
     project.offer(leave_out=lambda item: EAST in item.id and item.datetime == last)

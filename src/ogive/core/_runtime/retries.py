@@ -1,5 +1,7 @@
 """The retry policy of searches, tokens and reads. GDAL, urllib3 and obstore are told not to retry these.
 
+Requests to the bucket of a store follow it too, once obstore's own retries are over.
+
 A service that says it is busy is asked again, never sooner than it wishes, for `options.patience` seconds. Any other
 failure gets `options.attempts` attempts within seconds, because a wrong address or a missing network does not pass.
 """

@@ -238,6 +238,11 @@ class Bucket(Storage):
             response = self._send(lambda: obstore.get(self.store, key))
             return bytes(response.bytes()), _tag_from(response.meta)
 
+    def head(self, key: str) -> Mapping[str, Any]:
+        """Return the size, time and tag of an object; raise FileNotFoundError if it does not exist."""
+        with self._wrap_read_errors(key):
+            return self._send(lambda: obstore.head(self.store, key))
+
     def delete(self, key: str) -> None:
         with self._wrap_write_errors(key), suppress(FileNotFoundError):
             self._send(lambda: obstore.delete(self.store, key))

@@ -12,8 +12,6 @@ from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import Any, Self
 
-import obstore
-
 from .._files import expand_home
 from .._inputs.urls import is_url, local_path, scheme_of
 from .objects import Bucket, folder_or_bucket
@@ -78,10 +76,8 @@ class BucketPath(str):
         return self.read_bytes().decode(encoding)
 
     def _describe(self) -> Any:
-        bucket = Bucket(self.parent)
         try:
-            with bucket._wrap_read_errors(self.name):
-                return obstore.head(bucket.store, self.name)
+            return Bucket(self.parent).head(self.name)
         except FileNotFoundError:
             return None
 

@@ -14,6 +14,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT, Ledger, digests, is_done, is_store, key_of
 from ...core._storage.objects import put_all
 from ...errors import StoreError
+from ...store._lost import repair_losses
 from ...store._template import make_plan, mark_unfinished
 from ...store._write import remove
 from ._tasks import Executor, Failure, hash_values, put_if_changed
@@ -87,8 +88,9 @@ class MosaicStore:
         """
         ledger, spans = self._ledger, self._plan.spans()
         rows = {row["block"]: row for row in ledger.rows() if is_done(row, self._plan, spans)}
+        lost = repair_losses(ledger, self._plan, list(rows.values()))
         tiles = {key_of((0, *tile)): tile for tile in self.tiles}
-        todo = [key for key, tile in tiles.items() if rows.get(key, {}).get("inputs") != inputs[tile]]
+        todo = [key for key, tile in tiles.items() if key in lost or rows.get(key, {}).get("inputs") != inputs[tile]]
         if todo:
             # The root first: a store that lacks a block must not look complete for a moment.
             ledger.target.put(ROOT, mark_unfinished(self._root))

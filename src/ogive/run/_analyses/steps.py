@@ -13,12 +13,12 @@ from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
 from ...errors import ParameterError, command
 from ...invert._from_mean import drop_stuck
+from ...store._lost import is_intact
 from .._steps import records
 from .._steps.fronts import remove_fronts
 from .._steps.mean import renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
-from .._steps.series_update import is_finished_store
 from .._steps.sharing import compute_here, share_rasters
 from ..config import ANALYSES, VELOCITY, RunConfig
 from ..report import Chapter
@@ -137,6 +137,6 @@ def _has_same_inputs(config: RunConfig, name: str, record: Record) -> bool:
 def _is_current(config: RunConfig, name: str, record: Record) -> bool:
     """Return True if all results are there, and come from these settings and velocities."""
     paths = [as_path(config.output) / result for result in record.results]
-    is_whole = all(is_finished_store(path) if path.suffix == ".zarr" else path.is_file() for path in paths)
+    is_whole = all(is_intact(storage_of(path)) if path.suffix == ".zarr" else path.is_file() for path in paths)
     origin = records.hash_settings(config, name), _hash_velocity(config)
     return is_whole and (record.settings, record.velocity) == origin

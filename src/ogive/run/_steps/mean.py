@@ -16,10 +16,10 @@ from ...invert import mean_map
 from ...invert._coarse_pairs import COARSE_STUCK
 from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
+from ...store._lost import is_intact
 from ..config import MAP, RunConfig
 from .ice import rasterize_ice
 from .records import hash_content
-from .series_update import is_finished_store
 from .stable import load_ground
 
 _INPUTS = "inputs_checksum"
@@ -46,7 +46,7 @@ def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **o
 def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
     """Return the mean map of the run's stored pairs; write it first if it is missing or outdated."""
     path = as_path(config.output) / MAP
-    if is_finished_store(path) and attributes_of(storage_of(path)).get(_INPUTS) == _hash_inputs(config, velocity):
+    if is_intact(storage_of(path)) and attributes_of(storage_of(path)).get(_INPUTS) == _hash_inputs(config, velocity):
         return store.open_velocity(path).compute()
     return write_map(config, velocity, **options)
 

@@ -19,6 +19,7 @@ from scipy import ndimage
 from ... import store
 from ...core import grid as grids
 from ...core import ground
+from ...core._storage._ledger import LostError
 from ...core._storage.paths import as_path
 from ...cube import masks
 from ...cube.places import read_polygons
@@ -71,7 +72,10 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     choices = load_choices(config.output) if may_assume_ice(config) else None
     if choices is None or choices.polygon is None:
         return config
-    inventory = _find_inventory(config, store.open_velocity(as_path(config.output) / MATCHES, partial=True))
+    try:
+        inventory = _find_inventory(config, store.open_velocity(as_path(config.output) / MATCHES, partial=True))
+    except LostError:  # its grid is gone, so the outlines are chosen as for a new run
+        return config
     return name_ice(config, inventory or (_name_area(config.search.aoi) if choices.polygon.is_ice else None))
 
 

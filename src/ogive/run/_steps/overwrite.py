@@ -8,6 +8,7 @@ from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.lock import only_writer
 from ...core._storage.paths import AnyPath, as_path, delete_file
 from ...errors import ParameterError
+from ...store._lost import has_expired
 from ..config import ANALYSES, AREAS, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
 from .exports import list_exports
@@ -33,7 +34,7 @@ def clear_results(config: RunConfig) -> None:
     with ExitStack() as locks:
         for target in (matches, *derived, *analysed):
             locks.enter_context(only_writer(target))
-            if target.exists() and Ledger(target).plan() is None:
+            if target.exists() and Ledger(target).plan() is None and not has_expired(target):
                 open_ledger(target)  # refuses anything but a store with its ledger
         files = _list_results(output) if is_store(matches) else []
         for name in ANALYSES:

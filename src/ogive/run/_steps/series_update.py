@@ -17,6 +17,7 @@ from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
 from ...core._storage.paths import AnyPath, BucketPath
 from ...store._append_state import APPENDED
+from ...store._lost import is_intact
 from ..config import MAP, SERIES
 
 log = logging.getLogger("ogive")
@@ -31,7 +32,7 @@ def update_series(velocity: xr.Dataset, series: xr.Dataset, output: AnyPath, wri
     """Invert the tiles that new pairs touch, or all tiles if the windows or parameters have changed."""
     _replace_series(output)
     path = output / SERIES
-    old = store.open_velocity(path) if is_finished_store(path) else None
+    old = store.open_velocity(path) if is_intact(storage_of(path)) else None
     n_new_pairs = None if old is None else _count_new_pairs(old, series)
     if n_new_pairs and isinstance(output, BucketPath):  # a bucket cannot swap two stores at once
         n_new_pairs = None

@@ -15,7 +15,7 @@ from ...core import ground, provenance
 from ...core._attrs import GEOMETRIES, ORBITS
 from ...core._runtime.words import format_count
 from ...core._storage import storage_of
-from ...core._storage._ledger import is_store
+from ...core._storage._ledger import LostError, is_store
 from ...core._storage.paths import AnyPath, as_path
 from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
@@ -45,7 +45,10 @@ def restore_stored_cube(config: RunConfig, cube: xr.Dataset) -> xr.Dataset:
     path = as_path(config.output) / MATCHES
     if not is_store(storage_of(path)):
         return cube
-    stored = store.open_velocity(path, partial=True)
+    try:
+        stored = store.open_velocity(path, partial=True)
+    except LostError:  # its table of pairs is gone; `write` compares what is left
+        return cube
     cube = restore_geometries(cube, stored)
     if ORBITS[0] not in stored.variables:
         _warn_of_faults(cube, stored, path)

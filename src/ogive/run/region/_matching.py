@@ -26,6 +26,7 @@ from ...errors import ClusterError, PairError, join_names
 from ...products.regional._tasks import Executor, Failure, describe_error
 from ...scenes._acquisitions import find_replacements
 from ...store._append import append, pair_names, pending_pairs, roll_back_append
+from ...store._lost import is_intact
 from ...track import track
 from ...track._geometries import restore_geometries
 from ...track.blocks import BATCH
@@ -183,7 +184,7 @@ def match_unit(
     if is_store(storage_of(path)) and not overwrite:
         begun, old = pending_pairs(path), store.open_store(path, partial=True)
         stored, dates = pair_names(old), read_scene_dates(old)
-        if not is_finished(path):
+        if not is_intact(storage_of(path)):
             if known.issuperset(dates):
                 cube = restore_geometries(cube, old)
                 store.write(track_pairs(stored, []).assign_attrs(old.attrs), path, where=wanted, **options)
