@@ -16,7 +16,7 @@ from ogive.products._levels import Pyramid, read_reduced
 from ogive.products.overview import open_overview
 from ogive.view import style
 from ogive.view._mosaic import GROUND, INCOMPLETE, SEASONAL
-from support import mosaics
+from support import long, mosaics
 from support.mosaics import EAST, GLACIERS, GRID, WEST, centre_of
 from support.servers import range_server
 
@@ -212,6 +212,22 @@ def test_computed_values_never_come_from_the_pyramid(output):
     assert (axes.images[0].get_array().max(), axes.get_title()) == (200, "2021\none cell in 2 along each axis")
     change = og.view.difference_map(box.isel(time=1), box.isel(time=0)).axes[0].get_title()
     assert change.endswith("\nmedian +100 m/yr, NMAD 0 m/yr, n = 400\none cell in 2 along each axis")
+
+
+@pytest.mark.parametrize("level", [0, *long(1), TOP])
+def test_a_lost_block_of_any_level_is_an_error_until_it_is_computed_again(output, tmp_path, level):
+    path = shutil.copytree(output, tmp_path / "alps") / "mosaic.zarr"
+
+    def read():
+        pyramid = Pyramid(path)
+        return pyramid.read(pyramid.window(GRID[ROW : ROW + 40, COLUMN : COLUMN + 40].boundingbox, level))
+
+    before = read()
+    shutil.rmtree(path / str(level or "") / "vx" / "c")
+    with pytest.raises(StoreError, match="has lost objects"):
+        read()
+    mosaics.write_mosaic(path.parent)
+    assert read().equals(before)
 
 
 @pytest.mark.long

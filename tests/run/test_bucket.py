@@ -141,6 +141,14 @@ def test_a_run_file_its_script_and_overwrite_work_in_the_hubs_bucket(bucket, tmp
     runpy.run_path("session.py", run_name="__main__")
     assert_same(bucket / "elin/file", bucket / "elin/script", ("matches.zarr", "velocity.zarr", "map.zarr"))
 
+    # A scratch bucket deletes the oldest objects.
+    matches = storage_of(bucket / "elin/file/matches.zarr")
+    matches.delete(next(key for key in matches.objects() if key.startswith("vx/c/")))
+    with pytest.raises(StoreError, match=r"has lost objects.*ogive run"):
+        og.open_velocity(bucket / "elin/file/matches.zarr").compute()
+    invoke("run", "run.yaml")
+    assert_same(bucket / "elin/file", bucket / "elin/script", ("matches.zarr", "velocity.zarr", "map.zarr"))
+
     storage_of(bucket / "elin/file").put("notes.txt", b"mine")
     Path("run.yaml").write_text(text.format("file", 40), encoding="utf-8")
     with pytest.raises(StoreError, match="overwrite"):

@@ -20,7 +20,7 @@ from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
-from support import programs
+from support import long, programs
 from support.runs import INVERTED, READER, counted_run, run_file, unreadable
 
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
@@ -105,7 +105,7 @@ def update(path: Path) -> run.RunResult:
 
 
 @pytest.mark.parametrize("command", [run.run, og.update])
-@pytest.mark.parametrize("names", [[run.MATCHES, run.VELOCITY, run.MAP, run.SERIES], [run.MAP, run.SERIES]])
+@pytest.mark.parametrize("names", [[run.MATCHES, run.VELOCITY, run.MAP, run.SERIES], *long([run.MAP, run.SERIES])])
 def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any, names: list[str]) -> None:
     for name in names:
         shutil.rmtree(job / "result" / name / "vx" / "c")
@@ -114,8 +114,8 @@ def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any,
         xr.testing.assert_equal(store.open_store(job / "result" / name), store.open_store(finished / name))
 
 
-@pytest.mark.parametrize("overwrite", [False, True])
-@pytest.mark.parametrize("last_lost", ["matches.zarr.ledger/plan.json", "velocity.zarr.ledger/plan.json"])
+@pytest.mark.parametrize("overwrite", [False, *long(True)])
+@pytest.mark.parametrize("last_lost", ["matches.zarr.ledger/plan.json", *long("velocity.zarr.ledger/plan.json")])
 def test_a_run_whose_old_files_have_expired_is_repaired(
     job: Path, finished: Path, last_lost: str, overwrite: bool
 ) -> None:

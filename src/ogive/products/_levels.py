@@ -2,7 +2,8 @@
 
 import math
 from collections.abc import Iterable
-from functools import lru_cache
+from contextlib import suppress
+from functools import cached_property, lru_cache
 from itertools import product
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,11 +18,12 @@ from ..core import grid, kinds
 from ..core._affine import apply_affine
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._storage import storage_of
-from ..core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
+from ..core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store, make_loss_error
 from ..core._storage.objects import map_keys
 from ..core._tokenize.graphs import STORE_PREFIX
 from ..errors import StoreError
-from .regional.layout import BLOCK_CELLS, PYRAMID_VARIABLES, VARIABLES, grid_of_level, make_empty
+from .regional._tasks import has_object
+from .regional.layout import BLOCK_CELLS, PYRAMID_VARIABLES, VARIABLES, Tile, grid_of_level, make_empty
 
 LEVEL = "pyramid_level"
 """The attribute of a window that holds the number of its level."""
@@ -117,7 +119,8 @@ class Pyramid:
     def _read_block(self, level: int, name: str, row: int, column: int) -> NDArray[Any]:
         y, x = (slice(k * BLOCK_CELLS, (k + 1) * BLOCK_CELLS) for k in (row, column))
         try:
-            return np.asarray(self._groups[level][name][:, y, x])
+            array = self._groups[level][name]
+            block = np.asarray(array[:, y, x])
         except Exception as error:  # codecs and buckets raise many kinds
             raise StoreError(
                 self.name,
@@ -125,6 +128,21 @@ class Pyramid:
                 value=str(error).partition("\n")[0],
                 fix="check the access rights, or run the region again into a new output",
             ) from error
+        # Zarr reads a missing chunk as fill values.
+        is_empty = np.array_equal(block, np.full_like(block, array.fill_value), equal_nan=True)
+        must_check = is_empty and self.is_complete and (row, column) in self._written[level]
+        if must_check and not has_object(self._storage, key := f"{array.path}/c/0/{row}/{column}"):
+            raise make_loss_error(self.name, key)
+        return block
+
+    @cached_property
+    def _written(self) -> list[set[Tile]]:
+        """The blocks that were written at each level; none are known if the ledger cannot be read."""
+        tiles: Iterable[Tile] = ()
+        with suppress(StoreError):
+            plan = Ledger(self._storage).plan()
+            tiles = (plan and plan.tiles) or ()
+        return [{(row >> level, column >> level) for row, column in tiles} for level in range(len(self.grids))]
 
 
 def _overlap(span: range, block: int) -> tuple[slice, slice]:

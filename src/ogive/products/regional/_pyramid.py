@@ -10,7 +10,7 @@ from ... import flags
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage, put_all
 from ._store import MosaicStore
-from ._tasks import Executor, hash_values, renew, write_state
+from ._tasks import Executor, hash_values, read_state, renew, write_state
 from .layout import BLOCK_CELLS, PYRAMID_VARIABLES, Level, Quality, Tile, Values, make_empty
 
 _AVERAGED = ("vx", "vy", "vx_error", "vy_error", "v_error", "count")
@@ -19,8 +19,8 @@ _INHERITED = np.uint8(Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_
 
 
 def renew_pyramid(output: Storage, store: MosaicStore, executor: Executor) -> None:
-    """Compute the blocks of all levels above blocks that have changed."""
-    versions = store.versions
+    """Compute the blocks of all levels above blocks that have changed, and those that have lost an object."""
+    versions, present = store.versions, set(storage_of(store.levels[0].store).objects())
     for below, level in zip(store.levels, store.levels[1:], strict=False):
         children: dict[Tile, list[Tile]] = defaultdict(list)
         for row, column in sorted(versions):
@@ -28,13 +28,10 @@ def renew_pyramid(output: Storage, store: MosaicStore, executor: Executor) -> No
         versions = {tile: hash_values([versions[child] for child in group]) for tile, group in children.items()}
         tasks = {f"{tile[0]}.{tile[1]}": (below, level, tile, group) for tile, group in children.items()}
         inputs = {name: versions[task[2]] for name, task in tasks.items()}
-        renew(output, f"pyramid-{level.number}", inputs, write_coarse_block, tasks.__getitem__, executor)
-
-
-def forget_pyramid(output: Storage, store: MosaicStore) -> None:
-    """Record that a new store has no pyramid yet."""
-    for level in store.levels[1:]:
-        write_state(output, f"pyramid-{level.number}", {})
+        whole = {name for name, task in tasks.items() if level.list_keys(task[2]) <= present}
+        stage = f"pyramid-{level.number}"
+        write_state(output, stage, {name: entry for name, entry in read_state(output, stage).items() if name in whole})
+        renew(output, stage, inputs, write_coarse_block, tasks.__getitem__, executor)
 
 
 def write_coarse_block(below: Level, level: Level, tile: Tile, children: list[Tile]) -> None:

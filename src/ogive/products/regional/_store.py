@@ -61,11 +61,11 @@ class MosaicStore:
         if stored is None and target.exists():
             fix = advise("choose {another output}") + ", or delete this store" * is_store(target)
             raise StoreError(target.name, rule="exists, and is not the mosaic of a region", fix=fix)
-        self.is_new = stored is None or stored.job != plan.job or stored.drafting or not target.exists()
-        if self.is_new:
+        is_new = stored is None or stored.job != plan.job or stored.drafting or not target.exists()
+        if is_new:
             remove(target)
             self._ledger.put_plan(replace(plan, drafting=True))
-        if self.is_new or stored is None or stored.objects != plan.objects:
+        if is_new or stored is None or stored.objects != plan.objects:
             stored = self._ledger.put_template(plan, objects)
             put_all(target, {key: data for key, data in objects.items() if key != ROOT})
             target.put(ROOT, mark_unfinished(self._root))

@@ -22,7 +22,7 @@ from ...core._storage.objects import Storage
 from ...invert._mean_fit.passes import REACH_CELLS
 from ._block import compute_block, measure_context
 from ._matches import UNITS
-from ._pyramid import forget_pyramid, renew_pyramid
+from ._pyramid import renew_pyramid
 from ._registration.cleaning import SUNLIGHT, measure_sunlight
 from ._registration.fallback import register_unit
 from ._registration.rock import Cells, measure_rock
@@ -218,8 +218,6 @@ def build_mosaic(
         ),
     }
     store = MosaicStore(f"{output.name}/{MOSAIC}", grid, years, tiles, attrs)
-    if store.is_new:
-        forget_pyramid(output, store)
     level, index = store.levels[0], shapely.STRtree([_project_area(unit.area, crs) for unit in units])
     boxes = {tile: level.grid_of(tile).extent.geom for tile in store.tiles}
     covering, inputs = {}, {}

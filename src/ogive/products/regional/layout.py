@@ -164,6 +164,10 @@ class Level:
         objects = encode_block(self.metadata, values, self.spans(tile))
         return {self._prefix + key: data for key, data in objects.items()}
 
+    def list_keys(self, tile: Tile) -> set[str]:
+        """Return the keys of the objects of a block."""
+        return {f"{self._prefix}{name}/c/0/{tile[0]}/{tile[1]}" for name in self.variables}
+
     def read(self, tile: Tile, names: Iterable[str] | None = None) -> Values:
         """Read variables of a block; one that was not written reads as never computed."""
         storage, spans, objects = storage_of(self.store), self.spans(tile), {}
