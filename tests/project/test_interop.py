@@ -205,7 +205,7 @@ def test_gdal_opens_ours(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_path: Path) -> None:
-    """Zarr v2 (for others) and v3 (ours): what is not there is NaN for everyone, never 0 m/yr."""
+    """Zarr v2 (for others) and v3 (ours): what is not there is NaN, never 0 m/yr; ogive knows that ours lost it."""
     layouts = {
         "itslive": export.to_itslive(velocity, tmp_path / "i.zarr"),
         "ticoi": export.to_ticoi(velocity, tmp_path / "t.zarr"),
@@ -224,10 +224,12 @@ def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_pa
     own = og.write(stored.chunk({"y": 6, "x": 6}), tmp_path / "v.zarr", progress=False)
     for name in ("vx", "flag"):
         (own / name / "c" / "0" / "1" / "0").unlink()
-    for ds in (xr.open_zarr(own, consolidated=False, mask_and_scale=True), og.open_velocity(own)):
-        assert np.isnan(ds["vx"].values[:, 6:, :6]).all()
-        assert np.isfinite(ds["vx"].values[:, :6]).any()
-    assert (og.open_velocity(own)["flag"].values[:, 6:, :6] == flags.NOT_COMPUTED).all()
+    plain = xr.open_zarr(own, consolidated=False, mask_and_scale=True)
+    assert np.isnan(plain["vx"].values[:, 6:, :6]).all()
+    assert np.isfinite(plain["vx"].values[:, :6]).any()
+    assert (plain["flag"].values[:, 6:, :6] == flags.NOT_COMPUTED).all()
+    with pytest.raises(og.errors.StoreError, match="has lost objects"):
+        og.open_velocity(own).compute()
 
 
 @pytest.mark.long

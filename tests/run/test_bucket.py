@@ -164,6 +164,7 @@ def test_a_missing_bucket_is_named_before_the_search(bucket, tmp_path, monkeypat
         og.measure(source=tmp_path, output="s3://no-such-bucket/run", progress=False)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_figures")
 def test_workers_without_the_users_home_get_copies_of_images_and_dems(bucket, tmp_path, monkeypatch):
     with pods(tmp_path) as client:

@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 import pystac
+from rasterio._env import del_gdal_config
 from shapely.geometry import shape
 
 from ogive.scenes._remote.endpoints import endpoints
@@ -138,4 +139,8 @@ def earth_search() -> Iterator[Archive]:
         environment |= {"https_proxy": archive.url, "no_proxy": "127.0.0.1", "AWS_NO_SIGN_REQUEST": "YES"}
         with mock.patch.dict(endpoints(), local), mock.patch.dict(os.environ, environment, clear=True):
             assert endpoints()["earth-search"].url.startswith("http://127.0.0.1:")
-            yield archive
+            try:
+                yield archive
+            finally:
+                # Leaving a `rasterio.Env` copies the variable into GDAL's own options, which outlive the environment.
+                del_gdal_config("AWS_NO_SIGN_REQUEST")
