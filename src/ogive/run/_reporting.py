@@ -33,6 +33,9 @@ from .result import CHECK, CHECK_TABLE, DOUBTS, FAILED_CHECK, ICE, MEAN_MAP, SPE
 
 log = logging.getLogger("ogive")
 
+_MAX_LOADED_BYTES = 2**25
+"""Pairs up to this size are read once: building the report's dozens of Dask graphs would cost more than their work."""
+
 
 @accepts_text
 @advise_in(RUN_FILE)
@@ -74,6 +77,8 @@ def _report_stores(
     output = as_path(config.output)
     mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
     begin_step("drawing figures and report")
+    if raw.nbytes + velocity.nbytes <= _MAX_LOADED_BYTES:
+        raw, velocity = raw.compute(), velocity.compute()
 
     # 1. The notes, and the check of the errors.
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)

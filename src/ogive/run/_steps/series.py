@@ -27,6 +27,9 @@ def plan_series(
     if config.invert is None:
         return None, "There is no time series: the run file asks for none."
     default_windows = config.invert.every is None
+    # A single pair gets no series, unless the run has already stored one.
+    if default_windows and velocity.sizes["mid_date"] == 1 and not (as_path(config.output) / SERIES).exists():
+        return None, "There is no time series: one pair gives one map."
     try:
         with quiet_windows():
             series = invert(velocity, mean=mean, **dict(config.invert))
@@ -34,9 +37,6 @@ def plan_series(
         if not (default_windows and error.fix == NO_WINDOW_FIX):
             raise
         series = None
-    # A single pair gets no series, unless the run has already stored one.
-    if default_windows and velocity.sizes["mid_date"] == 1 and not (as_path(config.output) / SERIES).exists():
-        return None, "There is no time series: one pair gives one map."
     if series is None:
         span = velocity["acquisition_date_img2"].values.max() - velocity["acquisition_date_img1"].values.min()
         return None, (
