@@ -41,7 +41,7 @@ pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --m
 	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
 
 .PHONY: test-science test-io test-apps test-release torch wheel bench-first-run
-.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-glacier bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
@@ -191,6 +191,9 @@ bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m, icefalls and tong
 
 bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, and autoRIFT as in bench-pairs
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/mean_maps.py
+
+bench-glacier: $(VENV)/.installed  ## CPU time of default runs of one glacier, with 50 dates or one pair, and the errors of their series
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier.py
 
 bench-large: $(VENV)/.installed  ## the default chain on a pair of 5000 px and on 20 dates: threads, workers, and a profile
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/large_scenes.py

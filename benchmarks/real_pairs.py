@@ -41,6 +41,8 @@ SPEED_SETTINGS: dict[str, tuple[Callable[[Pair, Path], Map], dict[str, Any]]] = 
         partial(plain_ncc, chip=(32, 64), step=32, search=25),
         {"chips": (32, 64), "spacing": 32},
     ),
+    "default run, step 8": (default_chain, {"spacing": 8}),
+    "default run, step 32": (partial(default_chain, step=32), {}),
     "each with its defaults": (default_chain, {}),
 }
 """Our tracker and the arguments of `AutoRift`, which always searches 25 px, for each row of the table of speed."""

@@ -35,13 +35,13 @@ class Map(NamedTuple):
     """CPU time from the files to these numbers."""
 
 
-def default_chain(pair: Pair, folder: Path) -> Map:
-    """The steps of `ogive run` for a run file that names the images and no parameter, without stores and report."""
+def default_chain(pair: Pair, folder: Path, **kernel: Any) -> Map:
+    """The steps of `ogive run` without stores and report; all settings but those of `kernel` are defaults."""
     with tempfile.TemporaryDirectory() as name:
         images = _copied(pair, folder, Path(name))
         start = time.process_time()
         sections = {"search": {"source": str(images)}, "pairs": {"days": ANY_BASELINE}, "invert": None}
-        config = run.RunConfig.model_validate({"output": name, **sections})
+        config = run.RunConfig.model_validate({"output": name, "kernel": kernel, **sections})
         matches = run.prepare(config)[1].compute(scheduler="synchronous")
         run.find_and_save_ground(config, matches)
         velocity = run.correct_and_filter(config, matches).compute(scheduler="synchronous")

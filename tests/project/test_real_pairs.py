@@ -70,7 +70,7 @@ def test_the_table_of_speed_has_both_tools_at_every_setting(bench: SimpleNamespa
     header, _, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
     assert header[1:] == ["ogive [s]", "autoRIFT 1.2.3 [s]", "autoRIFT / ogive"]
     assert [row[0] for row in rows] == list(bench.main.SPEED_SETTINGS)
-    assert asked == [((16, 32, 64), 8, True), ((32, 64), 32, True), ((32, 64), 32, True)]
+    assert asked == [((16, 32, 64), 8, True), *(((32, 64), spacing, True) for spacing in (32, 8, 32, 32))]
     for _, ours, theirs, ratio in rows:
         assert float(theirs) / float(ratio) == pytest.approx(float(ours), abs=0.01)
 

@@ -29,6 +29,17 @@ _SNOW = 0.75  # reflectance
 _SUMMER_SPEEDUP, _FASTEST_SEASON, _SNOWIEST_SEASON = 0.25, 0.5, 0.13  # seasons are parts of a northern year
 
 
+def count_flow_years(spec: RangeSpec, years: float) -> float:
+    """Return the time in which ice at its annual mean speed would have come as far as in these years."""
+    lead = _SUMMER_SPEEDUP * math.sin(_measure_phase(spec, years, _FASTEST_SEASON)) / (2 * math.pi)
+    return years + spec.winter * lead
+
+
+def _measure_phase(spec: RangeSpec, years: float, season: float) -> float:
+    """Return the angle of the year since a season, which in the south comes half a year later."""
+    return 2 * math.pi * (years - season - 0.5 * (spec.centre[1] < 0))
+
+
 class Ground:
     """The reflectance of a range at any place and time.
 
@@ -77,27 +88,20 @@ class Ground:
             on = inside > 0
             east, north = parallax * self.spec.parallax * (flow.depth + _THINNING_M_PER_YEAR * years)
             along, across = flow.locate(x[window][on] - east, y[window][on] - north)
-            texture = self._carry_texture(number, along, across, sensor, self._count_flow_years(years))
+            texture = self._carry_texture(number, along, across, sensor, count_flow_years(self.spec, years))
             ice[window][on] = self._add_snow(_ICE + _ICE_CONTRAST * texture, along, across, sensor, years)
             share[window][on] = np.sin(np.pi / 2 * np.minimum(inside[on] / flow.edge, 1)) ** 2
         reflectance, bare = share * ice, share < 1
         reflectance[bare] += (1 - share[bare]) * (_ROCK + _ROCK_CONTRAST * self._rock[sensor](y[bare], x[bare]))
         return reflectance, share > 0.5
 
-    def _measure_phase(self, years: float, season: float) -> float:
-        """Return the angle of the year since a season, which in the south comes half a year later."""
-        return 2 * math.pi * (years - season - 0.5 * (self.spec.centre[1] < 0))
-
-    def _count_flow_years(self, years: float) -> float:
-        """Return the time in which ice at its annual mean speed would have come as far."""
-        lead = _SUMMER_SPEEDUP * math.sin(self._measure_phase(years, _FASTEST_SEASON)) / (2 * math.pi)
-        return years + self.spec.winter * lead
-
     def _add_snow(self, ice: Floats, along: Floats, across: Floats, sensor: str, years: float) -> Floats:
         """Cover ice with snow, which lasts longer upstream, and has other faint drifts in each image."""
         if not self.spec.winter:
             return ice
-        cover = np.clip(0.5 + 1.2 * math.cos(self._measure_phase(years, _SNOWIEST_SEASON)) - along / 1000, 0, 0.92)
+        cover = np.clip(
+            0.5 + 1.2 * math.cos(_measure_phase(self.spec, years, _SNOWIEST_SEASON)) - along / 1000, 0, 0.92
+        )
         offset = np.random.default_rng([self.spec.seed, 5, round(1e4 * years) % 2**32]).random(2) * _ICE_POINTS
         drifts = self._ice[sensor](across + offset[0] * _STEP_M, along + offset[1] * _STEP_M)
         return np.asarray((1 - cover) * ice + cover * (_SNOW + 0.2 * _ICE_CONTRAST * drifts))
