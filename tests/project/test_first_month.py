@@ -76,7 +76,7 @@ def test_the_slowdown_is_found_and_the_other_product_agrees(user):
     june, august = (true_speed(user, f"2022-0{k}-01", f"2022-0{k + 1}-01", y, x)[ice].mean() for k in (6, 8))
     assert user.changes["significant"].tolist() == [True]
     assert abs(user.changes["dv"].item() - (august - june)) < 1.96 * user.changes["dv_error"].item() < 20
-    assert pd.read_csv(user.folder / "glaciers.csv")["v"].notna().all()
+    assert pd.read_csv(user.folder / "glaciers.csv")["v"].notna().tolist() == [True] * user.series.sizes["time"]
     assert user.scores.loc["all", "speed_ratio"] == pytest.approx(1, abs=0.05)
 
 
