@@ -675,3 +675,31 @@ def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypa
     assert corners.min() < _refine.SHEAR < corners.max()
     monkeypatch.setattr(_refine, "_looks_sheared", lambda dy, *_: np.full(dy.shape, guess))
     np.testing.assert_equal(dict(kernel.match(*scenes)), dict(expected))
+
+
+# --- sums that chips share ---
+
+
+@pytest.mark.parametrize(("chip", "step"), [(32, 8), (32, 4), (64, 8)])
+@pytest.mark.parametrize("noise", [0.0, 0.3])
+def test_shared_sums_give_the_vectors_and_errors_of_single_chips(chip, step, noise) -> None:
+    size, e, count = 336, (0.01, -0.02, 0.015, 0.005), 192 // step
+    pair = scene_pair(size, sheared(size, e, 2.3, -1.6))
+    rng, valid = np.random.default_rng(0), np.ones((size, size), bool)
+    valid[90:94, 90:94] = False
+    one, two = (enhance.high_pass(image, valid)[0] for image in pair)
+    scenes = [
+        prepare(np.float32(valid * (im + noise * im.std() * rng.standard_normal(im.shape))), valid) for im in (one, two)
+    ]
+    y, x = 71.5 + step * np.indices((count, count)) - (size - 1) / 2
+    guide = np.float32([2.3 + e[2] * x + e[3] * y, -1.6 + e[0] * x + e[1] * y]) + np.float32(0.08)
+    options = {"accepted": np.ones((count, count), bool), "chip": chip, "centre": 71.5, "step": step}
+    single, shared = (refine(*scenes, *guide, guide=field, **options) for field in (None, guide))
+    is_shared = shared["iterations"] == 1
+    assert 0.3 < is_shared.mean() < 1, "chips that see the mask are refined by themselves"
+    for name in ("dy", "dx"):
+        assert (np.abs(shared[name] - single[name]) < 0.005 + single[f"{name}_error"]).all()
+        assert np.median((shared[f"{name}_error"] / single[f"{name}_error"])[is_shared]) == pytest.approx(1, abs=0.15)
+    np.testing.assert_allclose(shared["corr"], single["corr"], atol=0.01)
+    far = refine(*scenes, *guide, guide=guide + np.float32(0.6), **options)
+    np.testing.assert_array_equal(far["dx"], single["dx"], "a wrong guide is not used")

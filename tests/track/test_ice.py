@@ -1,5 +1,7 @@
 """`track(ice=)`: narrow glaciers get their speed or a gap, in any tiling."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from scipy import ndimage
@@ -103,7 +105,7 @@ def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined,
     (cube, ice), kernel = valley, og.Multipass(max_shift=32, **settings)
     pairs = og.make_pairs(cube).query("i1 == 0").iloc[: 2 if stack else 1]
 
-    def track(**options):
+    def track(kernel=kernel, **options):
         return og.track(cube, pairs, kernel, ice=ice if outlined else "auto", stack=stack, **options)
 
     def clean(matches):
@@ -114,7 +116,9 @@ def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined,
     assert whole["chip_size_width"].isin(range(60, 111)).sum() > 30
     assert tiled.equals(whole)
     assert clean(tiled.chunk(y=tile, x=tile)).equals(clean(whole))
-    np.testing.assert_array_equal(track(where=where)["vx"].values[0, where], whole["vx"].values[0, where])
+    assert track(where=where, tile=tile).compute().equals(track(where=where).compute())
+    part, full = (track(replace(kernel, shortcuts=False), where=cells)["vx"].values[0] for cells in (where, None))
+    np.testing.assert_array_equal(part[where], full[where])
 
 
 def test_ice_that_is_too_narrow_is_not_filled_from_the_rock(valley):

@@ -22,7 +22,9 @@ def mask_of(velocity):
     )
 
 
-@pytest.mark.parametrize("kernel", [NCC, pytest.param(og.Multipass(max_shift=32), marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "kernel", [NCC, pytest.param(og.Multipass(max_shift=32, shortcuts=False), marks=pytest.mark.slow)]
+)
 @pytest.mark.parametrize("in_chunks", [False, True])
 def test_wanted_cells_are_those_of_a_full_run(moving, kernel, in_chunks):
     cube, _ = moving(holes=True, vy=1.0, vx=-1.0)
@@ -35,6 +37,19 @@ def test_wanted_cells_are_those_of_a_full_run(moving, kernel, in_chunks):
         assert part[name].values[:, where].tobytes() == full[name].values[:, where].tobytes(), name
     assert (part["flag"].values[:, ~where] == flags.NOT_COMPUTED).all()
     assert np.isnan(part["vx"].values[:, ~where]).all()
+
+
+@pytest.mark.slow
+def test_multipass_searches_around_the_wanted_cells_alone_and_the_same_in_any_tiling(moving):
+    cube, _ = moving(holes=True, vy=1.0, vx=-1.0)
+    pairs, kernel = og.make_pairs(cube).head(2), og.Multipass(max_shift=32)
+    full = og.track(cube, pairs, kernel).compute()
+    where = mask_of(full)
+    part = og.track(cube, pairs, kernel, where=where).compute()
+    assert part.equals(og.track(cube, pairs, kernel, where=where, tile=4, batch=1).compute())
+    assert part["vx"].count() > 0.9 * np.isfinite(full["vx"].values[:, where]).sum()
+    assert abs(part["vx"] - full["vx"]).max() > 0
+    assert (abs(part["vx"] - full["vx"]) / full["vx_error_px"]).max() < 1
 
 
 @pytest.mark.slow

@@ -20,8 +20,10 @@ from ._correlation.tables import zero_invalid
 from ._gpu import ncc
 from ._gpu.device import Device
 from ._multipass import guide, passes
+from ._multipass.job import Job, ScenePyramid, widen_area
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
+from ._strips.margins import read_outline
 from ._strips.match import average_chips, match_margins, reach_of_strips
 from .ncc import NCC
 
@@ -58,6 +60,9 @@ class Multipass(KernelBase):
     backend : {"auto", "numba", "cupy", "reference"}
         Device and code for the search of integer offsets; "auto" takes a GPU that passes a self-test. The other steps
         run on the CPU. "cupy" has never run on a GPU.
+    shortcuts : bool
+        False is slower, and is how runs that were begun before version 0.2 go on: each chip is refined
+        by itself, masked pixels are left out of every correlation, and `track(where=)` changes no bit.
 
     Raises
     ------
@@ -93,6 +98,7 @@ class Multipass(KernelBase):
     max_shift: int = 192
     enhance: str = "high_pass"
     backend: str = "auto"
+    shortcuts: bool = True
 
     reuses_memory = True
 
@@ -108,8 +114,8 @@ class Multipass(KernelBase):
         ):
             rule = "must be a positive speed [m/yr]"
             raise ParameterError("max_speed", rule=rule, value=self.max_speed, fix="leave it out")
-        if not isinstance(self.max_shift, int | np.integer) or self.max_shift < guide.NEAR:
-            rule = f"must be a whole number of pixels, at least {guide.NEAR}"
+        if not isinstance(self.max_shift, int | np.integer) or self.max_shift < guide.FINE_SEARCH_PX:
+            rule = f"must be a whole number of pixels, at least {guide.FINE_SEARCH_PX}"
             raise ParameterError("max_shift", rule=rule, value=self.max_shift, fix="leave it out")
 
     @property
@@ -126,7 +132,7 @@ class Multipass(KernelBase):
         [32, 55, 192]
         """
         pixels = self.max_speed * days / YEAR_DAYS / pixel_size
-        return max(guide.NEAR, math.ceil(min(pixels, self.max_shift)))
+        return max(guide.FINE_SEARCH_PX, math.ceil(min(pixels, self.max_shift)))
 
     def halo(self) -> int:
         """Return the pixels needed beyond the output cells: for the search, and the neighbours that each pass uses."""
@@ -137,15 +143,13 @@ class Multipass(KernelBase):
         """Return the width of the largest chip [px]: most of the halo is search range, which a match need not use."""
         return max(self.chips)
 
-    def prepare_at(
-        self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]
-    ) -> passes.ScenePyramid:
+    def prepare_at(self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int]) -> ScenePyramid:
         """Prepare a window with its origin, which aligns the coarse cells of all blocks."""
         return self.prepare(image, valid, origin)
 
     def prepare(
         self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
-    ) -> passes.ScenePyramid:
+    ) -> ScenePyramid:
         """Filter and reduce one window (h, w), whose first pixel is (y, x) = `origin` of its cube.
 
         Raises
@@ -157,12 +161,12 @@ class Multipass(KernelBase):
         highpassed = _apply_filter("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
         rim = max(0, self.halo() - reach_of_strips(self._plan, self.max_shift))
-        return passes.ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
+        return ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
 
     def match(
         self,
-        first: passes.ScenePyramid,
-        second: passes.ScenePyramid,
+        first: ScenePyramid,
+        second: ScenePyramid,
         search: int | None = None,
         wanted: NDArray[np.bool_] | None = None,
     ) -> Displacements:
@@ -175,15 +179,20 @@ class Multipass(KernelBase):
 
     def match_stack(
         self,
-        pairs: Sequence[tuple[passes.ScenePyramid, passes.ScenePyramid]],
+        pairs: Sequence[tuple[ScenePyramid, ScenePyramid]],
         search: int | None = None,
         wanted: NDArray[np.bool_] | None = None,
     ) -> Displacements:
         """Return the displacements common to pairs of similar baselines: strips match all at once, chips one by one."""
         first, plan = pairs[0][0], self._plan
         lattice, output = self._lay_cells([pair[0].image.valid for pair in pairs])
-        jobs = [passes.Job(self._engine(), pair, lattice, plan, output, wanted) for pair in pairs]
-        chips = [passes.match(job, self.max_shift if search is None else min(search, self.max_shift)) for job in jobs]
+        area = widen_area(first.area, lattice, plan)
+        jobs = [Job(self._engine(), pair, lattice, plan, output, wanted, area) for pair in pairs]
+        replaced = None
+        if first.texture is not None and plan.shortcuts:
+            replaced = read_outline(first.texture.outline, lattice, plan).crossed[self.chips[0]]
+        search = self.max_shift if search is None else min(search, self.max_shift)
+        chips = [passes.match(job, search, replaced) for job in jobs]
         answers, rigid = average_chips(chips) if len(chips) > 1 else chips[0]
         if first.texture is not None:
             match_margins(jobs, rigid, answers)
@@ -212,7 +221,7 @@ class Multipass(KernelBase):
 
     @property
     def _plan(self) -> Plan:
-        return Plan(self.chips, self.step)
+        return Plan(self.chips, self.step, self.shortcuts and self.enhance == "high_pass")
 
     def _lay_cells(self, masks: Sequence[Any]) -> tuple[Lattice, tuple[slice, slice]]:
         """Return the working cells for the masks of some first images, and the cells of the output among them."""

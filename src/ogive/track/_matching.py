@@ -68,6 +68,13 @@ def match(
     return result
 
 
+def restrict(kernel: Kernel, prepared: Any, area: NDArray[np.bool_] | None) -> Any:
+    """Tell `Multipass` the wanted cells of a whole window, halo included: it searches only around these."""
+    if prepared is None or area is None or type(kernel) is not Multipass or not kernel.shortcuts:
+        return prepared
+    return prepared._replace(area=area)
+
+
 def drop_measured_cells(
     layer: dict[str, NDArray[Any]],
     row: NDArray[np.int64],

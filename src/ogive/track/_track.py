@@ -92,8 +92,9 @@ def track(
         Metres on the ground, or on the map. "map" is there to continue a store that was begun with map metres: one
         without the attribute `lengths`.
     where : bool array (y, x) on the grid of the result, optional
-        Match only these cells, with the same result; the others have the flag NOT_COMPUTED. A block without any reads
-        no pixel, and `write(..., where=)` leaves it out. The grid is that of `track` without it.
+        Match only these cells; the others have the flag NOT_COMPUTED. A block without any reads no pixel, and
+        `write(..., where=)` leaves it out. The grid is that of `track` without it. The results are the same, except
+        that `Multipass` asks only the neighbours within half a chip of these cells.
     ice : outlines, mask or "auto", optional
         With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
         pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.

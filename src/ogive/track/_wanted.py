@@ -1,7 +1,6 @@
 """The cells that `track(where=)` matches, tile by tile: a block reads only the window around its wanted cells."""
 
 import hashlib
-import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, fields
 from itertools import product
@@ -11,6 +10,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..cube._window_reader import Blocks, Span
+from ._ice import IceMask
+
+
+def hash_cells(mask: NDArray[np.bool_]) -> str:
+    """Return what the provenance of matches records of their wanted cells."""
+    return hashlib.sha256(np.packbits(mask).tobytes()).hexdigest()[:16]
 
 
 @dataclass(frozen=True)
@@ -37,7 +42,7 @@ class Crop(Blocks):
 
 
 class WantedCells:
-    """A mask of output cells, compressed by tile, because it travels with every task.
+    """A mask of output cells, compressed, because it travels with every task.
 
     Examples
     --------
@@ -50,15 +55,15 @@ class WantedCells:
     """
 
     def __init__(self, mask: NDArray[np.bool_], blocks: Blocks) -> None:
-        self.checksum = hashlib.sha256(np.packbits(mask).tobytes()).hexdigest()[:16]
-        self._tiles: dict[tuple[int, int], tuple[tuple[Span, Span], bytes]] = {}
+        self.checksum, self._mask = hash_cells(mask), IceMask(mask)
+        self._tiles: dict[tuple[int, int], tuple[Span, Span]] = {}
         for y, x in product(*(range(len(sizes)) for sizes in blocks.chunks[1:])):
             top, left = y * blocks.tile, x * blocks.tile
             rows, columns = np.nonzero(mask[top : top + blocks.tile, left : left + blocks.tile])
             if rows.size:
                 ys = top + int(rows.min()), top + int(rows.max()) + 1
                 xs = left + int(columns.min()), left + int(columns.max()) + 1
-                self._tiles[y, x] = (ys, xs), zlib.compress(np.packbits(mask[slice(*ys), slice(*xs)]).tobytes())
+                self._tiles[y, x] = ys, xs
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
         """Yield the tiles that hold a wanted cell."""
@@ -73,15 +78,12 @@ class WantedCells:
     def crop(self, blocks: Blocks, y: int, x: int) -> Crop:
         """Return the bounding box of the wanted cells of a tile."""
         layout = {field.name: getattr(blocks, field.name) for field in fields(Blocks)}
-        return Crop(**layout, spans=self._tiles[y, x][0])
+        return Crop(**layout, spans=self._tiles[y, x])
 
     def count_pixels(self, blocks: Blocks) -> dict[tuple[int, int], int]:
         """Count the pixels that each tile reads of a scene."""
         return {tile: self.crop(blocks, *tile).pixels for tile in self}
 
-    def cells(self, y: int, x: int) -> NDArray[np.bool_]:
-        """Return the mask within that bounding box."""
-        spans, packed = self._tiles[y, x]
-        height, width = (last - first for first, last in spans)
-        bits = np.unpackbits(np.frombuffer(zlib.decompress(packed), np.uint8), count=height * width)
-        return bits.reshape(height, width).astype(np.bool_)
+    def cells(self, y: int, x: int, margin: int = 0) -> NDArray[np.bool_]:
+        """Return the mask within that bounding box, and so many cells around it."""
+        return self._mask.read_window(*((first - margin, last + margin) for first, last in self._tiles[y, x]))

@@ -54,7 +54,7 @@ from ..kernels._strips.texture import Outline, add_texture
 from ._gpu import CARD_FRACTION, why_no_card
 from ._gpu import on_gpu as on_gpu
 from ._ice import IceMask
-from ._matching import Measured, drop_measured_cells, match
+from ._matching import Measured, drop_measured_cells, match, restrict
 from ._matching import Prior as Prior
 from ._matching import compile_kernel as compile_kernel
 from ._own_pixels import OwnPixels
@@ -343,11 +343,12 @@ class MatchJob(BlockJob):
         prepared: dict[int, Any] = {}
         measured: Measured = {}
         outline = None if self.ice is None else Outline(self.ice.read_window(*windows))
+        area = None if wanted is None or self.wanted is None else self.wanted.cells(y, x, blocks.halo // blocks.step)
         for k, group in enumerate(groups):
             # 1. Read and prepare the scenes that no earlier pair has used.
             for scene in map(int, group.flat):
                 if scene not in prepared:
-                    prepared[scene] = self._prepare(scene, blocks, y, x, pixels, outline)
+                    prepared[scene] = restrict(kernel, self._prepare(scene, blocks, y, x, pixels, outline), area)
             # 2. Match the pair, or the stack of pairs.
             layer = int(layers[k])
             guide: Any = None if self.ranges is None else int(self.ranges[layer])

@@ -194,6 +194,12 @@ class Scene:
         scene.invalid = self.invalid
         return scene
 
+    def without_mask(self) -> "Scene":
+        """Return the same window, with its masked pixels as valid zeros."""
+        scene = Scene(self.image, np.broadcast_to(np.True_, self.image.shape), self.geometry)
+        scene.invalid = None
+        return scene
+
     def count_masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
         """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
         if self.invalid is None:

@@ -19,12 +19,14 @@ from .patches import in_patches
 
 FACTORS = (2, 4)
 """By how much the images are reduced: half the size finds narrow glaciers, a quarter finds fast ones."""
-NEAR = 32
+FINE_SEARCH_PX = 32
 """Range of the search at half the size [px]."""
 STEP = 8
 """Side of a cell [reduced px]."""
-JUMP, LEAST, REACH = 2.0, 5, 2
+MAX_JUMP, MIN_PATCH_CELLS, PATCH_RADIUS = 2.0, 5, 2
 """A patch: cells that differ by at most so many reduced pixels; so many of them; within so many cells."""
+SURE_CORRELATION = 0.6
+"""A correlation that unrelated chips of 16 px do not reach."""
 MAX_PEAK_RATIO = 0.95
 """With a second peak as high as this, as on periodic bands, a chip proposes nothing."""
 
@@ -80,14 +82,23 @@ def chip_of(chip: int) -> int:
 
 def reach_of(chip: int) -> int:
     """Pixels of image 1 around a place that its guide depends on."""
-    return FACTORS[-1] * ((REACH + 2) * STEP + (chip_of(chip) - STEP) // 2 + 4)
+    return FACTORS[-1] * ((PATCH_RADIUS + 2) * STEP + (chip_of(chip) - STEP) // 2 + 4)
 
 
 def measure_guide(
-    engine: Engine, pair: Sequence[Sequence[Level]], lattice: Lattice, wanted: Cells, chip: int, search: int
+    engine: Engine,
+    pair: Sequence[Sequence[Level]],
+    lattice: Lattice,
+    wanted: Cells,
+    chip: int,
+    search: int,
+    shortcut: bool,
 ) -> tuple[Field, ...]:
-    """Displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level."""
-    guides = []
+    """Displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level.
+
+    With the `shortcut`, a cell whose guide is beyond doubt at half the size takes that for both levels.
+    """
+    guides, is_sure = list[Field](), np.zeros_like(wanted)
     for factor, first, second in zip(FACTORS, *pair, strict=True):
         coarse = first.lattice
         rows, columns = (
@@ -95,15 +106,19 @@ def measure_guide(
             for axis in (0, 1)
         )
         asked = np.zeros(coarse.shape, np.bool_)
-        i, j = np.nonzero(wanted)
+        i, j = np.nonzero(wanted & ~is_sure)
         asked[rows[i], columns[j]] = True
-        limit = -(-(min(search, NEAR) if factor == FACTORS[0] else search) // factor) + 1
-        asked = dilate(asked, REACH + 1) & _has_texture(first)
+        limit = -(-(min(search, FINE_SEARCH_PX) if factor == FACTORS[0] else search) // factor) + 1
+        asked = dilate(asked, PATCH_RADIUS + 1) & _has_texture(first)
         peaks = search_cells(engine, (first.image, second.image), coarse, chip_of(chip), Search(asked, limit))
         peaks = peaks.without(peaks.quality[2] > MAX_PEAK_RATIO, flags.AMBIGUOUS)
-        kept = in_patches(peaks.field, np.full(coarse.shape, 1.001 / LEAST, np.float32), jump=JUMP, reach=REACH)
+        kept = in_patches(
+            peaks.field, np.full(coarse.shape, 1.001 / MIN_PATCH_CELLS, np.float32), jump=MAX_JUMP, reach=PATCH_RADIUS
+        )
         field = _spread(np.where(kept, peaks.field * factor, np.float32(np.nan)), peaks.quality[0])
-        guides.append(field.take(rows, 1).take(columns, 2))  # indexing would interleave dy and dx in memory
+        field = field.take(rows, 1).take(columns, 2)  # indexing would interleave dy and dx in memory
+        guides.append(np.where(is_sure, guides[0], field) if guides else field)
+        is_sure = shortcut & (kept & (peaks.quality[0] > SURE_CORRELATION))[np.ix_(rows, columns)]
     return tuple(guides)
 
 

@@ -12,16 +12,16 @@ from .lattice import Cells, Field, Refined, Refiner
 from .plan import Plan
 
 NAN = np.float32(np.nan)
-NARROWEST = 10
+MIN_WIDTH_PX = 10
 """Least width of a half chip [px]: the error of a narrower one is too uncertain to weigh it by."""
-WORTH_TRYING = 0.22
+MIN_BIAS_PER_NOISE = 0.22
 """Least bias at which a half chip is tried [px], per noise-to-signal ratio of the whole: about its own noise."""
-EXTRAPOLATED = 1.2
+MAX_WEIGHT = 1.2
 """Largest weight of the half chip. 4/3 would cancel the biases of both, and adds as much noise as it gains."""
-TRUSTED = 0.035
+MAX_TRUSTED_ERROR_PX = 0.035
 """Above this error [px] the weight falls in proportion: shadows and haze move a half chip more than it shows. Without
 that, real pairs that were bent by a known field lose up to a quarter of their accuracy; with it they gain up to 9 %."""
-FARTHEST = 1.5
+MAX_DIFFERENCE_PX = 1.5
 """A half chip that differs by more from the whole [px] has matched other ground."""
 
 
@@ -53,13 +53,13 @@ def sharpen(
     `start` is NaN at cells that may not serve as neighbours; `bias` [px] is NaN at those that stay as they are.
     """
     corr = whole.corr.clip(0.01, 1)
-    wanted: Cells = (bias > WORTH_TRYING * np.sqrt((1 - corr) / corr)) & (plan.middle >= NARROWEST)
+    wanted: Cells = (bias > MIN_BIAS_PER_NOISE * np.sqrt((1 - corr) / corr)) & (plan.middle >= MIN_WIDTH_PX)
     witnesses = np.isfinite(start[0])
     start = np.where(dilate(wanted, plan.witnesses(plan.middle)), start, NAN)
     half = refiner.refine(start, np.full(bias.shape, plan.middle), wanted, witnesses)
     step, noise = half.field - whole.field, np.sqrt((half.error**2).mean(0))
-    taken = (bias > noise) & (np.abs(step).max(0) < FARTHEST)
-    weight = np.minimum(bias / noise - 1, EXTRAPOLATED) * np.minimum(TRUSTED / noise, 1)
+    taken = (bias > noise) & (np.abs(step).max(0) < MAX_DIFFERENCE_PX)
+    weight = np.minimum(bias / noise - 1, MAX_WEIGHT) * np.minimum(MAX_TRUSTED_ERROR_PX / noise, 1)
     weight = np.where(taken, weight, np.float32(0))
     # A quarter of the half chip's variance is that of the whole, whose own error also holds the bias that goes.
     share = np.minimum(weight, 1)

@@ -10,7 +10,8 @@ from ... import flags
 from ...core._jit.simd import allocate_padded
 from .._contract import Displacements
 from .._correlation.geometry import Geometry, Pass, Scene, bounding_box
-from .._correlation.quality import Rules
+from .._correlation.quality import MIN_VALID, Rules
+from .._correlation.tables import erode
 from .._refinement import refine, scene
 from ..ncc import MIN_COMMON
 
@@ -88,12 +89,21 @@ class Searcher:
         The cells that may be searched.
     chip, reach : int
         The widest chip, and the largest displacement of any search [px].
+    one_sum : bool
+        Masked pixels count as 0, the mean of a high-passed image. A correlation then needs one sum instead of six.
     """
 
     def __init__(
-        self, engine: Engine, pair: Sequence[Image], lattice: Lattice, cells: Cells, chip: int, reach: int
+        self,
+        engine: Engine,
+        pair: Sequence[Image],
+        lattice: Lattice,
+        cells: Cells,
+        chip: int,
+        reach: int,
+        one_sum: bool = False,
     ) -> None:
-        self._engine, self._shape, self._scenes = engine, lattice.shape, list[Scene]()
+        self._engine, self._shape, self._scenes, self._one_sum = engine, lattice.shape, list[Scene](), one_sum
         if cells.any():
             self._box, geometry = bounding_box(cells), Geometry((chip,), lattice.step, reach, reach)
             self._scenes = [Scene(*cut_chips(image, lattice, self._box, chip, reach), geometry) for image in pair]
@@ -111,20 +121,41 @@ class Searcher:
             return matches
         box, (first, second) = self._box, (scene.with_chip(chip) for scene in self._scenes)
         passes = [
-            Pass(s.limit, s.wanted[box][None], None if s.centre is None else s.centre[:, *box] * s.wanted[box])
+            Pass(s.limit, s.wanted[box][None].copy(), None if s.centre is None else s.centre[:, *box] * s.wanted[box])
             for s in searches
         ]
         rules = Rules(np.array([max(16, int(MIN_COMMON * chip * chip))], np.float64), 0.0, 1.0, [1], 1.0, "quadric", 0)
-        peaks = self._engine([(first, second)], passes, rules)
+        if self._one_sum:
+            peaks = _search_unmasked(self._engine, first, second, passes, rules)
+        else:
+            peaks = self._engine([(first, second)], passes, rules)
         matches.field[:, *box] = peaks["dy"], peaks["dx"]
         matches.flag[box] = peaks["flag"]
         matches.quality[:, *box] = [peaks[name] for name in QUALITY]
         return matches
 
 
-def search_cells(engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: int, search: Search) -> Matches:
+def _search_unmasked(engine: Engine, first: Scene, second: Scene, passes: list[Pass], rules: Rules) -> Displacements:
+    """Search as if no pixel were masked, and correct the peaks for the share of those that are."""
+    (chip,), shape = first.geometry.chips, passes[0].wanted.shape[1:]
+    y, x = first.geometry.corners(chip, (shape[0], shape[1]))
+
+    def share_valid(scene: Scene, shift: Any = (0, 0)) -> NDArray[np.float32]:
+        return np.asarray(1 - scene.count_masked(y + shift[0], x + shift[1], chip) / chip**2, np.float32)
+
+    own = share_valid(first)
+    for search in passes:
+        there = share_valid(second) if search.centre is None else share_valid(second, search.centre)
+        search.wanted[0] &= (own >= MIN_VALID) & (there >= MIN_COMMON)
+    peaks = engine([(first.without_mask(), second.without_mask())], passes, rules)
+    return peaks | {"valid_fraction": own}
+
+
+def search_cells(
+    engine: Engine, pair: Sequence[Image], lattice: Lattice, chip: int, search: Search, one_sum: bool = False
+) -> Matches:
     """Search some cells once, around no displacement."""
-    return Searcher(engine, pair, lattice, search.wanted, chip, search.limit).search(chip, search)
+    return Searcher(engine, pair, lattice, search.wanted, chip, search.limit, one_sum).search(chip, search)
 
 
 class Refined(NamedTuple):
@@ -136,13 +167,21 @@ class Refined(NamedTuple):
 
 
 class Refiner:
-    """The pixels of a pair under the cells that have a start, prepared once for whole chips and half ones."""
+    """The pixels of a pair under the cells that have a start, prepared once for whole chips and half ones.
 
-    def __init__(self, pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any]) -> None:
-        self._step, started = lattice.step, np.isfinite(start[0])
+    With a `guide`, a field without spikes or small gaps, chips add up the sums of blocks that are displaced by it.
+    """
+
+    def __init__(
+        self, pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any], guide: Field | None = None
+    ) -> None:
+        self._step, self._guide, started = lattice.step, guide, np.isfinite(start[0])
         if started.any():
-            self._box, chip = bounding_box(started), int(chips[started].max())
-            reach = int(np.nanmax(np.abs(start))) + 1 + refine.PIXELS
+            chip = int(chips[started].max())
+            if guide is not None:
+                started = ~erode(~started, refine.reach(chip, lattice.step))
+                start = np.concatenate([start, np.where(started, guide, np.float32(np.nan))])
+            self._box, reach = bounding_box(started), int(np.nanmax(np.abs(start))) + 1 + refine.PIXELS
             self._centre = reach + (chip - 1) / 2
             self._scenes = [scene.prepare(*cut_chips(image, lattice, self._box, chip, reach)) for image in pair]
 
@@ -152,8 +191,9 @@ class Refiner:
         if not (np.isfinite(start[0]) & wanted).any():
             return refined
         box, (first, second), (dy, dx) = self._box, self._scenes, start[:, *self._box]
+        options: dict[str, Any] = {"only": wanted[box], "guide": None if self._guide is None else self._guide[:, *box]}
         better = refine.refine(
-            first, second, dy, dx, witnesses[box], chips[box], centre=self._centre, step=self._step, only=wanted[box]
+            first, second, dy, dx, witnesses[box], chips[box], centre=self._centre, step=self._step, **options
         )
         done = (better["iterations"] > 0) & wanted[box]
         np.copyto(refined.field[:, *box], [better["dy"], better["dx"]], where=done)

@@ -13,17 +13,17 @@ from numpy.typing import NDArray
 
 from .fit import fit
 from .lattice import Cells, Field, Image, Lattice
-from .plan import SIDE, Plan
+from .plan import HALF_CHIP, Plan
 
-JUMP = 1.0
+MIN_JUMP_PX = 1.0
 """Least difference between the two sides [px]."""
-CLEAR = 0.1
+MIN_GAIN = 0.1
 """By how much one side must correlate better than a ramp between both."""
-LEAST = 0.3
+MIN_CORRELATION = 0.3
 """Least correlation of that side."""
-OVERRULING = 0.4
+DECISIVE_GAIN = 0.4
 """By how much a side must correlate better than a cell's own match to take the cell without a second witness."""
-ALIKE = 1.15
+MAX_VARIANCE_RATIO = 1.15
 """A cell's own match is kept if that side leaves more than so many times as much of its variance unexplained."""
 DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 NAN = np.float32(np.nan)
@@ -45,25 +45,25 @@ def find_margins(pair: Sequence[Image], lattice: Lattice, field: Field, plan: Pl
     margins = Margins(np.zeros(shape, np.bool_), np.zeros((2, *shape), np.int64), np.zeros(shape, np.float32))
     for direction in plan.stride * np.array(DIRECTIONS):
         ahead = partial(_ahead, direction=direction)
-        before, after = ahead(field, -SIDE), ahead(field, SIDE)
-        contested = cells & (((after - before) ** 2).sum(0) > JUMP**2)
+        before, after = ahead(field, -HALF_CHIP), ahead(field, HALF_CHIP)
+        contested = cells & (((after - before) ** 2).sum(0) > MIN_JUMP_PX**2)
         corr_before, corr_after = fit_of(before, contested), fit_of(after, contested)
         corr = np.maximum(corr_before, corr_after)
-        clear = corr > fit_of((before + after) / 2, corr > LEAST) + CLEAR
+        clear = corr > fit_of((before + after) / 2, corr > MIN_CORRELATION) + MIN_GAIN
         gain = corr - fit_of(field, clear)
-        clear &= ~(gain < -CLEAR)
+        clear &= ~(gain < -MIN_GAIN)
         is_before, is_after = clear & (corr_before > corr_after), clear & (corr_after > corr_before)
         last = is_before & (ahead(is_after, 1) | ahead(is_after, 2))
         first = is_after & (ahead(is_before, -1) | ahead(is_before, -2))
         # Rock of high contrast, or ice that the guide has missed, moves the jump away from the margin.
-        last |= is_before & (gain > OVERRULING)
-        first |= is_after & (gain > OVERRULING)
+        last |= is_before & (gain > DECISIVE_GAIN)
+        first |= is_after & (gain > DECISIVE_GAIN)
         # The chips of the next cells reach across the margin, too.
         last |= is_before & ahead(last, 1)
         first |= is_after & ahead(first, -1)
         better = (last | first) & (corr > margins.corr)
         margins.beside[better], margins.corr[better] = True, corr[better]
-        margins.source[:, better] = np.outer(direction, np.where(first[better], SIDE, -SIDE))
+        margins.source[:, better] = np.outer(direction, np.where(first[better], HALF_CHIP, -HALF_CHIP))
     return margins
 
 
@@ -75,7 +75,7 @@ def settle_margins(
     A steep shear margin looks like a jump to rigid chips. There the cell's `own` match, on the deformed image, fits.
     """
     beside = cells & margins.beside
-    beside &= ~(1 - margins.corr > ALIKE * (1 - _fit(pair, lattice, plan, own, beside)))
+    beside &= ~(1 - margins.corr > MAX_VARIANCE_RATIO * (1 - _fit(pair, lattice, plan, own, beside)))
     across = np.zeros_like(beside)
     for direction in plan.stride * np.array(DIRECTIONS):
         outward = np.tensordot(direction, margins.source * beside, 1)
@@ -94,9 +94,9 @@ def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
     [0.0, 2.0, 0.0, 0.0, 0.0]
     """
     offset, (rows, columns) = np.zeros_like(field), np.nonzero(source.any(0))
-    down, right = source[:, rows, columns] // SIDE
-    near, far = (field[:, rows + count * down, columns + count * right] for count in (SIDE, SIDE + 1))
-    offset[:, rows, columns] = SIDE * np.nan_to_num(np.abs(far - near))
+    down, right = source[:, rows, columns] // HALF_CHIP
+    near, far = (field[:, rows + count * down, columns + count * right] for count in (HALF_CHIP, HALF_CHIP + 1))
+    offset[:, rows, columns] = HALF_CHIP * np.nan_to_num(np.abs(far - near))
     return offset
 
 

@@ -10,28 +10,30 @@ from functools import cached_property
 from .._refinement import refine
 from . import guide
 
-NEIGHBOURS = 4
+NEIGHBOURS_PER_CHIP = 4
 """Neighbours lie a quarter of the smallest chip apart; on finer grids, so many along a chip."""
-PATCH, LARGE_PATCH, REST_PATCH = 6, 8, 3
+PATCH_RADIUS, LARGE_PATCH_RADIUS, RESIDUAL_PATCH_RADIUS = 6, 8, 3
 """Neighbours to each side that a patch is followed for: with the smallest chip, a larger one, on the deformed image."""
-GROW = 4
+GROWTH_RADIUS = 4
 """Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
-FILL = 2 * GROW
-"""The same for the deformation, which has to span such a gap."""
-SMOOTHING = (1, 2)
+FILL_RADIUS = 2 * GROWTH_RADIUS
+"""Neighbours by which the field that deforms image 2 is extended, so that it spans such a gap."""
+SMOOTHING_RADII = (1, 2)
 """Distances of the 3 x 3 neighbours whose means smooth it, to more than a chip's width: the second match cannot see
 finer wiggles, so they would pass into the result."""
-REST = 4
+RESIDUAL_SEARCH_PX = 4
 """Range of the search on the deformed image [px]."""
-FRINGE = 3
+EDGE_RADIUS = 3
 """Neighbours within which a gap, or a strong match, bears on a vector."""
-NEARBY = 5
+SPREAD_RADIUS = 5
 """Neighbours from which a match can spread to a cell: by a larger chip, or by a chain of chance matches."""
-ACROSS = 3
+MARGIN_RADIUS = 3
 """Neighbours within which the other side of a sharp margin must show."""
-SIDE = 2
+HALF_CHIP = 2
 """Distance of the neighbour whose chip lies wholly beside a cell: half a chip."""
-AROUND_STRIPS = 16
+AREA_RADIUS = 2
+"""Neighbours around the wanted cells that are searched to judge these."""
+STRIP_RADIUS = 16
 """Neighbours that bear on a strip, through the direction of its margin."""
 
 
@@ -47,6 +49,7 @@ class Plan:
 
     chips: tuple[int, ...]
     step: int
+    shortcuts: bool = True
 
     @cached_property
     def cell(self) -> int:
@@ -60,7 +63,7 @@ class Plan:
     @cached_property
     def stride(self) -> int:
         """Distance of neighbours [cells]."""
-        return max(1, round(self.chips[0] / (NEIGHBOURS * self.cell)))
+        return max(1, round(self.chips[0] / (NEIGHBOURS_PER_CHIP * self.cell)))
 
     @property
     def middle(self) -> int:
@@ -68,48 +71,54 @@ class Plan:
         return self.chips[0] // 4 * 2 + self.chips[0] % 2
 
     def large_stride(self, chip: int) -> int:
-        """The same for a larger chip."""
-        return max(1, round(chip / (2 * NEIGHBOURS * self.cell)))
+        """Return the distance of the neighbours of a larger chip [cells]."""
+        return max(1, round(chip / (2 * NEIGHBOURS_PER_CHIP * self.cell)))
 
     def witnesses(self, chip: int) -> int:
         """Cells around one that its refinement asks."""
         return refine.reach(chip, self.cell)
 
     @property
+    def reaches(self) -> int:
+        """How many times as far the starts must be known: a block of a witness lies between further cells."""
+        return 2 if self.shortcuts else 1
+
+    @property
     def deformed_around(self) -> int:
         """Cells around one whose pixels are read when it is matched on the deformed image."""
-        return -(-((self.chips[0] - self.cell) // 2 + REST + refine.PIXELS) // self.cell)
+        return -(-((self.chips[0] - self.cell) // 2 + RESIDUAL_SEARCH_PX + refine.PIXELS) // self.cell)
 
     @property
     def refined(self) -> int:
         """Margin of the cells that are refined on the images as they are."""
-        return (SIDE + 1) * self.stride + self.witnesses(self.chips[-1])
+        return (HALF_CHIP + 1) * self.stride + self.reaches * self.witnesses(self.chips[-1])
 
     @property
     def matched_again(self) -> int:
         """Margin of the cells that are searched on the deformed image."""
-        return max(self.witnesses(self.chips[0]), self.stride) + REST_PATCH * self.stride
+        return max(self.witnesses(self.chips[0]), self.stride) + RESIDUAL_PATCH_RADIUS * self.stride
 
     @property
     def sided(self) -> int:
         """Margin of the cells that are asked on which side of a sharp margin they lie."""
-        beside = max(self.refined, self.matched_again + self.witnesses(self.chips[0]) + SIDE * self.stride)
-        return beside + ACROSS * self.stride
+        beside = max(self.refined, self.matched_again + self.witnesses(self.chips[0]) + HALF_CHIP * self.stride)
+        return beside + MARGIN_RADIUS * self.stride
 
     @property
     def searched(self) -> int:
         """Margin of the cells that are searched on the images as they are."""
         around = max(self.deformed_around + 1, self.witnesses(self.chips[0]) + self.stride)
         known = max(
-            self.matched_again + around + (FILL + 1 + sum(SMOOTHING)) * self.stride, self.sided + SIDE * self.stride
+            self.matched_again + around + (FILL_RADIUS + 1 + sum(SMOOTHING_RADII)) * self.stride,
+            self.sided + HALF_CHIP * self.stride,
         )
-        patches = [(LARGE_PATCH + 1) * self.large_stride(chip) for chip in self.chips[1:]]
-        return known + FRINGE * self.stride + max([PATCH * self.stride, *patches])
+        patches = [(LARGE_PATCH_RADIUS + 1) * self.large_stride(chip) for chip in self.chips[1:]]
+        return known + EDGE_RADIUS * self.stride + max([PATCH_RADIUS * self.stride, *patches])
 
     @property
     def beyond_image(self) -> int:
         """Margin on a side where the image ends: nothing is matched there, but fields are filled and smoothed."""
-        neighbours = max(FILL + 1 + sum(SMOOTHING), AROUND_STRIPS)
+        neighbours = max(FILL_RADIUS + 1 + sum(SMOOTHING_RADII), STRIP_RADIUS)
         return min(self.searched, neighbours * self.stride + self.step // self.cell // 2)
 
     @property

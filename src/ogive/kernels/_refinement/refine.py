@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
 from ...core._jit.simd import WIDTH, allocate_padded
-from . import gradient, icgn
+from . import blocks, gradient, icgn
 from .affine import SMALLEST, icgn_affine
 from .icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
 from .scene import TAPS, Scene
@@ -93,6 +93,7 @@ def refine(
     mode: Mode = "translation",
     edge: int = 0,
     only: NDArray[np.bool_] | None = None,
+    guide: NDArray[Any] | None = None,
 ) -> dict[str, NDArray[Any]]:
     """Displacements refined on the images, with strain and errors.
 
@@ -118,6 +119,8 @@ def refine(
         Cells along the edge of the grid that only serve their neighbours: they are registered, but not corrected.
     only : (ny, nx) bool, optional
         The same holds for all cells but these.
+    guide : (2, ny, nx), optional
+        A smooth field near the starts, known to twice the `reach`. With it, chips share their sums (`blocks`).
 
     Returns
     -------
@@ -140,8 +143,14 @@ def refine(
         inner &= only
     # 1. Every chip by itself. One that is going to be sheared gets another residual, so this one is spared.
     spared = {width: ~inner | _looks_sheared(dy, dx, width, step) for width in widths}
+    shared = np.full((ny, nx, ABOUT + 1), np.nan)
+    if guide is not None and (suited := [width for width in widths if blocks.suits(width, step)]):
+        starts = blocks.lay_blocks(guide, suited[-1], step)
+        for width in suited:
+            blocks.register(images, counts, places[width], np.ascontiguousarray(chips == width), starts, grid, shared)
+    is_shared = vector[3] > 0
     for width in widths:
-        cells_of_width = np.ascontiguousarray(chips == width)
+        cells_of_width = np.ascontiguousarray((chips == width) & ~is_shared)
         _register(images, counts, places[width], cells_of_width, spared[width], grid, rooms[width])
     registered, field, lever = vector[3] > 0, vector[:2].copy(), grid.lever.transpose(3, 2, 0, 1)
     for width in widths:
@@ -153,10 +162,15 @@ def refine(
         surface = gradient.surfaces(cells, wanted)
         # Where the start has misled, the first step is taken again, so the guess changes no bit.
         corners = _corners(surface[..., :nx], width)
-        misled = wanted & spared[width] & ~((corners > SHEAR) & (corners <= STRETCH))
+        misled = wanted & ~is_shared & spared[width] & ~((corners > SHEAR) & (corners <= STRETCH))
         vector[0, misled], vector[1, misled] = dy[misled], dx[misled]
         _register(images, counts, places[width], misled, ~misled, grid, rooms[width])
-        _correct(images, counts, places[width], wanted, MODES[mode], surface, grid, rooms[width])
+        if (done := wanted & is_shared & (corners <= STRETCH)).any() and guide is not None:
+            refined = blocks.lay_blocks(np.stack([*np.where(registered, field, guide), shared[..., -1]]), width, step)
+            seen = blocks.sum_residuals(images, places[width], done, refined, counts)
+            done &= np.isfinite(seen[..., 0])
+            _correct_shared(images, places[width], done, surface, (shared, seen), grid, rooms[width])
+        _correct(images, counts, places[width], wanted & ~done, MODES[mode], surface, grid, rooms[width])
         # 3. Its error.
         variance = grid.variance.transpose(2, 0, 1)
         np.sqrt(
@@ -166,8 +180,8 @@ def refine(
         )
     names = ("dy", "dx", "corr", "dy_error", "dx_error", "dxdx", "dxdy", "dydx", "dydy")
     planes = (*vector[:3], *error, *grid.strain.transpose(2, 0, 1))
-    refined = {name: plane.astype(np.float32) for name, plane in zip(names, planes, strict=True)}
-    return {**refined, "iterations": vector[3].astype(np.uint8)}
+    out = {name: plane.astype(np.float32) for name, plane in zip(names, planes, strict=True)}
+    return {**out, "iterations": vector[3].astype(np.uint8)}
 
 
 def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
@@ -313,6 +327,32 @@ def _correct(images: Any, counts: Any, place: Any, wanted: Any, kind: Any, surfa
                 remove_strain(width, about, room.lags, e, shift, seen)
             vy, vx = variances(about, room.lags, seen)
             grid.variance[i, j, 0], grid.variance[i, j, 1] = vy * growth[0], vx * growth[1]
+
+
+@njit(**CHIP)
+def _correct_shared(images: Any, place: Any, wanted: Any, surface: Any, sums: Any, grid: Any, room: Any) -> Any:
+    """Do what `_correct` does, for chips whose `sums` of template and residual come from `blocks`."""
+    first, step, width = place
+    for i in range(wanted.shape[0]):
+        summed = np.int64(0)
+        for j in range(wanted.shape[1]):
+            if not wanted[i, j]:
+                continue
+            kept, seen, vector = sums[0][i, j], sums[1][i, j], grid.vector[i, j]
+            about = Template(kept[0], kept[1], kept[2], kept[3], kept[4], kept[5], kept[6], kept[7], kept[8])
+            e, bend, _, _ = _deformation(surface[:, i, j], width)
+            (ky, kx), way = _compute_shift(e, grid.lever[i, j]), (width * width - 1) / 24
+            vector[0], vector[1] = (
+                vector[0] - ky - way * (bend[3] + bend[5]),
+                vector[1] - kx - way * (bend[0] + bend[2]),
+            )
+            vector[2] = 1 - seen[0] / (2 * about.tt)
+            for k in range(4):
+                grid.strain[i, j, k] = e[k]
+            summed = whole_lags(
+                images, (first + i * step, first + j * step, width), about, room.columns, summed, room.lags
+            )
+            grid.variance[i, j, 0], grid.variance[i, j, 1] = variances(about, room.lags, seen)
 
 
 @njit(**CHIP)

@@ -27,12 +27,12 @@ MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 3.5
 """A cell is suspect if its own pixels move so much otherwise than its chip: the scatter of real rock, and its noise."""
 MISFIT_PER_RISE = np.float32(0.6)
 """Distance to the peak [px], per rise of the correlation over one pixel, for a texture as fine as that of strips."""
-TROUGH, CLIFF = 0.2, 0.5
+MIN_TROUGH_DEPTH, MIN_STEP_HEIGHT = 0.2, 0.5
 """A cell is also suspect if its correlation lies so far below that on both sides, or on one."""
-LOST, BAND = 0.5, 0.25
+LOST_FRACTION, MIN_COHERENCE = 0.5, 0.25
 """Below this share of the better side, its chip has matched other ground, if the direction is so coherent: a glacier is
 a band, and a patch of snow or haze is not."""
-SATURATED = 0.8
+MAX_GRADIENT = 0.8
 """Larger steps count alike for the direction, so that a few chips that have jumped do not decide it."""
 _ALONG = 3
 """Neighbours to each side over which a misfit must persist."""
@@ -116,8 +116,8 @@ def examine_motion(
     ]
     trough, lost = np.zeros((2, *lattice.shape), np.bool_)
     own, low, high = means[3][at], np.minimum(*sides), np.maximum(*sides)
-    trough[at] = own < np.maximum(low - TROUGH, high - CLIFF)
-    lost[at] = trough[at] & (own < LOST * high) & (measure_coherence(direction[:, *at]) > BAND)
+    trough[at] = own < np.maximum(low - MIN_TROUGH_DEPTH, high - MIN_STEP_HEIGHT)
+    lost[at] = trough[at] & (own < LOST_FRACTION * high) & (measure_coherence(direction[:, *at]) > MIN_COHERENCE)
     return Motion(differs | trough, lost, direction)
 
 
@@ -151,7 +151,7 @@ def _measure_direction(maps: Real, stride: int) -> Real:
     for axis, other in ((1, 2), (2, 1)):
         step = np.nan_to_num(np.roll(maps, -stride, axis) - np.roll(maps, stride, axis))
         gradients.append(step + np.float32(0.3) * (np.roll(step, stride, other) + np.roll(step, -stride, other)))
-    size = np.sqrt(1 + (gradients[0] ** 2 + gradients[1] ** 2).sum(0) / np.float32(SATURATED**2))
+    size = np.sqrt(1 + (gradients[0] ** 2 + gradients[1] ** 2).sum(0) / np.float32(MAX_GRADIENT**2))
     gy, gx = (_smooth(gradient / size, 0.7 * stride) for gradient in gradients)
     return _smooth(
         np.stack([(gx * gx - gy * gy).sum(0), 2 * (gx * gy).sum(0), (gx * gx + gy * gy).sum(0)]), 1.6 * stride

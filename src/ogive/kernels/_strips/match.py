@@ -12,9 +12,10 @@ from ... import flags
 from .._contract import Displacements
 from .._multipass.deform import dilate, fill_gaps
 from .._multipass.guide import FACTORS
+from .._multipass.job import Job
 from .._multipass.lattice import Cells, Field
-from .._multipass.passes import GUIDED, Job
-from .._multipass.plan import AROUND_STRIPS, Plan
+from .._multipass.plan import STRIP_RADIUS, Plan
+from .._multipass.rigid import GUIDED_SEARCH_PX
 from .margins import Outlined, examine_motion, read_outline
 from .strips import NARROW, OUTPUTS, WIDE, Strips, border_of
 from .texture import FILTER_PX
@@ -23,11 +24,11 @@ OUTLINE_WEIGHT = np.float32(1000)
 """The direction of an outline counts so much more than that of the motion: alone, within a chip of it."""
 WRONG_PX, WRONG_SIGMAS = 0.15, 3.0
 """A chip is wrong if its strip differs by more than the sum: twice the scatter of real rock, and the strip's noise."""
-GROWTH = 2
+GROWTH_RADIUS = 2
 """Neighbours by which the strips spread from wrong chips: half a chip."""
 CONFIRMED_SIGMAS = 2.0
 """A strip confirms a chip that lies within so many of its errors."""
-ALIKE_PX, APART_PX = 0.6, 2.0
+SAME_AS_ROCK_PX, SEPARATE_PEAK_PX = 0.6, 2.0
 """A vector within the first distance of the rock's is that of the rock; from the second on they make separate peaks."""
 STILL_PX = 3.0
 """A chip that moves less may have followed the rock, which moves by the offset between the images."""
@@ -36,9 +37,9 @@ STILL_PX = 3.0
 def reach_of_strips(plan: Plan, search: int) -> int:
     """Return the pixels around the output on which its strips depend, after a first pass of that range [px]."""
     apart, chip = plan.stride * plan.cell, plan.chips[0]
-    at_rest = max(AROUND_STRIPS * apart + max(chip, 8), GROWTH * apart + border_of(chip))
+    at_rest = max(STRIP_RADIUS * apart + max(chip, 8), GROWTH_RADIUS * apart + border_of(chip))
     # A chip may have moved a little farther than the first pass has searched.
-    return at_rest + search + 2 * FACTORS[-1] + GUIDED + FILTER_PX
+    return at_rest + search + 2 * FACTORS[-1] + GUIDED_SEARCH_PX + FILTER_PX
 
 
 def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> None:
@@ -46,10 +47,10 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     job, plan, stride, output = jobs[0], jobs[0].plan, jobs[0].plan.stride, jobs[0].output
     # 1. Where chips do not do, and the direction of the margin there.
     guide, pairs = fill_gaps(rigid, 2, stride), [[window.texture.image for window in one.pair] for one in jobs]
-    guide[:, ~job.within(AROUND_STRIPS * stride)] = np.nan
+    guide[:, ~job.within(STRIP_RADIUS * stride)] = np.nan
     outline = job.pair[0].texture.outline
     outlined = read_outline(outline, job.lattice, plan)
-    motion = examine_motion(pairs, job.lattice, plan, guide, job.within((GROWTH + 3) * stride))
+    motion = examine_motion(pairs, job.lattice, plan, guide, job.within((GROWTH_RADIUS + 3) * stride))
     is_open, crossed = job.within(0), outlined.crossed[plan.chips[0]].copy()
     is_open[output] &= answers["flag"] & (flags.NO_DATA | flags.FLAT) == 0
     for chip in plan.chips[1:]:
@@ -60,12 +61,14 @@ def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> 
     needed = crossed | (motion.lost & is_still) | (outlined.is_ice & (len(jobs) > 1))
     needed &= is_open & ~outlined.too_narrow
     edge_ice = outlined.is_ice & outlined.crossed[plan.chips[0]] & job.within(stride)
-    todo = motion.suspect & dilate(np.isfinite(rigid[0]), stride) & job.within(GROWTH * stride)
+    todo = motion.suspect & dilate(np.isfinite(rigid[0]), stride) & job.within(GROWTH_RADIUS * stride)
     direction = motion.direction + OUTLINE_WEIGHT * outlined.direction
-    strips = Strips(job, pairs, guide, direction, outlined.is_ice, needed | edge_ice | dilate(todo, GROWTH * stride))
+    strips = Strips(
+        job, pairs, guide, direction, outlined.is_ice, needed | edge_ice | dilate(todo, GROWTH_RADIUS * stride)
+    )
     # 2. Where a strip contradicts its chip, the chips beside it are wrong too.
     tried, near_wrong = np.zeros_like(todo), np.zeros_like(todo)
-    for left in range(GROWTH, -1, -1):
+    for left in range(GROWTH_RADIUS, -1, -1):
         todo = (todo | near_wrong) & ~tried & job.within(left * stride)
         strips.match(todo, NARROW)
         tried |= todo
@@ -100,10 +103,10 @@ def _follows_rock(job: Job, own: Field, around: Field, outlined: Outlined, rigid
     stride, middles = job.plan.stride, np.ix_(*(job.lattice.centres(axis).astype(int) for axis in (0, 1)))
     is_masked = ~np.logical_and(*(window.texture.image.valid[middles] for window in job.pair))
     rock = np.nan_to_num(fill_gaps(np.where(dilate(outlined.is_ice, stride), np.float32(np.nan), rigid), 4, stride))
-    is_gone = outlined.is_inner & ~dilate(is_masked, stride) & ~(np.abs(around - rock).max(0) < APART_PX)
+    is_gone = outlined.is_inner & ~dilate(is_masked, stride) & ~(np.abs(around - rock).max(0) < SEPARATE_PEAK_PX)
     steps = product((-stride, 0, stride), repeat=2)
     witnesses = sum(np.roll(is_gone, step, (0, 1)) for step in steps)
-    return np.asarray((np.abs(own - rock).max(0) < ALIKE_PX) & (witnesses >= 2))
+    return np.asarray((np.abs(own - rock).max(0) < SAME_AS_ROCK_PX) & (witnesses >= 2))
 
 
 def average_chips(matches: Sequence[tuple[Displacements, Field]]) -> tuple[Displacements, Field]:

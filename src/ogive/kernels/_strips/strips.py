@@ -8,8 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._correlation.geometry import bounding_box
+from .._multipass.job import Job
 from .._multipass.lattice import Cells, Field, Image, cut
-from .._multipass.passes import Job
 from .._refinement import scene
 from . import fit
 from .margins import Index, Real, find_tangents, measure_coherence, shift_cells
@@ -24,23 +24,23 @@ REFERENCE_CHIP_PX = 32
 DAMPING = np.array([1e-3, 0.05, 0.15, 0.5, 1.5, 1e-3, 0.5, 2.0, 1.0, 5.0])
 """Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are
 nearly free; the others are held where the margin leaves few pixels."""
-SHORTEST = 0.5
+MIN_LENGTH_FRACTION = 0.5
 """Share of its length that a strip keeps at a ragged margin, where no direction holds for long."""
-LENGTHS = (1.0, 0.5, 0.25)
+LENGTH_FRACTIONS = (1.0, 0.5, 0.25)
 """Shares of that length that are matched in turn, while the speed along the strip is no parabola."""
 MAX_MISFIT_SIGMAS = 2.1
 """A strip is too long if its misfit exceeds so many errors of its middle. The parabola takes up much of the noise, so
 in steady flow one strip in a thousand does."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
-SHEAR, FARTHER_PX = 0.5, 12
-"""Further searches: at this shear [px/px], as the fit converges from half of it, and so far along the margin."""
-EVIDENCE, NEAR_EVIDENCE = 5.5, 4.4
+SHEAR = 0.5
+"""Further searches are at this shear [px/px], as the fit converges from half of it."""
+MIN_PEAK_SIGMAS, MIN_NEAR_PEAK_SIGMAS = 5.5, 4.4
 """Least correlation, times the root of the number of independent pixels: anywhere, and within 2 px of the chip."""
-MIN_CORE = 0.5
+MIN_CORE_FRACTION = 0.5
 """The middle 3 px must reach this share of the correlation, or the strip has matched the ground beside its cell."""
 MAX_PEAK_RATIO, MAX_LAST_STEP_PX = 0.85, 0.2
-FINE = 1.75
+WHITE_NOISE_FINENESS = 1.75
 """The fineness from which pixels are independent. On blurred noise, errors grow as its inverse."""
 OUTPUTS = ("dy", "dx", "dy_error", "dx_error", "corr", "peak_ratio", "chip")
 _NEAR_TRIALS = 4
@@ -49,7 +49,7 @@ _NEAR_TRIALS = 4
 
 def border_of(chip: int) -> int:
     """Return the pixels of texture around its cell that a strip may read where nothing moves."""
-    return math.ceil(2 * max(1.0, chip / REFERENCE_CHIP_PX) * WIDE[1]) + FARTHER_PX + fit.REACH + scene.TAPS
+    return math.ceil(2 * max(1.0, chip / REFERENCE_CHIP_PX) * WIDE[1]) + fit.REACH + scene.TAPS
 
 
 class Strips:
@@ -88,7 +88,7 @@ class Strips:
         # A strip that cannot follow its margin resolves as little as a wider one.
         width = np.rint(self._scale * np.minimum(size[0] / strips[:, 7], WIDE[0]))
         todo = np.arange(len(strips))
-        for share in LENGTHS:
+        for share in LENGTH_FRACTIONS:
             rows = np.full((len(todo), fit.RESULTS), np.nan)
             fit.match_strips(self._images, strips[todo], trials, (half_width, share * half_length), DAMPING, work, rows)
             out, is_match = rows.T, _accept(rows.T, guide[:, todo])
@@ -112,15 +112,15 @@ class Strips:
             turn, limit = (ty * x - tx * y) * (ty * y + tx * x), 1 / (MIN_RADIUS_PX * self._scale)
             bends.append(np.clip(turn / (k * lattice.step), -limit, limit))
         middles = (lattice.centres(axis)[at[axis]] - 0.5 - self._corner[axis] for axis in (0, 1))
-        length = SHORTEST + (1 - SHORTEST) * measure_coherence(self._direction[:, *at]) ** 2
+        length = MIN_LENGTH_FRACTION + (1 - MIN_LENGTH_FRACTION) * measure_coherence(self._direction[:, *at]) ** 2
         return np.stack([*middles, ty, tx, *bends, 1 + self._is_ice[at], length], 1)
 
     def _propose_trials(self, at: Index, tangent: Float) -> Float:
-        """Return searches around the cell's chip, the chips to both sides, and farther along the margin."""
+        """Return searches around the cell's chip, and around the chips to both sides."""
         ty, tx = self._job.plan.stride * tangent
         own, *beside = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
         own = np.nan_to_num(own)
-        centres = np.rint(np.array([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
+        centres = np.rint(np.array([own, *beside]))
         for k in range(1, len(centres)):
             centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= fit.RANGE // 2).any(0)] = np.nan
         shear = SHEAR / self._scale
@@ -133,9 +133,9 @@ def _accept(out: Float, guide: Field) -> Any:
     """Test which results (RESULTS, n) are matches; one near its chip had fewer rivals, and needs less."""
     is_near = np.abs(out[[fit.DY, fit.DX]] - guide).max(0) < 2
     # Neighbouring pixels of a smooth or striped texture tell the same, so fewer of them count.
-    independent = out[fit.PIXELS] * np.minimum(out[fit.FINENESS] / FINE, 1) ** 2
-    good = out[fit.CORR_ALONG] * np.sqrt(independent) > np.where(is_near, NEAR_EVIDENCE, EVIDENCE)
-    good &= (out[fit.CORR_CORE] > MIN_CORE * out[fit.CORR_ALONG]) & (out[fit.LAST_STEP] < MAX_LAST_STEP_PX)
+    independent = out[fit.PIXELS] * np.minimum(out[fit.FINENESS] / WHITE_NOISE_FINENESS, 1) ** 2
+    good = out[fit.CORR_ALONG] * np.sqrt(independent) > np.where(is_near, MIN_NEAR_PEAK_SIGMAS, MIN_PEAK_SIGMAS)
+    good &= (out[fit.CORR_CORE] > MIN_CORE_FRACTION * out[fit.CORR_ALONG]) & (out[fit.LAST_STEP] < MAX_LAST_STEP_PX)
     return good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO))
 
 
@@ -147,7 +147,7 @@ def _estimate_errors(out: Float, tangent: Float) -> tuple[Float, Cells]:
     shared, noise = out[[fit.CORR_ALONG, fit.CORR]].clip(0.01), (1 - out[fit.CORR]).clip(0.01)
     # Smooth noise averages out more slowly. It is finer than the texture by as much as it spoils the derivatives more.
     fineness = out[fit.FINENESS] * np.maximum((1 - shared[0]) / noise, 1)
-    factors = noise * (1 + shared) / shared**2 / (fineness / FINE).clip(0.1, 1) ** 2
+    factors = noise * (1 + shared) / shared**2 / (fineness / WHITE_NOISE_FINENESS).clip(0.1, 1) ** 2
     is_too_long = out[fit.MISFIT] > MAX_MISFIT_SIGMAS * np.sqrt(factors[0] * out[fit.MISFIT_VARIANCE])
     along, across = factors * out[[fit.VARIANCE_ALONG, fit.VARIANCE_ACROSS]] + out[fit.LAST_STEP] ** 2
     along += is_too_long * out[fit.MISFIT] ** 2

@@ -15,8 +15,8 @@ from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, store,
 from .._correlation.geometry import bounding_box
 from .._correlation.tables import erode, zero_invalid
 from .._high_pass import less_mean
+from .._multipass.job import ScenePyramid
 from .._multipass.lattice import Image, cut
-from .._multipass.passes import ScenePyramid
 from ..enhance import _NO_SMOOTHING, _gaussian
 
 SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
