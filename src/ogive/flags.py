@@ -5,6 +5,8 @@ keep the value; any other bit means that the value is NaN. A block that was neve
 `NOT_COMPUTED`, because that is the fill value of the variable in the store: "no match" and "not done" never look alike.
 """
 
+from functools import reduce
+from operator import or_
 from typing import Any
 
 import numpy as np
@@ -54,7 +56,10 @@ separately, they mean that the cell lies outside and was screened out."""
 TOO_NARROW = FLAT | NEIGHBOURS
 """The outlined ice is too narrow for any window. These two bits never occur together otherwise; read separately, they
 mean that the cell has neither texture of its own nor neighbours that move like it."""
-_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT, TOO_NARROW)
+NOT_ASKED = OUTSIDE | NOT_COMPUTED
+"""The run did not match this cell: it lies outside its glacier, its places and its sample of rock. These two bits never
+occur together otherwise; read separately, they mean that the cell lies outside and was not computed."""
+_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT, TOO_NARROW, NOT_ASKED)
 
 MEANINGS: dict[int, str] = {
     OUTSIDE: "outside_image",
@@ -77,6 +82,7 @@ MEANINGS: dict[int, str] = {
     RANDOM_MATCHES: "random_matches",
     BEYOND_FRONT: "beyond_calving_front",
     TOO_NARROW: "ice_too_narrow",
+    NOT_ASKED: "not_asked_for",
 }
 WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 
@@ -114,7 +120,8 @@ def has(flag: Any, reason: int) -> Any:
     >>> has(flag, NO_DATA).tolist(), has(flag, UNREADABLE).tolist()
     ([True, False, False], [False, False, True])
     """
-    mask = next((bits for bits in _COMBINED if reason & bits), reason)
+    partners = () if reason in _COMBINED else (bits for bits in _COMBINED if reason & bits)
+    mask = reduce(or_, partners, reason)
     return (flag & np.uint16(mask)) == np.uint16(reason)
 
 

@@ -95,8 +95,9 @@ def invert(
         The series, dims (time, y, x); lazy if the input is. The attributes `windows_partial` and `windows_left_out`
         name the windows that the images do not cover whole, and so does a warning in the log. A window that the pairs
         of a pixel do not support is NaN with flag GAP; a pixel with too few pairs is NaN with flag TOO_FEW_PAIRS, or
-        SCREENED where it had enough before screening, or TOO_NARROW. For ogive's own matches, `vx_smoothing_error` and
-        `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow, alike in all pairs.
+        SCREENED where it had enough before screening, TOO_NARROW or NOT_ASKED. For ogive's own matches,
+        `vx_smoothing_error` and `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow,
+        alike in all pairs.
         `v_geometry_error` is the part from pairs across a change of the elevation model, if there are any.
 
     Raises
@@ -316,9 +317,9 @@ def _block(
         out = _smoothing.with_smoothing(out, observations, smoothing, edges)
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
-    if has_flags:
-        too_narrow = flags.has(optional[0], flags.TOO_NARROW).any(0).ravel() & (out["n_pairs"] == 0)
-        out["flag"] = np.where(too_narrow, flags.TOO_NARROW, out["flag"])
+    for reason in (flags.TOO_NARROW, flags.NOT_ASKED) if has_flags else ():
+        applies = flags.has(optional[0], reason).any(0).ravel() & (out["n_pairs"] == 0)
+        out["flag"] = np.where(applies, reason, out["flag"])
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()

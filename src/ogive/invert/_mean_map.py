@@ -138,6 +138,10 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
 
     correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
     maps = _estimate_in_strips(layers, order, fitter, Ground(is_ice, scales.cell, scales.pixel, correlation))
+    # Cells that were not asked for borrow nothing from their neighbours.
+    is_other = reasons == flags.NOT_ASKED
+    for name, values in maps.items():
+        values[is_other] = flags.NOT_ASKED if name == "flag" else np.nan if values.dtype.kind == "f" else 0
     maps["flag"] = np.where((maps["flag"] == flags.TOO_FEW_PAIRS) & (reasons != 0), reasons, maps["flag"])
     mean = xr.Dataset(
         {name: (("y", "x"), maps[name], {**about, "grid_mapping": "mapping"}) for name, about in VARIABLES.items()},
@@ -182,7 +186,7 @@ def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:
 def _survey_cells(layers: xr.Dataset) -> tuple[NDArray[np.uint16], NDArray[np.int64]]:
     """Return for each cell a reason for a gap that says more than "too few pairs", or 0; and its number of vectors."""
     flag = layers.get("flag", xr.zeros_like(layers["vx"], np.uint16))
-    named = {flags.TOO_NARROW: "any", flags.BEYOND_FRONT: "any", flags.OUTSIDE: "all"}
+    named = {flags.TOO_NARROW: "any", flags.BEYOND_FRONT: "any", flags.OUTSIDE: "all", flags.NOT_ASKED: "all"}
     found = {str(bits): getattr(flags.has(flag, bits), how)("mid_date") for bits, how in named.items()}
     maps = xr.Dataset({**found, "count": layers["vx"].count("mid_date")}).compute()
     return np.select([maps[name].values for name in found], list(named)).astype(np.uint16), maps["count"].values

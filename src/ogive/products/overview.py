@@ -43,7 +43,7 @@ SMALL = 10**7
 _DEFAULT_SIDE_CELLS = 512
 _MAX_BLOCK_BYTES = 160 * 2**20
 """Larger maps are split into several chunks."""
-_TWO_BIT_REASONS = (flags.UNREADABLE, flags.BEYOND_FRONT, flags.TOO_NARROW)
+_TWO_BIT_REASONS = (flags.UNREADABLE, flags.BEYOND_FRONT, flags.TOO_NARROW, flags.NOT_ASKED)
 
 
 @accepts_text

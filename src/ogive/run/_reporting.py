@@ -19,6 +19,7 @@ from ._answer import summarize, tabulate_speed
 from ._html import reasons
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
+from ._steps.cells import find_matched_cells
 from ._steps.changed_settings import read_saved_config
 from ._steps.checks import RunCheck, check_errors
 from ._steps.exports import write_exports
@@ -82,6 +83,8 @@ def _report_stores(
 
     # 1. The notes, and the check of the errors.
     stable, ice = stable_mask(config, raw), ice_mask(config, raw)
+    if (matched := find_matched_cells(raw)) is not None:
+        stable, ice = (None if mask is None else mask.copy(data=mask.values & matched) for mask in (stable, ice))
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     listed_reasons = reasons.list_reasons(config, raw, velocity, series) | {MEAN_MAP: describe_map(config, mean)}
     notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}

@@ -43,15 +43,27 @@ from ._analyses.steps import check_result_names, prepare_analyses, write_store
 from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, map_motion, survey_speed
+from ._defaults.thinning import may_thin, thin_run_pairs
 from ._fallbacks import get_fallbacks, preview_run
 from ._html import reasons
 from ._schema.region import assert_usable_output, is_region
 from ._selection import Selection
 from ._steps.alignment import ALIGNMENT, align_run, save_alignment
 from ._steps.areas import check_areas, check_periods
+from ._steps.cells import choose_cells, flag_other_cells, restore_cells
 from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
 from ._steps.cleaning import apply_filters
-from ._steps.ice import Ice, choose_ice, has_lost_mask, rasterize_ice, read_history, read_step, restore_ice, save_ice
+from ._steps.ice import (
+    Ice,
+    choose_ice,
+    has_lost_mask,
+    rasterize_ice,
+    read_history,
+    read_step,
+    restore_ice,
+    save_mask,
+    takes_shortcuts,
+)
 from ._steps.mean import write_map
 from ._steps.outlines import assume_ice, find_glacier, may_assume_ice, name_ice, restore_outlines, withdraw_outlines
 from ._steps.overwrite import clear_results
@@ -67,7 +79,7 @@ from ._steps.stable import (
 )
 from ._steps.stored_pairs import find_enforced_pixel, label_stored_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
-from .config import CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, pair_rules
+from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, pair_rules
 
 log = logging.getLogger("ogive")
 
@@ -93,7 +105,7 @@ def prepare(
     Returns
     -------
     cube, velocity : xr.Dataset
-        Both lazy. `cube.encoding` holds the chosen settings (`choices`), shifts (`alignment`) and `analyses`.
+        Both lazy. `cube.encoding` holds the chosen settings (`choices`), `cells`, shifts (`alignment`) and `analyses`.
 
     Raises
     ------
@@ -126,16 +138,20 @@ def prepare(
         return survey_speed(items, cube, candidates, usable_fraction, cube_section) if check else Survey()
 
     ice, step = (_resume_ice if read_history(config.output) else choose_ice)(config, cube, kernel)
-    choices = load_choices(config.output) or replace(choose(config, cube, kernel, survey), step=step, polygon=polygon)
+    if (choices := load_choices(config.output)) is None:
+        usable = {str(scene): share for scene, share in usable_fraction.dropna().round(2).items()} if check else {}
+        choices = replace(choose(config, cube, kernel, survey), step=step, polygon=polygon, usable=usable)
+        choices = replace(choices, shortcuts=takes_shortcuts(config.output))
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel
     lengths = read_lengths(as_path(config.output) / MATCHES)
-    velocity = track(
-        cube_to_match, pairs, matcher, stack=config.stack, unreadable=config.unreadable, lengths=lengths, ice=ice
-    )
-    # Try the later steps on the lazy velocity, so that a wrong filter or mask fails now and not hours later.
+    options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "lengths": lengths, "ice": ice}
+    velocity = track(cube_to_match, pairs, matcher, **options)
     check_masks(given, velocity)
+    if (cells := (restore_cells if read_history(config.output) else choose_cells)(config, velocity)) is not None:
+        velocity = flag_other_cells(track(cube_to_match, pairs, matcher, where=cells, **options), cells)
+    # Try the later steps on the lazy velocity, so that a wrong filter or period fails now and not hours later.
     has_own_filters = config.filters != RunConfig.model_fields["filters"].default
     series, _ = plan_series(config, apply_filters(config, velocity) if has_own_filters else velocity)
     check_areas(config, velocity)
@@ -143,7 +159,7 @@ def prepare(
     analyses = prepare_analyses(config, velocity, partial(select_items, items, cube), read_pixels=check)
     left_out = list_left_out(config, items, cube, {*pairs["id1"], *pairs["id2"]}, copies)
     cube.encoding |= {"choices": choices, "alignment": alignment, "analyses": analyses, "left_out": left_out}
-    cube.encoding["ice"] = config.stable.ice
+    cube.encoding |= {"ice": config.stable.ice, "cells": cells}
     return cube, velocity
 
 
@@ -204,10 +220,21 @@ def resolve_config(
 
 
 def pairs_of(
-    config: RunConfig, cube: xr.Dataset, *, check: bool = True, choices: Choices | None = None
+    config: RunConfig,
+    cube: xr.Dataset,
+    *,
+    check: bool = True,
+    choices: Choices | None = None,
+    matched: Collection[tuple[str, ...]] = (),
 ) -> pd.DataFrame:
-    """Select the pairs of a run; `check` drops radar pairs affected by melt. `choices` defaults to the saved ones."""
-    pairs, stable = (choices or load_choices(config.output) or Choices()).pairs(config, cube), config.stable
+    """Select the pairs of a run; `check` drops radar pairs affected by melt. `choices` defaults to the saved ones.
+
+    A dense archive is thinned to the pairs that add to those that are `matched` already, given by their scenes' ids.
+    """
+    choices = choices or load_choices(config.output) or Choices()
+    pairs, stable = choices.pairs(config, cube), config.stable
+    if choices.shortcuts and may_thin(config):
+        pairs = thin_run_pairs(pairs, cube, choices, matched)
     if not check or not radar.is_radar(pairs["sensor"]):
         return pairs
     if stable.ice is None and stable.rock is None:
@@ -303,7 +330,8 @@ def write_matches(
             save_alignment(cube.encoding["alignment"], output)
             delete_file(output / STABLE)
         if not is_resumed or has_lost_mask(output):  # `prepare` has checked that the outlines give it again
-            save_ice(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output)
+            save_mask(rasterize_ice(config, cube) if cube.encoding["choices"].strips else None, output / ICE)
+        save_mask(cube.encoding["cells"], output / CELLS)
         with keep_searches(config.output) as searches:
             searches.will_resume = True
         begin_step(f"reading and matching {format_count(matching.sizes['mid_date'], 'pair')}")
@@ -313,7 +341,7 @@ def write_matches(
         raise
     finally:
         if not (is_resumed or is_store(storage_of(output / MATCHES))):
-            for name in (CHOICES, ALIGNMENT, ICE):
+            for name in (CHOICES, ALIGNMENT, ICE, CELLS):
                 delete_file(output / name)
         if isinstance(output, Path) and not any(output.iterdir()):
             output.rmdir()

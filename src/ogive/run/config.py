@@ -46,8 +46,8 @@ MATCHES, VELOCITY, MAP, SERIES = "matches.zarr", "velocity.zarr", "map.zarr", "s
 """The stores in a run's folder."""
 CHOICES, STABLE = "choices.json", "stable.npz"
 """Files in a run's folder: the settings chosen before matching, and the stable ground that the run found or tested."""
-ICE = "ice.npz"
-"""The file with the mask of the ice with which the matches were begun."""
+ICE, CELLS = "ice.npz", "cells.npz"
+"""The files with the masks with which the matches were begun: of the ice, and of the cells that are matched."""
 INPUTS = "inputs"
 """The subfolder with outlines that were given as objects, and in a bucket with copies of local files."""
 AREAS = "areas"
@@ -191,6 +191,9 @@ class RunConfig(RunFile):
     )
     kernel: dict[str, Any] = Field(
         default_factory=dict, description="name and parameters, or the name alone; see ogive.Multipass, ogive.NCC"
+    )
+    all_cells: bool = Field(
+        False, description="true: match the whole box of a glacier, not only its ice, the named places and some rock"
     )
     stack: str | None = Field(
         None,

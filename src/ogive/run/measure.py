@@ -63,7 +63,8 @@ def measure(
     area : name or RGI id of a glacier, box, GeoJSON, path, geometry, GeoDataFrame, or None
         As in `search`; None: the area that all scenes cover. A name such as "Aletsch" stands for its RGI id in
         `outlines`, or in those of `fetch_outlines`. Without other outlines, a polygon is taken for the glacier if its
-        attributes, shape or motion say so; the note "Ice" tells what was assumed.
+        attributes, shape or motion say so; the note "Ice" tells what was assumed. Of a glacier's box, only its ice, the
+        named places and a sample of rock are matched, unless `all_cells=True`.
     dates : str, datetime or pair of them, optional
         As in `search`: "2022-06/2022-10". The keywords `start` and `end` do the same.
     source : str, path or items, optional

@@ -24,6 +24,7 @@ from ._html import text as _wording
 from ._html.background import background as background
 from ._paper import FILES, describe_run, phrases
 from ._steps.alignment import load_alignment
+from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
 from ._steps.mean import estimate_run_map
 from ._steps.stable import ice_outlines
@@ -128,7 +129,8 @@ def _census(
     cube = velocity[["vx", "flag"] if stable is None else ["vx", "vy", "flag"]].reset_coords(drop=True)
     masks = {"valid on ice": ice, "valid on stable ground": stable}
     areas = {name: np.asarray(mask, bool) for name, mask in masks.items() if mask is not None and mask.any()}
-    areas["valid in all cells"] = np.ones((cube.sizes["y"], cube.sizes["x"]), bool)
+    matched = find_matched_cells(velocity)
+    areas["valid in all cells"] = np.ones((cube.sizes["y"], cube.sizes["x"]), bool) if matched is None else matched
     flagged = dict.fromkeys(flags.MEANINGS, 0)
 
     def count(pairs: xr.Dataset) -> pd.DataFrame:
@@ -226,7 +228,7 @@ def write(
     shares = _valid_shares(corrected, pairs)
     if windows is not None:
         shares["series"] = windows.valid
-    shares["map"] = float(mean["v"].notnull().mean())
+    shares["map"] = float(mean["v"].count() / (mean["flag"] != flags.NOT_ASKED).sum())
     glacier_ids = _figures.list_glacier_ids(config, outlines)
     last = corrected if series is None else series
     analyses = [phrases.STEPS["mean_map"], *(chapter.methods for chapter in chapters)]
@@ -309,7 +311,8 @@ def _valid_shares(velocity: xr.Dataset, pairs: pd.DataFrame) -> dict[str, float]
 def _windows(series: xr.Dataset) -> _wording.Windows:
     valid = series["vx"].notnull()
     errors = ((series["vx_error"] + series["vy_error"]) / 2).where(valid)
-    sums = xr.Dataset({"valid": valid.mean(), "error": errors.sum(), "errors": errors.count()}).compute()
+    share = valid.sum() / (series["flag"] != flags.NOT_ASKED).sum()
+    sums = xr.Dataset({"valid": share, "error": errors.sum(), "errors": errors.count()}).compute()
     error = float(sums["error"]) / int(sums["errors"]) if sums["errors"] else math.nan
     return _wording.Windows(series.sizes["time"], float(sums["valid"]), error)
 

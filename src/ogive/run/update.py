@@ -74,8 +74,9 @@ from ._schema.region import is_region, read_saved_run
 from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
+from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.cleaning import correct_and_filter
-from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice
+from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice, takes_shortcuts
 from ._steps.mean import renew_map
 from ._steps.outlines import restore_outlines
 from ._steps.quiet import suppress_log
@@ -211,7 +212,8 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     interrupted = pending_pairs(path)
     stored = store.open_velocity(path, partial=True)
     check_areas(config, stored)
-    kernel = (load_choices(config.output) or Choices(step=read_step(config.output))).kernel(config)
+    begun = Choices(step=read_step(config.output), shortcuts=takes_shortcuts(config.output))
+    kernel = (load_choices(config.output) or begun).kernel(config)
     _assert_same_kernel(kernel, stored)
 
     # 1. List all pairs of the current scenes, and the row of each in the table.
@@ -219,7 +221,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
     with compute_here(config):
         items, cube, alignment = _open_updated_cube(config, kernel, stored, set(np.ravel(stored_pairs).tolist()))
         analyses = prepare_analyses(config, stored, partial(select_items, items, cube))
-        pairs = pairs_of(config, cube)
+        pairs = pairs_of(config, cube, matched={*stored_pairs, *interrupted})
     if chooses_pairs(config):
         pairs = _add_started_pairs(
             pairs, candidate_pairs(cube, pair_rules(config.pairs)), {*stored_pairs, *interrupted}
@@ -229,7 +231,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
         pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
     }
     plan, lengths = open_ledger(path)[1], read_lengths(path)
-    ice = _restore_ice(config, cube)
+    ice, cells = _restore_ice(config, cube), restore_cells(config, stored)
     tile, batch = max(chunks[0] for chunks in plan.chunks[1:]), plan.chunks[0][0]
 
     def track_pairs(pair_ids: Iterable[tuple[Any, ...]], first_pair_id: int, cube: xr.Dataset) -> xr.Dataset:
@@ -237,7 +239,7 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
         table = pairs.iloc[[row_of[pair] for pair in pair_ids]].reset_index(drop=True)
         table["pair_id"] = np.arange(first_pair_id, first_pair_id + len(table))
         table.attrs = pairs.attrs
-        return track(
+        matches = track(
             cube,
             table,
             kernel,
@@ -247,8 +249,10 @@ def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset
             batch=batch,
             offset=first_pair_id % batch,
             stack="none",
+            where=cells,
             ice=ice,
         )
+        return flag_other_cells(matches, cells)
 
     # 2. If blocks are missing, after an interruption or a repair, resume with all stored pairs in their order.
     if not (is_complete := is_intact(storage_of(path))):
@@ -393,8 +397,8 @@ def _measure_misfit(
         with suppress_log():
             cube = on_grid([by_id[scene] for scene in pair])
             pairs = make_pairs(cube, days=(0, stored["date_dt"].values[row] + 2.0), same_orbit=False)
-            ice = _restore_ice(config, cube)
-            matches = track(cube, pairs, kernel, tile=2 * _SAMPLE_RADIUS_CELLS, stack="none", ice=ice)
+            ice, where = _restore_ice(config, cube), restore_cells(config, stored)
+            matches = track(cube, pairs, kernel, tile=2 * _SAMPLE_RADIUS_CELLS, stack="none", where=where, ice=ice)
             new_corr = matches["corr"][0][window].values
         return float(np.abs(np.nan_to_num(new_corr) - np.nan_to_num(stored["corr"][row][window].values)).mean())
     return 0.0

@@ -130,10 +130,10 @@ def coverage(series: xr.Dataset) -> list[str]:
     has_water = flags.has(series["flag"], flags.RANDOM_MATCHES).any("time")
     is_beyond = flags.has(series["flag"], flags.BEYOND_FRONT).any("time")
     is_narrow = flags.has(series["flag"], flags.TOO_NARROW).any("time")
-    maps = (has_value, has_water, is_beyond, is_narrow, series["n_pairs"], series["n_screened"])
-    has_series, water, beyond, narrow, pairs, screened = (
-        np.asarray(a).ravel() for a in dask.base.compute(*(layer.data for layer in maps))
-    )
+    is_other = flags.has(series["flag"], flags.NOT_ASKED).any("time")
+    maps = (is_other, has_value, has_water, is_beyond, is_narrow, series["n_pairs"], series["n_screened"])
+    other, *layers = (np.asarray(a).ravel() for a in dask.base.compute(*(layer.data for layer in maps)))
+    has_series, water, beyond, narrow, pairs, screened = (layer[~other] for layer in layers)
     least = _count_needed_pairs(series)
     entered, silent = pairs.astype(np.int64) - screened, ~has_series & ~water & ~beyond & ~narrow
     text = f"{has_series.sum()} of {has_series.size} cells have a series"
@@ -304,6 +304,8 @@ def _about_window(cell: xr.Dataset, when: np.datetime64) -> str:
 def _missing(now: xr.Dataset, cell: xr.Dataset) -> str:
     """Reason of one missing window."""
     bits, n, left = int(now["flag"]), int(cell["n_pairs"]), int(cell["n_screened"])
+    if flags.has(np.uint16(bits), flags.NOT_ASKED):
+        return "the run matched only its glacier and its places, name this point in points or set all_cells"
     if bits & flags.NOT_COMPUTED:
         return "the block was never computed, finish the write"
     if flags.has(np.uint16(bits), flags.BEYOND_FRONT):

@@ -61,6 +61,7 @@ _REASON_COLOURS = {
     flags.RANDOM_MATCHES: "#44aa99",
     flags.BEYOND_FRONT: "#004488",
     flags.TOO_NARROW: "#ffaabb",
+    flags.NOT_ASKED: "#ffffff",
     flags.NOT_COMPUTED: "#000000",
     flags.UNREADABLE: "#ddcc77",
 }

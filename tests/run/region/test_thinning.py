@@ -21,6 +21,7 @@ from ogive.track.ladder import ANNUAL, ladder_pairs
 
 DATES = pd.date_range("2023-01-02", "2025-12-25", freq="10D")
 SNOWY = (0.0,) * 4 + (0.9,) * 7 + (0.0,)
+LADDER = ladder_pairs(pd.DataFrame({"id": DATES.astype(str), "datetime": DATES, "relative_orbit": "R065"}))
 
 
 def plan_tile(folder, dates=DATES, **settings):
@@ -41,8 +42,7 @@ def names(pairs):
 
 
 def thin(survey):
-    pairs = ladder_pairs(pd.DataFrame({"id": DATES.astype(str), "datetime": DATES, "relative_orbit": "R065"}))
-    pairs = pairs.assign(clear1=1.0, clear2=1.0, is_matched=False)
+    pairs = LADDER.assign(clear1=1.0, clear2=1.0, is_matched=False)
     return pairs[thinning.thin_pairs(pairs, (2024,), survey, 10.0)]
 
 
@@ -69,10 +69,25 @@ def test_an_update_builds_on_the_stored_pairs_and_a_second_one_adds_none(dense):
     assert names(choose_pairs(unit, cube, config, (stored | new).__contains__)) <= stored | new
 
 
-def test_snow_gets_few_pairs_but_the_winter_is_spanned():
-    blind, snowy = thin(Survey(fastest=100.0)), thin(Survey(fastest=100.0, match_rates=SNOWY))
-    by_chance, is_bare = (p["t1"].dt.month.between(5, 11) & p["t2"].dt.month.between(5, 11) for p in (blind, snowy))
-    assert 0 < (~is_bare).sum() < (~by_chance).sum() / 2
+def count_by_month(pairs):
+    """The pairs of 13 to 100 days, by the month of their middles."""
+    middle = (pairs["t1"] + (pairs["t2"] - pairs["t1"]) / 2)[pairs["date_dt"].between(13, 100)]
+    return middle[middle.dt.year == 2024].dt.month.value_counts().sort_index()
+
+
+def test_every_month_keeps_half_of_its_pairs_and_every_image_two():
+    pairs = thin(Survey(fastest=100.0))
+    assert (count_by_month(pairs) / count_by_month(LADDER))[1:-1].between(0.4, 0.7).all()
+    uses = pd.concat([pairs["t1"], pairs["t2"]]).value_counts()
+    assert uses[DATES[DATES.year == 2024]].min() >= 2
+
+
+def test_deep_snow_gets_few_pairs_its_edges_all_and_the_winter_is_spanned():
+    snowy = thin(Survey(fastest=100.0, match_rates=SNOWY))
+    kept, is_bare = count_by_month(snowy) / count_by_month(LADDER), snowy["t1"].dt.month.between(5, 11)
+    is_bare &= snowy["t2"].dt.month.between(5, 11)
+    assert 0 < kept[[2, 3]].max() < 0.4
+    assert kept[[4, 12]].tolist() == [1, 1]
     for day in ("2024-02-01", "2024-12-20"):
         assert (is_bare & (snowy["t1"] < day) & (snowy["t2"] > day)).sum() >= 5
 

@@ -78,6 +78,10 @@ class Choices:
         version.
     polygon : AreaChoice, optional
         None in runs begun by an earlier version, which assume no outlines.
+    shortcuts : bool
+        Whether `Multipass` may take them, and a dense archive is thinned. False in runs begun by an earlier version.
+    usable : dict of str to float
+        The share of the area that the preview of each scene has shown, by which a run thins its pairs.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -87,6 +91,8 @@ class Choices:
     step: int | None = None
     area: Bounds | None = None
     polygon: AreaChoice | None = None
+    shortcuts: bool = False
+    usable: dict[str, float] = field(default_factory=dict)
 
     def kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size."""
@@ -94,6 +100,7 @@ class Choices:
         if not isinstance(kernel, Multipass):
             return kernel
         chosen: dict[str, Any] = {"max_shift": self.max_shift, "step": self.step}
+        kernel = replace(kernel, shortcuts=kernel.shortcuts and self.shortcuts)
         return replace(kernel, **{name: value for name, value in chosen.items() if value and name not in config.kernel})
 
     def pairs(self, config: RunConfig, scenes: Any) -> pd.DataFrame:

@@ -1,29 +1,41 @@
-"""Thin the pairs of a dense archive to those that add to the precision of annual and seasonal means.
+"""Thin the pairs of a dense archive to those that cover its seasons, and add to the precision of its means.
 
 Pairs that share images repeat much of each other's error, and a pair adds little where the ice is under snow, hardly
 moves, or moves too far. A Gaussian model of some typical cells predicts the errors of a year's mean and of its
 quarters. Pairs are added, the most useful first, until these errors are nearly those of all pairs. The model lets the
 speed change through the year, so summer pairs alone cannot satisfy it. It only chooses: no stated error comes from it.
+Runs and regions share this rule.
 """
 
+import logging
+from collections.abc import Collection
 from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
+import xarray as xr
 from numpy.typing import NDArray
 
-from ...core.grid import YEAR_DAYS
-from ...track.ladder import ANNUAL, DAILY, SEASONAL, SHORT
+from ...core import ground
+from ...core.grid import YEAR_DAYS, geobox_of
+from ...track.ladder import ANNUAL, SEASONAL, SHORT
+from ...track.pairs import pairing_table
+from ..config import RunConfig, pair_rules
+from .choices import Choices, chooses_pairs
 from .survey import Survey
+
+log = logging.getLogger("ogive")
 
 Float = NDArray[np.float64]
 Mask = NDArray[np.bool_]
 
 MIN_PAIRS = 60
 """An orbit keeps so many of the pairs that reach into a year: robust fits need more than precision alone does."""
-_SCREENING_BASELINES, _SCREENING_FRACTION = SHORT[1:], 0.5
-"""Long pairs may lock onto what stands still, which the model does not know. Screening finds that by pairs of
-13 to 100 days, so half of these stay: with a third, a real glacier came out a tenth too slow."""
+_MONTH_FRACTION, _DEEP_SNOW_FRACTION = 0.5, 0.25
+"""Of each range from 13 to 100 days, in each month. Long pairs may lock onto what stands still, which the model does
+not know. Screening finds that by these pairs: with a third of them, a real glacier came out a tenth too slow."""
+_MIN_PAIRS_OF_IMAGE = 2
+"""So every image counts, and a new one extends the series."""
 _MIN_LONG_PAIRS = 3
 """Of a long range in each quarter: only these measure a snowy winter, and it takes three to outvote a false match."""
 _MAX_ERROR_RATIO = 1.15
@@ -38,7 +50,8 @@ _SLOWEST_PX, _DEFAULT_FASTEST_PX, _N_SPEEDS = 1.0, 50.0, 4
 """Yearly motion of the typical cells: from the least that can be measured to the survey's fastest."""
 _SNOW_LEVELS = (1 / 6, 1 / 2, 5 / 6)
 """A cell of the lowest, middle and highest third of the ice matches in months with so much of the best match rate."""
-_MIN_CHANCE = 1e-4
+_SNOW_CHANCE, _MIN_CHANCE = 0.1, 1e-4
+"""Of an image in any other month, and of any pair."""
 _STEP_YEARS = 1 / 24
 
 
@@ -70,6 +83,36 @@ def is_dense(pairs: pd.DataFrame, year: int) -> bool:
     return bool(reaches_into(pairs, year).sum() > MIN_PAIRS)
 
 
+def may_thin(config: RunConfig) -> bool:
+    """Return True if a run file leaves the number of pairs open."""
+    rules = pair_rules(config.pairs)
+    return chooses_pairs(config) and rules.reference is None and rules.max_per_scene is None
+
+
+def thin_run_pairs(
+    pairs: pd.DataFrame, cube: xr.Dataset, choices: Choices, matched: Collection[tuple[str, ...]] = ()
+) -> pd.DataFrame:
+    """Return the pairs of a run that its means need, given the ids of those that are `matched` already.
+
+    Each orbit and tile is thinned apart, because it may be the only one that sees some of the ice.
+    """
+    scenes = pairing_table(cube)
+    clear = scenes["id"].map(choices.usable).fillna(1 - scenes["cloud_cover"] / 100).fillna(1).to_numpy()
+    views = scenes.groupby(["instrument", "relative_orbit", "tile"], dropna=False).ngroup().to_numpy()
+    is_matched = [pair in matched for pair in zip(pairs["id1"], pairs["id2"], strict=True)]
+    table = pairs.assign(clear1=clear[pairs["i1"]], clear2=clear[pairs["i2"]], is_matched=is_matched)
+    years = tuple(range(pairs["t1"].min().year, pairs["t2"].max().year + 1))
+    selected, pixel_size = np.zeros(len(pairs), np.bool_), ground.pixel_size(geobox_of(cube))
+    for rows in table.groupby([views[pairs["i1"]], views[pairs["i2"]]]).indices.values():
+        selected[rows] = thin_pairs(table.iloc[rows], years, choices.survey, pixel_size)
+    if selected.all():
+        return pairs
+    log.info("%d of these %d pairs are enough", selected.sum(), len(pairs))
+    thinned = pairs[selected].reset_index(drop=True).assign(pair_id=np.arange(selected.sum()))
+    thinned.attrs = {"rules": pairs.attrs["rules"] | {"thinned": True}}
+    return thinned
+
+
 def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixel_size: float) -> Mask:
     """Select the pairs of one orbit that the means of some years need.
 
@@ -90,22 +133,38 @@ def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixe
             selected[rows] = True
         elif not selected[rows].all():
             model = _build_model(pairs[rows], year, survey, pixel_size)
-            selected[rows] = _add_pairs(model, selected[rows], *_group_pairs(pairs[rows], year))
+            groups, quotas = _group_pairs(pairs[rows], year, survey.estimate_bare_ice())
+            selected[rows] = _add_pairs(model, selected[rows], groups, quotas)
     return selected
 
 
-def _group_pairs(pairs: pd.DataFrame, year: int) -> tuple[Mask, Float]:
+def _group_pairs(pairs: pd.DataFrame, year: int, bare: Float) -> tuple[Mask, Float]:
     """Return groups of pairs, (groups, pairs), and how many each keeps whatever the model says.
 
-    Each range keeps a pair that begins in each quarter: ice may surge, and a winter may be dry.
+    These pairs cover the seasons: ice may surge, and a winter may be dry. `bare` is from `Survey.estimate_bare_ice`.
     """
-    index = np.digitize(pairs["date_dt"].round(), [span.shortest for span in (DAILY, *SHORT, SEASONAL, ANNUAL)])
-    labels = np.where(pairs["t1"].dt.year == year, 4 * index + pairs["t1"].dt.quarter, 0)
-    ranges = np.array([screening.contains(pairs) for screening in _SCREENING_BASELINES])
-    quarters = np.unique(labels[labels > 0])[:, None] == labels
-    is_long = quarters[:, (pairs["date_dt"] > SEASONAL.shortest).to_numpy()].any(1)
-    quotas = np.concatenate([_SCREENING_FRACTION * ranges.sum(1), np.where(is_long, _MIN_LONG_PAIRS, 1)])
-    return np.concatenate([ranges, quarters]), quotas
+    middle, days = pairs["t1"] + (pairs["t2"] - pairs["t1"]) / 2, pairs["date_dt"].round().to_numpy()
+    months = np.arange(1, 13)[:, None] == np.clip((12 * (middle.dt.year - year) + middle.dt.month).to_numpy(), 1, 12)
+    quarters = np.arange(1, 5)[:, None] == np.where(pairs["t1"].dt.year == year, pairs["t1"].dt.quarter, 0)
+    shortest, *screening, seasonal, annual = (span.contains(pairs).to_numpy() for span in (*SHORT, SEASONAL, ANNUAL))
+    dates = np.unique(pairs[["t1", "t2"]].to_numpy())
+    dates = dates[pd.DatetimeIndex(dates).year == year, None]
+    # Where the snow comes and goes, few pairs match, and these few decide whether a mean is annual.
+    is_snowy = bare < _SNOW_LEVELS[1]
+    is_deep = np.all([np.roll(bare, k) < _SNOW_LEVELS[0] for k in (-1, 0, 1)], axis=0)
+    fractions = np.select([is_deep, is_snowy], [_DEEP_SNOW_FRACTION, 1.0], _MONTH_FRACTION)
+    # What rounding takes from one month goes to the next.
+    totals = [np.ceil(np.cumsum(fractions * (months & span).sum(1))) for span in screening]
+    groups = [
+        *((months & span, np.diff(total, prepend=0)) for span, total in zip(screening, totals, strict=True)),
+        ((dates == pairs["t1"].to_numpy()) | (dates == pairs["t2"].to_numpy()), _MIN_PAIRS_OF_IMAGE),
+        (months & shortest, 1),
+        (quarters & (days < SHORT[0].shortest), 1),
+        (quarters & seasonal, _MIN_LONG_PAIRS),
+        (quarters & annual, _MIN_LONG_PAIRS),
+    ]
+    quotas = [np.broadcast_to(quota, len(members)) for members, quota in groups]
+    return np.concatenate([members for members, _ in groups]), np.concatenate(quotas)
 
 
 def _build_model(pairs: pd.DataFrame, year: int, survey: Survey, pixel_size: float) -> _Model:
@@ -123,11 +182,11 @@ def _build_model(pairs: pd.DataFrame, year: int, survey: Survey, pixel_size: flo
     fastest = _DEFAULT_FASTEST_PX if survey.fastest is None else max(survey.fastest / pixel_size, _SLOWEST_PX)
     speeds = np.geomspace(_SLOWEST_PX, fastest, _N_SPEEDS)
     is_snowy = survey.estimate_bare_ice() < np.array(_SNOW_LEVELS)[:, None]
-    is_bare = ~np.unique(is_snowy, axis=0)[:, pd.DatetimeIndex(dates).month.to_numpy() - 1]
+    bare = np.where(np.unique(is_snowy, axis=0), _SNOW_CHANCE, 1)[:, pd.DatetimeIndex(dates).month.to_numpy() - 1]
     clear = (pairs["clear1"] * pairs["clear2"]).to_numpy()
     lasting = np.exp(-((speeds[:, None] * (times[second] - times[first]) / _LASTING_SHIFT_PX) ** 2))
-    chance = (lasting[:, None] * is_bare[:, first] * is_bare[:, second] * clear).reshape(-1, len(pairs))
-    covariance = speeds.repeat(len(is_bare))[:, None, None] ** 2 * motion + image_errors
+    chance = (lasting[:, None] * bare[:, first] * bare[:, second] * clear).reshape(-1, len(pairs))
+    covariance = speeds.repeat(len(bare))[:, None, None] ** 2 * motion + image_errors
     return _Model(covariance, first, second, _PAIR_ERROR_PX**2 / np.maximum(chance, _MIN_CHANCE) ** 2)
 
 

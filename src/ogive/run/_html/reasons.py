@@ -3,6 +3,7 @@
 import numpy as np
 import pandas as pd
 import xarray as xr
+from numpy.typing import NDArray
 
 from ... import flags, store
 from ...clean._geometry import GEOMETRY_ERROR, describe_geometries
@@ -22,6 +23,7 @@ from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
 from .._defaults.left_out import IN_OTHER_ZONE, load_left_out
+from .._steps.cells import find_matched_cells
 from .._steps.ice import find_outlines, hash_ice, load_mask, rasterize_ice
 from .._steps.outlines import describe_outlines
 from .._steps.parallax import describe_parallax
@@ -54,6 +56,7 @@ def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, serie
         **({ICE: assumed} if (assumed := describe_outlines(config)) else {}),
         **({"Grid": text} if (text := _describe_grid(config, raw)) else {}),
         "Matching": _matching(config, raw, choices),
+        **({"Cells": _describe_cells(cells)} if (cells := find_matched_cells(raw)) is not None else {}),
         **narrow,
         "Pairs": f"{_pairs(config, raw, choices)} {describe_unpaired(load_left_out(config.output))}".strip(),
         "Stable ground": stable_ground(config, velocity),
@@ -91,6 +94,13 @@ def _matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     return text
 
 
+def _describe_cells(cells: NDArray[np.bool_]) -> str:
+    return (
+        f"Only the glacier, the named places and a sample of rock were matched: {100 * cells.mean():.0f} % of the map. "
+        "For its neighbours and all rock too, set all_cells."
+    )
+
+
 def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
     days, survey = raw["date_dt"].values, choices.survey
     text = f"{format_count(days.size, 'pair')} of images {describe_baselines(days)} apart"
@@ -100,6 +110,8 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
         return f"{text}, the only one that the scenes give."
     if not any(span.contains(pd.DataFrame({"date_dt": days})).any() for span in choices.rungs):
         return f"{text}. No scenes lie a usual time apart, so each is paired with the next."
+    if provenance.read(raw).get("pairs", {}).get("thinned"):
+        text += ". The archive is dense, so only the pairs were kept that cover the seasons or add precision"
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
     seen = f"ice of up to about {_format_speed(survey.fastest)} m/yr" if survey.fastest else "no fast ice"

@@ -32,11 +32,11 @@ UNCORRECTED = (
     "errors allow for them, and the precision of a pair is assumed, not measured."
 )
 _SHARES = {
-    "valid in all cells": ("Vectors, whole area", "every cell in every pair"),
+    "valid in all cells": ("Vectors, whole area", "every matched cell in every pair"),
     "valid on ice": ("Vectors on ice", "every cell within the ice outlines (without them: off the rock) in every pair"),
     "valid on stable ground": ("Vectors on stable ground", "every cell of stable ground in every pair"),
-    "series": ("Values of the time series", "every cell in every time window"),
-    "map": ("Cells of the speed map", "every cell once; a velocity at any date is enough"),
+    "series": ("Values of the time series", "every matched cell in every time window"),
+    "map": ("Cells of the speed map", "every matched cell once; a velocity at any date is enough"),
 }
 _SCORES = (
     "Bias, RMSE and NMAD are of measured minus true, per component. The last two columns test the stated errors σ: "
@@ -118,6 +118,7 @@ _FLAGS = {
     flags.INTERPOLATED: "Warning only: filled in from neighbours, not measured.",
     flags.PRIOR_MISSING: "Warning only: no first guess, so the whole window was searched.",
     flags.NOT_COMPUTED: "This part of the run is unfinished.",
+    flags.NOT_ASKED: "The cell lies outside the glacier, the named places and the sample of rock, and was not matched.",
     flags.UNREADABLE: "An image of the pair could not be read.",
     flags.BEYOND_FRONT: "The cell lies beyond the calving front of its dates.",
     flags.TOO_NARROW: "The outlined ice is too narrow to measure with pixels of this size.",

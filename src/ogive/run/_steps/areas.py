@@ -57,7 +57,7 @@ def check_areas(config: RunConfig, velocity: xr.Dataset) -> None:
     geobox, folder = grid.geobox_of(velocity), as_path(config.output) / AREAS
     sources = config.areas.sources()
     for kind, source in sources.items():
-        _read_places(config, kind, geobox)
+        read_run_places(config, kind, geobox)
         if isinstance(source, str) and Path(source).resolve().parent == folder.resolve():
             fix = "move the file to another folder"
             raise ParameterError(f"areas.{kind}", rule="must not lie among the results", value=source, fix=fix)
@@ -142,7 +142,7 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
             log.warning("%s", results.problems[-1])
 
     def tabulate(kind: str) -> None:
-        results.places[kind] = _read_places(config, kind, grid.geobox_of(dataset))
+        results.places[kind] = read_run_places(config, kind, grid.geobox_of(dataset))
         source = section.sources()[kind]
         options: dict[str, Any] = {"names": section.column(kind), "crs": section.crs, "min_cover": section.min_cover}
         begin_step(f"computing the means of the {kind}")
@@ -163,7 +163,7 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
     return results
 
 
-def _read_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFrame:
+def read_run_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFrame:
     """Read the places of one key of `areas`, in the coordinate system of the grid."""
     section, name = config.areas, f"areas.{kind}"
     try:

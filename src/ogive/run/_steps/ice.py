@@ -66,21 +66,32 @@ def read_step(output: str | Path) -> int | None:
     return history["kernel"]["step"] if history.get("ice", AUTO) != AUTO else None
 
 
-def save_ice(ice: Ice, output: AnyPath) -> None:
-    """Save a mask in a run's folder; without one, delete that of an earlier run."""
-    if isinstance(ice, np.ndarray):
-        np.savez_compressed(buffer := BytesIO(), mask=ice)
-        put_file(output / ICE, buffer.getvalue())
+def takes_shortcuts(output: str | Path) -> bool:
+    """Return False if an earlier version began the matches in a folder; old scripts leave no other record."""
+    history = read_history(output)
+    return not history or "shortcuts" in history.get("kernel", {}) or "thinned" in history.get("pairs", {})
+
+
+def save_mask(mask: Ice, path: AnyPath) -> None:
+    """Save a mask; without one, delete that of an earlier run."""
+    if isinstance(mask, np.ndarray):
+        np.savez_compressed(buffer := BytesIO(), mask=mask)
+        put_file(path, buffer.getvalue(), if_changed=True)
     else:
-        delete_file(output / ICE)
+        delete_file(path)
+
+
+def read_mask(path: AnyPath) -> Mask | None:
+    """Read the mask that `save_mask` wrote; None without a file."""
+    if (content := read_file(path)) is None:
+        return None
+    with wrap_parse_errors(f"file {path}", ParameterError), np.load(BytesIO(content)) as saved:
+        return np.asarray(saved["mask"], bool)
 
 
 def load_mask(output: str | Path) -> Mask | None:
-    """Read the mask that `save_ice` wrote, if the matches were begun with it."""
-    if (content := read_file(path := as_path(output) / ICE)) is None:
-        return None
-    with wrap_parse_errors(f"file {path}", ParameterError), np.load(BytesIO(content)) as saved:
-        mask = np.asarray(saved["mask"], bool)
+    """Read the mask of the ice in a run's folder, if the matches were begun with it."""
+    mask = read_mask(as_path(output) / ICE)
     return mask if hash_ice(mask) == read_history(output).get("ice") else None
 
 
@@ -117,5 +128,5 @@ def keep_ice(ice: Ice, folder: str | Path) -> Any:
     """
     if read_history(folder):
         return restore_ice(folder, lambda: ice)
-    save_ice(ice, as_path(folder))
+    save_mask(ice, as_path(folder) / ICE)
     return ice

@@ -75,6 +75,7 @@ def describe_map(config: RunConfig, mean: xr.Dataset) -> str:
     """Say how much of the ice has a value, and which values need care."""
     ice = _mask_ice(config, mean)
     cells, what = (np.ones(mean["v"].shape, np.bool_), "the area") if ice is None else (ice.values, "the ice")
+    cells = cells & (mean["flag"].values != flags.NOT_ASKED)
     has_value = cells & np.isfinite(mean["v"].values)
     if not has_value.any():
         return f"No cell of {what} has a value."

@@ -24,7 +24,7 @@ log = logging.getLogger("ogive")
 
 SERIES_NEXT = "series.next.zarr"
 """The store of the new series until it is complete."""
-_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED | flags.TOO_NARROW)
+_NO_SERIES_FLAGS = np.uint16(flags.TOO_FEW_PAIRS | flags.SCREENED | flags.TOO_NARROW | flags.NOT_ASKED)
 """Flags of a pixel that has no series at all, in any window."""
 
 

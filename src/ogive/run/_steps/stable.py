@@ -34,7 +34,7 @@ def stable_mask(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     return mask.drop_vars("moving", errors="ignore") if mask is not None and mask.any() else None
 
 
-def _mask_outlined_ground(config: RunConfig, grid: xr.Dataset, **changes: Any) -> xr.DataArray | None:
+def mask_outlined_ground(config: RunConfig, grid: xr.Dataset, **changes: Any) -> xr.DataArray | None:
     """Return the ground that the outlines leave; None without outlines, or if ice outlines leave none."""
     section, limits = config.stable, config.stable.limits() | changes
     try:
@@ -136,10 +136,10 @@ def examine_ground(config: RunConfig, grid: xr.Dataset, filtered: Iterable[xr.Da
 
     The attribute `reason` explains a search. After a failed test `doubt` says why, and the coordinate `moving` where.
     """
-    outlined = _mask_outlined_ground(config, grid)
+    outlined = mask_outlined_ground(config, grid)
     for velocity in filtered:
         if outlined is not None:
-            wider = _mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * masks.image_pixel(velocity))
+            wider = mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * masks.image_pixel(velocity))
             beside = (outlined if wider is None else wider).values & ~outlined.values
             stable, moving, doubt = check_outlined_ground(velocity, outlined.values, beside)
             attrs = {"doubt": doubt, "outlines": _hash_mask(outlined)}
@@ -159,14 +159,14 @@ def save_ground(mask: xr.DataArray, output: AnyPath) -> None:
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     """Return the ground that the run has saved for its present outlines, or else what these leave; None without any."""
-    outlined = _mask_outlined_ground(config, grid)
+    outlined = mask_outlined_ground(config, grid)
     saved = _read_ground(config, grid, outlined)
     return outlined if saved is None else saved
 
 
 def has_settled_ground(config: RunConfig, grid: xr.Dataset) -> bool:
     """Return True if the run has chosen its ground by the matches. Outlines that passed may fail with more pairs."""
-    saved = _read_ground(config, grid, _mask_outlined_ground(config, grid))
+    saved = _read_ground(config, grid, mask_outlined_ground(config, grid))
     return saved is not None and bool(saved.attrs.get("reason") or saved.attrs.get("doubt"))
 
 

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
-import rasterio.features
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
@@ -14,6 +13,7 @@ from ...core import ground
 from ...cube import masks
 from ...products.regional.layout import RIM_M
 from ...products.regional.ownership import UnitArea, find_owners
+from .._steps.cells import rasterize_shapes, sample_patches
 from ..config import RunConfig, StableSection
 from ._units import Unit
 
@@ -65,14 +65,6 @@ def choose_cells(unit: Unit, shapes: NDArray[Any], others: Sequence[UnitArea], c
     return unit.with_masks(rock, ice, round(float((rasterize_shapes(shapes, grid) & owned).sum()) * size**2 / 1e6, 2))
 
 
-def rasterize_shapes(shapes: Any, grid: GeoBox, all_touched: bool = False) -> Mask:
-    """Return the cells inside shapes on the map of a grid."""
-    out = np.zeros(tuple(grid.shape), np.uint8)
-    if shapes := [shape for shape in shapes if not shape.is_empty]:
-        rasterio.features.rasterize(shapes, out=out, transform=grid.affine, all_touched=all_touched)
-    return out.view(np.bool_)
-
-
 def _dilate(mask: Mask, radius: float) -> Mask:
     """Widen a mask by a disc [cells]: the union of a rectangle for each of its rows."""
     out = np.zeros_like(mask)
@@ -121,6 +113,4 @@ def _sample_rock(candidates: Mask, ice: Mask, size: float) -> Mask:
     rock = next((mask for mask in choices if mask.sum() >= MIN_ROCK_CELLS), candidates)
     # Where ground is plenty, at most a quarter of it.
     share = min(MAX_ROCK_CELLS, max(4 * MIN_ROCK_CELLS, rock.sum() / 4)) / max(int(rock.sum()), 1)
-    period = _PATCH_CELLS / math.sqrt(min(share, 1.0))
-    rows, columns = (np.arange(n) % period < _PATCH_CELLS for n in rock.shape)
-    return np.asarray(rock & rows[:, None] & columns)
+    return sample_patches(rock, share, _PATCH_CELLS)

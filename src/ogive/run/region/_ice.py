@@ -9,8 +9,8 @@ from scipy import ndimage
 
 from ...cube import masks
 from ...products.regional.outlines import Outlines
+from .._steps.cells import rasterize_shapes
 from ..config import RunConfig
-from ._cells import rasterize_shapes
 from ._units import Unit, pack_mask
 
 _SLIVER_PX = 2

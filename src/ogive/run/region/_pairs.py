@@ -13,8 +13,8 @@ import xarray as xr
 from ...core import ground
 from ...errors import PairError
 from ...track.ladder import cross_orbit_pairs
-from .._defaults.choices import Choices, chooses_pairs
-from .._defaults.thinning import is_dense, reaches_into, thin_pairs
+from .._defaults.choices import Choices
+from .._defaults.thinning import is_dense, may_thin, reaches_into, thin_pairs
 from ..config import RunConfig, pair_rules
 from ._units import Unit, project_footprints
 
@@ -65,9 +65,8 @@ def choose_pairs(
 
 def needs_thinning(candidates: pd.DataFrame, config: RunConfig) -> bool:
     """Return True if an orbit has a dense year, and the run file leaves the number of pairs open."""
-    rules, years = pair_rules(config.pairs), config.region.list_years()
-    is_open = chooses_pairs(config) and rules.reference is None and rules.max_per_scene is None
-    return is_open and any(is_dense(within, year) for within in _split_orbits(candidates).values() for year in years)
+    orbits, years = _split_orbits(candidates).values(), config.region.list_years()
+    return may_thin(config) and any(is_dense(within, year) for within in orbits for year in years)
 
 
 def _split_orbits(pairs: pd.DataFrame) -> dict[str, pd.DataFrame]:

@@ -98,7 +98,7 @@ def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -
         speed = survey_speed(pystac.ItemCollection(items), cube, candidates, usable, config.cube, wanted)
         return replace(speed, match_rates=rates)
 
-    return replace(choose(config, cube, None, survey), strips=unit.strips)
+    return replace(choose(config, cube, None, survey), strips=unit.strips, shortcuts=unit.shortcuts)
 
 
 def _measure_match_rates(

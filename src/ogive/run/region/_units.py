@@ -68,6 +68,8 @@ class Unit:
         Margins are matched in strips. False for other kernels than `Multipass`, and in regions begun without strips.
     ice_pixels : str
         With strips, once it is surveyed: the mask of all ice on its images, from `pack_mask`.
+    shortcuts : bool
+        As in `Choices`; False in regions begun by an earlier version.
     """
 
     area: UnitArea
@@ -83,6 +85,7 @@ class Unit:
     usable: dict[str, float] = field(default_factory=dict, repr=False)
     strips: bool = False
     ice_pixels: str = field(default="", repr=False)
+    shortcuts: bool = False
 
     @property
     def name(self) -> str:
@@ -110,7 +113,7 @@ class Unit:
 
     def make_kernel(self, config: RunConfig) -> Kernel:
         """Build its kernel."""
-        return replace(self.choices or Choices(), step=self.step).kernel(config)
+        return replace(self.choices or Choices(), step=self.step, shortcuts=self.shortcuts).kernel(config)
 
     def with_masks(self, rock: NDArray[np.bool_], ice: NDArray[np.bool_], ice_km2: float) -> "Unit":
         """Return the unit with these cells."""

@@ -305,7 +305,7 @@ def _share_out_ice(
         if k < len(old):
             members[unit.name] = unit
         elif member := choose_cells(fit_cells(unit, shapes, config) if strips else unit, shapes, others, config):
-            members[unit.name] = member
+            members[unit.name] = replace(member, shortcuts=all(earlier.shortcuts for earlier in old))
     return dict(sorted(members.items())), cover
 
 

@@ -1,0 +1,171 @@
+"""The cells that a run matches: the glacier that it was asked for, the places that it names, and a sample of rock.
+
+A glacier fills about a sixth of its box. The mask is saved in the run's folder, so edited outlines cost no matches.
+"""
+
+import logging
+import math
+from contextlib import suppress
+from typing import Any
+
+import numpy as np
+import rasterio.features
+import shapely
+import xarray as xr
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+from scipy import ndimage
+
+from ... import flags
+from ...clean._ground.find import HALF_CHIP_PX, MAX_CELLS
+from ...core import grid as grids
+from ...core import ground, provenance
+from ...core._advice import advise
+from ...core._storage.paths import as_path
+from ...cube import masks
+from ...cube.places import name_points
+from ...errors import MaskError, ParameterError, SearchError, StoreError
+from ...kernels import Multipass
+from ...scenes.aoi import project_area, resolve_aoi
+from ...track._wanted import hash_cells
+from ..config import ANALYSES, CELLS, RunConfig
+from .areas import read_run_places
+from .ice import read_history, read_mask
+from .stable import ice_mask, mask_outlined_ground
+
+log = logging.getLogger("ogive")
+
+Mask = NDArray[np.bool_]
+
+ROCK_CELLS, _PATCH_CELLS = 1024, 8
+"""The sample of rock: 16 squares of four chips. The outlier filter would take smaller ones for chance matches."""
+_GLACIER_RIM_CELLS, _PLACE_RIM_CELLS = 1, 3
+"""Cells around the glacier, for the slope at its margin; and around other places, for their filters."""
+_MIN_ICE_FRACTION = 0.9
+"""A polygon is a glacier if so much of it is outlined ice; outlines of two dates differ a little."""
+_OVERWRITE_FIX = advise("choose {another output}", "pass {overwrite=True} to match anew")
+
+
+def choose_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
+    """Return the cells of a velocity's grid that a new run matches; None for all."""
+    if (asked := _find_asked_cells(config, grid)) is None:
+        return None
+    pixel = masks.image_pixel(grid)
+    stable = mask_outlined_ground(config, grid)
+    # Too little rock: the run searches all cells for ground that stands still.
+    if stable is None or stable.sum() < ROCK_CELLS / 4:
+        return None
+    # The test of the ground also looks at the valley's walls, and reads a large grid at every second or third cell.
+    wider = mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * pixel)
+    rock = stable.values | (False if wider is None else wider.values)
+    step = ground.pixel_size(grids.geobox_of(grid)) / pixel
+    scale = max(round(Multipass.step / step), math.ceil(math.sqrt(rock.size / MAX_CELLS)))
+    share = ROCK_CELLS * scale**2 / int(stable.sum())
+    # The first chips of a row reach beyond the image.
+    return asked | sample_patches(rock, share, _PATCH_CELLS * scale, start=2 * scale)
+
+
+def restore_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
+    """Return the cells with which the matches of a run were begun, and warn if the run now asks for others.
+
+    Raises
+    ------
+    ParameterError
+        The run now asks for all cells.
+    StoreError
+        The saved cells are lost, and the settings give others.
+    """
+    if (checksum := read_history(config.output).get("where")) is None:
+        return None
+    if config.all_cells:
+        raise ParameterError("all_cells", rule="must be false, as when the matches were begun", fix=_OVERWRITE_FIX)
+    cells = read_mask(path := as_path(config.output) / CELLS)
+    if cells is None or hash_cells(cells) != checksum:
+        cells = choose_cells(config, grid)
+    if cells is None or hash_cells(cells) != checksum:
+        fix = advise("restore the file", "run again with the area and outlines of that time", "pass {overwrite=True}")
+        raise StoreError(str(path), rule="must hold the cells with which the matches were begun", fix=fix)
+    if cells.shape != tuple(grids.geobox_of(grid).shape):  # `write` refuses the other area, and says why
+        return choose_cells(config, grid)
+    if (asked := _find_asked_cells(config, grid)) is None or (asked & ~cells).any():
+        log.warning(
+            "the run now needs cells beyond the glacier and the places with which its matches were begun, and these "
+            "stay empty. Fix: match again with `ogive run --overwrite`, or overwrite=True in Python"
+        )
+    return cells
+
+
+def flag_other_cells(velocity: xr.Dataset, cells: Mask | None) -> xr.Dataset:
+    """Give the cells that are not matched the flag NOT_ASKED, so that they do not look unfinished."""
+    if cells is None:
+        return velocity
+    flag = velocity["flag"]
+    others = xr.Variable(("y", "x"), np.uint16(flags.NOT_ASKED) * ~cells).chunk({k: flag.chunksizes[k] for k in "yx"})
+    return velocity.assign(flag=flag.copy(data=(flag.variable | others).data))
+
+
+def find_matched_cells(stored: xr.Dataset) -> Mask | None:
+    """Return the cells that the stored pairs of a run have matched; None for all."""
+    if "where" not in provenance.read(stored):
+        return None
+    return np.asarray(~flags.has(stored["flag"].isel(mid_date=0).values, flags.NOT_ASKED))
+
+
+def sample_patches(mask: Mask, share: float, side: int, start: int = 0) -> Mask:
+    """Keep about this share of a mask, in evenly spread squares of `side` cells, from row and column `start` on.
+
+    Examples
+    --------
+    >>> sample_patches(np.ones((1, 8), bool), 1 / 4, side=2).astype(int).tolist()
+    [[1, 1, 0, 0, 1, 1, 0, 0]]
+    """
+    period = side / math.sqrt(min(share, 1.0))
+    rows, columns = ((np.arange(n) - start) % period < side for n in mask.shape)
+    return np.asarray(mask & rows[:, None] & columns)
+
+
+def rasterize_shapes(shapes: Any, grid: GeoBox, all_touched: bool = False) -> Mask:
+    """Return the cells inside shapes on the map of a grid."""
+    out = np.zeros(tuple(grid.shape), np.uint8)
+    if shapes := [shape for shape in shapes if not shape.is_empty]:
+        rasterio.features.rasterize(shapes, out=out, transform=grid.affine, all_touched=all_touched)
+    return out.view(np.bool_)
+
+
+def _find_asked_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
+    """Return the glacier and the named places with their rims; None if the run asks for its whole box."""
+    # Analyses look at all the ice, and for fronts and outlines beyond it.
+    if config.all_cells or any(getattr(config, name).wanted for name in ANALYSES):
+        return None
+    if (glacier := _find_glacier_cells(config, grid)) is None:
+        return None
+    geobox = grids.geobox_of(grid)
+    shapes: list[Any] = (
+        [shapely.Point(point) for point in name_points(config.points, geobox).values()] if config.points else []
+    )
+    if config.profile:
+        vertices = list(name_points({str(k): point for k, point in enumerate(config.profile)}, geobox).values())
+        shapes.append(shapely.LineString(vertices) if len(vertices) > 1 else shapely.Point(vertices[0]))
+    for kind in config.areas.sources():
+        shapes += list(read_run_places(config, kind, geobox).geometry)
+    places = rasterize_shapes(shapes, geobox, all_touched=True)
+    return glacier | _widen(places, _PLACE_RIM_CELLS)
+
+
+def _find_glacier_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
+    """Return the cells in and beside the area of a run, if it is the outline of a glacier."""
+    query, geobox = config.search, grids.geobox_of(grid)
+    if query.aoi is None or config.stable.ice is None:
+        return None
+    with suppress(SearchError, MaskError):  # the area's file has moved since the run, or no ice is outlined here
+        area, ice = resolve_aoi(query.aoi, query.outlines), ice_mask(config, grid)
+        if area.area > 0 and not area.equals(area.envelope) and ice is not None:
+            shapes = [shapely.make_valid(project_area(area, geobox.crs))]
+            inside = rasterize_shapes(shapes, geobox)
+            if inside.any() and ice.values[inside].mean() >= _MIN_ICE_FRACTION:
+                return _widen(inside, _GLACIER_RIM_CELLS) | rasterize_shapes(shapes, geobox, all_touched=True)
+    return None
+
+
+def _widen(mask: Mask, cells: int) -> Mask:
+    return np.asarray(ndimage.maximum_filter(mask, 2 * cells + 1, mode="constant"))
