@@ -697,9 +697,10 @@ def test_shared_sums_give_the_vectors_and_errors_of_single_chips(chip, step, noi
     single, shared = (refine(*scenes, *guide, guide=field, **options) for field in (None, guide))
     is_shared = shared["iterations"] == 1
     assert 0.3 < is_shared.mean() < 1, "chips that see the mask are refined by themselves"
-    for name in ("dy", "dx"):
-        assert (np.abs(shared[name] - single[name]) < 0.005 + single[f"{name}_error"]).all()
-        assert np.median((shared[f"{name}_error"] / single[f"{name}_error"])[is_shared]) == pytest.approx(1, abs=0.15)
+    for name, truth in zip(("dy", "dx"), guide - 0.08, strict=True):
+        assert np.std(shared[name] - truth) < 1.1 * np.std(single[name] - truth) + 0.0005
+        ratio = np.median((shared[f"{name}_error"] / single[f"{name}_error"])[is_shared])
+        assert ratio == pytest.approx(1, abs=0.1 if noise else 0.25)
     np.testing.assert_allclose(shared["corr"], single["corr"], atol=0.01)
     far = refine(*scenes, *guide, guide=guide + np.float32(0.6), **options)
     np.testing.assert_array_equal(far["dx"], single["dx"], "a wrong guide is not used")

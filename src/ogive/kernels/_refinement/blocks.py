@@ -27,7 +27,7 @@ from ...core._jit.simd import (
     total,
 )
 from .._correlation.products import count_masked
-from .icgn import UNKNOWN, G, Images, Template, planes, solve_shift, taps
+from .icgn import G, Images, planes, taps
 from .sigma import LAGS, SIDEWAYS, sum_residual
 
 BLOCK = len(EIGHT)
@@ -105,46 +105,49 @@ def register(images: Any, counts: Any, place: Any, wanted: Any, blocks: Any, gri
                         blocks.state[row, column] = _sum_block(images, counts, blocks, (row, column), (y, x))
                     fits &= blocks.state[row, column] == _SUMMED
                     at = (row * line + column) * _SUMS
-                    squares = _load(sums, at)
-                    own, both, within = (
-                        own + squares,
-                        both + _load(sums, at + BLOCK),
-                        within + _load(sums, at + 2 * BLOCK),
-                    )
-                    down = multiply_add((a + 0.5) * BLOCK, squares, down)
-                    right = multiply_add((b + 0.5) * BLOCK, squares, right)
-            if fits:
-                _solve(width, own, both, (within, down, right), grid.vector[i, j], grid.lever[i, j], about[i, j])
+                    products = _load(sums, at + BLOCK)
+                    own, both, within = own + _load(sums, at), both + products, within + _load(sums, at + 2 * BLOCK)
+                    down = multiply_add((a + 0.5) * BLOCK, products, down)
+                    right = multiply_add((b + 0.5) * BLOCK, products, right)
+            if fits and _step(width, own, both, grid.vector[i, j], about[i, j]):
+                _measure_lever(both, within, down, right, grid.lever[i, j])
 
 
 @njit(**LEAN, forceinline=True)
-def _solve(width: Any, own: Any, both: Any, moments: Any, vector: Any, lever: Any, about: Any) -> Any:
-    """Take the Newton step of one chip, from sums in the order of `_sum_block`."""
+def _step(width: Any, own: Any, both: Any, vector: Any, about: Any) -> Any:
+    """Take the Newton step of one chip, from sums in the order of `_sum_block`; False if it is unfit."""
     yy, yx, xx, tt, ty, tx = _get(own, 0), _get(own, 1), _get(own, 2), _get(own, 3), _get(own, 4), _get(own, 5)
-    kyy, kyx, kxy, kxx = _get(both, 0), _get(both, 1), _get(both, 2), _get(both, 3)
-    determinant, gain = kyy * kxx - kyx * kxy, math.sqrt(tt / _get(own, 6))
-    if not ((determinant > 0) & (kyy > 0) & (yy * xx > yx * yx) & (gain > 0)):
-        return
-    along_y, along_x = ty / gain - _get(both, 4), tx / gain - _get(both, 5)
-    py, px = (kxx * along_y - kyx * along_x) / determinant, (kyy * along_x - kxy * along_y) / determinant
-    if not ((abs(py) <= MAX_STEP_PX) & (abs(px) <= MAX_STEP_PX)):
-        return
+    gain = math.sqrt(tt / _get(own, 6))
+    py, px = _solve(both, ty / gain - _get(both, 4), tx / gain - _get(both, 5))
     # The step begins at the mean of the blocks' guides, weighted by their texture.
-    dy = py + (kxx * _get(both, 6) - kyx * _get(both, 7)) / determinant
-    dx = px + (kyy * _get(both, 7) - kxy * _get(both, 6)) / determinant
-    if not ((abs(dy - vector[0]) <= 2 * MAX_STEP_PX) & (abs(dx - vector[1]) <= 2 * MAX_STEP_PX)):
-        return
-    vector[0], vector[1], vector[3] = dy, dx, 1
-    template = Template(float(width * width), tt, yy, yx, xx, ty, tx, 0.0, 0.0)
-    for k in range(len(UNKNOWN)):
-        about[k] = template[k]
-    about[len(UNKNOWN)] = gain
-    # As `icgn.leverage`: the squared gradients times their distances from the centre.
-    within, down, right = moments
-    yyy, yxy, xxy = _get(within, 0) + _get(down, 0), _get(within, 1) + _get(down, 1), _get(within, 2) + _get(down, 2)
-    yyx, yxx, xxx = _get(within, 3) + _get(right, 0), _get(within, 4) + _get(right, 1), _get(within, 5) + _get(right, 2)
-    for k, (along_y, along_x) in enumerate(((yxx, xxx), (yxy, xxy), (yyx, yxx), (yyy, yxy))):
-        lever[k, 0], lever[k, 1] = solve_shift(template, along_y, along_x)
+    y, x = _solve(both, _get(both, 6), _get(both, 7))
+    is_short = (abs(py) <= MAX_STEP_PX) & (abs(px) <= MAX_STEP_PX)
+    is_near = (abs(y + py - vector[0]) <= 2 * MAX_STEP_PX) & (abs(x + px - vector[1]) <= 2 * MAX_STEP_PX)
+    if not (is_short & is_near & (yy * xx > yx * yx)):
+        return False
+    vector[0], vector[1], vector[3] = y + py, x + px, 1
+    for k, value in enumerate((float(width * width), tt, yy, yx, xx, ty, tx, 0.0, 0.0, gain)):
+        about[k] = value
+    return True
+
+
+@njit(**LEAN, forceinline=True)
+def _measure_lever(both: Any, within: Any, down: Any, right: Any, lever: Any) -> Any:
+    """Write what `icgn.leverage` returns: the products of the slopes, times their distances from the chip's centre."""
+    for k in range(4):
+        # The gradient's elements are ddx/dx, ddx/dy, ddy/dx, ddy/dy.
+        between, first, slope = down if k % 2 else right, 0 if k % 2 else 4, 1 - k // 2
+        along_y = _get(between, slope) + _get(within, first + slope)
+        along_x = _get(between, 2 + slope) + _get(within, first + 2 + slope)
+        lever[k, 0], lever[k, 1] = _solve(both, along_y, along_x)
+
+
+@njit(**LEAN, forceinline=True)
+def _solve(both: Any, along_y: Any, along_x: Any) -> Any:
+    """Return the displacement that changes a chip's products with its gradients by so much; NaN off a peak."""
+    yy, yx, xy, xx = _get(both, 0), _get(both, 1), _get(both, 2), _get(both, 3)
+    inverse = 1 / (yy * xx - yx * xy) if (yy > 0) & (yy * xx > yx * xy) else np.nan
+    return (xx * along_y - yx * along_x) * inverse, (yy * along_x - xy * along_y) * inverse
 
 
 @njit(**LEAN, forceinline=True)
@@ -164,32 +167,26 @@ def _sum_block(images: Any, counts: Any, blocks: Any, block: Any, corner: Any) -
     if not _sample(images, counts, corner, dy, dx, blocks.sampled):
         return _UNFIT
     line, out, plane = images.first.shape[1], blocks.sums[block[0], block[1]], BLOCK * BLOCK
-    # 1. Image 1 alone.
-    yy = yx = xx = tt = ty = tx = yyy = yxy = xxy = _load(_OFFSETS, 0) * 0
+    # 1. The squares of image 1, its gradients and image 2, and the gradients times either image.
+    yy = yx = xx = tt = ty = tx = gg = yg = xg = _load(_OFFSETS, 0) * 0
     for k in range(BLOCK):
-        at, y = (corner[0] + k) * line + corner[1], _OFFSETS[k]
+        at, g = (corner[0] + k) * line + corner[1], _load(blocks.sampled, k * BLOCK)
         t, gy, gx = _load(images.first, at), _load(images.gy, at), _load(images.gx, at)
-        a, b, c = gy * gy, gy * gx, gx * gx
-        yy, yx, xx = yy + a, yx + b, xx + c
-        yyy, yxy, xxy = multiply_add(y, a, yyy), multiply_add(y, b, yxy), multiply_add(y, c, xxy)
+        yy, yx, xx = multiply_add(gy, gy, yy), multiply_add(gy, gx, yx), multiply_add(gx, gx, xx)
         tt, ty, tx = multiply_add(t, t, tt), multiply_add(t, gy, ty), multiply_add(t, gx, tx)
-    x = _load(_OFFSETS, 0)
+        gg, yg, xg = multiply_add(g, g, gg), multiply_add(g, gy, yg), multiply_add(g, gx, xg)
     out[0], out[1], out[2], out[3], out[4], out[5] = total(yy), total(yx), total(xx), total(tt), total(ty), total(tx)
-    out[16], out[17], out[18] = total(yyy), total(yxy), total(xxy)
-    out[19], out[20], out[21] = total(x * yy), total(x * yx), total(x * xx)
-    # 2. Its gradients times image 2, and times the slopes of that.
-    gg = kyy = kyx = kxy = kxx = yg = xg = _load(_OFFSETS, 0) * 0
-    for k in range(BLOCK):
-        at, q = (corner[0] + k) * line + corner[1], k * BLOCK
-        gy, gx = _load(images.gy, at), _load(images.gx, at)
-        g, sy, sx = _load(blocks.sampled, q), _load(blocks.sampled, plane + q), _load(blocks.sampled, 2 * plane + q)
-        gg, yg, xg = multiply_add(g, g, gg), multiply_add(gy, g, yg), multiply_add(gx, g, xg)
-        kyy, kyx = multiply_add(gy, sy, kyy), multiply_add(gy, sx, kyx)
-        kxy, kxx = multiply_add(gx, sy, kxy), multiply_add(gx, sx, kxx)
-    out[6], out[12], out[13] = total(gg), total(yg), total(xg)
-    out[8], out[9], out[10], out[11] = total(kyy), total(kyx), total(kxy), total(kxx)
+    out[6], out[7], out[12], out[13] = total(gg), 0, total(yg), total(xg)
+    # 2. Each gradient of image 1 times each slope of image 2: as it is, and times its offsets down and across.
+    for m in range(4):
+        gradient, plain = images.gx if m // 2 else images.gy, _load(_OFFSETS, 0) * 0
+        down = plain
+        for k in range(BLOCK):
+            slope = _load(blocks.sampled, (1 + m % 2) * plane + k * BLOCK)
+            product = _load(gradient, (corner[0] + k) * line + corner[1]) * slope
+            plain, down = plain + product, multiply_add(_OFFSETS[k], product, down)
+        out[8 + m], out[16 + m], out[20 + m] = total(plain), total(down), total(plain * _load(_OFFSETS, 0))
     out[14], out[15] = out[8] * dy + out[9] * dx, out[10] * dy + out[11] * dx
-    out[7] = out[22] = out[23] = 0
     return _SUMMED
 
 
