@@ -192,8 +192,8 @@ bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m, icefalls and tong
 bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, and autoRIFT as in bench-pairs
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/mean_maps.py
 
-bench-glacier: $(VENV)/.installed  ## CPU time of default runs of one glacier, with 50 dates or one pair, and the errors of their series
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier.py
+bench-glacier: $(VENV)/.installed  ## CPU time and errors of default runs of one glacier, beside an earlier commit and AUTORIFT_PYTHON
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier_ratios.py
 
 bench-large: $(VENV)/.installed  ## the default chain on a pair of 5000 px and on 20 dates: threads, workers, and a profile
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/large_scenes.py

@@ -2,6 +2,7 @@
 
 Argentiere: 50 synthetic Sentinel-2 dates with cloud and snow, on the glacier's real outline. Oberaletsch: real
 Sentinel-2 images. Yahtse: one real Landsat pair. `--quick` takes 8 dates, and no real series.
+`one_glacier_ratios.py` sets these figures beside those of an earlier commit, and beside autoRIFT.
 """
 
 import logging
@@ -33,6 +34,11 @@ YAHTSE, OBERALETSCH = DATA / "imagery" / "yahtse_landsat8_2016", DATA / "imagery
 ARGENTIERE = "RGI2000-v7.0-G-11-00745"
 MARGIN_M = 50.0
 """Cells nearer to the outline are not scored."""
+ABOUT = (
+    "CPU time includes the report. Valid: the cells and windows of the series that have a value, on the ice that "
+    f"is {MARGIN_M:g} m inside the outline. Bias is along the flow; RMSE, sigma and the coverage of the 95 % "
+    "intervals are of the components."
+)
 
 report.FORMATS.update(
     {"pairs": ".0f", "CPU s": ".1f", "report s": ".1f", "bias m/yr": "+.1f", "RMSE m/yr": ".1f", "sigma m/yr": ".1f"}
@@ -41,31 +47,30 @@ report.FORMATS.update(
 
 def tables(quick: bool) -> Iterator[Table]:
     """Yield the table; `GLACIER_DIR` names a folder in which the synthetic scenes are kept for the next time."""
+    with tempfile.TemporaryDirectory() as folder:
+        rows = measure_glaciers(Path(os.environ.get("GLACIER_DIR", folder)), Path(folder), quick=quick)
+    yield Table("One glacier", ABOUT, [Row(name, figures) for name, figures in rows.items()])
+
+
+def measure_glaciers(scenes: Path, folder: Path, *, quick: bool = False) -> dict[str, dict[str, float]]:
+    """Run each glacier into `folder`, and return its figures. Of the short run of Yahtse, the best of five counts."""
     logging.getLogger("ogive").setLevel(logging.ERROR)
-    with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary)
-        truth, outline = make_argentiere(Path(os.environ.get("GLACIER_DIR", temporary)), dates=8 if quick else 50)
-        jobs: dict[str, tuple[Any, dict[str, Any]]] = {
-            "Argentiere": (outline, {"area": outline, "source": truth.source, "ice": truth.outlines}),
-            "Yahtse": (None, {"source": YAHTSE}),
-        }
-        if not quick:
-            ice = OBERALETSCH / "outline.geojson"
-            jobs["Oberaletsch"] = gpd.read_file(ice), {"source": OBERALETSCH / "images", "ice": ice}
-        og.measure(source=YAHTSE, output=folder / "warm-up", progress=False)
-        rows = []
-        for name, (glacier, arguments) in jobs.items():
-            result, figures = time_run(folder / name, arguments)
-            if glacier is not None:
-                figures |= score_series(result.open_series().compute(), glacier, truth if glacier is outline else None)
-            rows.append(Row(name, figures))
-    yield Table(
-        "One glacier",
-        "CPU time includes the report. Valid: the cells and windows of the series that have a value, on the ice that "
-        f"is {MARGIN_M:g} m inside the outline. Bias is along the flow; RMSE, sigma and the coverage of the 95 % "
-        "intervals are of the components.",
-        rows,
-    )
+    truth, outline = make_argentiere(scenes, dates=8 if quick else 50)
+    jobs: dict[str, tuple[Any, dict[str, Any]]] = {
+        "Argentiere": (outline, {"area": outline, "source": truth.source, "ice": truth.outlines})
+    }
+    if not quick:
+        ice = OBERALETSCH / "outline.geojson"
+        jobs["Oberaletsch"] = gpd.read_file(ice), {"source": OBERALETSCH / "images", "ice": ice}
+        # This compiles what a series needs.
+        og.measure(source=OBERALETSCH / "images", dates="2018", ice=ice, output=folder / "warm-up", progress=False)
+    turns = [time_run(folder / f"Yahtse {k}", {"source": YAHTSE})[1] for k in range(2 if quick else 5)]
+    rows = {}
+    for name, (glacier, arguments) in jobs.items():
+        result, figures = time_run(folder / name, arguments)
+        series = result.open_series().compute()
+        rows[name] = figures | score_series(series, glacier, truth if glacier is outline else None)
+    return rows | {"Yahtse": {name: min(turn[name] for turn in turns) for name in turns[0]}}
 
 
 def make_argentiere(folder: Path, dates: int) -> tuple[SyntheticRange, gpd.GeoDataFrame]:
