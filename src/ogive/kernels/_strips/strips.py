@@ -33,8 +33,9 @@ MAX_MISFIT_SIGMAS = 2.1
 in steady flow one strip in a thousand does."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
-SHEAR = 0.5
-"""Further searches are at this shear [px/px], as the fit converges from half of it."""
+SHEAR, FARTHER_PX = 0.5, 12
+"""Further searches: at this shear [px/px], as the fit converges from half of it, and so far along the margin. The
+latter find fast, narrow ice that has no outline."""
 MIN_PEAK_SIGMAS, MIN_NEAR_PEAK_SIGMAS = 5.5, 4.4
 """Least correlation, times the root of the number of independent pixels: anywhere, and within 2 px of the chip."""
 MIN_CORE_FRACTION = 0.5
@@ -49,7 +50,7 @@ _NEAR_TRIALS = 4
 
 def border_of(chip: int) -> int:
     """Return the pixels of texture around its cell that a strip may read where nothing moves."""
-    return math.ceil(2 * max(1.0, chip / REFERENCE_CHIP_PX) * WIDE[1]) + fit.REACH + scene.TAPS
+    return math.ceil(2 * max(1.0, chip / REFERENCE_CHIP_PX) * WIDE[1]) + FARTHER_PX + fit.REACH + scene.TAPS
 
 
 class Strips:
@@ -116,11 +117,11 @@ class Strips:
         return np.stack([*middles, ty, tx, *bends, 1 + self._is_ice[at], length], 1)
 
     def _propose_trials(self, at: Index, tangent: Float) -> Float:
-        """Return searches around the cell's chip, and around the chips to both sides."""
+        """Return searches around the cell's chip, the chips to both sides, and farther along the margin."""
         ty, tx = self._job.plan.stride * tangent
         own, *beside = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
         own = np.nan_to_num(own)
-        centres = np.rint(np.array([own, *beside]))
+        centres = np.rint(np.array([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
         for k in range(1, len(centres)):
             centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= fit.RANGE // 2).any(0)] = np.nan
         shear = SHEAR / self._scale
