@@ -22,3 +22,17 @@ platforms:
       green: [green, B01, VNIR_Band1, ImageData1, V1]
       red: [red, B02, VNIR_Band2, ImageData2, V2]
       nir: [nir, B3N, B03N, VNIR_Band3N, Band3N, ImageData3N, V3N]
+
+equator_crossing_h: [10.5, 1.5]
+
+# The names of the land archive: AST_L1T_003MMDDYYYYhhmmss_...
+file_names:
+  - pattern: 'AST\w*?_\d{3}(?P<time>\d{14})(?=_)'
+    time: "%m%d%Y%H%M%S"
+    properties: {constellation: aster, instruments: [aster]}
+other_files:
+  heights: ast14dem|dem
+  quality: qa|data_?plane\d?
+  derived: t$  # the thermal bands in false colours
+
+citation: {name: ASTER}

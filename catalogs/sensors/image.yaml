@@ -23,3 +23,6 @@ platforms:
   hillshade:
     codes: [X, X, HS]
     bands: *bands
+
+# A methods paragraph calls them just "images".
+citation: {name: ""}

@@ -49,6 +49,10 @@ bands: {}
 platforms:
   landsat-4:
     codes: [L, "4", T]
+    # Tier 1 is within 12 m at 90 %, or 2.15 sigma. Scenes of ice sheets can be hundreds of metres off.
+    registration_error_m: 5.6
+    may_lack_ground_control: true
+    equator_crossing_h: [9.6, 1.0]
     bands: &tm-bands
       blue: [blue, B1, SR_B1, SR_B1.TIF]
       green: [green, B2, SR_B2, SR_B2.TIF]
@@ -56,9 +60,17 @@ platforms:
       nir: [nir08, nir, B4, SR_B4, SR_B4.TIF]
       swir16: [swir16, B5, SR_B5, SR_B5.TIF]
       swir22: [swir22, B7, SR_B7, SR_B7.TIF]
-  landsat-5: {codes: [L, "5", T], bands: *tm-bands}
+  landsat-5:
+    codes: [L, "5", T]
+    registration_error_m: 5.6
+    may_lack_ground_control: true
+    equator_crossing_h: [9.6, 1.0]
+    bands: *tm-bands
   landsat-7:
     codes: [L, "7", E]
+    registration_error_m: 5.6
+    may_lack_ground_control: true
+    equator_crossing_h: [10.0, 2.5]
     bands:
       blue: [blue, B1, SR_B1, SR_B1.TIF]
       green: [green, B2, SR_B2, SR_B2.TIF]
@@ -82,3 +94,28 @@ platforms:
   landsat-9: {codes: [L, "9", C], bands: *oli}
 # The second letter of a Landsat id is the ITS_LIVE sensor code (C both instruments, O OLI only, E, T, M).
 id_sensor_code: "^L([COETM])\\d"
+
+# Landsat 8 and 9; the error is a fifth of a panchromatic pixel. The older platforms have their own values above.
+registration_error_m: 3.0
+equator_crossing_h: [10.15, 0.5]
+repeat_cycle: {days: 8, days_to_neighbour: 7, pixel_sizes: [15, 30], launch: 1982-07-16}
+
+other_files:
+  mask: cfmask|fmask|gm_b\d
+  quality: b?qa|sr_aerosol|atmos_opacity|st_(?:atran|cdist|drad|emis|emsd|trad|urad)
+  angles: "[sv][az]a|(?:solar|sensor)_(?:azimuth|zenith)"
+
+citation:
+  name: Landsat
+  numbered: true
+  levels: {Level-1: '^L[A-Z]\d\d_L1', Level-2: '^L[A-Z]\d\d_L2'}
+  bibtex: |
+    @article{wulder2022,
+      author = {Wulder, M. A. and Roy, D. P. and Radeloff, V. C. and Loveland, T. R. and Anderson, M. C. and others},
+      title = {Fifty years of {Landsat} science and impacts},
+      journal = {Remote Sensing of Environment},
+      volume = {280},
+      pages = {113195},
+      year = {2022},
+      doi = {10.1016/j.rse.2022.113195},
+    }

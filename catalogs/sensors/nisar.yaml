@@ -16,3 +16,5 @@ default_bands: [hh, vv, hv, vh]
 bands: &polarisations {hh: [hh, HHHH], vv: [vv, VVVV], hv: [hv, HVHV], vh: [vh, VHVH]}
 platforms:
   nisar: {codes: ["N", "1", L], bands: *polarisations}
+
+citation: {name: NISAR GCOV}

@@ -11,6 +11,7 @@ id_platform: planetscope
 # Some hundred satellites, none of which comes back to its track.
 orbit_fields: []
 orbit_prefix: none
+many_satellites: true
 
 default_bands: [nir, red, pan]
 mask_assets: [udm2]
@@ -19,3 +20,7 @@ platforms:
   planetscope:
     codes: [P, S, PSB]
     bands: {nir: [nir], red: [red], green: [green], blue: [blue], pan: [pan]}
+
+equator_crossing_h: [10.25, 2.0]
+other_files: {mask: udm}
+citation: {name: PlanetScope}

@@ -21,3 +21,6 @@ platforms:
   pleiades-1b: {codes: [PH, "1B", HIRI], bands: *bands}
   pleiades-neo3: {codes: [PN, "3", NEO], bands: *bands}
   pleiades-neo4: {codes: [PN, "4", NEO], bands: *bands}
+
+equator_crossing_h: [10.5, 1.0]
+citation: {name: Pléiades}

@@ -27,3 +27,17 @@ platforms:
   sentinel-1b: {codes: [S, "1B", C], bands: *polarisations}
   sentinel-1c: {codes: [S, "1C", C], bands: *polarisations}
   sentinel-1d: {codes: [S, "1D", C], bands: *polarisations}
+
+citation:
+  name: Sentinel-1
+  qualifier: terrain-corrected
+  bibtex: |
+    @article{torres2012,
+      author = {Torres, R. and Snoeij, P. and Geudtner, D. and Bibby, D. and Davidson, M. and Attema, E. and others},
+      title = {{GMES} {Sentinel-1} mission},
+      journal = {Remote Sensing of Environment},
+      volume = {120},
+      pages = {9--24},
+      year = {2012},
+      doi = {10.1016/j.rse.2011.05.028},
+    }

@@ -1,4 +1,4 @@
-# Sentinel-2 MSI. Plain YAML, read by ogive.catalog; every key is explained in the Sensor dataclass there.
+# Sentinel-2 MSI. The class Sensor of ogive.catalog explains every key.
 name: sentinel-2
 title: Sentinel-2 MSI
 
@@ -70,3 +70,30 @@ platforms:
   sentinel-2d: {codes: [S, "2D", MSI], bands: *msi}
   # Exports whose names do not tell which of them.
   sentinel-2: {codes: [S, "2", MSI], bands: *msi}
+
+# ESA states 12 m at 95 % between two scenes, and 5 m since they are fitted to a global reference image.
+# A circle of 2.45 sigma holds 95 %.
+registration_error_m: 2.0
+refinement: {since: "2021-08-23", error_before_m: 4.9}
+equator_crossing_h: [10.5, 0.4]
+repeat_cycle: {days: 5, days_to_neighbour: 3, pixel_sizes: [10, 20], launch: 2015-06-23}
+
+other_files:
+  mask: msk|cld|snw|clm|clp|cldprb|snwprb|qa[126]0|scene_classification_map|data_mask
+  quality: qi|aot|wvp|ddv
+  angles: (?:sun|view)_(?:azimuth|zenith)
+  derived: pvi|tci
+
+citation:
+  name: Sentinel-2
+  levels: {Level-1C: "MSIL1C|_L1C$", Level-2A: "MSIL2A|_L2A$"}
+  bibtex: |
+    @article{drusch2012,
+      author = {Drusch, M. and Del Bello, U. and Carlier, S. and Colin, O. and Fernandez, V. and Gascon, F. and others},
+      title = {{Sentinel-2}: {ESA}'s optical high-resolution mission for {GMES} operational services},
+      journal = {Remote Sensing of Environment},
+      volume = {120},
+      pages = {25--36},
+      year = {2012},
+      doi = {10.1016/j.rse.2011.11.026},
+    }

@@ -24,3 +24,6 @@ platforms:
   spot-5: {codes: [SP, "5", HRG], bands: *bands}
   spot-6: {codes: [SP, "6", NAOMI], bands: *bands}
   spot-7: {codes: [SP, "7", NAOMI], bands: *bands}
+
+equator_crossing_h: [10.25, 1.0]
+citation: {name: SPOT}

@@ -15,7 +15,7 @@ from ogive.invert._invert import METHODS
 from ogive.kernels import KERNELS, enhance
 from ogive.run import summary
 from ogive.run._paper import Methods, methods, phrases
-from ogive.run._paper.document import load_references
+from ogive.run._paper.document import load_references, parse_bibtex
 from ogive.run._steps.alignment import Alignment, Shift, save_alignment
 from ogive.testing.fakes.stores import lazy_velocity
 from ogive.track._track import describe_kernel
@@ -45,7 +45,9 @@ def test_every_other_method_has_its_sentence():
 
 def test_the_package_cites_all_its_references_and_no_others():
     source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "src/ogive/run/_paper").glob("*.py"))
-    assert set(re.findall(r'[@"]([a-z]+\d{4}|ogive)\b', source)) == set(load_references())
+    of_sensors = {key for sensor in og.catalog.sensors().values() for key in parse_bibtex(sensor.citation.bibtex)}
+    assert of_sensors >= {"drusch2012", "torres2012", "wulder2022"}
+    assert set(re.findall(r'[@"]([a-z]+\d{4}|ogive)\b', source)) | of_sensors == set(load_references())
 
 
 def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):

@@ -27,10 +27,6 @@ class _Cycle(NamedTuple):
     launch: date
 
 
-_CYCLES = (
-    _Cycle("sentinel-2", 5, 3, (10, 20), date(2015, 6, 23)),
-    _Cycle("landsat", 8, 7, (15, 30), date(1982, 7, 16)),
-)
 _MAX_CHANCE = 0.05
 """Largest probability that random dates fit as well. Two orbits need six dates of Sentinel-2, or four of Landsat."""
 _PIXEL_TOLERANCE = 0.02
@@ -40,7 +36,7 @@ _METRES_PER_DEGREE = 111_320
 
 def assume_orbits(items: Sequence[pystac.Item]) -> None:
     """Give the scenes without an orbit the property `ASSUMED_ORBIT`, if their dates reveal one."""
-    for cycle in _CYCLES:
+    for cycle in _list_cycles():
         scenes = [item for item in items if _may_be_of(cycle, item)]
         days = [_acquisitions.date_of(item).toordinal() for item in scenes]
         # Images of unknown origin are paired with each other anyway, so one orbit would tell nothing new.
@@ -49,6 +45,11 @@ def assume_orbits(items: Sequence[pystac.Item]) -> None:
             for item, day in zip(scenes, days, strict=True):
                 # The name depends on no other scene, so it stays when the folder grows.
                 item.properties[ASSUMED_ORBIT] = f"day {day % cycle.days + 1} of {cycle.days}"
+
+
+def _list_cycles() -> list[_Cycle]:
+    """List the repeat cycles that the sensor files state."""
+    return [_Cycle(name, **sensor.repeat_cycle) for name, sensor in sensors.sensors().items() if sensor.repeat_cycle]
 
 
 def _may_be_of(cycle: _Cycle, item: pystac.Item) -> bool:

@@ -18,7 +18,7 @@ TimeBound = datetime | None
 
 @dataclass(frozen=True)
 class Needs:
-    """What a run needs of a source, so that a server can send less.
+    """The scenes and assets that a run needs, so that a server can omit the others.
 
     Parameters
     ----------

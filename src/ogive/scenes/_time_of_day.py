@@ -27,20 +27,8 @@ _SAME_TRACK_ERROR_H = 0.1
 """Error of a time copied from a scene of the same track."""
 _SAME_TILE_ERROR_H = 0.4
 """Error of a time copied from a scene of the same tile; neighbouring tracks are ten minutes apart."""
-_EQUATOR_CROSSING_H = {
-    "landsat": (10.15, 0.5),
-    "landsat-4": (9.6, 1.0),
-    "landsat-5": (9.6, 1.0),
-    "landsat-7": (10.0, 2.5),
-    "sentinel-2": (10.5, 0.4),
-    "aster": (10.5, 1.5),
-    "spot": (10.25, 1.0),
-    "pleiades": (10.5, 1.0),
-    "planetscope": (10.25, 2.0),
-}
-"""Local mean time at which a sensor or platform crosses the equator southwards, and its error [hours]."""
 _INCLINATION_RAD = math.radians(98.3)
-"""Inclination of these orbits, to half a degree."""
+"""Inclination of the sun-synchronous orbits of optical satellites, to half a degree."""
 _POLAR_LATITUDE_DEG = 78.0
 """Beyond this latitude tracks run from east to west, and the location constrains the time less."""
 
@@ -99,10 +87,10 @@ def _track_keys(scene: DatedItem) -> Iterable[tuple[tuple[str, ...], float]]:
     with wrap_parse_errors(f"item {scene.item.id!r:.80}"):
         sensor, platform = sensors.sensor_of(scene.item), sensors.platform_of(scene.item)
         orbit = sensors.relative_orbit(scene.item)
-    if not (sensor.orbit_fields and (sensor.radar or sensor.name in _EQUATOR_CROSSING_H)):
+    if not (sensor.orbit_fields and (sensor.radar or sensor.equator_crossing_h)):
         return
     # The orbits of the older Landsats have drifted by hours; the other satellites of a sensor keep one time.
-    fleet = platform if platform in _EQUATOR_CROSSING_H and sensor.name == "landsat" else sensor.name
+    fleet = platform if sensor.platforms[platform].equator_crossing_h else sensor.name
     if orbit and (not sensor.radar or orbit[1:2].isdigit()):
         # An orbit runs from pole to pole in most of an hour, but the scenes of one area lie within minutes.
         yield (fleet, "track", orbit[:3] if sensor.name == "landsat" else orbit), _SAME_TRACK_ERROR_H
@@ -126,9 +114,8 @@ def _estimate_from_track(scene: DatedItem, timed: dict[tuple[str, ...], list[Dat
 def _estimate_from_location(item: pystac.Item) -> _Estimate | None:
     """Estimate the daytime overpass of a sun-synchronous satellite at the centre of a scene."""
     with wrap_parse_errors(f"item {item.id!r:.80}"):
-        crossing = _EQUATOR_CROSSING_H.get(sensors.platform_of(item)) or _EQUATOR_CROSSING_H.get(
-            sensors.sensor_of(item).name
-        )
+        sensor = sensors.sensor_of(item)
+        crossing = sensor.platforms[sensors.platform_of(item)].equator_crossing_h or sensor.equator_crossing_h
         box = item.bbox or (shape(item.geometry).bounds if item.geometry else None)
         if crossing is None or not box:
             return None

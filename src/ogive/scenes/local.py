@@ -316,7 +316,7 @@ class _FolderReader:
             product_names.parse_sentinel2(file, self.relative_orbit)
             or self.dimap.lookup(file)
             or product_names.parse_planet(file, self.documents_by_name)
-            or product_names.parse_aster(file)
+            or product_names.parse_listed_name(file)
             or product_names.parse_landsat(file)
         )
         if recording and any(part.endswith(".SAFE") for part in file.parts) and "IMG_DATA" not in file.parts:

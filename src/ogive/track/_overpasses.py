@@ -22,8 +22,6 @@ Bools = NDArray[np.bool_]
 
 MIN_SATELLITE_BASELINE = np.timedelta64(120, "s")
 """Satellite images that are closer in time never make a pair."""
-_CONSTELLATIONS = ("planetscope",)
-"""Sensors with one platform name for many satellites."""
 _CAMERAS = ("", "image")
 _SLIVER_M, _SLIVER_ACROSS_TILES_M = 20.0, 160.0
 """Narrower strips are not worth a pair, within one tile and across two tiles: footprints differ from day to day."""
@@ -42,7 +40,8 @@ def number_overpasses(scenes: pd.DataFrame) -> Positions:
     satellite = pd.factorize(scenes["platform"].astype(object).where(~unnamed, scenes["sensor"]))[0]
     times = scenes["datetime"].to_numpy("datetime64[ns]")
     order = np.lexsort([times, satellite, tiled])
-    max_gap = np.where(scenes["sensor"].isin(_CONSTELLATIONS), MIN_SATELLITE_BASELINE, np.timedelta64(OVERPASS))[order]
+    fleets = [name for name, sensor in sensors.sensors().items() if sensor.many_satellites]
+    max_gap = np.where(scenes["sensor"].isin(fleets), MIN_SATELLITE_BASELINE, np.timedelta64(OVERPASS))[order]
     same_overpass = (np.diff(times[order]) <= max_gap[1:]) & (np.diff(satellite[order]) == 0) & tiled[order][:-1]
     numbers = np.zeros(len(scenes), np.int64)
     numbers[order[1:]] = np.cumsum(~same_overpass)

@@ -10,6 +10,7 @@ from pathlib import Path
 from ...core._files import expand_home
 from ...core._storage.saving import assert_replaceable, saving
 from ...errors import WriteError
+from ...scenes.sensors import sensors
 
 FILES = {
     "methods.txt": "The methods paragraph.",
@@ -26,8 +27,13 @@ _LATEX = str.maketrans(
 
 @cache
 def load_references() -> dict[str, str]:
-    """Return the BibTeX entries of the package by their keys."""
+    """Return the BibTeX entries of the package and of the sensor files by their keys."""
     text = resources.files(__package__).joinpath("references.bib").read_text(encoding="utf-8")
+    return parse_bibtex("\n".join([text, *(sensor.citation.bibtex for sensor in sensors().values())]))
+
+
+def parse_bibtex(text: str) -> dict[str, str]:
+    """Split BibTeX into its entries, by their keys."""
     return {entry[1]: entry[0] for entry in re.finditer(r"^@\w+\{(\w+),$.*?^\}$", text, re.MULTILINE | re.DOTALL)}
 
 

@@ -22,12 +22,13 @@ from ...core._storage.paths import BucketPath, as_path
 from ...core.provenance import LATER_VERSION, OWN_PIXELS
 from ...cube._bands import PREFIX
 from ...errors import ParameterError
+from ...scenes.sensors import sensors
 from ...track._ice import AUTO
 from .._steps.alignment import Alignment, load_alignment
 from .._steps.records import load_record
 from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY
 from . import phrases
-from .document import Methods, quote
+from .document import Methods, parse_bibtex, quote
 from .phrases import fill_phrase, format_days, join, name_with_parameters
 
 _LIBRARIES = {"numpy": "NumPy {}[@harris2020]", "numba": "Numba {}[@lam2015]", "xarray": "xarray {}[@hoyer2017]"}
@@ -39,18 +40,6 @@ _REGION = (
 
 History = Mapping[str, Any]
 DATES = ("acquisition_date_img1", "acquisition_date_img2")
-_SENSORS = {
-    "sentinel-2": ("Sentinel-2", "drusch2012", {"Level-1C": "MSIL1C|_L1C$", "Level-2A": "MSIL2A|_L2A$"}),
-    "landsat": ("Landsat", "wulder2022", {"Level-1": r"^L[A-Z]\d\d_L1", "Level-2": r"^L[A-Z]\d\d_L2"}),
-    "sentinel-1": ("terrain-corrected Sentinel-1", "torres2012", {}),
-    "nisar": ("NISAR GCOV", "", {}),
-    "aster": ("ASTER", "", {}),
-    "planetscope": ("PlanetScope", "", {}),
-    "pleiades": ("Pléiades", "", {}),
-    "spot": ("SPOT", "", {}),
-    "image": ("", "", {}),
-}
-"""The name of each sensor, its reference, and the patterns by which the id of a scene shows its level."""
 _BANDS = {"nir": "near-infrared", "pan": "panchromatic"} | {name: name.upper() for name in ("vv", "vh", "hh", "hv")}
 _INVENTORIES = {r"RGI60-\d\d": "6.0 [@rgi2017]", r"RGI2000-v7\.0-": "7.0 [@rgi2023]"}
 
@@ -325,7 +314,18 @@ def _list_runs(history: History) -> list[History]:
 
 def name_sensor(sensor: str) -> str:
     """Return the name of a sensor as a paper writes it; "" for images of no known sensor."""
-    return _SENSORS.get(sensor, (sensor,))[0].removeprefix("terrain-corrected ")
+    return sensors()[sensor].citation.name if sensor in sensors() else sensor
+
+
+def _cite_images(name: str, ids: Sequence[str]) -> list[str]:
+    """Return the words for the images of a sensor, with their satellites, levels and reference; some may be empty."""
+    if (sensor := sensors().get(name)) is None:
+        return [quote(name).strip(), "images"]
+    citation = sensor.citation
+    numbers = join(sorted({match[1] for s in ids if citation.numbered and (match := re.match(sensor.id, s))}))
+    levels = join(level for level, pattern in citation.levels.items() if any(re.search(pattern, s) for s in ids))
+    references = (f"[@{key}]" for key in parse_bibtex(citation.bibtex))
+    return [citation.qualifier, citation.name, numbers, levels, "images", *references]
 
 
 def describe_images(histories: Sequence[History]) -> str:
@@ -337,14 +337,10 @@ def describe_images(histories: Sequence[History]) -> str:
         size = f"with {cube['pixel_size']:.3g} m pixels" if cube.get("pixel_size") and not coarser else ""
         bands = {key.removeprefix(PREFIX): band for key, band in cube.items() if key.startswith(PREFIX)}
         for sensor, band in (bands or {"image": ""}).items():
-            name, key, levels = _SENSORS.get(sensor, (quote(sensor), "", {}))
-            if sensor == "landsat":
-                name += " " + join(sorted({match[1] for s in ids if (match := re.match(r"L[A-Z]0?(\d)", s))}))
-            level = join(level for level, pattern in levels.items() if any(re.search(pattern, s) for s in ids))
             # The only band of a picture is called "pan", whatever it shows.
             band = "" if sensor == "image" and band == "pan" else band
             band = band and re.sub(r"\w+", lambda word: _BANDS.get(word[0], word[0]), quote(band)) + " band"
-            words = (band and f"the {band} of", name.strip(), level, "images", key and f"[@{key}]", size)
+            words = (band and f"the {band} of", *_cite_images(sensor, ids), size)
             parts.append(" ".join(filter(None, words)))
         if coarser:
             parts[-1] += (

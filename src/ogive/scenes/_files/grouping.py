@@ -75,7 +75,7 @@ class Image:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """One name for each band."""
+        """The name of each band: its common name if it has one, else its native name."""
         return tuple(common or native for common, native in self.bands)
 
     @property

@@ -10,10 +10,13 @@ from typing import NamedTuple
 
 from ...core._advice import advise
 from ...errors import ItemError
+from .. import sensors
 from .listing import File
 
 HEIGHTS, MASK, QUALITY, ANGLES = "a map of heights", "a mask", "a quality layer", "a map of angles"
 _DERIVED = "a derived layer"
+_KINDS = {"heights": HEIGHTS, "mask": MASK, "quality": QUALITY, "angles": ANGLES, "derived": _DERIVED}
+"""The kinds of layers by their keys under `other_files` in a sensor file."""
 
 
 def _compile_words(pattern: str) -> re.Pattern[str]:
@@ -31,23 +34,6 @@ _PROVIDERS = {
 }
 """Products that are recognised here by their names. SETSM makes the strips of ArcticDEM, REMA and EarthDEM."""
 _PROVIDER_LAYERS = {
-    "sentinel": {
-        MASK: _compile_words("msk|cld|snw|clm|clp|cldprb|snwprb|qa[126]0|scene_classification_map|data_mask"),
-        QUALITY: _compile_words("qi|aot|wvp|ddv"),
-        ANGLES: _compile_words("(?:sun|view)_(?:azimuth|zenith)"),
-        _DERIVED: _compile_words("pvi|tci"),
-    },
-    "landsat": {
-        MASK: _compile_words(r"cfmask|fmask|gm_b\d"),
-        QUALITY: _compile_words("b?qa|sr_aerosol|atmos_opacity|st_(?:atran|cdist|drad|emis|emsd|trad|urad)"),
-        ANGLES: _compile_words("[sv][az]a|(?:solar|sensor)_(?:azimuth|zenith)"),
-    },
-    "planetscope": {MASK: _compile_words("udm")},
-    "aster": {
-        HEIGHTS: _compile_words("ast14dem|dem"),
-        QUALITY: _compile_words(r"qa|data_?plane\d?"),
-        _DERIVED: _compile_words("t$"),  # the thermal bands in false colours
-    },
     "hls": {MASK: _compile_words("fmask"), QUALITY: _compile_words("qa|acmask"), ANGLES: _compile_words("[sv][az]a")},
     "setsm": {
         HEIGHTS: _compile_words("dem"),
@@ -133,16 +119,24 @@ def identify_layer(stem: str, collection: str = "") -> Layer | None:
     (Layer(kind='a map of angles', delivered=True), None)
     """
     name = _to_snake_case(stem)
-    provider = next(
-        (provider for provider, start in _PROVIDERS.items() if start.search(name)), collection.partition("-")[0]
-    )
     # What follows "ortho" counts: `ArcticDEM_ortho` is an image, `ortho_dem` is not.
     start = max((match.end() for match in _ORTHO.finditer(name)), default=0)
-    for delivered, kinds in ((True, _PROVIDER_LAYERS.get(provider, {})), (False, _GENERIC_LAYERS)):
+    for delivered, kinds in ((True, _find_delivered_layers(name, collection)), (False, _GENERIC_LAYERS)):
         for kind, words in kinds.items():
             if words.search(name, start if kind == HEIGHTS else 0):
                 return Layer(kind, delivered)
     return None
+
+
+def _find_delivered_layers(name: str, collection: str) -> dict[str, re.Pattern[str]]:
+    """Find the words for each kind of layer that the provider of a file delivers with its images."""
+    for provider, start in _PROVIDERS.items():
+        if start.search(name):
+            return _PROVIDER_LAYERS[provider]
+    for sensor in sensors.sensors().values():
+        if collection.startswith(sensor.name) or any(collection in level.collections for level in sensor.products):
+            return {_KINDS[kind]: _compile_words(words) for kind, words in sensor.other_files.items()}
+    return {}
 
 
 def names_shading(stem: str) -> bool:

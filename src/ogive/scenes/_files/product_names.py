@@ -1,12 +1,14 @@
 """Metadata from product names and sidecar documents: satellite, time, tile, sun angles.
 
-Each parser below handles one provider. It takes a file and returns a `Recording`, or None if the file is not that
-provider's. Landsat's documents are read in `mtl`, those of SPOT and Pléiades in `dimap`.
+Each parser takes a file and returns a `Recording`, or None if it does not know the name. `parse_listed_name` serves
+every sensor whose file has `file_names`; the others handle providers whose products need more than a pattern.
+Landsat's documents are read in `mtl`, those of SPOT and Pléiades in `dimap`.
 """
 
 import json
 import re
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -31,7 +33,6 @@ _LANDSAT_ENGINE = re.compile(r"(L[COTEM])0?(\d)_(\d{3})(\d{3})_(\d{8})")
 _LANDSAT_SCENE = re.compile(r"(L[COTEM])(\d)(\d{3})(\d{3})(\d{4})(\d{3})[A-Z]{3}\d\d")
 _PLANET = re.compile(r"(\d{8}_\d{6}(?:_\d\d?)?_[0-9a-f]{4})_")
 _PLANET_KIND = re.compile(r"_[13][AB]_|analytic|udm|visual|harmoni[sz]ed|metadata|_basic", re.IGNORECASE)
-_ASTER = re.compile(r"AST\w*?_(\d{3})(\d\d)(\d\d)(\d{4})(\d{6})_")
 PLANET_BANDS = {
     3: ("red", "green", "blue"),
     4: ("blue", "green", "red", "nir"),
@@ -156,15 +157,25 @@ def parse_planet(file: File, documents: Mapping[str, File]) -> Recording | None:
     return Recording("planetscope", when, "", match[1], properties)
 
 
-def parse_aster(file: File) -> Recording | None:
-    """Parse the time in ASTER names of the land archive, AST_L1T_003MMDDYYYYhhmmss_..."""
-    match = _ASTER.search(file.name)
-    if not match:
-        return None
-    _, month, day, year, time = match.groups()
-    when = datetime.strptime(f"{year}{month}{day}{time}", "%Y%m%d%H%M%S").replace(tzinfo=UTC)
-    properties = {"platform": "terra", "constellation": "aster", "instruments": ["aster"]}
-    return Recording("aster-l1t", when, "", match[0].rstrip("_"), properties)
+def parse_listed_name(file: File) -> Recording | None:
+    """Parse a name by the `file_names` of the sensor files."""
+    for sensor in sensors.sensors().values():
+        for form in sensor.file_names:
+            if not (match := re.search(form.pattern, file.name)):
+                continue
+            groups = defaultdict(str, match.groupdict(""))
+            when = datetime.strptime(groups["time"], form.time).replace(tzinfo=UTC)
+            properties: dict[str, Any] = {"platform": sensor.id_platform + groups["satellite"].lower()}
+            properties |= {key: list(v) if isinstance(v, tuple) else v for key, v in form.properties.items()}
+            properties |= {"sat:relative_orbit": int(groups["orbit"])} if groups["orbit"] else {}
+            if properties["platform"] not in sensor.platforms:
+                rule, fix = f"must be of one of {sorted(sensor.platforms)}", "add its satellite to the sensor's file"
+                raise ItemError(f"file {file}", rule=rule, value=properties["platform"], fix=fix)
+            known = sensor.platforms[properties["platform"]].bands
+            bands = tuple(common for common, keys in known.items() if groups["band"] in keys)
+            collection = form.collection or sensor.products[0].collections[0]
+            return Recording(collection, when, groups["tile"], match[0], properties, bands)
+    return None
 
 
 def read_safe_metadata(documents: Iterable[File]) -> dict[str, dict[str, float]]:

@@ -27,7 +27,7 @@ _MIN_PART_CHARS = 3
 
 
 class Match(IntEnum):
-    """How well a name fits what was typed; the best comes first."""
+    """The ways in which a name can match a query, from best to worst."""
 
     NAME = 0
     """It is that name, perhaps with "Great" before it."""

@@ -43,7 +43,7 @@ class KeptSearches:
 
     @property
     def storage(self) -> Storage:
-        """Their folder."""
+        """The storage of the folder that holds the searches."""
         return folder_or_bucket(f"{self.output.rstrip('/')}/{SEARCHES}")
 
 

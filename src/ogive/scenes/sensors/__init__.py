@@ -5,8 +5,9 @@ file for each sensor. The functions here look them up, so the rest of the packag
 an item. None of them opens an image or a network connection.
 """
 
+from ...core._sensor_files import catalog_folder
 from ._band_assets import band_asset, band_keys, mask_asset, scale_offset
-from ._definitions import Platform, Product, Sensor, catalog_folder, freeze, products, radars, sensors, spell_sensor
+from ._definitions import Platform, Product, Sensor, freeze, products, radars, sensors, spell_sensor
 from ._grids import LARGEST, epsg_of, file_geobox, scene_geobox
 from ._identify import codes, is_other, platform_of, product_of, sensor_of
 from ._metadata import cloud_cover, processing_baseline, relative_orbit, sun_angles

@@ -2,13 +2,11 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
-from importlib import resources
-from pathlib import Path
 from typing import Any
 
-import yaml
+from ...core._sensor_files import read_sensor_files
 
 _DEFAULTS: dict[str, Any] = {
     "bands": {}, "constellations": (), "mask_assets": (), "mask_decoder": "", "pixel_size": {},
@@ -39,6 +37,42 @@ class Platform:
 
     codes: tuple[str, str, str]
     bands: Mapping[str, tuple[str, ...]]
+    registration_error_m: float | None = None
+    """The nominal error of this satellite, if it differs from that of its sensor."""
+    equator_crossing_h: tuple[float, float] | None = None
+    """The overpass time of this satellite, if it differs from that of its sensor."""
+    may_lack_ground_control: bool = False
+    """Some scenes lie hundreds of metres off, so registration sets no limit to their offset."""
+
+
+@dataclass(frozen=True)
+class FileName:
+    """One way in which a provider names the image files of a sensor."""
+
+    pattern: str
+    """A pattern with the group `time`; the text that it matches is the id of the scene. Optional groups: `satellite`
+    (appended to `id_platform`), `tile`, `orbit`, and `band`, which belongs into a lookahead."""
+    time: str
+    """The format of the group `time`, for `strptime`, in UTC."""
+    collection: str = ""
+    """The collection of these files; by default the first one of the sensor."""
+    properties: Mapping[str, Any] = field(default_factory=dict)
+    """Further properties of their STAC items."""
+
+
+@dataclass(frozen=True)
+class Citation:
+    """The words and the reference for a sensor in a methods paragraph."""
+
+    name: str
+    qualifier: str = ""
+    """Words before the name, such as "terrain-corrected"."""
+    numbered: bool = False
+    """The numbers of the satellites follow the name, as in "Landsat 7 and 8"."""
+    levels: Mapping[str, str] = field(default_factory=dict)
+    """The name of each level, and the pattern of its ids."""
+    bibtex: str = ""
+    """One entry with `author` and `year`, laid out like those of `run/_paper/references.bib`."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +82,8 @@ class Sensor:
     Attributes
     ----------
     products : levels, the preferred one first.
-    platforms : platform (`sentinel-2a`, `landsat-8`) -> codes and bands.
+    platforms : platform (`sentinel-2a`, `landsat-8`) -> codes and bands. Mission and satellite together must
+        differ from those of other sensors in their first two characters.
     id, id_platform : pattern of item ids; its group, appended to `id_platform`, is the platform.
     id_other : pattern of ids of an unsupported instrument in the same collections.
     id_sensor_code : pattern of item ids whose group replaces the platform's ITS_LIVE sensor code.
@@ -64,6 +99,18 @@ class Sensor:
     looks_aside : the satellite can point off nadir, by the angle in `view:off_nadir`.
     well_placed : geolocation is good to a fraction of a pixel; other images are aligned to these (`ogive.align`).
     radar : bands are polarisations of terrain-corrected backscatter, matched in decibels (docs/radar.md).
+    many_satellites : many satellites share one platform name, so scenes that are minutes apart can make a pair.
+    registration_error_m : nominal misregistration of two scenes, 1 sigma of a component [m]. Pairs without stable
+        ground get it. Default: half a pixel; for radar, a fifth.
+    refinement : the day `since` which that error holds, and `error_before_m`.
+    equator_crossing_h : local mean time at which the sensor crosses the equator southwards, and its error [hours].
+        Scenes that have only a date get their time from it.
+    repeat_cycle : `days` after which an orbit repeats, `days_to_neighbour` orbit, `pixel_sizes` [m] and `launch` date.
+        Exports that name no orbit get one from it.
+    file_names : names of local image files (`FileName`). Products with metadata files have readers in `scenes/_files`.
+    other_files : `mask`, `quality`, `angles`, `heights` or `derived` -> pattern of the words, in lower case, that mark
+        such a file among the images of a product.
+    citation : name and reference for methods paragraphs (`Citation`). Default: `name`, and no reference.
     """
 
     name: str
@@ -93,13 +140,14 @@ class Sensor:
     looks_aside: bool = False
     well_placed: bool = True
     radar: bool = False
-
-
-def catalog_folder() -> Path:
-    """Return the folder of the shipped catalogs: in the installed package, or at the top of a source checkout."""
-    package = Path(str(resources.files("ogive")))
-    installed = package / "catalogs"
-    return installed if installed.is_dir() else package.parents[1] / "catalogs"
+    many_satellites: bool = False
+    registration_error_m: float | None = None
+    refinement: Mapping[str, Any] = field(default_factory=dict)
+    equator_crossing_h: tuple[float, float] | None = None
+    repeat_cycle: Mapping[str, Any] = field(default_factory=dict)
+    file_names: tuple[FileName, ...] = ()
+    other_files: Mapping[str, str] = field(default_factory=dict)
+    citation: Citation = field(default_factory=lambda: Citation(""))
 
 
 @cache
@@ -111,18 +159,16 @@ def sensors() -> dict[str, Sensor]:
     >>> sensors()["sentinel-2"].default_bands
     ('nir', 'red')
     """
-    definitions = (
-        _parse_sensor(yaml.safe_load(path.read_text(encoding="utf-8")))
-        for path in sorted((catalog_folder() / "sensors").glob("*.yaml"))
-    )
-    return {sensor.name: sensor for sensor in definitions}
+    return {sensor.name: sensor for sensor in map(_parse_sensor, read_sensor_files())}
 
 
 def _parse_sensor(doc: dict[str, Any]) -> Sensor:
     fields = _DEFAULTS | freeze(doc)
-    products = tuple(Product(name=name, **product) for name, product in fields["products"].items())
-    platforms = {name: Platform(platform["codes"], platform["bands"]) for name, platform in fields["platforms"].items()}
-    return Sensor(**{**fields, "products": products, "platforms": platforms})
+    fields["products"] = tuple(Product(name=name, **product) for name, product in fields["products"].items())
+    fields["platforms"] = {name: Platform(**platform) for name, platform in fields["platforms"].items()}
+    fields["file_names"] = tuple(FileName(**file_name) for file_name in fields.get("file_names", ()))
+    fields["citation"] = Citation(**{"name": fields["name"], **fields.get("citation", {})})
+    return Sensor(**fields)
 
 
 def freeze(node: Any) -> Any:

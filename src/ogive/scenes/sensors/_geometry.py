@@ -12,7 +12,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._velocity.vector_errors import SENTINEL2_REFINED
 from ._definitions import sensors
 
 PLANET_DEM, COPERNICUS_DEM = "Sentinel-2 on PlanetDEM", "Sentinel-2 on Copernicus DEM"
@@ -23,7 +22,7 @@ JUMP_M = 8.0
 """Assumed jump of ice between two geometries, 1 sigma: 45 m of height at the edge of Sentinel-2's swath, 10.3°."""
 
 _FIRST_CHANGE = np.datetime64("2021-03-30")
-"""Start of baseline 03.00, which changed Europe and Africa. The rest followed on `SENTINEL2_REFINED`, within 03.01."""
+"""Start of baseline 03.00, which changed Europe and Africa. The rest followed with the refinement, within 03.01."""
 _FIRST_ZONES, _BORDER_ZONES = range(29, 37), range(26, 42)
 """UTM zones of mainland Europe and Africa, and those that their overpasses may reach: Iceland to Novaya Zemlya."""
 _USER_BASELINE = 99
@@ -47,7 +46,7 @@ def name_geometry(name: Any, sensor: Any, baseline: Any, date: np.datetime64) ->
     definition = sensors()["sentinel-2"]
     stated = stated or re.search(definition.baseline_pattern, str(name))
     major = int(stated[1]) if stated and int(stated[1]) != _USER_BASELINE else None
-    if date >= SENTINEL2_REFINED or (major or 0) >= 4:
+    if date >= np.datetime64(definition.refinement["since"]) or (major or 0) >= 4:
         return COPERNICUS_DEM
     # An archive that makes Level-2A itself states the baseline of its own processor, which may be older or newer than
     # that of the Level-1C, whose geometry it keeps. So baseline 03 says nothing about an earlier acquisition.
