@@ -21,6 +21,7 @@ from ..core._advice import advise
 from ..core._attrs import map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
+from ..core._sensor_files import list_radar_codes
 from ..core._statistics import MAD_TO_SIGMA, nmad
 from ..core._velocity.median_map import median_valid
 from ..core.provenance import record
@@ -58,8 +59,6 @@ CLIMB_DEG_PER_YEAR = TILT_DEG * 2 * np.pi / np.sqrt(2)
 """Rate of change of the sun's height at noon, rms over a year [degree/year]."""
 
 _HILLSHADE = "HS"
-_NOT_SUNLIT = {"S1", "N1", _HILLSHADE}
-"""Sensor families whose light does not change with the date: radars and hillshades."""
 
 NO_MOTION = "no ice moves beyond the errors of its pairs"
 TOO_FEW = "too few images have vectors on moving ice"
@@ -166,7 +165,7 @@ def fit_sun_shifts(velocity: xr.Dataset, ice: NDArray[np.bool_], read: Callable[
     images = np.unique(days, return_inverse=True)[1].reshape(days.shape)
     shift, drift_error = np.zeros((2, len(years))), np.zeros(len(years))
     by_sensor = dict[str, dict[str, Any]]()
-    for sensor in sorted(set(sensors) - _NOT_SUNLIT):
+    for sensor in sorted(set(sensors[is_sunlit(velocity)])):
         pairs = np.flatnonzero(sensors == sensor)
         sampled = pairs[:: -(-pairs.size * rows.size // MAX_VECTORS)]
         vx, vy = read(sampled, rows, columns)
@@ -351,7 +350,7 @@ def _span_years(velocity: xr.Dataset, pairs: NDArray[np.int64]) -> float:
 
 def is_sunlit(velocity: xr.Dataset) -> NDArray[np.bool_]:
     """Test for each pair whether the light of its images changes with the date."""
-    return ~np.isin(_sensor_families(velocity), list(_NOT_SUNLIT))
+    return ~np.isin(_sensor_families(velocity), [_HILLSHADE, *(code[:2] for code in list_radar_codes())])
 
 
 def _sensor_families(velocity: xr.Dataset) -> NDArray[np.str_]:

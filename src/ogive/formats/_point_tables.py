@@ -20,6 +20,7 @@ from ..core import grid, ground, provenance
 from ..core._attrs import RATE, TIME
 from ..core._crs import get_transformer
 from ..core._datasets.lengths import lengths_attribute
+from ..core._sensor_files import list_radar_codes
 from ..core._tables.table import Table
 from ..errors import StoreError, join_names
 from ._assembly import ERRORS, MAPS, assemble, attributes
@@ -194,7 +195,7 @@ def _open_itslive(table: Table, name: str, given: Given) -> xr.Dataset:
     codes = {c: table.labels(c).astype(str) for c in ("mission", "satellite") if c in table.names}
     radar = np.zeros(middle.size, bool)
     if len(codes) == 2:
-        radar = (codes["mission"] == "S") & np.char.startswith(codes["satellite"], "1")
+        radar = np.isin(np.char.add(codes["mission"], codes["satellite"].astype("U1")), list_radar_codes())
     first, second = point_dates(middle, table.numbers("date_dt"), float(lon), radar)
     pairs: dict[str, Any] = {"acquisition_date_img1": first, "acquisition_date_img2": second, "mid_date": middle}
     rates = {}

@@ -24,8 +24,6 @@ sigma; ice that shears spreads along a line and has 0.5 at any radius."""
 MAX_OFFSET_PX, MAX_OFFSET_M = 3.0, 30.0
 """Two scenes of an archive are offset by at most the larger of these. Sentinel-2 before its geometric refinement
 and reprocessed radar scenes reach 2 px; Landsat's Tier 1 is within 12 m."""
-_WITHOUT_GROUND_CONTROL = {("L", "4"), ("L", "5"), ("L", "7")}
-"""Landsats whose scenes without ground control, as on ice sheets, are hundreds of metres off."""
 _MAX_VECTORS, _MAX_PROBES = 2500, 250
 """Maximum numbers of vectors that are counted, and of probes to count around: a population of 3 % has seven probes."""
 
@@ -92,7 +90,8 @@ def largest_offsets(velocity: xr.Dataset, pixel: float, max_offset: float | None
         for sensor in sensors.sensors().values()
         if sensor.well_placed
         for platform in sensor.platforms.values()
-    } - _WITHOUT_GROUND_CONTROL
+        if not platform.may_lack_ground_control
+    }
     limits = np.full(velocity.sizes["mid_date"], max(MAX_OFFSET_PX, MAX_OFFSET_M / pixel))
     for k in (1, 2):
         names = (f"mission_img{k}", f"satellite_img{k}")

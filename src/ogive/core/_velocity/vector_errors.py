@@ -12,19 +12,10 @@ from numpy.typing import NDArray
 
 from ...errors import ParameterError
 from .. import grid, ground, provenance
+from .._sensor_files import list_radar_codes, look_up_registration_error
 
-SENTINEL2_REFINED = np.datetime64("2021-08-23")
-"""From this day on Sentinel-2 scenes are fitted to a global reference image."""
-SENTINEL2_METRES = (4.9, 2.0)
-"""Registration error before and since that day. ESA states 12 m and 5 m at 95 % between two scenes, and a
-circle of 2.45 sigma holds 95 %."""
-LANDSAT_METRES = (5.6, 3.0)
-"""Registration error of Landsat 4 to 7 (Tier 1 is within 12 m at 90 %, or 2.15 sigma), and of Landsat 8 and 9 (a fifth
-of a panchromatic pixel)."""
 RADAR_PIXELS, OTHER_PIXELS = 0.2, 0.5
 """Registration error of radar, which is geolocated by its orbit, and of other images, which merely share a grid."""
-
-_RADARS = ("S1", "N1")
 
 
 class ErrorParts(NamedTuple):
@@ -127,7 +118,7 @@ def is_corrected(velocity: xr.Dataset) -> xr.DataArray:
 
 def is_radar(velocity: xr.Dataset, k: int) -> NDArray[np.bool_]:
     """Test for each pair whether its image k is from a radar."""
-    return np.isin(_name_platforms(velocity, k), _RADARS)
+    return np.isin(_name_platforms(velocity, k), list_radar_codes())
 
 
 def has_matcher_errors(velocity: xr.Dataset) -> bool:
@@ -155,14 +146,8 @@ def _read_provenance(velocity: xr.Dataset) -> dict[str, Any]:
 def _typical_error_m(velocity: xr.Dataset, k: int, pixel: float) -> NDArray[np.float64]:
     """Return the typical registration error [m] for the sensor of image k of each pair."""
     dates = velocity[f"acquisition_date_img{k}"].values
-    platform = _name_platforms(velocity, k)
-    errors_m = (
-        (platform == "S2", np.where(dates < SENTINEL2_REFINED, *SENTINEL2_METRES)),
-        (np.isin(platform, ("L4", "L5", "L7")), LANDSAT_METRES[0]),
-        (np.isin(platform, ("L8", "L9")), LANDSAT_METRES[1]),
-        (is_radar(velocity, k), RADAR_PIXELS * pixel),
-    )
-    return np.select([where for where, _ in errors_m], [metres for _, metres in errors_m], OTHER_PIXELS * pixel)
+    stated_m = look_up_registration_error(_name_platforms(velocity, k), dates)
+    return np.where(np.isnan(stated_m), np.where(is_radar(velocity, k), RADAR_PIXELS, OTHER_PIXELS) * pixel, stated_m)
 
 
 def _name_platforms(velocity: xr.Dataset, k: int) -> NDArray[np.str_]:
