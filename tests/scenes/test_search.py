@@ -199,10 +199,15 @@ def test_intake_reader_searches():
 
 
 def test_long_outline_is_sent_as_its_hull():
-    ring = shapely.Point(10.5, 46.5).buffer(0.3, quad_segs=1000)
-    assert shapely.get_num_coordinates(ring) > 500
+    angles = np.linspace(0, 2 * np.pi, 2000, endpoint=False)
+    radii = 0.3 + 0.1 * np.cos(5 * angles) - 0.02 * (np.arange(angles.size) % 10 > 0)
+    outline = shapely.Polygon(np.column_stack([10.5 + radii * np.cos(angles), 46.5 + radii * np.sin(angles)]))
     with stac_server([make(1), make(2, west=20.0)]) as server:
-        assert ids(search(ring, source=server.url)) == ["S2A_32TPS_20210102_0_L2A"]
+        assert ids(search(outline, source=server.url)) == ["S2A_32TPS_20210102_0_L2A"]
+    (query,) = (json.loads(request.body) for request in server.requests if request.method == "POST")
+    sent = shapely.geometry.shape(query["intersects"])
+    assert shapely.get_num_coordinates(sent) < 500
+    assert sent.symmetric_difference(outline.convex_hull).area < 1e-6 * outline.area
 
 
 def test_address_without_stac(tmp_path):

@@ -45,6 +45,8 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     begin: float = 0.0
     end: float = 0.0
+    body: str = ""
+    """The body of a request to the STAC API."""
 
 
 @dataclass(frozen=True)
@@ -174,6 +176,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     failed: dict[str, int]
     lock: threading.Lock
     begin = 0.0
+    request_body = ""
     pauses = (0.0, 0.0)
     """Before an answer and in the middle of its body [s]; they end early where the client leaves."""
 
@@ -191,7 +194,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if before:
             select.select([self.connection], [], [], before)
         asked = self.command, urlsplit(self.path).path, status, dict(self.headers)
-        self.server_log.requests.append(Request(*asked, self.begin, time.monotonic()))
+        self.server_log.requests.append(Request(*asked, self.begin, time.monotonic(), self.request_body))
         self.send_response(status)
         for name, value in (headers or {}).items():
             self.send_header(name, value)
@@ -395,6 +398,7 @@ class _ProxyHandler(_Handler):
     def do_GET(self) -> None:
         """Pass the request on, unless it is to fail."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.request_body = body.decode()
         failure = self.planned_failure()
         if failure:
             self.answer(failure)
