@@ -40,7 +40,7 @@ TEST_TIMEOUT_S = $(if $(OGIVE_LONG),7500,900)
 pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --max-worker-restart 0 \
 	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
 
-.PHONY: test-science test-io test-apps test-release torch wheel bench-first-run
+.PHONY: data data-check test-science test-io test-apps test-release torch wheel bench-first-run
 .PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-glacier bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
@@ -111,6 +111,13 @@ test: $(VENV)/.installed  ## style, types, docs, doctests, the tests of each mai
 	$(MAKE) --jobs 4 --output-sync=target compiled style proxy bytecode
 	$(MAKE) --jobs 2 types suite
 	$(BIN)/python benchmarks/short.py
+	@PYTHONPATH=tests $(BIN)/python -m support.skips build/tests.xml
+
+data: $(VENV)/.installed  ## download the real test data of tests/data into OGIVE_DATA, and verify their checksums
+	PYTHONPATH=tests $(BIN)/python -m support.real_data
+
+data-check: $(VENV)/.installed  ## fail if a set of real data is missing; downloads no data
+	PYTHONPATH=tests $(BIN)/python -m support.real_data --check
 
 long: azurite readers  ## the same with all tests and all their cases
 	OGIVE_LONG=1 $(MAKE) test

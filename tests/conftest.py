@@ -22,7 +22,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.testing.fakes.readers import FakeReader
-from support import DATA, LONG, once, programs
+from support import DATA, LONG, once, programs, real_data
 from support.items import GRID, make_item
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
@@ -55,11 +55,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if not item.get_closest_marker("long")]
     quick = Counter(item.path for item in items if not item.get_closest_marker("slow"))
     items.sort(key=lambda item: quick[item.path] > 3)
-    if DATA.is_dir():
-        return
+    missing = {data_set.name for data_set in real_data.find_missing(DATA)}
     for item in items:
-        if item.get_closest_marker("real"):
-            item.add_marker(pytest.mark.skip(reason=f"no real data at {DATA}"))
+        marks = list(item.iter_markers("real"))
+        if marks and not DATA.is_dir():
+            item.add_marker(pytest.mark.skip(reason=f"no real data at {DATA}; `make data` fetches them"))
+        elif absent := sorted(missing.intersection(name for mark in marks for name in mark.args)):
+            item.add_marker(pytest.mark.skip(reason=f"needs {', '.join(absent)}, which `make data` cannot fetch"))
 
 
 def pytest_collection_finish() -> None:
