@@ -104,7 +104,7 @@ def test_real_items_of_every_provider(source, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.real
+@pytest.mark.real("stac/cdse")
 def test_every_item_of_every_recording_is_understood():
     count = 0
     for path in sorted((DATA / "stac").glob("*/*.json")):

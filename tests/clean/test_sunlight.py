@@ -171,7 +171,7 @@ def test_masks_that_make_no_sense_are_refused(cube):
 
 
 @pytest.mark.slow
-@pytest.mark.real
+@pytest.mark.real("truth/kaskawulsh_gnss")
 def test_gnss_on_kaskawulsh_glacier(data):
     """Shared errors of published maps: the interval holds them, and without them the speeds are better."""
     folder = data / "truth/kaskawulsh_gnss"
@@ -195,7 +195,7 @@ def test_gnss_on_kaskawulsh_glacier(data):
 
 
 @pytest.mark.slow
-@pytest.mark.real
+@pytest.mark.real("truth/kaskawulsh_gnss")
 @pytest.mark.parametrize(("sunlight", "largest_rmse", "largest_width"), [(False, 22.5, 120), (True, 16.5, 90)])
 def test_the_steps_of_a_run_against_gnss(data, tmp_path, capsys, sunlight, largest_rmse, largest_width):
     """The figures of the README: the published maps take the place of a run's matches, without outlines."""

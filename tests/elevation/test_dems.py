@@ -333,7 +333,7 @@ def test_a_search_finds_dems_in_an_api(tmp_path):
             og.search(None, "2023", sensor="cop-dem", source=api.url)
 
 
-@pytest.mark.real
+@pytest.mark.real("stac/dem")
 @pytest.mark.parametrize(
     ("name", "day", "datum"),
     [

@@ -111,7 +111,7 @@ def from_isce3(path):
     return og.open_velocity(path, dem=dem).isel(mid_date=0).compute()
 
 
-@pytest.mark.real
+@pytest.mark.real("products/nisar_isce3")
 def test_the_processors_file_on_a_polar_map(data):
     """3 m east and 2 m south in 12 days, on a map that is turned by 53 degrees."""
     velocity = from_isce3(data / "products/nisar_isce3/goff_polar_uniform.h5")
@@ -125,7 +125,7 @@ def test_the_processors_file_on_a_polar_map(data):
         assert abs(velocity[name] - true).max() < 0.1
 
 
-@pytest.mark.real
+@pytest.mark.real("products/nisar_isce3")
 def test_the_processors_file_of_a_shear(data):
     velocity = from_isce3(data / "products/nisar_isce3/goff_utm_shear.h5")
     assert velocity["vx"].count() == 323

@@ -182,7 +182,7 @@ def test_plain_netcdf_maps(tmp_path: Path, made: Callable[[np.ndarray, np.ndarra
     assert_right(og.open_velocity(path))
 
 
-@pytest.mark.real
+@pytest.mark.real("truth/kaskawulsh_gnss")
 def test_real_maps_of_carst_move_as_the_stations_on_the_ice(data: Path) -> None:
     """Kaskawulsh Glacier: unit and both signs, against GNSS over the same days."""
     velocity = og.open_velocity(data / "velocity" / "kaskawulsh_glaft" / "20180304-20180405_velo-raw_vx.tif")

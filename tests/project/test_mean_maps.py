@@ -24,6 +24,7 @@ def bench(data):
         del sys.modules[name]
 
 
+@pytest.mark.real("imagery/swiss_s2_fiescher_be", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize(("name", "slow", "fast"), [("Fiescher", 9, 19), *long(("Oberaletsch", 4.2, 22))])
 def test_icefalls_flow_and_basins_are_no_noise(bench, tmp_path, name, slow, fast):
     data, run = bench.run_swiss(name, tmp_path)

@@ -215,7 +215,7 @@ def test_gcov_from_a_folder_and_from_items(tmp_path):
         og.open_cube(items)
 
 
-@pytest.mark.real
+@pytest.mark.real("products/nisar_isce3")
 def test_gcov_as_the_processor_writes_it(data, tmp_path):
     source = data / "products" / "nisar_isce3" / "gcov_utm.h5"
     (tmp_path / "NISAR_L2_PR_GCOV_005_003_A_155_4005_DHDH_A_20120717T143647.h5").write_bytes(source.read_bytes())

@@ -17,7 +17,7 @@ from support.keyed import keyed_server
 SNOW = 4
 GRADIENT = np.add.outer(2000 + 3 * np.arange(300), 7 * np.arange(400)).astype(np.uint16)
 
-pytestmark = pytest.mark.real
+pytestmark = pytest.mark.real("stac/cdse")
 
 
 @pytest.fixture

@@ -123,7 +123,7 @@ def test_of_three_bands_without_names_the_first_is_matched(tmp_path):
     np.testing.assert_array_equal(og.open_cube(local_items(tmp_path))["image"].values, [texture()])
 
 
-@pytest.mark.real
+@pytest.mark.real("imagery/swiss_s2_rhone")
 def test_real_images_that_are_cut_to_their_glacier(data):
     cube = og.open_cube(local_items(data / "imagery/swiss_s2_rhone/originals"))
     np.testing.assert_allclose(np.isnan(cube["image"].values).mean(axis=(1, 2)), [0.524, 0.524], atol=0.001)
@@ -186,7 +186,7 @@ def test_a_stated_orbit_ends_the_guessing(tmp_path):
     assert len(og.make_pairs(local_items(tmp_path, relative_orbit=1), days=(1, 40))) == 15
 
 
-@pytest.mark.real
+@pytest.mark.real("imagery/swiss_s2_rhone", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize("glacier", ["rhone", "oberaletsch"])
 def test_real_scenes_get_the_same_pairs_without_their_names(glacier, data, tmp_path):
     folder = data / f"imagery/swiss_s2_{glacier}/images"

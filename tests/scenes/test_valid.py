@@ -122,7 +122,7 @@ def test_real_scenes(name, tmp_path):
     assert faults(json.loads(path.read_text())) == []
 
 
-@pytest.mark.real
+@pytest.mark.real("stac/cdse")
 @pytest.mark.parametrize(
     "name",
     [

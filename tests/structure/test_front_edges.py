@@ -64,7 +64,7 @@ def test_the_card_describes_the_shipped_weights():
 
 
 @pytest.mark.long
-@pytest.mark.real
+@pytest.mark.real("greenland_fronts/dev")
 @pytest.mark.slow
 def test_drawn_fronts_behind_melange_are_found():
     """The model has learned these scenes: this guards the code, and is no score."""
@@ -81,7 +81,7 @@ def test_a_jump_near_the_side_allows_for_either_edge():
     assert 100 - np.mean(found.columns) < 2 * found.error
 
 
-@pytest.mark.real
+@pytest.mark.real("greenland_fronts/dev")
 @pytest.mark.slow
 @pytest.mark.parametrize("pixel", [10, 15, 100])
 def test_melange_is_recognised_at_other_pixel_sizes(pixel):

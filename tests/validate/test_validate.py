@@ -406,7 +406,7 @@ def test_gps_checks_its_input(table, arguments, message):
         gps(table, **arguments)
 
 
-@pytest.mark.real
+@pytest.mark.real("cubes/gcnet_gps_positions")
 @pytest.mark.parametrize(
     ("station", "metres", "rate", "months"), [("SWC", 170.8, 128.1, 15), ("KAN_L", 300.0, 109.3, 33)]
 )
@@ -428,7 +428,7 @@ def test_real_stations_of_monthly_files(data, station, metres, rate, months):
     assert (seasons["t1"][1:].to_numpy() == seasons["t2"][:-1].to_numpy()).all()
 
 
-@pytest.mark.real
+@pytest.mark.real("cubes/gcnet_gps_positions")
 def test_real_rates_of_eight_stations_as_published(data):
     published = pd.read_csv(data / "cubes/gcnet_gps_positions/GCN_positions_distance_stats.csv", sep=";")
     kinds = {"first": "first valid", "last": "latest valid"}
@@ -449,7 +449,7 @@ def test_real_rates_of_eight_stations_as_published(data):
     np.testing.assert_allclose(found["v"] * 365.25 / 365, published["displacement rate, m/y"], atol=0.051)
 
 
-@pytest.mark.real
+@pytest.mark.real("cubes/gcnet_gps_positions")
 def test_real_station_against_a_series(data):
     path = data / "cubes/gcnet_gps_positions/SWC_positions_monthly.csv"
     row = gps(path, crs="EPSG:32622").iloc[0]
