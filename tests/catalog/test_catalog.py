@@ -562,6 +562,6 @@ def test_catalog_that_is_no_catalog(text, tmp_path):
 def test_catalogs_inside_the_package_win(tmp_path, monkeypatch):
     package = tmp_path / "ogive"
     shutil.copytree(catalog.catalog_folder(), package / "catalogs")
-    monkeypatch.setattr("ogive.scenes.sensors._definitions.resources.files", lambda name: package)
+    monkeypatch.setattr("ogive.core._sensor_files.resources.files", lambda name: package)
     assert catalog.catalog_folder() == package / "catalogs"
     assert set(catalog.open_catalog("stac")) == set(catalog.endpoints())
